@@ -9,7 +9,7 @@ use kv_vlog::Expiry;
 
 use super::input::{KeyRange, RangeSet};
 use crate::cursor::{Cursor, Gap, Position};
-use crate::key::{InternalValue, Seq};
+use crate::key::{InternalValue, Seq, ValuePointer, compare};
 use crate::memtable::Memtable;
 use crate::store::view::Table;
 use crate::table::{GapCursor, TableError};
@@ -18,8 +18,8 @@ use crate::table::{GapCursor, TableError};
 #[derive(Clone, Debug)]
 pub struct TableDamage {
     pub(super) table: Arc<Table>,
-    /// First and last position of each gap.
-    pub(super) gaps: Vec<(Position, Position)>,
+    /// Start of each gap, and the gap.
+    pub(super) gaps: Vec<(Position, Gap)>,
 }
 
 /// The repair of one table.
@@ -28,10 +28,13 @@ pub struct TableRepair {
     pub(super) damage: TableDamage,
     /// Lost versions.
     pub(super) versions: Arc<Memtable>,
+    /// Keys that were written later, but of which an open snapshot may see a lost version. Other replicas no longer have
+    /// it, so a gap remains there.
+    pub(super) still_lost: Vec<Vec<u8>>,
+    /// Pointers of these versions. They keep the values.
+    pub(super) lost_pointers: Vec<ValuePointer>,
     /// Lost versions whose values are still to be fetched, with their expiries.
     pub(super) without_value: BTreeMap<(Bytes, Seq), Expiry>,
-    /// The newest log entry of the lists.
-    pub(super) at: u64,
 }
 
 /// A repair that waits for a compaction worker, or runs. Its caller waits until this is dropped.
@@ -58,9 +61,9 @@ impl TableDamage {
     #[must_use]
     pub fn key_ranges(&self) -> Vec<KeyRange> {
         let KeyRange { smallest, largest } = KeyRange::of(&self.table.meta);
-        let within_table = |((from, _), (until, _)): &(Position, Position)| KeyRange {
+        let within_table = |((from, _), gap): &(Position, Gap)| KeyRange {
             smallest: from.max(&smallest).clone(),
-            largest: until.min(&largest).clone(),
+            largest: (&gap.until.0).min(&largest).clone(),
         };
         let ranges: RangeSet = self.gaps.iter().map(within_table).collect();
         ranges.into_ranges()
@@ -68,6 +71,12 @@ impl TableDamage {
 }
 
 impl TableDamage {
+    /// Returns true if the table may have lost a version of the key.
+    pub(super) fn may_hold(&self, key: &[u8]) -> bool {
+        let covers = |((from, _), gap): &(Position, Gap)| &**from <= key && key <= &*gap.until.0;
+        self.gaps.iter().any(|gap| covers(gap) && gap.1.may_hold(key))
+    }
+
     /// Finds the gaps of a table. Reads all of it.
     pub(super) fn of(table: &Arc<Table>) -> Result<Self, TableError> {
         let mut cursor = GapCursor::new(table.reader.clone());
@@ -75,7 +84,7 @@ impl TableDamage {
         cursor.seek_first()?;
         while cursor.valid() {
             if let Some(gap) = cursor.gap() {
-                gaps.push(((cursor.key().to_vec(), cursor.seq()), gap.until.clone()));
+                gaps.push(((cursor.key().to_vec(), cursor.seq()), gap.clone()));
             }
             cursor.next()?;
         }
@@ -93,7 +102,10 @@ impl TableRepair {
         let table = GapCursor::new(self.damage.table.reader.clone());
         let intact =
             WithoutGaps { cursor: table, known: self.damage.gaps.clone(), table: self.damage.table.clone() };
-        vec![Box::new(intact), Box::new(self.versions.cursor())]
+        let (oldest, newest) = (self.damage.table.meta.seq_min, self.damage.table.meta.seq_max);
+        let gap = |key: &Vec<u8>| Gap { until: (key.clone(), 0), oldest, newest, keys: None };
+        let still_lost = LostKeys { gaps: self.still_lost.iter().map(gap).collect(), next: 0 };
+        vec![Box::new(intact), Box::new(self.versions.cursor()), Box::new(still_lost)]
     }
 }
 
@@ -101,16 +113,18 @@ impl TableRepair {
 #[derive(Debug)]
 struct WithoutGaps {
     cursor: GapCursor,
-    /// First and last position of each known gap.
-    known: Vec<(Position, Position)>,
+    /// Start of each known gap, and the gap.
+    known: Vec<(Position, Gap)>,
     table: Arc<Table>,
 }
 
 impl WithoutGaps {
     fn skip_gaps(&mut self) -> Result<(), TableError> {
         while let Some(Gap { until, .. }) = self.cursor.gap() {
-            let gap = ((self.cursor.key().to_vec(), self.cursor.seq()), until.clone());
-            if !self.known.contains(&gap) {
+            let start = (self.cursor.key(), self.cursor.seq());
+            let is_known =
+                |((key, seq), gap): &(Position, Gap)| (&**key, *seq) == start && gap.until == *until;
+            if !self.known.iter().any(is_known) {
                 let why = "more versions were lost since the repair began";
                 return Err(TableError::corruption(self.table.reader.path(), 0, why));
             }
@@ -150,5 +164,51 @@ impl Cursor for WithoutGaps {
 
     fn slot(&self) -> InternalValue {
         self.cursor.slot()
+    }
+}
+
+/// Cursor over gaps, each of which covers all versions of one key.
+#[derive(Debug)]
+struct LostKeys {
+    /// In the order of their keys.
+    gaps: Vec<Gap>,
+    next: usize,
+}
+
+impl Cursor for LostKeys {
+    fn seek_first(&mut self) -> Result<(), TableError> {
+        self.next = 0;
+        Ok(())
+    }
+
+    fn seek(&mut self, key: &[u8], seq: Seq) -> Result<(), TableError> {
+        let is_before = |gap: &Gap| compare((&gap.until.0, gap.newest), (key, seq)).is_lt();
+        self.next = self.gaps.partition_point(is_before);
+        Ok(())
+    }
+
+    fn next(&mut self) -> Result<(), TableError> {
+        self.next += 1;
+        Ok(())
+    }
+
+    fn valid(&self) -> bool {
+        self.next < self.gaps.len()
+    }
+
+    fn key(&self) -> &[u8] {
+        self.gap().map_or(&[], |gap| &gap.until.0)
+    }
+
+    fn seq(&self) -> Seq {
+        self.gap().map_or(0, |gap| gap.newest)
+    }
+
+    fn slot(&self) -> InternalValue {
+        InternalValue::Tombstone
+    }
+
+    fn gap(&self) -> Option<&Gap> {
+        self.gaps.get(self.next)
     }
 }

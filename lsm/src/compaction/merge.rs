@@ -120,7 +120,7 @@ impl Subcompaction {
         next_identity: NextTableIdentity,
         rewrite_pointer: RewritePointer,
     ) -> Result<Self, TableError> {
-        let missing_refs = Vec::new();
+        let missing_refs = repair.lost_pointers.iter().map(&rewrite_pointer).collect();
         Self::from_sources(
             repair.sources(),
             missing_refs,

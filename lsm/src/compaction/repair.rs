@@ -8,8 +8,10 @@
 //! ```
 //!
 //! The repaired table has the newest lost version of each key, or a tombstone for a key that was deleted since its
-//! newest readable version. Older versions are not restored. So a repair waits until no snapshot reads an older state,
-//! and past revisions are given up.
+//! newest readable version. Older versions are not restored:
+//! - Past revisions are given up.
+//! - If a key was written since the oldest snapshot, a small gap remains for it. A later repair removes the gap.
+//! - A snapshot that is older than the newest version of the table delays the repair.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +102,8 @@ impl Store {
     /// damage, from replicas that have applied all entries of this table.
     ///
     /// # Errors
-    /// [`StoreError::Cancelled`] if this store has not applied all listed entries yet. Damage in a table with newer
+    /// [`StoreError::Cancelled`] if this store has not applied all listed entries yet, or a snapshot is too old: try again
+    /// later. Damage in a table with newer
     /// versions, which must be repaired first; a failed read.
     pub fn plan_repair(&self, damage: TableDamage, lists: &[VersionList]) -> Result<TableRepair, StoreError> {
         let (seq_min, seq_max) = (damage.table.meta.seq_min, damage.table.meta.seq_max);
@@ -109,7 +112,15 @@ impl Store {
         if applied < at || lists.iter().any(|list| visible_after(list.at) < seq_max) {
             return Err(StoreError::Cancelled("the replicas have not applied the same entries yet".into()));
         }
+        if !damage.gaps.is_empty() {
+            self.shared.tree.give_up_history();
+        }
+        let oldest_snapshot = self.shared.tree.horizon().oldest().unwrap_or(Seq::MAX);
+        if oldest_snapshot < seq_max {
+            return Err(StoreError::Cancelled("a snapshot is older than versions of a damaged table".into()));
+        }
         let (view, read_point) = self.shared.tree.current_read();
+        let mut still_lost = Vec::new();
         let mut listed: BTreeMap<&Bytes, &ListedVersion> =
             lists.iter().flat_map(|list| &list.versions).map(|version| (&version.key, version)).collect();
         let versions = Arc::new(Memtable::default());
@@ -123,12 +134,23 @@ impl Store {
                 } else if *exists && !listed.contains_key(key) {
                     versions.insert(key, seq_max, InternalValue::Tombstone);
                 }
+                if *seq > oldest_snapshot && damage.may_hold(key) {
+                    still_lost.push(key.to_vec());
+                }
             }
         }
         // The others were lost in older tables.
         listed.retain(|_, version| (seq_min..=seq_max).contains(&version.seq));
-        let has_long = listed.values().any(|version| version.value.is_none());
+        let restores_nothing = listed.is_empty() && versions.is_empty();
+        let is_repaired = damage.gaps.iter().all(|((from, _), gap)| *from == gap.until.0);
+        if !still_lost.is_empty() && restores_nothing && is_repaired {
+            return Err(StoreError::Cancelled("a snapshot may still see lost versions of a table".into()));
+        }
+        let has_long = !still_lost.is_empty() || listed.values().any(|version| version.value.is_none());
         let pointers = if has_long { self.lost_pointers(&damage)? } else { BTreeMap::new() };
+        let is_still_lost = |key: &Bytes| still_lost.binary_search_by(|lost| (**lost).cmp(&**key)).is_ok();
+        let lost_pointers = pointers.iter().filter(|((key, _), _)| is_still_lost(key));
+        let lost_pointers = lost_pointers.map(|(_, pointer)| *pointer).collect();
         let mut without_value = BTreeMap::new();
         for ListedVersion { key, seq, value_bytes, expires, value } in listed.into_values() {
             let pointer =
@@ -141,7 +163,7 @@ impl Store {
                 without_value.insert((key.clone(), *seq), *expires);
             }
         }
-        Ok(TableRepair { damage, versions, without_value, at })
+        Ok(TableRepair { damage, versions, still_lost, lost_pointers, without_value })
     }
 
     /// Returns the lost pointers of a table, by the keys and versions that the segments have beside the values.
@@ -175,22 +197,12 @@ impl Store {
     /// Writes the table anew. Waits for a compaction worker.
     ///
     /// # Errors
-    /// [`StoreError::Cancelled`] if a snapshot still reads an older state, or another compaction has changed the table:
-    /// try again later. [`StoreError::Invalid`] if values are [missing](TableRepair::without_value).
+    /// [`StoreError::Cancelled`] if another compaction has changed the table: try again. [`StoreError::Invalid`] if values are [missing](TableRepair::without_value).
     pub fn repair_table(&self, repair: TableRepair) -> Result<(), StoreError> {
         if !repair.without_value.is_empty() {
             return Err(StoreError::Invalid("values of lost versions are missing".into()));
         }
         let table = repair.damage.table.clone();
-        if !repair.damage.gaps.is_empty() {
-            self.shared.tree.give_up_history();
-            let oldest = self.shared.tree.horizon().oldest();
-            if oldest.is_some_and(|oldest| oldest < visible_after(repair.at)) {
-                return Err(StoreError::Cancelled(
-                    "a snapshot reads a state before the repair of a table".into(),
-                ));
-            }
-        }
         let latch = Arc::new(Latch::default());
         let requested = Arc::new(RequestedRepair { repair, latch: latch.clone() });
         self.shared.compactions.lock().repairs.push(requested);

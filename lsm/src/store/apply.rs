@@ -19,13 +19,23 @@ impl Store {
     /// Applies the next committed entry, whose large values are pointers. May wait for a flush, and may read
     /// from the disk.
     pub fn apply(&self, entry: &Entry) -> Result<WriteOutcome, StoreError> {
+        self.apply_with(entry, None)
+    }
+
+    /// Applies the next committed entry as another replica has applied it, because this store cannot read a key that a
+    /// check of the entry names. `refused_by`: number of the check that did not hold, if any.
+    pub fn apply_as(&self, entry: &Entry, refused_by: Option<u32>) -> Result<WriteOutcome, StoreError> {
+        self.apply_with(entry, Some(refused_by))
+    }
+
+    fn apply_with(&self, entry: &Entry, refused_by: Option<Option<u32>>) -> Result<WriteOutcome, StoreError> {
         let mut applier = self.shared.applier.lock();
         self.shared.check()?;
         self.make_room_for_write(&mut applier, log_bytes(entry))?;
         let needs_checksum = self.shared.tree.needs_checksum(&applier, entry);
         let checksum = needs_checksum.then(|| self.shared.log.record_checksum(entry.at.index)).transpose();
         let checksum = checksum.map_err(StoreError::from).inspect_err(|error| self.shared.poison(error))?;
-        self.apply_next(&mut applier, entry, checksum)
+        self.apply_next(&mut applier, entry, checksum, refused_by)
     }
 
     /// [`Store::apply`] without waiting. Returns `None`, and does nothing, if it would have to wait or read
@@ -52,7 +62,7 @@ impl Store {
         if self.shared.tree.is_memtable_full() {
             self.freeze(&mut applier);
         }
-        self.apply_next(&mut applier, entry, record_checksum).map(Some)
+        self.apply_next(&mut applier, entry, record_checksum, None).map(Some)
     }
 
     /// Applies an entry. A failure stops the store permanently, because checks in later entries must not be
@@ -62,6 +72,7 @@ impl Store {
         applier: &mut Applier,
         entry: &Entry,
         record_checksum: Option<u32>,
+        refused_by: Option<Option<u32>>,
     ) -> Result<WriteOutcome, StoreError> {
         let padding_bytes = applier.take_padding(&self.shared.log);
         self.shared.gc_state.usage_tracker.count_written(log_bytes(entry) + padding_bytes);
@@ -69,7 +80,7 @@ impl Store {
         if !entry.payload.is_timestamp_only() {
             self.shared.note_change();
         }
-        let applied = self.shared.tree.apply(applier, entry, record_checksum, padding_bytes);
+        let applied = self.shared.tree.apply(applier, entry, record_checksum, padding_bytes, refused_by);
         applied.inspect_err(|error| self.shared.poison(error))
     }
 

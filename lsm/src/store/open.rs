@@ -11,8 +11,8 @@ use kv_manifest::{
 };
 use kv_vfs::{Clock, Executor, Vfs};
 use kv_vlog::{
-    Entry, FileRecycler, OnFatal, RecoverInput, Recovered, ReplayHandler, SegmentDescriptor, SegmentIdentity,
-    SegmentKind, SegmentScanner, Vlog, VlogError, VlogOptions,
+    Entry, FileRecycler, OnFatal, Op, RecoverInput, Recovered, ReplayHandler, SegmentDescriptor,
+    SegmentIdentity, SegmentKind, SegmentScanner, Vlog, VlogError, VlogOptions,
 };
 use parking_lot::Mutex;
 
@@ -266,7 +266,8 @@ pub(crate) fn recover(
         durable: manifest.is_some(),
     };
     let newest = input.segments.iter().rfind(|segment| segment.kind == SegmentKind::Log).cloned();
-    let mut replayer = Replayer { tree, applier, manifest, newest, pending: VecDeque::new() };
+    let pending = VecDeque::new();
+    let mut replayer = Replayer { tree, applier, manifest, newest, pending, is_undecided: false };
     let recovered = kv_vlog::recover(&tree.vfs, input, &mut replayer)?;
     Ok((recovered, replayer.pending.into_iter().map(|(entry, _)| entry).collect()))
 }
@@ -283,6 +284,10 @@ fn recovery_input(dir: &Path, state: &ManifestState, segment: &SegmentMeta) -> S
         }
         _ => segment_input(dir, state, segment),
     }
+}
+
+fn has_checks(entry: &Entry) -> bool {
+    entry.payload.ops().iter().any(|op| matches!(op, Op::Check { .. }))
 }
 
 fn start_log(
@@ -322,6 +327,9 @@ struct Replayer<'a> {
     newest: Option<SegmentDescriptor>,
     /// Entries that are not known to be committed yet, in order, with the checksums of their records.
     pending: VecDeque<(Entry, Option<u32>)>,
+    /// True if the first of these entries has a check whose key is damaged. Another replica knows whether it holds:
+    /// see [`Store::apply_as`].
+    is_undecided: bool,
 }
 
 impl Replayer<'_> {
@@ -355,7 +363,8 @@ impl Replayer<'_> {
         }
         let padding_bytes = 0; // `add_recovered_padding` adds it for all entries
         let record_checksum = record_checksum.filter(|_| self.tree.needs_checksum(self.applier, entry));
-        self.tree.apply(self.applier, entry, record_checksum, padding_bytes).map(drop)
+        let refused_by = None;
+        self.tree.apply(self.applier, entry, record_checksum, padding_bytes, refused_by).map(drop)
     }
 }
 
@@ -380,9 +389,16 @@ impl ReplayHandler for Replayer<'_> {
 
     /// Applies the entries before `next`, which are committed.
     fn committed(&mut self, next: u64) -> Result<(), StoreError> {
-        while self.pending.front().is_some_and(|(entry, _)| entry.at.index < next) {
-            if let Some((entry, checksum)) = self.pending.pop_front() {
-                self.apply(&entry, checksum)?;
+        while !self.is_undecided
+            && self.pending.front().is_some_and(|(entry, _)| entry.at.index < next)
+            && let Some((entry, checksum)) = self.pending.pop_front()
+        {
+            match self.apply(&entry, checksum) {
+                Err(StoreError::Table(error)) if error.is_damage() && has_checks(&entry) => {
+                    self.is_undecided = true;
+                    self.pending.push_front((entry, checksum));
+                }
+                applied => applied?,
             }
         }
         Ok(())

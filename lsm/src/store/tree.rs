@@ -433,13 +433,15 @@ impl LsmTree {
     }
 
     /// Applies the next entry. Does nothing for an entry that was applied before. `padding_bytes` of the log
-    /// belong to this entry. `record_checksum` is only needed if [`LsmTree::needs_checksum`] returns true.
+    /// belong to this entry. `record_checksum` is only needed if [`LsmTree::needs_checksum`] returns true. `refused_by`:
+    /// see [`Store::apply_as`](crate::Store::apply_as).
     pub(crate) fn apply(
         &self,
         _: &mut Applier,
         entry: &Entry,
         record_checksum: Option<u32>,
         padding_bytes: u64,
+        refused_by: Option<Option<u32>>,
     ) -> Result<WriteOutcome, StoreError> {
         let view = self.view();
         // Log time as of this entry.
@@ -456,7 +458,11 @@ impl LsmTree {
                 _ => progress.time.max(entry.time),
             }
         };
-        let outcome = match failed_check(&view, entry, time)? {
+        let refused = match refused_by {
+            Some(check) => check.map(|check| WriteOutcome::Refused { check, current: None }),
+            None => failed_check(&view, entry, time)?,
+        };
+        let outcome = match refused {
             Some(refused) => refused,
             None => insert(&view.active, entry)?,
         };
@@ -527,7 +533,7 @@ mod tests {
         // Blocks `apply` just before it makes the entry visible.
         let held = tree.read_points.lock();
         std::thread::scope(|scope| {
-            let applies = scope.spawn(|| tree.apply(&mut applier, &entry(0), None, 0).unwrap());
+            let applies = scope.spawn(|| tree.apply(&mut applier, &entry(0), None, 0, None).unwrap());
             while tree.view().active.entries() == 0 {
                 std::thread::yield_now();
             }

@@ -1,5 +1,7 @@
 //! Values that a disk has damaged are replaced by copies from another replica.
 
+use std::collections::{BTreeSet, VecDeque};
+
 use kv_lsm::{ScanRange, StoreError};
 use kv_manifest::names;
 use kv_vfs::Vfs as _;
@@ -61,7 +63,8 @@ fn copies_replace_damaged_values() {
 /// Writes all damaged tables anew, with the help of a replica. Returns the number of repairs.
 fn repair_tables(node: &Node, replica: &Node) -> u64 {
     let mut repaired = 0;
-    while let Some(damage) = node.store.lost_versions().unwrap().into_iter().next() {
+    let mut damages = VecDeque::from(node.store.lost_versions().unwrap());
+    while let Some(damage) = damages.pop_front() {
         let mut lists = Vec::new();
         for mut range in damage.key_ranges() {
             loop {
@@ -74,12 +77,16 @@ fn repair_tables(node: &Node, replica: &Node) -> u64 {
                 range.smallest = [&last.unwrap().key[..], b"\0"].concat();
             }
         }
-        let mut repair = node.store.plan_repair(damage, &lists).unwrap();
+        let mut repair = match node.store.plan_repair(damage, &lists) {
+            Err(StoreError::Cancelled(_)) => continue,
+            planned => planned.unwrap(),
+        };
         for (key, revision) in repair.without_value() {
             let sent = replica.store.newest_version(&key, revision).unwrap().unwrap();
             repair.add_value(sent).unwrap();
         }
         node.store.repair_table(repair).unwrap();
+        damages = node.store.lost_versions().unwrap().into();
         repaired += 1;
     }
     repaired
@@ -90,7 +97,7 @@ fn repair_tables(node: &Node, replica: &Node) -> u64 {
 #[test]
 fn tables_are_repaired_with_versions_of_a_replica() {
     let mut lost_keys = 0;
-    for seed in 0..24u64 {
+    for seed in 0..400u64 {
         let (disk, world) = memory();
         let (_, other_world) = memory();
         let (node, replica) = (world.open().unwrap(), other_world.open().unwrap());
@@ -118,9 +125,26 @@ fn tables_are_repaired_with_versions_of_a_replica() {
         node.store.verify_tables();
         let is_lost = |key: &&bytes::Bytes| node.store.get(key, None).is_err();
         lost_keys += contents_after(entries).keys().filter(is_lost).count();
+        let snapshot = node.store.snapshot();
+        let before = contents_after(entries);
+        let changed: BTreeSet<_> = (entries + 1..=entries + 5).map(|index| change(index).0).collect();
         for node in [&replica, &node] {
             node.write_entries_to(entries + 5);
         }
+        repair_tables(&node, &replica);
+        // A snapshot from before the repair still sees its state, except for lost versions that were overwritten.
+        for number in 0..90 {
+            let key = key(number);
+            match snapshot.get(&key, None) {
+                Ok(found) => {
+                    assert_eq!(found.map(|found| found.value).as_ref(), before.get(&key), "{seed}: {key:?}");
+                }
+                Err(error) => {
+                    assert!(error.is_damage() && changed.contains(&key), "seed {seed}, {key:?}: {error}");
+                }
+            }
+        }
+        drop(snapshot);
         repair_tables(&node, &replica);
         assert!(node.store.damaged_tables().is_empty());
         assert_eq!(node.contents(), contents_after(entries + 5), "seed {seed}");

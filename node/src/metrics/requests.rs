@@ -90,7 +90,7 @@ replies!(AdminResponse, kind_of_error:
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
-    SnapshotPages Moved Facts SnapshotChecksum Value Versions);
+    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

@@ -11,15 +11,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_lsm::compaction::KeyRange;
 use kv_lsm::{ExportRecord, StoreError, TableDamage, VersionList};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::node::RaftNode;
-use super::peer::wire::{VersionRange, WireRecord};
+use super::peer::wire::{EntryOutcome, VersionRange, WireRecord};
+use super::storage::Undecided;
 
 /// Maximum time in which a member must answer, while bytes move.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 /// Time after a failed repair in which it is not tried again.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two rounds of questions to all members.
+const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two repairs in the background.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum length of the keys and short values that a table has lost, in bytes.
@@ -150,6 +154,43 @@ impl RaftNode {
             }
         }
         None
+    }
+
+    /// Asks the other members about log entries with checks whose keys are damaged here. Runs until aborted.
+    pub(super) async fn decide_checks(self, mut undecided: mpsc::UnboundedReceiver<Undecided>) {
+        while let Some((index, answer)) = undecided.recv().await {
+            // Without an answer, the node stops: it must not guess.
+            if let Some(refused_by) = self.decide(index).await {
+                _ = answer.send(refused_by);
+            }
+        }
+        // The state machine has ended.
+        std::future::pending().await
+    }
+
+    /// Asks until a member knows how the entry was applied. Returns `None` if no member can know.
+    async fn decide(&self, index: u64) -> Option<Option<u32>> {
+        loop {
+            let mut unaware = 0;
+            for id in self.others() {
+                let asking = self
+                    .control_connection(id)
+                    .call(ANSWER_DEADLINE, |peer, context, from| async move {
+                        peer.outcome(context, from, index).await
+                    })
+                    .await;
+                match asking {
+                    Ok(Some(EntryOutcome::Done)) => return Some(None),
+                    Ok(Some(EntryOutcome::RefusedBy(check))) => return Some(Some(check)),
+                    Ok(None) => unaware += 1,
+                    Err(error) => tracing::debug!(%error, id, index, "no outcome of an entry"),
+                }
+            }
+            if unaware == self.others().count() {
+                return None;
+            }
+            sleep(ASK_INTERVAL).await;
+        }
     }
 
     /// Repairs damage that reads, scrubs and value GC have found. Runs until aborted.

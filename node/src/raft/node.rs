@@ -29,7 +29,7 @@ use super::node_clock::NodeClock;
 use super::peer::{Contacts, PeerConnection, Peers, ReportedBy, SnapshotReceiver};
 use super::restored::Comparison;
 use super::retention::{LeaderFirstEntry, PurgeFloor};
-use super::storage::StateMachine;
+use super::storage::{Outcomes, StateMachine};
 use super::types::{Command, TypeConfig, position};
 use crate::config::Address;
 use crate::disk::DiskGuard;
@@ -94,6 +94,7 @@ pub struct RaftNode {
     pub(super) joined: watch::Receiver<Option<Result<(), String>>>,
     /// See [`RaftNode::system_changes`].
     pub(super) system_changes: Arc<AtomicU64>,
+    pub(super) outcomes: Outcomes,
     pub(super) features: Features,
 }
 
@@ -264,6 +265,10 @@ impl RaftNode {
     /// Returns a connection of its own to a node that need not be a member.
     pub(super) fn separate_connection(&self, id: u64) -> PeerConnection {
         self.peers.separate(id)
+    }
+
+    pub(super) fn outcomes(&self) -> &Outcomes {
+        &self.outcomes
     }
 
     pub(super) fn features(&self) -> &Features {

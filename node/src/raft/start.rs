@@ -147,7 +147,8 @@ impl RaftNode {
         let comparison = Comparison::new(&store);
         let log = LogStore::new(store.clone());
         let pending_purge = log.pending_purge().clone();
-        let state_machine = StateMachine::new(store.clone());
+        let (state_machine, undecided) = StateMachine::new(store.clone());
+        let outcomes = state_machine.outcomes().clone();
         let system_changes = state_machine.system_changes().clone();
         let starting =
             Raft::new(config.node_id, Arc::new(raft_config.validate()?), peers.clone(), log, state_machine);
@@ -198,6 +199,7 @@ impl RaftNode {
             joins: config.join.is_some(),
             joined,
             system_changes,
+            outcomes,
             features,
         };
         // `is_initialized` is true if the log has an entry or a vote, so this is a restart.
@@ -244,6 +246,7 @@ impl RaftNode {
                 node.clone().find_members(search_addresses),
             ),
             tasks::spawn_vital("the watch on features", on_fatal, node.clone().watch_features()),
+            tasks::spawn_vital("the decision on checks", on_fatal, node.clone().decide_checks(undecided)),
             tasks::spawn_vital("the repair of damage", on_fatal, node.clone().repair_in_background()),
         ];
         node.workers.lock().extend(workers.map(|worker| worker.abort_handle()));

@@ -1,6 +1,7 @@
 //! Log storage and state machine for openraft, on kv-vlog and kv-lsm. One writer stores votes, truncations and entries in
 //! order. Applied entries contain pointers instead of large values.
 
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{LogTime, StateExport, StateImport, Store, StoreError};
+use kv_lsm::{LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
 use kv_vfs::planted_bug;
 use kv_vlog::{Entry, Op, Payload, Position, Vlog, VlogError};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
@@ -20,7 +21,7 @@ use openraft::storage::{
 };
 use openraft::{OptionalSend, RaftSnapshotBuilder, StoredMembership};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::types::{
     RaftEntry, RaftLogId, RaftVote, StoredRaftMembership, TypeConfig, decode_stored_membership,
@@ -221,7 +222,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<RaftLogId>> {
-        let Some(index) = self.log().committed_next().checked_sub(1) else { return Ok(None) };
+        // openraft applies committed entries before it answers to other members. But an entry can wait for their help, if
+        // the key of a check is damaged. So report only what is applied: the leader then says what is committed.
+        let committed = self.log().committed_next().checked_sub(1);
+        let Some((committed, applied)) = committed.zip(self.store.applied()) else { return Ok(None) };
+        let index = committed.min(applied.index);
         // For a range of one entry, `term_starts` returns the position of this entry.
         Ok(self.log().term_starts(index, index).first().copied().map(log_id))
     }
@@ -286,17 +291,83 @@ pub(crate) enum SnapshotData {
     Received(Box<StateImport>, LogTime),
 }
 
+/// Outcomes of the last log entries with checks, for a member that cannot read the key of a check. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outcomes(Arc<Mutex<VecDeque<(u64, Option<u32>)>>>);
+
+impl Outcomes {
+    /// Number of outcomes that are remembered.
+    const MAX: usize = 1 << 16;
+
+    /// Returns the number of the check that has refused the entry `index`, if any. The outer `None`: not known any more.
+    pub(super) fn of(&self, index: u64) -> Option<Option<u32>> {
+        let outcomes = self.0.lock();
+        let found = outcomes.binary_search_by_key(&index, |(index, _)| *index);
+        found.ok().and_then(|at| outcomes.get(at)).map(|(_, refused_by)| *refused_by)
+    }
+
+    fn add(&self, index: u64, outcome: WriteOutcome) {
+        let refused_by = match outcome {
+            WriteOutcome::Refused { check, .. } => Some(check),
+            // It was applied before.
+            WriteOutcome::Nothing => return,
+            WriteOutcome::Done { .. } => None,
+        };
+        let mut outcomes = self.0.lock();
+        if outcomes.len() == Self::MAX {
+            outcomes.pop_front();
+        }
+        outcomes.push_back((index, refused_by));
+    }
+}
+
+/// Asks how the other members have applied the log entry with this index. Its answer is the number of the check that has
+/// refused the entry, if any. It is dropped if nobody knows.
+pub(super) type Undecided = (u64, oneshot::Sender<Option<u32>>);
+
 /// State machine for openraft.
 #[derive(Clone, Debug)]
 pub(crate) struct StateMachine {
     store: Arc<Store>,
+    outcomes: Outcomes,
+    undecided: mpsc::UnboundedSender<Undecided>,
     /// Number of changes of keys that are reserved for the system.
     system_changes: Arc<AtomicU64>,
 }
 
 impl StateMachine {
-    pub(crate) fn new(store: Arc<Store>) -> Self {
-        Self { store, system_changes: Arc::default() }
+    /// Returns the state machine, and its questions to other members.
+    pub(super) fn new(store: Arc<Store>) -> (Self, mpsc::UnboundedReceiver<Undecided>) {
+        let (undecided, questions) = mpsc::unbounded_channel();
+        (Self { store, outcomes: Outcomes::default(), undecided, system_changes: Arc::default() }, questions)
+    }
+
+    pub(super) fn outcomes(&self) -> &Outcomes {
+        &self.outcomes
+    }
+
+    /// Applies an entry on a thread that may wait. If a check names a damaged key, waits until another member says whether
+    /// the check holds.
+    async fn apply_slowly(&self, entry: Entry) -> io::Result<WriteOutcome> {
+        let (store, checked) = (self.store.clone(), entry.clone());
+        let applying = crate::tasks::run_blocking(move || {
+            let checks = checked.payload.ops().iter().filter(|op| matches!(op, Op::Check { .. }));
+            match store.can_read(checks.map(|op| &**op.key())) {
+                Err(error) if error.is_damage() => Err(error),
+                _ => Ok(store.apply(&checked)),
+            }
+        });
+        let damage = match applying.await.map_err(io::Error::other)? {
+            Ok(applied) => return applied.map_err(store_error),
+            Err(damage) => damage,
+        };
+        tracing::warn!(%damage, index = entry.at.index, "another node must say whether a condition holds");
+        let (answer, answered) = oneshot::channel();
+        let asked = self.undecided.send((entry.at.index, answer)).is_ok();
+        let Some(refused_by) = answered.await.ok().filter(|_| asked) else { return Err(store_error(damage)) };
+        let store = self.store.clone();
+        let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, refused_by));
+        applying.await.map_err(io::Error::other)?.map_err(store_error)
     }
 
     /// Returns the counter of changes of keys that are reserved for the system. Once the counter has
@@ -343,18 +414,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let entry = to_vlog_entry(entry)?;
+            let has_checks = entry.payload.ops().iter().any(|op| matches!(op, Op::Check { .. }));
+            let index = entry.at.index;
             let has_system_key = entry.payload.ops().iter().any(|op| op.key().starts_with(RESERVED_PREFIX));
             let applied = match self.store.try_apply(&entry) {
                 Ok(Some(applied)) => applied,
                 // Applying this entry has to wait for a flush or read from disk, so it must not block the
                 // async runtime.
-                Ok(None) => {
-                    let store = self.store.clone();
-                    let applying = crate::tasks::run_blocking(move || store.apply(&entry));
-                    applying.await.map_err(io::Error::other)?.map_err(store_error)?
-                }
+                Ok(None) => self.apply_slowly(entry).await?,
                 Err(error) => return Err(store_error(error)),
             };
+            if has_checks {
+                self.outcomes.add(index, applied);
+            }
             if has_system_key {
                 self.system_changes.fetch_add(1, Ordering::Release);
             }

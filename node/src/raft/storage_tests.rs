@@ -103,7 +103,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, StoppedOnDrop> for Builder
         &self,
     ) -> Result<(StoppedOnDrop, LogStore, StateMachine), openraft::StorageError<TypeConfig>> {
         let store = new_store();
-        Ok((StoppedOnDrop(store.clone()), LogStore::new(store.clone()), StateMachine::new(store)))
+        Ok((StoppedOnDrop(store.clone()), LogStore::new(store.clone()), StateMachine::new(store).0))
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use kv_client::Client;
+use kv_client::{CasOutcome, Client, Expect};
 use kv_tests::{Cluster, files, next_node, number_from_env, programs};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -103,5 +103,44 @@ async fn flipped_bits_are_repaired_before_clients_notice() {
     eprintln!("repaired after {:?}", began.elapsed());
     stop.cancel();
     eprintln!("{} reads", reading.await.unwrap());
+    cluster.terminate_as_equals().await;
+}
+
+/// Catches: a follower that stops for ever, because it cannot read the key of a condition; a follower that decides by
+/// itself, and then differs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(dir.path(), &programs().kvnode).setting("engine.block_cache_bytes", 0);
+    let mut cluster = cluster.start();
+    let client = cluster.client();
+    let keys: Vec<String> = (0..KEYS).map(|number| format!("{number:05}")).collect();
+    let revisions = join_all(keys.iter().map(async |key| client.put(key, "first").await.unwrap())).await;
+    let ill = next_node(cluster.leader().await);
+    block_in_place(|| cluster.nodes[&ill].kvadmin(["flush"])).expect_code(0);
+    let data_dir = cluster.data_dir(ill);
+    for name in files::names(&data_dir).iter().filter(|name| name.ends_with(".sst")) {
+        let table = data_dir.join(name);
+        // The data blocks come first.
+        let data_bytes = files::read(&table).len() as u64 / 2;
+        (0..data_bytes).step_by(1_000).for_each(|offset| files::flip_bit(&table, offset));
+    }
+    let change = async |number: usize| {
+        let wrong = client.compare_and_set(&keys[number], Expect::Absent, "wrong").await.unwrap();
+        assert!(matches!(wrong, CasOutcome::Conflict { .. }), "{wrong:?}");
+        let right = Expect::Revision(revisions[number]);
+        let changed = client.compare_and_set(&keys[number], right, "second").await.unwrap();
+        assert!(matches!(changed, CasOutcome::Done { .. }), "{changed:?}");
+    };
+    join_all((0..keys.len() / 2).map(change)).await;
+    // After its restart, the node reads the same conditions from its log.
+    block_in_place(|| {
+        cluster.kill(ill);
+        cluster.launch(ill);
+    });
+    join_all((keys.len() / 2..keys.len()).map(change)).await;
+    let asked = cluster.nodes[&ill].process.stderr().matches("another node must say").count();
+    assert!(asked > 0, "the node could read all keys");
+    block_in_place(|| cluster.nodes[&ill].kvadmin(["--timeout", "5m", "scrub", "run"])).expect_code(0);
     cluster.terminate_as_equals().await;
 }

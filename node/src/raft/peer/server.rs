@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use super::network::Turns;
 use super::wire::{
-    Answer, AppendEntries, AppendEntriesReply, Declined, Peer, RequestVote, RequestVoteReply, SnapshotBegun,
-    SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage, VersionRange, WireEntry,
-    WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
+    Answer, AppendEntries, AppendEntriesReply, Declined, EntryOutcome, Peer, RequestVote, RequestVoteReply,
+    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage, VersionRange,
+    WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
 };
 use crate::raft::admission::Admission;
 use crate::raft::identity::{Envelope, MessageRefusal};
@@ -350,6 +350,17 @@ impl Peer for PeerService {
                 crate::tasks::run_blocking(move || store.list_versions(&range, VERSION_PAGE_BYTES)).await;
             let listed = listing.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
             Ok(listed.into())
+        };
+        self.answer(envelope, reading).await
+    }
+
+    async fn outcome(self, _: Context, envelope: Envelope, index: u64) -> Answer<Option<EntryOutcome>> {
+        let node = self.node.clone();
+        let reading = async {
+            node.wait_applied(index).await.map_err(|error| error.to_string())?;
+            let outcome =
+                |refused_by: Option<u32>| refused_by.map_or(EntryOutcome::Done, EntryOutcome::RefusedBy);
+            Ok(node.outcomes().of(index).map(outcome))
         };
         self.answer(envelope, reading).await
     }

@@ -156,6 +156,18 @@ pub trait Peer {
     /// Returns the newest version of each key in a range. The sender has lost some of them. Nodes of commit 9768bfed do
     /// not support this call.
     async fn versions(envelope: Envelope, range: VersionRange) -> Answer<VersionPage>;
+    /// Returns how this node has applied a recent log entry with checks. `None`: not known any more. Nodes of commit
+    /// 9768bfed do not support this call.
+    async fn outcome(envelope: Envelope, index: u64) -> Answer<Option<EntryOutcome>>;
+}
+
+/// How a log entry with checks was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EntryOutcome {
+    /// All checks held.
+    Done,
+    /// The check with this number did not hold.
+    RefusedBy(u32),
 }
 
 /// Range of keys of which a node has lost versions.

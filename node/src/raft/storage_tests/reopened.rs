@@ -106,7 +106,7 @@ impl ReopenedNode {
     }
 
     fn machine(&self) -> StateMachine {
-        StateMachine::new(self.store())
+        StateMachine::new(self.store()).0
     }
 
     /// Runs `call`. The log's writer only works while `call` waits.

@@ -22,7 +22,7 @@ use super::{
     WirePayload, WirePosition, WireVote, pack_op,
 };
 use crate::raft::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
-use crate::raft::peer::wire::VersionRange;
+use crate::raft::peer::wire::{EntryOutcome, VersionRange};
 use crate::raft::peer::{CONTROL, ENTRIES, SNAPSHOTS};
 
 const BOOTSTRAP: BootstrapId = BootstrapId { cluster_id: [7; 16], number: 70_000 };
@@ -254,6 +254,7 @@ fn states() -> Vec<Sample> {
         request_of("facts", &PeerRequest::Facts { envelope }),
         request_of("value", &PeerRequest::Value { envelope, key: "k".into(), revision: 300 }),
         request_of("versions", &PeerRequest::Versions { envelope, range }),
+        request_of("outcome", &PeerRequest::Outcome { envelope, index: 300 }),
         reply_of("read index", &PeerResponse::ReadIndex(answer(Ok(Some(at(3, 300)))))),
         reply_of("read index, empty log", &PeerResponse::ReadIndex(answer(Ok(None)))),
         reply_of("read index, not the leader", &PeerResponse::ReadIndex(answer(Err(not_leader)))),
@@ -262,6 +263,7 @@ fn states() -> Vec<Sample> {
         reply_of("facts", &PeerResponse::Facts(answer(Bytes::from_static(b"{}")))),
         reply_of("value", &PeerResponse::Value(answer(None))),
         reply_of("versions", &PeerResponse::Versions(answer(versions.into()))),
+        reply_of("outcome", &PeerResponse::Outcome(answer(Some(EntryOutcome::RefusedBy(300))))),
     ]
 }
 
