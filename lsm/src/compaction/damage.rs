@@ -12,7 +12,7 @@ use crate::cursor::{Cursor, Gap, Position};
 use crate::key::{InternalValue, Seq, ValuePointer, compare};
 use crate::memtable::Memtable;
 use crate::store::view::Table;
-use crate::table::{GapCursor, TableError};
+use crate::table::{Filter, GapCursor, TableError};
 
 /// A damaged table, and the ranges of keys of which it has lost versions.
 #[derive(Clone, Debug)]
@@ -68,9 +68,7 @@ impl TableDamage {
         let ranges: RangeSet = self.gaps.iter().map(within_table).collect();
         ranges.into_ranges()
     }
-}
 
-impl TableDamage {
     /// Returns true if the table may have lost a version of the key.
     pub(super) fn may_hold(&self, key: &[u8]) -> bool {
         let covers = |((from, _), gap): &(Position, Gap)| &**from <= key && key <= &*gap.until.0;
@@ -103,8 +101,9 @@ impl TableRepair {
         let intact =
             WithoutGaps { cursor: table, known: self.damage.gaps.clone(), table: self.damage.table.clone() };
         let (oldest, newest) = (self.damage.table.meta.seq_min, self.damage.table.meta.seq_max);
-        let gap = |key: &Vec<u8>| Gap { until: (key.clone(), 0), oldest, newest, keys: None };
-        let still_lost = LostKeys { gaps: self.still_lost.iter().map(gap).collect(), next: 0 };
+        // A stored gap begins directly after the version before it. The filter keeps the keys in between readable.
+        let gap = |key: &Vec<u8>| Gap { until: (key.clone(), 0), oldest, newest, keys: Filter::of_key(key) };
+        let still_lost = KeyGaps { gaps: self.still_lost.iter().map(gap).collect(), next: 0 };
         vec![Box::new(intact), Box::new(self.versions.cursor()), Box::new(still_lost)]
     }
 }
@@ -169,13 +168,13 @@ impl Cursor for WithoutGaps {
 
 /// Cursor over gaps, each of which covers all versions of one key.
 #[derive(Debug)]
-struct LostKeys {
+struct KeyGaps {
     /// In the order of their keys.
     gaps: Vec<Gap>,
     next: usize,
 }
 
-impl Cursor for LostKeys {
+impl Cursor for KeyGaps {
     fn seek_first(&mut self) -> Result<(), TableError> {
         self.next = 0;
         Ok(())

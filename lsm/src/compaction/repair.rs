@@ -102,9 +102,8 @@ impl Store {
     /// damage, from replicas that have applied all entries of this table.
     ///
     /// # Errors
-    /// [`StoreError::Cancelled`] if this store has not applied all listed entries yet, or a snapshot is too old: try again
-    /// later. Damage in a table with newer
-    /// versions, which must be repaired first; a failed read.
+    /// [`StoreError::Cancelled`] if this store has not applied all listed entries yet, or a snapshot is too old: try
+    /// again later. Damage in a table with newer versions, which must be repaired first; a failed read.
     pub fn plan_repair(&self, damage: TableDamage, lists: &[VersionList]) -> Result<TableRepair, StoreError> {
         let (seq_min, seq_max) = (damage.table.meta.seq_min, damage.table.meta.seq_max);
         let at = lists.iter().map(|list| list.at).max().unwrap_or_default();
@@ -142,7 +141,9 @@ impl Store {
         // The others were lost in older tables.
         listed.retain(|_, version| (seq_min..=seq_max).contains(&version.seq));
         let restores_nothing = listed.is_empty() && versions.is_empty();
-        let is_repaired = damage.gaps.iter().all(|((from, _), gap)| *from == gap.until.0);
+        // An earlier repair has left these gaps, and another one would leave them again.
+        let is_repaired = damage.table.reader.properties().gaps > 0
+            && damage.gaps.iter().all(|(_, gap)| still_lost.binary_search(&gap.until.0).is_ok());
         if !still_lost.is_empty() && restores_nothing && is_repaired {
             return Err(StoreError::Cancelled("a snapshot may still see lost versions of a table".into()));
         }
@@ -197,7 +198,8 @@ impl Store {
     /// Writes the table anew. Waits for a compaction worker.
     ///
     /// # Errors
-    /// [`StoreError::Cancelled`] if another compaction has changed the table: try again. [`StoreError::Invalid`] if values are [missing](TableRepair::without_value).
+    /// [`StoreError::Cancelled`] if another compaction has changed the table: try again.
+    /// [`StoreError::Invalid`] if values are [missing](TableRepair::without_value).
     pub fn repair_table(&self, repair: TableRepair) -> Result<(), StoreError> {
         if !repair.without_value.is_empty() {
             return Err(StoreError::Invalid("values of lost versions are missing".into()));

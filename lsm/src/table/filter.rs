@@ -80,6 +80,13 @@ impl Filter {
         (is_length_valid && (1..=PROBES_MAX).contains(&probes)).then_some(Self { probes, bits, map })
     }
 
+    /// Returns a filter that contains this key, and hardly any other.
+    pub(crate) fn of_key(key: &[u8]) -> Option<Self> {
+        let mut builder = FilterBuilder::default();
+        builder.add(key);
+        Self::parse(builder.build(0.0).into())
+    }
+
     /// Encodes the filter.
     pub(super) fn encode(&self) -> Vec<u8> {
         [&[self.probes][..], &self.bits.to_le_bytes(), &self.map].concat()

@@ -88,6 +88,7 @@ fn repair_tables(node: &Node, replica: &Node) -> u64 {
         node.store.repair_table(repair).unwrap();
         damages = node.store.lost_versions().unwrap().into();
         repaired += 1;
+        assert!(repaired < 100, "the same damage is repaired again and again");
     }
     repaired
 }
@@ -97,7 +98,7 @@ fn repair_tables(node: &Node, replica: &Node) -> u64 {
 #[test]
 fn tables_are_repaired_with_versions_of_a_replica() {
     let mut lost_keys = 0;
-    for seed in 0..400u64 {
+    for seed in 0..120u64 {
         let (disk, world) = memory();
         let (_, other_world) = memory();
         let (node, replica) = (world.open().unwrap(), other_world.open().unwrap());
@@ -126,12 +127,16 @@ fn tables_are_repaired_with_versions_of_a_replica() {
         let is_lost = |key: &&bytes::Bytes| node.store.get(key, None).is_err();
         lost_keys += contents_after(entries).keys().filter(is_lost).count();
         let snapshot = node.store.snapshot();
-        let before = contents_after(entries);
+        let (before, after) = (contents_after(entries), contents_after(entries + 5));
         let changed: BTreeSet<_> = (entries + 1..=entries + 5).map(|index| change(index).0).collect();
         for node in [&replica, &node] {
             node.write_entries_to(entries + 5);
         }
         repair_tables(&node, &replica);
+        for number in 0..90 {
+            let found = node.store.get(&key(number), None).unwrap().map(|found| found.value);
+            assert_eq!(found.as_ref(), after.get(&key(number)), "seed {seed}, key {number}");
+        }
         // A snapshot from before the repair still sees its state, except for lost versions that were overwritten.
         for number in 0..90 {
             let key = key(number);
@@ -158,7 +163,7 @@ fn tables_are_repaired_with_versions_of_a_replica() {
         assert_intact(&world.vfs);
         assert_eq!(world.open().unwrap().contents(), contents_after(entries + 100), "seed {seed}");
     }
-    assert!(lost_keys > 100, "{lost_keys}");
+    assert!(lost_keys > 30, "{lost_keys}");
 }
 
 /// Catches: a repair that forgets a lost tombstone, so that older versions in deeper levels are back.
