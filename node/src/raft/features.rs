@@ -73,14 +73,18 @@ impl Features {
     /// # Errors
     /// This version does not support one of them.
     pub(super) async fn open(store: &Arc<Store>, supported: &'static [Feature]) -> anyhow::Result<Self> {
-        let names = read_names(store).await.map_err(anyhow::Error::msg)?;
+        let (names, changes) = match read_names(store).await {
+            // Only a running node can repair the table. No count of changes has this value, so `update` reads again.
+            Err(error) if error.is_damage() => (BTreeSet::new(), u64::MAX),
+            names => (names?, 0),
+        };
         if let Some(unknown) = names.iter().find(|name| !supported.iter().any(|known| known.name == **name)) {
             anyhow::bail!(
                 "the cluster uses the feature `{unknown}`, which this version of kvnode does not have: install the \
                  version that the other nodes run"
             );
         }
-        let on = Mutex::new(SwitchedOn { names, changes: 0 });
+        let on = Mutex::new(SwitchedOn { names, changes });
         Ok(Self(Arc::new(Inner { supported, on, told: Mutex::default() })))
     }
 
@@ -89,7 +93,7 @@ impl Features {
         if self.0.on.lock().changes == changes {
             return Ok(());
         }
-        let names = read_names(store).await?;
+        let names = read_names(store).await.map_err(|error| error.to_string())?;
         *self.0.on.lock() = SwitchedOn { names, changes };
         Ok(())
     }
@@ -132,7 +136,7 @@ impl Features {
     }
 }
 
-async fn read_names(store: &Arc<Store>) -> Result<BTreeSet<String>, String> {
+async fn read_names(store: &Arc<Store>) -> Result<BTreeSet<String>, StoreError> {
     let store = store.clone();
     let read = move || {
         let mut names = BTreeSet::new();
@@ -142,8 +146,7 @@ async fn read_names(store: &Arc<Store>) -> Result<BTreeSet<String>, String> {
         }
         Ok::<_, StoreError>(names)
     };
-    let names = crate::tasks::run_blocking(read).await.map_err(|panic| panic.to_string())?;
-    names.map_err(|error| error.to_string())
+    crate::tasks::run_blocking(read).await.map_err(std::io::Error::other)?
 }
 
 /// Maximum length of the document in bytes. Today's documents have at most a few KiB.

@@ -157,7 +157,7 @@ impl RaftNode {
     }
 
     /// Asks the other members about log entries with checks whose keys are damaged here. Runs until aborted.
-    pub(super) async fn decide_checks(self, mut undecided: mpsc::UnboundedReceiver<Undecided>) {
+    pub(super) async fn decide_checks(self, mut undecided: mpsc::Receiver<Undecided>) {
         while let Some((index, answer)) = undecided.recv().await {
             // Without an answer, the node stops: it must not guess.
             if let Some(refused_by) = self.decide(index).await {

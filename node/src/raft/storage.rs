@@ -66,11 +66,14 @@ impl PendingPurge {
 pub(crate) struct LogStore {
     store: Arc<Store>,
     pending_purge: PendingPurge,
+    /// Commit index at the start. openraft may know a lower one: see [`LogStore::read_committed`].
+    committed_at_start: u64,
 }
 
 impl LogStore {
     pub(crate) fn new(store: Arc<Store>) -> Self {
-        Self { store, pending_purge: PendingPurge::default() }
+        let committed_at_start = store.log().committed_next();
+        Self { store, pending_purge: PendingPurge::default(), committed_at_start }
     }
 
     /// Returns the purge that the store has still to do.
@@ -250,7 +253,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<RaftLogId>) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
-        let next = last.map_or(0, |last| last.index() + 1);
+        // Before openraft installs a snapshot, it truncates all entries that it does not know to be committed.
+        let next = last.map_or(0, |last| last.index() + 1).max(self.committed_at_start);
         self.log().truncate(next, Box::new(move |result| drop(done.send(result)))).map_err(log_error)?;
         wait(durable).await
     }
@@ -330,15 +334,16 @@ pub(super) type Undecided = (u64, oneshot::Sender<Option<u32>>);
 pub(crate) struct StateMachine {
     store: Arc<Store>,
     outcomes: Outcomes,
-    undecided: mpsc::UnboundedSender<Undecided>,
+    undecided: mpsc::Sender<Undecided>,
     /// Number of changes of keys that are reserved for the system.
     system_changes: Arc<AtomicU64>,
 }
 
 impl StateMachine {
     /// Returns the state machine, and its questions to other members.
-    pub(super) fn new(store: Arc<Store>) -> (Self, mpsc::UnboundedReceiver<Undecided>) {
-        let (undecided, questions) = mpsc::unbounded_channel();
+    pub(super) fn new(store: Arc<Store>) -> (Self, mpsc::Receiver<Undecided>) {
+        // Entries are applied one after the other, so there is at most one question.
+        let (undecided, questions) = mpsc::channel(1);
         (Self { store, outcomes: Outcomes::default(), undecided, system_changes: Arc::default() }, questions)
     }
 
@@ -363,7 +368,7 @@ impl StateMachine {
         };
         tracing::warn!(%damage, index = entry.at.index, "another node must say whether a condition holds");
         let (answer, answered) = oneshot::channel();
-        let asked = self.undecided.send((entry.at.index, answer)).is_ok();
+        let asked = self.undecided.send((entry.at.index, answer)).await.is_ok();
         let Some(refused_by) = answered.await.ok().filter(|_| asked) else { return Err(store_error(damage)) };
         let store = self.store.clone();
         let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, refused_by));
@@ -517,6 +522,23 @@ mod tests {
         assert!(log.limited_get_log_entries(0, 2).await.unwrap().is_empty());
         assert_eq!(log.limited_get_log_entries(1, 2).await.unwrap().len(), 1);
         store.close().unwrap();
+    }
+
+    /// Catches: a panic when a snapshot arrives after a restart, while committed entries still wait to be applied.
+    #[tokio::test]
+    async fn entries_that_were_committed_before_the_start_are_not_truncated() {
+        let store = new_store();
+        let at = |index| Position { term: 1, index };
+        let entries = [0, 1, 2].map(|n| Entry { at: at(n), time: 0, payload: Payload::Blank });
+        store.log().append(entries.to_vec(), Box::new(|_| {})).unwrap();
+        store.log().set_committed(2);
+        store.apply(&entries[0]).unwrap();
+        let mut log = LogStore::new(store.clone());
+        let committed = log.read_committed().await.unwrap();
+        assert_eq!(committed, Some(log_id(at(0))));
+        log.truncate_after(committed).await.unwrap();
+        assert_eq!(store.log().state().last, Some(at(1)));
+        store.stop();
     }
 
     #[test]
