@@ -169,7 +169,7 @@ pub use read::values::{Found, ScanItem, ScanRange, ScanStep, ValueCacheStats};
 pub use store::{
     DiskSpace, Environment, ExportRecord, ExportValue, ExportedFile, FilesExport, LevelStats, PinOwner,
     PinnedFile, ReadStats, SegmentInfo, StallStats, StateExport, StateImport, Stats, Store, StoreIdentity,
-    StoredFile, Verification, WriteOutcome, WriteStats, list_segments, verify_segment,
+    VerifiableFile, Verification, WriteOutcome, WriteStats, list_segments, verify_segment,
 };
 pub use table::CacheStats;
 

@@ -62,7 +62,7 @@ pub use stats::{
     DiskSpace, LevelStats, ReadStats, SegmentInfo, Stats, Verification, WriteStats, list_segments,
 };
 pub(crate) use tree::LsmTree;
-pub use verify::{StoredFile, verify_segment};
+pub use verify::{VerifiableFile, verify_segment};
 pub use view::{PinOwner, PinnedFile};
 
 /// A store of keys and values. The caller decides which log entries are committed, and applies them in order.

@@ -14,7 +14,7 @@ use crate::error::StoreError;
 
 /// A file that can be verified alone, by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum StoredFile {
+pub enum VerifiableFile {
     /// The manifest in use, with the file that names it.
     Manifest,
     /// A table.
@@ -38,12 +38,12 @@ pub fn verify_segment(
 impl Store {
     /// Returns all files that [`Store::verify_file`] can verify now.
     #[must_use]
-    pub fn files(&self) -> Vec<StoredFile> {
+    pub fn files(&self) -> Vec<VerifiableFile> {
         let state = self.shared.manifest.state();
-        let tables = state.tables.keys().map(|table| StoredFile::Table(*table));
+        let tables = state.tables.keys().map(|table| VerifiableFile::Table(*table));
         let segments = state.segments.values().filter(|segment| !segment.remapped);
-        let segments = segments.map(|segment| StoredFile::Segment(segment.segment));
-        std::iter::once(StoredFile::Manifest).chain(tables).chain(segments).collect()
+        let segments = segments.map(|segment| VerifiableFile::Segment(segment.segment));
+        std::iter::once(VerifiableFile::Manifest).chain(tables).chain(segments).collect()
     }
 
     /// Reads a file from the disk, and checks it. Returns the number of bytes; 0 if the file is obsolete. A damaged
@@ -52,16 +52,16 @@ impl Store {
     ///
     /// # Errors
     /// The first damage; a failed read.
-    pub fn verify_file(&self, file: StoredFile) -> Result<u64, StoreError> {
+    pub fn verify_file(&self, file: VerifiableFile) -> Result<u64, StoreError> {
         match file {
-            StoredFile::Manifest => self.shared.manifest.verify(),
-            StoredFile::Table(id) => {
+            VerifiableFile::Manifest => self.shared.manifest.verify(),
+            VerifiableFile::Table(id) => {
                 let view = self.shared.tree.view();
                 let Some(table) = view.tables.iter().find(|table| table.meta.id == id) else { return Ok(0) };
                 table.reader.verify_on_disk()?;
                 Ok(table.meta.bytes)
             }
-            StoredFile::Segment(number) => {
+            VerifiableFile::Segment(number) => {
                 let segment = self.shared.manifest.with_state(|state| state.segments.get(&number).cloned());
                 segment.map_or(Ok(0), |segment| Ok(self.verify_segment(&segment)?.bytes))
             }

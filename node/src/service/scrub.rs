@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::ScrubReport;
-use kv_lsm::{StoreError, StoredFile};
+use kv_lsm::{StoreError, VerifiableFile};
 use kv_vfs::Clock;
 use tokio::time::{Instant, sleep};
 
@@ -46,11 +46,11 @@ pub async fn scrub_in_background(shared: Arc<Shared>, clock: Arc<dyn Clock>, day
 
 /// Returns true if the turn of the file has come in the last `elapsed`. Each file has its turn at a fixed moment of
 /// each period, so nothing must be remembered over a restart.
-fn is_due(file: StoredFile, now: Duration, elapsed: Duration, period: Duration) -> bool {
+fn is_due(file: VerifiableFile, now: Duration, elapsed: Duration, period: Duration) -> bool {
     let (kind, number) = match file {
-        StoredFile::Manifest => (0, 0),
-        StoredFile::Table(number) => (1, number),
-        StoredFile::Segment(number) => (2, number),
+        VerifiableFile::Manifest => (0, 0),
+        VerifiableFile::Table(number) => (1, number),
+        VerifiableFile::Segment(number) => (2, number),
     };
     let in_period = |millis: u128| millis % period.as_millis().max(1);
     let turn = in_period(u128::from(xxhash_rust::xxh3::xxh3_64_with_seed(&u64::to_le_bytes(number), kind)));
@@ -83,7 +83,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<ScrubReport, KvError> {
 
 impl Shared {
     /// Counts a verified file. Returns true if it is damaged.
-    fn note_verified(&self, file: StoredFile, verified: Result<u64, StoreError>) -> bool {
+    fn note_verified(&self, file: VerifiableFile, verified: Result<u64, StoreError>) -> bool {
         let mut scrubbed = self.scrubbed.lock();
         match verified {
             Ok(bytes) => {
@@ -120,7 +120,8 @@ mod tests {
     #[test]
     fn each_file_has_one_turn_in_a_period() {
         let (period, step) = (DAY * 14, Duration::from_secs(61));
-        let files: Vec<_> = (0..500).flat_map(|n| [StoredFile::Table(n), StoredFile::Segment(n)]).collect();
+        let files: Vec<_> =
+            (0..500).flat_map(|n| [VerifiableFile::Table(n), VerifiableFile::Segment(n)]).collect();
         let mut turns = vec![0; files.len()];
         let (mut now, mut busiest) = (Duration::from_millis(1_700_000_000_123), 0);
         let end = now + period;

@@ -84,6 +84,8 @@ const KVADMIN: &[&str] = &[
     "backup prune URL --keep 1",
     "restore URL --data-dir D --at BACKUP --node-id 1",
     "find KEY --data-dir D",
+    "scrub status",
+    "scrub run",
     "support-bundle --out F",
     "completions bash",
     "man-pages DIR",

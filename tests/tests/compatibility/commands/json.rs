@@ -75,6 +75,8 @@ const SCRIPT: &[&str] = &[
     "backup verify {dir}/backups",
     "backup prune {dir}/backups --keep 1",
     "restore {dir}/backups --data-dir {dir}/restored",
+    "scrub run",
+    "scrub status",
     "support-bundle --out {dir}/support.json",
     "cluster add-node 2 {mock} --learner",
     "cluster replace-node 2 3 {mock} --dry-run",
