@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use kv_manifest::ManifestError;
 use kv_vlog::VlogError;
 
@@ -63,6 +64,18 @@ pub enum StoreError {
     /// The operating system returned an error.
     #[error(transparent)]
     Io(#[from] io::Error),
+    /// A condition of a write does not hold. Nothing was written.
+    #[error("nothing was written: {}", refusal_reason(key, *current))]
+    Refused {
+        /// Key of the first condition that does not hold.
+        key: Bytes,
+        /// Current revision of the key; `None`: the key does not exist.
+        current: Option<u64>,
+    },
+    /// [`Db::close`](crate::Db::close) was called on another handle of the database. A write that ran at the same
+    /// time may have taken effect.
+    #[error("the database is closed: drop its handles, then open it again")]
+    Closed,
 }
 
 impl StoreError {
@@ -89,6 +102,8 @@ impl StoreError {
             | StoreError::Cancelled(_)
             | StoreError::NoRoom { .. }
             | StoreError::Poisoned { .. }
+            | StoreError::Refused { .. }
+            | StoreError::Closed
             | StoreError::Io(_) => false,
         }
     }
@@ -105,6 +120,23 @@ impl StoreError {
         };
         kv_vfs::is_full(io_error)
     }
+}
+
+/// Bytes of a key that an error shows.
+const KEY_SHOWN_BYTES: usize = 64;
+
+/// Returns the beginning of a key as text, in quotes.
+pub(crate) fn quoted(key: &[u8]) -> String {
+    match key.split_at_checked(KEY_SHOWN_BYTES) {
+        Some((start, [_, ..])) => format!("\"{}\"...", start.escape_ascii()),
+        _ => format!("\"{}\"", key.escape_ascii()),
+    }
+}
+
+/// Returns the reason of [`StoreError::Refused`].
+fn refusal_reason(key: &[u8], current: Option<u64>) -> String {
+    let state = current.map_or("does not exist".into(), |revision| format!("has the revision {revision}"));
+    format!("the condition on the key {} does not hold, because the key {state}", quoted(key))
 }
 
 /// Returns the reason of [`StoreError::NotFlushed`].

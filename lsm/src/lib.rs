@@ -128,6 +128,7 @@ pub mod cursor;
 mod db;
 mod error;
 pub mod gc;
+mod input;
 pub mod key;
 mod log_clock;
 pub mod memtable;
@@ -149,16 +150,24 @@ pub mod restore {
     pub use crate::repair::{Restored, make_independent, open_copy};
 }
 
+/// A value with its revision and expiry, under the name that the client of a cluster has for it.
+pub type Value = Found;
+/// Number of a write. Later writes have higher revisions.
+pub type Revision = key::Seq;
+
+pub use bytes::Bytes;
 pub use compaction::damage::{TableDamage, TableRepair};
 pub use compaction::jobs::CompactionStats;
 pub use compaction::repair::{ListedVersion, VersionList};
-pub use db::{Db, Durability, WriteBatch};
+pub use db::{Db, DbBatch as Batch, Durability, WriteBatch};
 pub use error::StoreError;
 pub use gc::job::GcJob;
 pub use gc::repairs::DamagedValue;
 pub use gc::state::{GcStats, PointerRewriter};
 pub use gc::worker::{GcReport, GcRun};
-pub use kv_vlog::{Compression, Expect, Expiry, LogTime};
+pub use input::{AsDirectory, AsKey, IntoValue, KeyBounds};
+pub use kv_manifest::{ManifestError, ManifestState, SegmentMeta, SegmentRef, TableMeta};
+pub use kv_vlog::{Compression, Expect, Expiry, LogTime, OnFatal, Position, Verified, VlogError};
 pub use log_clock::{ClockOffsets, LogClock};
 pub use options::Options;
 pub use read::RangeSize;

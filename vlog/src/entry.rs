@@ -150,6 +150,15 @@ impl Op {
     }
 }
 
+impl Expect {
+    /// Returns [`Expect::Seq`], under the name that the client of a cluster has for it.
+    #[expect(non_snake_case, reason = "stands for a variant")]
+    #[must_use]
+    pub const fn Revision(revision: u64) -> Self {
+        Self::Seq(revision)
+    }
+}
+
 impl Payload {
     /// Returns true for an entry without operations, which only advances the log time.
     #[must_use]

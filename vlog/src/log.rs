@@ -446,6 +446,12 @@ impl Vlog {
         self.shared.inner.lock().check()
     }
 
+    /// Returns true if the log has stopped after a failure. A close does not count.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.shared.is_poisoned()
+    }
+
     /// Stops the log permanently, because its owner has failed. As after a failed write, nothing more is
     /// acknowledged. Does not call `on_fatal`.
     pub fn fail(&self, why: &str) {

@@ -1,7 +1,6 @@
 //! Maintenance of an embedded database.
 
 use std::ops::Range;
-use std::path::Path;
 
 use kv_manifest::TableMeta;
 
@@ -9,6 +8,7 @@ use super::Db;
 use crate::error::StoreError;
 use crate::gc::Priority;
 use crate::gc::worker::{GcReport, GcRun};
+use crate::input::AsDirectory;
 use crate::options::Options;
 use crate::read::values::{Found, ScanItem, ScanRange};
 use crate::store::{SegmentInfo, Stats, Verification};
@@ -19,7 +19,7 @@ impl Db {
     /// # Errors
     /// A write or a sync has failed: batched writes that were acknowledged may be lost.
     pub fn sync(&self) -> Result<(), StoreError> {
-        Ok(self.store.log().wait_durable()?)
+        self.while_open(|| Ok(self.store.log().wait_durable()?))
     }
 
     /// Writes all memtables to tables, which are durable on return.
@@ -28,7 +28,7 @@ impl Db {
     /// [`StoreError::NoRoom`] if the disk has no space for a table. The flush is repeated automatically, and
     /// the log keeps the entries until then.
     pub fn flush(&self) -> Result<(), StoreError> {
-        self.store.flush()
+        self.while_open(|| self.store.flush())
     }
 
     /// Returns the value of an item of a scan, or its bytes in `range`. A range that exceeds the value is cut at
@@ -47,17 +47,17 @@ impl Db {
     /// # let base = tempfile::tempdir()?;
     /// # let (dir, copy) = (base.path().join("data"), base.path().join("copy"));
     /// # let db = kv_lsm::Db::open(&dir, kv_lsm::Options::default())?;
-    /// db.put(b"key", "old")?;
+    /// db.put("key", "old")?;
     /// db.checkpoint(&copy)?;
-    /// db.put(b"key", "new")?;
+    /// db.put("key", "new")?;
     /// let copied = kv_lsm::Db::open(&copy, kv_lsm::Options::default())?;
-    /// assert_eq!(copied.get(b"key")?.unwrap().value, "old");
+    /// assert_eq!(copied.get("key")?.unwrap().value, "old");
     /// # copied.close()?;
     /// # db.close()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn checkpoint(&self, dir: &Path) -> Result<(), StoreError> {
-        self.store.checkpoint(dir)
+    pub fn checkpoint(&self, dir: impl AsDirectory) -> Result<(), StoreError> {
+        self.while_open(|| self.store.checkpoint(dir.as_ref()))
     }
 
     /// Flushes the memtables, then compacts the tables of a range into one level. This removes all
@@ -83,7 +83,7 @@ impl Db {
     /// See [`Db::flush`]. [`StoreError::NoRoom`] also if the disk has no space for the compaction.
     pub fn compact_range(&self, range: &ScanRange) -> Result<(), StoreError> {
         self.writer.expire_keys();
-        self.store.compact_range(range)
+        self.while_open(|| self.store.compact_range(range))
     }
 
     /// Reads and verifies all data on disk, without using the caches.
@@ -99,9 +99,9 @@ impl Db {
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
-    /// db.put(b"key", vec![1; 100_000])?;
+    /// db.put("key", vec![1; 100_000])?;
     /// db.flush()?;
-    /// db.get(b"key")?;
+    /// db.get("key")?;
     /// let stats = db.stats()?;
     /// assert_eq!((stats.written.user_bytes, stats.reads.gets), (100_003, 1));
     /// // Write, read and space amplification.
@@ -125,7 +125,7 @@ impl Db {
     /// # Errors
     /// Data is damaged, or a read or write fails. Files that were collected before stay collected.
     pub fn gc_run(&self) -> Result<Vec<GcRun>, StoreError> {
-        self.store.gc_run()
+        self.while_open(|| self.store.gc_run())
     }
 
     /// Pauses automatic garbage collection until [`Db::gc_resume`].

@@ -1,140 +1,18 @@
-//! Batches of writes that take effect together, and their path: append to the log, wait until the entry is as
-//! durable as requested, apply it to the memtable. Entries are applied in log order.
+//! Path of a write: append to the log, wait until the entry is as durable as requested, apply it to the memtable.
+//! Entries are applied in log order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use kv_vfs::{Clock, Latch, Step, Worker};
-use kv_vlog::{Appended, Expect, Expiry, LogTime, Op, OpValue, StoredValue};
+use kv_vlog::{Appended, LogTime, Op};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::StoreError;
-use crate::key::{MAX_KEY, check_not_reserved};
 use crate::log_clock::LogClock;
-use crate::options::Options;
 use crate::store::{Store, WriteOutcome};
-
-/// Point at which a write is acknowledged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Durability {
-    /// After the write is on disk. Concurrent writes share a sync.
-    #[default]
-    Sync,
-    /// After the write is in the memory of the log. The log writes this memory to disk when it has half a MiB,
-    /// when a caller waits for a sync, or after [`Options::batch_delay`]. A crash loses only the newest
-    /// writes: those since the start of the last complete sync, at most [`Options::waiting_bytes_max`] bytes.
-    Batched,
-}
-
-/// Changes and conditions that take effect together, or not at all.
-#[derive(Clone, Debug, Default)]
-pub struct WriteBatch {
-    checks: Vec<Op>,
-    changes: Vec<Change>,
-    durability: Durability,
-}
-
-#[derive(Clone, Debug)]
-enum Change {
-    /// Key and value.
-    Put(Bytes, Bytes),
-    /// Key, value, and the time after which the key expires.
-    PutWithTtl(Bytes, Bytes, Duration),
-    Delete(Bytes),
-}
-
-impl WriteBatch {
-    /// Sets a key. A batch that sets a key with the prefix [`RESERVED_PREFIX`](crate::key::RESERVED_PREFIX) is
-    /// refused as a whole.
-    pub fn put(&mut self, key: &[u8], value: impl Into<Bytes>) -> &mut Self {
-        self.changes.push(Change::Put(Bytes::copy_from_slice(key), value.into()));
-        self
-    }
-
-    /// Sets a key that expires after `time`, at most two seconds late. It never expires early, whatever the
-    /// wall clock does: log time decides, which counts real time. Compaction and value GC free the disk space of
-    /// expired values.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
-    /// let mut batch = kv_lsm::WriteBatch::default();
-    /// batch.put_with_ttl(b"session/7", "ann", Duration::from_secs(3600)).put(b"user/ann", "seen");
-    /// db.write(batch)?;
-    /// assert!(db.get(b"session/7")?.unwrap().expires.time().is_some());
-    /// # db.close()?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn put_with_ttl(&mut self, key: &[u8], value: impl Into<Bytes>, time: Duration) -> &mut Self {
-        self.changes.push(Change::PutWithTtl(Bytes::copy_from_slice(key), value.into(), time));
-        self
-    }
-
-    /// Deletes a key.
-    pub fn delete(&mut self, key: &[u8]) -> &mut Self {
-        self.changes.push(Change::Delete(Bytes::copy_from_slice(key)));
-        self
-    }
-
-    /// Adds a condition: the batch takes effect only if `expect` holds for the key just before the batch.
-    pub fn check(&mut self, key: &[u8], expect: Expect) -> &mut Self {
-        self.checks.push(Op::Check { key: Bytes::copy_from_slice(key), expect });
-        self
-    }
-
-    /// Sets when the write is acknowledged.
-    pub fn durability(&mut self, durability: Durability) -> &mut Self {
-        self.durability = durability;
-        self
-    }
-
-    /// Returns when the write is acknowledged.
-    pub(super) fn requested_durability(&self) -> Durability {
-        self.durability
-    }
-
-    /// Returns true if it has neither changes nor conditions.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.checks.is_empty() && self.changes.is_empty()
-    }
-
-    /// Returns the conditions, then the changes. `now` returns the log time from which a time to live counts.
-    pub(super) fn into_ops(
-        self,
-        options: &Options,
-        now: impl Fn() -> LogTime,
-    ) -> Result<Vec<Op>, StoreError> {
-        let put = |key: Bytes, value, expires| {
-            let value = StoredValue::expiring(&key, value, &options.compression, expires);
-            Op::Put { key, value: OpValue::Full(value) }
-        };
-        let change = |change| match change {
-            Change::Put(key, value) => put(key, value, Expiry::NEVER),
-            Change::PutWithTtl(key, value, time) => put(key, value, Expiry::after(now(), time)),
-            Change::Delete(key) => Op::Delete { key },
-        };
-        let ops: Vec<Op> = self.checks.into_iter().chain(self.changes.into_iter().map(change)).collect();
-        if ops.is_empty() || ops.len() > usize::from(u16::MAX) {
-            return Err(StoreError::Invalid(format!(
-                "a batch has {} operations; 1 to 65,535 are allowed",
-                ops.len()
-            )));
-        }
-        if let Some(op) = ops.iter().find(|op| op.key().is_empty() || op.key().len() > MAX_KEY) {
-            let len = op.key().len();
-            return Err(StoreError::Invalid(format!("a key has {len} bytes; 1 to {MAX_KEY} are allowed")));
-        }
-        let mut puts = ops.iter().filter(|op| matches!(op, Op::Put { .. }));
-        puts.try_for_each(|op| check_not_reserved(op.key()))
-            .map_err(|error| StoreError::Invalid(error.to_string()))?;
-        Ok(ops)
-    }
-}
 
 /// The term of all entries of an embedded database.
 const TERM: u64 = 1;
@@ -160,7 +38,7 @@ pub(super) struct DbWriter {
     waiting: Mutex<VecDeque<Waiting>>,
     /// Held by the thread that applies entries. Lock order: `applying`, then `waiting`.
     applying: Mutex<()>,
-    /// True if the [`Reclaimer`] must end.
+    /// True once the database is being closed. The [`Reclaimer`] then ends.
     pub stopping: AtomicBool,
 }
 

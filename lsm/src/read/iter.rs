@@ -8,8 +8,10 @@ use bytes::Bytes;
 
 use super::prefetch::{PrefetchedValue, ValuePrefetcher};
 use super::scan::UserKeyCursor;
+use super::scope::ReadScope;
 use super::values::{Found, ReadFor, ScanItem, ScanRange};
 use crate::error::StoreError;
+use crate::input::AsKey;
 use crate::key::{ReadPoint, Seq};
 use crate::store::Store;
 use crate::store::view::TreeView;
@@ -113,17 +115,17 @@ struct Ahead {
 /// Iterates over the keys as of one read point: later writes are not visible. A new iterator stands before
 /// the first key.
 ///
-/// An iterator keeps the tables and segments that it may read from being deleted, so drop it when it is no
-/// longer needed. After an error, its position is unchanged, and the step can be repeated.
+/// An iterator keeps the tables and segments that it may read from being deleted, and the directory of its
+/// [`Db`](crate::Db) locked. So drop it when it is no longer needed. After an error, its position is unchanged, and the step can be repeated.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
 /// for name in ["ant", "bee", "cat"] {
-///     db.put(name.as_bytes(), name.to_uppercase())?;
+///     db.put(name, name.to_uppercase())?;
 /// }
 /// let mut iter = db.iter(kv_lsm::IterOptions::default());
-/// assert!(iter.seek(b"b")?);
+/// assert!(iter.seek("b")?);
 /// assert_eq!(iter.key(), Some(&b"bee"[..]));
 /// assert_eq!(iter.value()?.unwrap().value, "BEE");
 /// assert!(iter.prev()?);
@@ -133,7 +135,6 @@ struct Ahead {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct Iter {
-    cursor: UserKeyCursor,
     read_for: ReadFor,
     prefetcher: Arc<ValuePrefetcher>,
     options: IterOptions,
@@ -149,6 +150,8 @@ pub struct Iter {
     queued_bytes: u64,
     /// The key at which the iterator stands.
     current: Option<Ahead>,
+    /// The last field, because it keeps the directory locked.
+    cursor: UserKeyCursor,
 }
 
 impl Store {
@@ -156,20 +159,21 @@ impl Store {
     #[must_use]
     pub fn iter(&self, options: IterOptions) -> Iter {
         let (view, read_point) = self.shared.tree.current_read();
-        Iter::new(&view, read_point, self.prefetcher.clone(), options)
+        Iter::new(&view, ReadScope::default(), read_point, self.prefetcher.clone(), options)
     }
 }
 
 impl Iter {
     pub(crate) fn new(
         view: &TreeView,
+        scope: ReadScope,
         read_point: ReadPoint,
         prefetcher: Arc<ValuePrefetcher>,
         options: IterOptions,
     ) -> Self {
         let cache = if options.fill_cache { CacheUse::Fill } else { CacheUse::Peek };
         Self {
-            cursor: UserKeyCursor::new(view, options.range.clone(), read_point, cache),
+            cursor: UserKeyCursor::new(view, scope, options.range.clone(), read_point, cache),
             read_for: ReadFor::Scan(cache),
             prefetcher,
             options,
@@ -207,16 +211,16 @@ impl Iter {
     ///
     /// # Errors
     /// Damage or a failed read.
-    pub fn seek(&mut self, key: &[u8]) -> Result<bool, StoreError> {
-        self.go_from(Anchor::From(Bytes::copy_from_slice(key)), Direction::Forward)
+    pub fn seek<K>(&mut self, key: impl AsKey<K>) -> Result<bool, StoreError> {
+        self.go_from(Anchor::From(Bytes::copy_from_slice(key.as_key())), Direction::Forward)
     }
 
     /// Moves to the last key that is not greater than `key`. Returns false if there is none.
     ///
     /// # Errors
     /// Damage or a failed read.
-    pub fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool, StoreError> {
-        self.go_from(Anchor::UpTo(Bytes::copy_from_slice(key)), Direction::Backward)
+    pub fn seek_for_prev<K>(&mut self, key: impl AsKey<K>) -> Result<bool, StoreError> {
+        self.go_from(Anchor::UpTo(Bytes::copy_from_slice(key.as_key())), Direction::Backward)
     }
 
     /// Moves to the next key. Returns false if there is none; the iterator then stands after the last key.

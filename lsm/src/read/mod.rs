@@ -3,6 +3,7 @@
 pub(crate) mod iter;
 pub(crate) mod prefetch;
 pub(crate) mod scan;
+pub(crate) mod scope;
 pub(crate) mod snapshot;
 pub(crate) mod values;
 

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::scope::ReadScope;
 use super::values::{ScanItem, ScanRange, ScanStep};
 use crate::cursor::{BidirectionalCursor, BidirectionalMergeCursor};
 use crate::error::StoreError;
@@ -42,15 +43,18 @@ pub(crate) fn scan(
     read_point: ReadPoint,
     cache: CacheUse,
 ) -> Result<Scan, StoreError> {
-    let mut cursor = UserKeyCursor::new(view, range, read_point, cache);
-    match order {
-        ScanOrder::Ascending => cursor.seek_first()?,
-        ScanOrder::Descending => cursor.seek_last()?,
-    }
-    Ok(Scan { cursor, order })
+    Scan::new(UserKeyCursor::new(view, ReadScope::default(), range, read_point, cache), order)
 }
 
 impl Scan {
+    pub(crate) fn new(mut cursor: UserKeyCursor, order: ScanOrder) -> Result<Self, StoreError> {
+        match order {
+            ScanOrder::Ascending => cursor.seek_first()?,
+            ScanOrder::Descending => cursor.seek_last()?,
+        }
+        Ok(Self { cursor, order })
+    }
+
     /// Returns the next key, or pauses after `versions` versions, so that the call ends in bounded time.
     /// Versions of deleted keys count, too. Reduces `versions` by the number of versions that it has read.
     ///
@@ -121,10 +125,18 @@ pub(crate) struct UserKeyCursor {
     last_key: Vec<u8>,
     has_last_key: bool,
     keys: KeyCopies,
+    /// The last field: dropping the others may delete files, for which the directory must be locked.
+    _scope: ReadScope,
 }
 
 impl UserKeyCursor {
-    pub(crate) fn new(view: &TreeView, range: ScanRange, read_point: ReadPoint, cache: CacheUse) -> Self {
+    pub(crate) fn new(
+        view: &TreeView,
+        scope: ReadScope,
+        range: ScanRange,
+        read_point: ReadPoint,
+        cache: CacheUse,
+    ) -> Self {
         let mut cursors: Vec<Box<dyn BidirectionalCursor + Send>> = vec![Box::new(view.active.cursor())];
         for frozen in view.frozen.iter().rev() {
             cursors.push(Box::new(frozen.memtable.cursor()));
@@ -145,6 +157,7 @@ impl UserKeyCursor {
             last_key: Vec::new(),
             has_last_key: false,
             keys: KeyCopies::default(),
+            _scope: scope,
         }
     }
 

@@ -6,21 +6,25 @@ use bytes::Bytes;
 use kv_vlog::LogTime;
 
 use super::iter::{Iter, IterOptions};
-use super::scan::{Scan, ScanOrder, scan};
+use super::scan::{Scan, ScanOrder, UserKeyCursor};
+use super::scope::ReadScope;
 use super::values::{Found, ScanItem, ScanRange};
 use crate::error::StoreError;
+use crate::input::{AsKey, KeyBounds};
 use crate::key::{ReadPoint, Seq};
 use crate::store::Store;
 use crate::store::read_points::ReplacedState;
 use crate::store::view::TreeView;
 use crate::table::CacheUse;
 
-/// A read point of the store, pinned until the snapshot is dropped.
+/// A fixed state, for any number of reads. Its old versions stay on disk, and the directory of its
+/// [`Db`](crate::Db) stays locked, until the snapshot is dropped.
 pub struct Snapshot {
     read_point: ReadPoint,
     /// Last state before a received Raft snapshot replaced the state of the store. Empty until that happens.
     replaced_state: Arc<ReplacedState>,
     store: Arc<Store>,
+    scope: ReadScope,
 }
 
 impl Store {
@@ -28,7 +32,7 @@ impl Store {
     #[must_use]
     pub fn snapshot(self: &Arc<Self>) -> Snapshot {
         let (read_point, replaced_state) = self.shared.tree.pin_snapshot();
-        Snapshot { read_point, replaced_state, store: self.clone() }
+        Snapshot { read_point, replaced_state, store: self.clone(), scope: ReadScope::default() }
     }
 
     /// Returns a snapshot of the state just after the write with this revision.
@@ -38,11 +42,16 @@ impl Store {
     /// and `keep_age` define what is kept. [`StoreError::Invalid`] if there is no such revision yet.
     pub fn snapshot_at(self: &Arc<Self>, revision: Seq) -> Result<Snapshot, StoreError> {
         let (read_point, replaced_state) = self.shared.tree.pin_snapshot_at(revision)?;
-        Ok(Snapshot { read_point, replaced_state, store: self.clone() })
+        Ok(Snapshot { read_point, replaced_state, store: self.clone(), scope: ReadScope::default() })
     }
 }
 
 impl Snapshot {
+    pub(crate) fn with_scope(mut self, scope: ReadScope) -> Self {
+        self.scope = scope;
+        self
+    }
+
     /// Returns the highest sequence number that the snapshot sees.
     #[must_use]
     pub fn seq(&self) -> Seq {
@@ -55,9 +64,48 @@ impl Snapshot {
         self.read_point.time
     }
 
-    /// Returns the value of a key as of the snapshot, or its bytes in `range`.
-    pub fn get(&self, key: &[u8], range: Option<std::ops::Range<u64>>) -> Result<Option<Found>, StoreError> {
-        self.store.get_in(&self.view(), key, self.read_point, range)
+    /// Returns the value of a key as of the snapshot, or its bytes in `range`. `None`: the whole value.
+    pub fn get<K>(
+        &self,
+        key: impl AsKey<K>,
+        range: Option<std::ops::Range<u64>>,
+    ) -> Result<Option<Found>, StoreError> {
+        self.store.get_in(&self.view(), key.as_key(), self.read_point, range)
+    }
+
+    /// Returns `length` bytes of a value from `offset` on, cut at the end of the value.
+    pub fn get_range<K>(
+        &self,
+        key: impl AsKey<K>,
+        offset: u64,
+        length: u64,
+    ) -> Result<Option<Found>, StoreError> {
+        self.get(key, Some(offset..offset.saturating_add(length)))
+    }
+
+    /// Returns true if the key exists. Does not read its value.
+    pub fn contains_key<K>(&self, key: impl AsKey<K>) -> Result<bool, StoreError> {
+        Ok(self.find(&Bytes::copy_from_slice(key.as_key()))?.is_some())
+    }
+
+    /// Returns the keys and values of a range, in order: see [`Db::range`](crate::Db::range).
+    pub fn range<K: AsRef<[u8]>>(&self, range: impl KeyBounds<K>) -> Entries {
+        Entries::new(self, ScanRange::between(range))
+    }
+
+    /// Returns the keys that begin with `prefix`, and their values, in order.
+    pub fn prefix<K>(&self, prefix: impl AsKey<K>) -> Entries {
+        Entries::new(self, ScanRange::prefix(prefix))
+    }
+
+    /// Returns the first key and its value.
+    pub fn first(&self) -> Result<Option<(Bytes, Found)>, StoreError> {
+        Entries::new(self, ScanRange::default()).next().transpose()
+    }
+
+    /// Returns the last key and its value.
+    pub fn last(&self) -> Result<Option<(Bytes, Found)>, StoreError> {
+        Entries::new(self, ScanRange::default()).next_back().transpose()
     }
 
     /// Returns the version of a key as of the snapshot, without its value: see [`Store::find`].
@@ -78,13 +126,16 @@ impl Snapshot {
     /// # Errors
     /// Damage or a failed read.
     pub fn scan_in(&self, range: ScanRange, order: ScanOrder) -> Result<Scan, StoreError> {
-        scan(&self.view(), range, order, self.read_point, CacheUse::Fill)
+        Scan::new(
+            UserKeyCursor::new(&self.view(), self.scope.clone(), range, self.read_point, CacheUse::Fill),
+            order,
+        )
     }
 
     /// Returns an iterator over the keys as of the snapshot.
     #[must_use]
     pub fn iter(&self, options: IterOptions) -> Iter {
-        Iter::new(&self.view(), self.read_point, self.store.prefetcher.clone(), options)
+        Iter::new(&self.view(), self.scope.clone(), self.read_point, self.store.prefetcher.clone(), options)
     }
 
     /// Returns the values of the keys as of the snapshot, in the given order.
@@ -137,7 +188,8 @@ enum End {
 }
 
 impl Entries {
-    pub(crate) fn new(snapshot: &Snapshot, options: IterOptions) -> Self {
+    fn new(snapshot: &Snapshot, range: ScanRange) -> Self {
+        let options = IterOptions { range, ..IterOptions::default() };
         let back = snapshot.iter(options.clone()).placed_at_end();
         Self { front: snapshot.iter(options), back, is_done: false }
     }

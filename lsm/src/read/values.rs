@@ -12,6 +12,7 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 
 use crate::error::StoreError;
 use crate::gc::repairs::{Repairs, is_lost};
+use crate::input::{AsKey, KeyBounds};
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::store::view::Pin;
 use crate::table::{CacheUse, cache_options};
@@ -31,9 +32,9 @@ impl ScanRange {
         Self { from: Bytes::copy_from_slice(first), to: Some([last, b"\0"].concat().into()) }
     }
 
-    /// The keys of a Rust range, such as `"a".."c"` or `"a"..="c"`.
+    /// The keys of a Rust range, such as `"a".."c"`, `"a"..="c"` or `..`.
     #[must_use]
-    pub fn between<K: AsRef<[u8]>>(range: impl RangeBounds<K>) -> Self {
+    pub fn between<K: AsRef<[u8]>>(range: impl KeyBounds<K>) -> Self {
         let at = |key: &K| Bytes::copy_from_slice(key.as_ref());
         // The first key after a key is this key plus a zero byte.
         let after = |key: &K| Bytes::from([key.as_ref(), b"\0"].concat());
@@ -52,7 +53,8 @@ impl ScanRange {
 
     /// All keys that begin with `prefix`.
     #[must_use]
-    pub fn prefix(prefix: &[u8]) -> Self {
+    pub fn prefix<K>(prefix: impl AsKey<K>) -> Self {
+        let prefix = prefix.as_key();
         // The range ends before the next prefix, which is `prefix` with its last byte plus one. If the last
         // byte is 0xff, it cannot grow: drop it, and increase the byte before it.
         let mut to = prefix.to_vec();
@@ -61,6 +63,16 @@ impl ScanRange {
         }
         let to = to.split_last().map(|(last, rest)| Bytes::from([rest, &[last + 1]].concat()));
         Self { from: Bytes::copy_from_slice(prefix), to }
+    }
+}
+
+impl RangeBounds<Bytes> for ScanRange {
+    fn start_bound(&self) -> Bound<&Bytes> {
+        Bound::Included(&self.from)
+    }
+
+    fn end_bound(&self) -> Bound<&Bytes> {
+        self.to.as_ref().map_or(Bound::Unbounded, Bound::Excluded)
     }
 }
 

@@ -1,9 +1,11 @@
 //! The embedded database, its limits and its directory, each from one point of view.
 
+mod arguments;
 mod committed;
 mod db;
 mod expiry;
 mod full_disk;
+mod handles;
 mod limits;
 mod offline;
 mod options_recorded;

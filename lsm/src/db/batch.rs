@@ -1,0 +1,213 @@
+//! Batches: changes and conditions that take effect together.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_vlog::{Expect, Expiry, LogTime, Op, OpValue, StoredValue};
+
+use crate::error::StoreError;
+use crate::input::{AsKey, IntoValue};
+use crate::key::{MAX_KEY, check_not_reserved};
+use crate::options::Options;
+
+/// Point at which a write is acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Durability {
+    /// After the write is on disk. Concurrent writes share a sync.
+    #[default]
+    Sync,
+    /// After the write is in the memory of the log. The log writes this memory to disk when it has half a MiB,
+    /// when a caller waits for a sync, or after [`Options::batch_delay`]. A crash loses only the newest
+    /// writes: those since the start of the last complete sync, at most [`Options::waiting_bytes_max`] bytes.
+    Batched,
+}
+
+/// Changes and conditions that take effect together, or not at all. At most 65,535 of both.
+#[derive(Clone, Debug, Default)]
+pub struct WriteBatch {
+    checks: Vec<Op>,
+    changes: Vec<Change>,
+    durability: Durability,
+}
+
+#[derive(Clone, Debug)]
+enum Change {
+    /// Key and value.
+    Put(Bytes, Bytes),
+    /// Key, value, and the time after which the key expires.
+    PutWithTtl(Bytes, Bytes, Duration),
+    Delete(Bytes),
+}
+
+impl WriteBatch {
+    /// Returns an empty batch.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets a key. A batch that sets a key with the prefix [`RESERVED_PREFIX`](crate::key::RESERVED_PREFIX) is
+    /// refused as a whole.
+    pub fn put<K, V>(&mut self, key: impl AsKey<K>, value: impl IntoValue<V>) -> &mut Self {
+        self.changes.push(Change::Put(Bytes::copy_from_slice(key.as_key()), value.into_value()));
+        self
+    }
+
+    /// Sets a key that expires after `time`, at most two seconds late. It never expires early, whatever the
+    /// wall clock does: log time decides, which counts real time. Compaction and value GC free the disk space of
+    /// expired values.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+    /// let mut batch = kv_lsm::WriteBatch::new();
+    /// batch.put_with_ttl("session/7", "ann", Duration::from_secs(3600)).put("user/ann", "seen");
+    /// db.commit(batch)?;
+    /// assert!(db.get("session/7")?.unwrap().expires.time().is_some());
+    /// # db.close()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn put_with_ttl<K, V>(
+        &mut self,
+        key: impl AsKey<K>,
+        value: impl IntoValue<V>,
+        time: Duration,
+    ) -> &mut Self {
+        self.changes.push(Change::PutWithTtl(Bytes::copy_from_slice(key.as_key()), value.into_value(), time));
+        self
+    }
+
+    /// Deletes a key.
+    pub fn delete<K>(&mut self, key: impl AsKey<K>) -> &mut Self {
+        self.changes.push(Change::Delete(Bytes::copy_from_slice(key.as_key())));
+        self
+    }
+
+    /// Adds a condition: the batch takes effect only if `expect` holds for the key just before the batch.
+    pub fn check<K>(&mut self, key: impl AsKey<K>, expect: Expect) -> &mut Self {
+        self.checks.push(Op::Check { key: Bytes::copy_from_slice(key.as_key()), expect });
+        self
+    }
+
+    /// Sets when the write is acknowledged.
+    pub fn durability(&mut self, durability: Durability) -> &mut Self {
+        self.durability = durability;
+        self
+    }
+
+    /// Returns when the write is acknowledged.
+    pub(super) fn requested_durability(&self) -> Durability {
+        self.durability
+    }
+
+    /// Returns true if it has neither changes nor conditions.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.checks.is_empty() && self.changes.is_empty()
+    }
+
+    /// Returns the keys of the conditions, in order.
+    pub(super) fn checked_keys(&self) -> Vec<Bytes> {
+        self.checks.iter().map(|check| check.key().clone()).collect()
+    }
+
+    /// Returns the conditions, then the changes. `now` returns the log time from which a time to live counts.
+    pub(super) fn into_ops(
+        self,
+        options: &Options,
+        now: impl Fn() -> LogTime,
+    ) -> Result<Vec<Op>, StoreError> {
+        let put = |key: Bytes, value, expires| {
+            let value = StoredValue::expiring(&key, value, &options.compression, expires);
+            Op::Put { key, value: OpValue::Full(value) }
+        };
+        let change = |change| match change {
+            Change::Put(key, value) => put(key, value, Expiry::NEVER),
+            Change::PutWithTtl(key, value, time) => put(key, value, Expiry::after(now(), time)),
+            Change::Delete(key) => Op::Delete { key },
+        };
+        let ops: Vec<Op> = self.checks.into_iter().chain(self.changes.into_iter().map(change)).collect();
+        if ops.is_empty() || ops.len() > usize::from(u16::MAX) {
+            return Err(StoreError::Invalid(format!(
+                "a batch has {} operations; 1 to 65,535 are allowed",
+                ops.len()
+            )));
+        }
+        if let Some(op) = ops.iter().find(|op| op.key().is_empty() || op.key().len() > MAX_KEY) {
+            let len = op.key().len();
+            return Err(StoreError::Invalid(format!("a key has {len} bytes; 1 to {MAX_KEY} are allowed")));
+        }
+        let mut puts = ops.iter().filter(|op| matches!(op, Op::Put { .. }));
+        puts.try_for_each(|op| check_not_reserved(op.key()))
+            .map_err(|error| StoreError::Invalid(error.to_string()))?;
+        Ok(ops)
+    }
+}
+
+/// Changes and conditions that take effect together, or not at all, for [`Db::commit`](crate::Db::commit). Its calls
+/// are chained, as those of the `Batch` of a cluster's client are. A [`WriteBatch`] is changed in place instead.
+#[derive(Clone, Debug, Default)]
+#[must_use = "nothing is written until the batch is passed to `Db::commit`"]
+pub struct DbBatch(pub(super) WriteBatch);
+
+impl DbBatch {
+    /// Returns an empty batch.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets a key: see [`WriteBatch::put`].
+    pub fn put<K, V>(mut self, key: impl AsKey<K>, value: impl IntoValue<V>) -> Self {
+        self.0.put(key, value);
+        self
+    }
+
+    /// Sets a key that expires after `time`: see [`WriteBatch::put_with_ttl`].
+    pub fn put_with_ttl<K, V>(
+        mut self,
+        key: impl AsKey<K>,
+        value: impl IntoValue<V>,
+        time: Duration,
+    ) -> Self {
+        self.0.put_with_ttl(key, value, time);
+        self
+    }
+
+    /// Deletes a key.
+    pub fn delete<K>(mut self, key: impl AsKey<K>) -> Self {
+        self.0.delete(key);
+        self
+    }
+
+    /// Adds a condition: the batch takes effect only if `expect` holds for the key just before the batch.
+    pub fn check<K>(mut self, key: impl AsKey<K>, expect: Expect) -> Self {
+        self.0.check(key, expect);
+        self
+    }
+
+    /// Sets when the write is acknowledged.
+    pub fn durability(mut self, durability: Durability) -> Self {
+        self.0.durability(durability);
+        self
+    }
+
+    /// Returns true if it has neither changes nor conditions.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl From<DbBatch> for WriteBatch {
+    fn from(batch: DbBatch) -> Self {
+        batch.0
+    }
+}
+
+/// Copies the list of operations, but not their keys and values.
+impl From<&mut WriteBatch> for WriteBatch {
+    fn from(batch: &mut WriteBatch) -> Self {
+        batch.clone()
+    }
+}

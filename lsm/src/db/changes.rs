@@ -1,0 +1,215 @@
+//! Writes of an embedded database.
+
+use std::time::Duration;
+
+use kv_vlog::{Expect, Op};
+
+use super::Db;
+use super::batch::{Durability, WriteBatch};
+use crate::error::StoreError;
+use crate::input::{AsKey, IntoValue};
+use crate::key::Seq;
+use crate::read::iter::{Iter, IterOptions};
+use crate::read::values::{Found, ScanRange};
+use crate::store::{WriteOutcome, visible_after};
+
+/// Maximum number of keys that the deletion of a range deletes with one log entry.
+const RANGE_KEYS_MAX: usize = 4096;
+/// Total length of the deleted keys, in bytes, at which the deletion of a range begins a new log entry.
+const RANGE_BYTES_MAX: usize = 1 << 20;
+
+impl Db {
+    /// Writes all changes of a [`Batch`](crate::Batch) or a [`WriteBatch`], or none. Returns the revision of the
+    /// first change; later changes have higher ones. Without changes, returns the revision of the current state.
+    ///
+    /// ```
+    /// use kv_lsm::{Batch, Expect, StoreError};
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+    /// let batch = Batch::new().check("user/ann", Expect::Absent).put("user/ann", "1").put("mail/ann@a.org", "ann");
+    /// db.commit(batch.clone())?;
+    /// assert!(matches!(db.commit(batch), Err(StoreError::Refused { key, .. }) if key == "user/ann"));
+    /// # db.close()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`StoreError::Refused`] if a condition does not hold.
+    pub fn commit(&self, batch: impl Into<WriteBatch>) -> Result<u64, StoreError> {
+        self.commit_batch(batch.into())
+    }
+
+    fn commit_batch(&self, batch: WriteBatch) -> Result<u64, StoreError> {
+        let checked_keys = batch.checked_keys();
+        match self.write(batch)? {
+            WriteOutcome::Done { revision } => Ok(revision),
+            WriteOutcome::Refused { check, current } => {
+                let key = checked_keys.into_iter().nth(check as usize).unwrap_or_default();
+                Err(StoreError::Refused { key, current })
+            }
+            WriteOutcome::Nothing => Ok(self.current_revision()),
+        }
+    }
+
+    /// Writes a batch as [`Db::commit`] does, but a refusal is no error: examine the result if the batch has
+    /// conditions.
+    ///
+    /// | batch | result |
+    /// |---|---|
+    /// | a condition does not hold | [`WriteOutcome::Refused`] |
+    /// | only conditions, which hold | [`WriteOutcome::Nothing`] |
+    /// | empty | [`WriteOutcome::Done`] with the revision of the current state |
+    /// | any other | [`WriteOutcome::Done`] with the revision of the first change |
+    pub fn write(&self, batch: WriteBatch) -> Result<WriteOutcome, StoreError> {
+        self.while_open(|| {
+            if batch.is_empty() {
+                return Ok(WriteOutcome::Done { revision: self.current_revision() });
+            }
+            let durability = batch.requested_durability();
+            let ops = batch.into_ops(self.store.options(), || self.writer.log_time_now())?;
+            // Fail before the append if the store is stopped, or if a condition cannot be evaluated. Otherwise the
+            // next open would find the refused write in the log, and apply it.
+            self.store.check()?;
+            self.store
+                .can_read(ops.iter().filter(|op| matches!(op, Op::Check { .. })).map(|op| &**op.key()))?;
+            self.store.log().wait_below_unsynced(self.store.options().waiting_bytes_max)?;
+            match durability {
+                Durability::Sync => self.writer.write_durably(ops),
+                Durability::Batched => self.writer.write_batched(ops),
+            }
+        })
+    }
+
+    fn current_revision(&self) -> u64 {
+        self.store.applied().map_or(0, |at| visible_after(at.index))
+    }
+
+    /// Sets a key, and returns its revision. Durable on return.
+    pub fn put<K, V>(&self, key: impl AsKey<K>, value: impl IntoValue<V>) -> Result<u64, StoreError> {
+        let mut batch = WriteBatch::new();
+        batch.put(key, value);
+        self.commit_batch(batch)
+    }
+
+    /// Sets a key that expires, and returns its revision: see [`WriteBatch::put_with_ttl`]. Durable on
+    /// return.
+    pub fn put_with_ttl<K, V>(
+        &self,
+        key: impl AsKey<K>,
+        value: impl IntoValue<V>,
+        time: Duration,
+    ) -> Result<u64, StoreError> {
+        let mut batch = WriteBatch::new();
+        batch.put_with_ttl(key, value, time);
+        self.commit_batch(batch)
+    }
+
+    /// Deletes a key, and returns the revision of the deletion. Durable on return.
+    pub fn delete<K>(&self, key: impl AsKey<K>) -> Result<u64, StoreError> {
+        let mut batch = WriteBatch::new();
+        batch.delete(key);
+        self.commit_batch(batch)
+    }
+
+    /// Sets a key if `expect` holds for it. The result says whether it did. Durable on return.
+    ///
+    /// ```
+    /// use kv_lsm::{Expect, WriteOutcome};
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+    /// let outcome = db.put_if(b"lock", "me", Expect::Absent)?;
+    /// let WriteOutcome::Done { revision } = outcome else { unreachable!() };
+    /// assert_eq!(
+    ///     db.put_if(b"lock", "you", Expect::Absent)?,
+    ///     WriteOutcome::Refused { check: 0, current: Some(revision) }
+    /// );
+    /// db.delete_if(b"lock", Expect::Seq(revision))?;
+    /// assert_eq!(db.get(b"lock")?, None);
+    /// # db.close()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn put_if<K, V>(
+        &self,
+        key: impl AsKey<K>,
+        value: impl IntoValue<V>,
+        expect: Expect,
+    ) -> Result<WriteOutcome, StoreError> {
+        let mut batch = WriteBatch::new();
+        batch.check(key.as_key(), expect).put(key, value);
+        self.write(batch)
+    }
+
+    /// Deletes a key if `expect` holds for it. The result says whether it did. Durable on return.
+    pub fn delete_if<K>(&self, key: impl AsKey<K>, expect: Expect) -> Result<WriteOutcome, StoreError> {
+        let mut batch = WriteBatch::new();
+        batch.check(key.as_key(), expect).delete(key);
+        self.write(batch)
+    }
+
+    /// Deletes a key, and returns its last value. If several callers do this at the same time, only one gets
+    /// the value. Durable on return.
+    pub fn get_and_delete<K>(&self, key: impl AsKey<K>) -> Result<Option<Found>, StoreError> {
+        let key = key.as_key();
+        loop {
+            let Some(found) = self.get(key)? else { return Ok(None) };
+            // If the deletion is refused, another caller has changed the key meanwhile: try again.
+            if let WriteOutcome::Done { .. } = self.delete_if(key, Expect::Seq(found.revision))? {
+                return Ok(Some(found));
+            }
+        }
+    }
+
+    /// Deletes the keys of a range that exist when the call begins, and returns their number. Durable on
+    /// return.
+    ///
+    /// Not atomic: the keys are deleted in order, in atomic batches of up to 4,096 keys. A key that is
+    /// written meanwhile may or may not exist afterwards. After an error or a crash, perhaps only the first keys
+    /// of the range are deleted.
+    pub fn delete_range(&self, range: ScanRange) -> Result<u64, StoreError> {
+        // A key that is written during the call has a newer revision, and is skipped, unless a batch already
+        // has it.
+        let newest = self.store.applied().map(|at| visible_after(at.index));
+        let (mut range, mut deleted) = (range, 0);
+        loop {
+            // A new iterator for each batch: an iterator keeps obsolete files from being deleted, and the
+            // caller may delete keys because the disk is full.
+            let mut keys =
+                self.iter(IterOptions { range: range.clone(), fill_cache: false, ..IterOptions::default() });
+            let Some((batch, count, last)) = next_deletes(&mut keys, newest)? else { break };
+            drop(keys);
+            self.commit_batch(batch)?;
+            deleted += count;
+            // Continue at the smallest key after `last`.
+            range.from = [&last, &b"\0"[..]].concat().into();
+        }
+        self.sync()?;
+        Ok(deleted)
+    }
+
+    /// Deletes all keys, and returns their number: see [`Db::delete_range`].
+    pub fn clear(&self) -> Result<u64, StoreError> {
+        self.delete_range(ScanRange::default())
+    }
+}
+
+/// Returns a batch that deletes the next keys, as many as fit into one entry; their number; and the last of
+/// them. Skips keys that are newer than `newest`. Returns `None` if there are no more keys.
+fn next_deletes(
+    keys: &mut Iter,
+    newest: Option<Seq>,
+) -> Result<Option<(WriteBatch, u64, Vec<u8>)>, StoreError> {
+    let mut batch = WriteBatch::new();
+    // The caller waits once, until all batches are durable.
+    batch.durability(Durability::Batched);
+    let (mut count, mut bytes, mut last) = (0, 0, Vec::new());
+    while count < RANGE_KEYS_MAX && bytes < RANGE_BYTES_MAX && keys.next()? {
+        if keys.revision() > newest {
+            continue;
+        }
+        let key = keys.key().unwrap_or_default();
+        (count, bytes) = (count + 1, bytes + key.len());
+        batch.delete(key);
+        last = key.to_vec();
+    }
+    Ok((count > 0).then_some((batch, count as u64, last)))
+}

@@ -1,0 +1,191 @@
+//! Arguments of calls: keys, values, ranges and paths, in the types in which programs have them.
+//!
+//! The parameter `Form` of these traits tells apart implementations that would overlap. The compiler infers it.
+//!
+//! Some arguments fit several implementations, or have no type of their own, such as `..` and `"data".as_ref()`. A bound
+//! `dyn Rules: Choose<Argument, Result>` decides these cases. It holds for all types, but the compiler prefers a
+//! supertrait of `Rules` to the general implementation, and infers the open types from it. A compiler that does not
+//! (`build.rs` finds out) demands type annotations in these cases, and `&value` for a borrowed slice.
+
+use std::borrow::Cow;
+use std::ops::{
+    Bound, Deref, Range, RangeBounds, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive,
+};
+use std::path::Path;
+
+use bytes::Bytes;
+
+use forms::{Behind, Choose, Copied, Itself, KeyRules, Moved, PathRules, RangeRules, ValueRules};
+
+/// A key as an argument: `&str`, `&[u8]`, `[u8; N]`, and everything that dereferences to one of them, such as
+/// `String`, `Vec<u8>`, [`Bytes`] and `Cow<str>`, by value or by reference.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is no key",
+    note = "pass text or bytes, for example `key.as_ref()`, `key.to_string()` or `key.to_be_bytes()`"
+)]
+pub trait AsKey<Form> {
+    /// Returns the bytes.
+    fn as_key(&self) -> &[u8];
+}
+
+impl AsKey<Itself> for [u8] {
+    fn as_key(&self) -> &[u8] {
+        self
+    }
+}
+
+impl<const N: usize> AsKey<Itself> for [u8; N] {
+    fn as_key(&self) -> &[u8] {
+        self
+    }
+}
+
+impl AsKey<Itself> for str {
+    fn as_key(&self) -> &[u8] {
+        self.as_bytes()
+    }
+}
+
+impl<Form, T: Deref<Target: AsKey<Form>>> AsKey<Behind<Form>> for T
+where
+    dyn KeyRules: Choose<T::Target, (), Unit = ()>,
+{
+    fn as_key(&self) -> &[u8] {
+        T::Target::as_key(self)
+    }
+}
+
+/// A value as an argument. Owned bytes (`String`, `Vec<u8>`, [`Bytes`], an owned `Cow`) are taken over. Arrays, and
+/// references to all [keys](AsKey), are copied.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is no value",
+    note = "pass text or bytes, for example `&value`, `value.to_string()` or `value.to_be_bytes()`"
+)]
+pub trait IntoValue<Form> {
+    /// Returns the bytes.
+    fn into_value(self) -> Bytes;
+}
+
+impl<Form, T: forms::Convert<Form>> IntoValue<Form> for T
+where
+    dyn ValueRules: Choose<T, Form, Unit = ()>,
+{
+    fn into_value(self) -> Bytes {
+        self.convert()
+    }
+}
+
+impl<T: Into<Bytes>> forms::Convert<Moved> for T {
+    fn convert(self) -> Bytes {
+        self.into()
+    }
+}
+
+impl<Form, T: AsKey<Form>> forms::Convert<Copied<Form>> for &T {
+    fn convert(self) -> Bytes {
+        Bytes::copy_from_slice(T::as_key(self))
+    }
+}
+
+#[cfg(not(no_inference_from_rules))]
+impl forms::Convert<Copied<Itself>> for &str {
+    fn convert(self) -> Bytes {
+        Bytes::copy_from_slice(self.as_bytes())
+    }
+}
+
+#[cfg(not(no_inference_from_rules))]
+impl forms::Convert<Copied<Itself>> for &[u8] {
+    fn convert(self) -> Bytes {
+        Bytes::copy_from_slice(self)
+    }
+}
+
+impl<const N: usize> forms::Convert<Itself> for [u8; N] {
+    fn convert(self) -> Bytes {
+        Bytes::copy_from_slice(&self)
+    }
+}
+
+impl forms::Convert<Itself> for Cow<'_, str> {
+    fn convert(self) -> Bytes {
+        self.into_owned().into()
+    }
+}
+
+impl forms::Convert<Itself> for Cow<'_, [u8]> {
+    fn convert(self) -> Bytes {
+        self.into_owned().into()
+    }
+}
+
+/// A range of keys as an argument: `..`, `"a".."c"`, `b"a"..=b"c"`, a pair of [`Bound`]s, or a
+/// [`ScanRange`](crate::ScanRange).
+pub trait KeyBounds<K>: RangeBounds<K> {}
+
+impl<K, R: RangeBounds<K>> KeyBounds<K> for R where dyn RangeRules<K>: Choose<R, K, Unit = ()> {}
+
+/// A directory as an argument: everything that implements `AsRef<Path>`.
+pub trait AsDirectory: AsRef<Path> {}
+
+impl<T: AsRef<Path>> AsDirectory for T where dyn PathRules: Choose<T, (), Unit = ()> {}
+
+/// Types and traits that programs never name.
+mod forms {
+    use super::*;
+
+    /// The argument is the bytes.
+    #[derive(Debug)]
+    pub enum Itself {}
+
+    /// The argument dereferences to one of the inner form.
+    #[derive(Debug)]
+    pub struct Behind<Form>(Form);
+
+    /// The argument is converted into [`Bytes`].
+    #[derive(Debug)]
+    pub enum Moved {}
+
+    /// The argument is a reference to a key of the inner form.
+    #[derive(Debug)]
+    pub struct Copied<Form>(Form);
+
+    /// One of the ways to make a value from a type.
+    pub trait Convert<Form> {
+        fn convert(self) -> Bytes;
+    }
+
+    /// See the head of this file.
+    pub trait Choose<Argument: ?Sized, Result> {
+        type Unit;
+    }
+
+    impl<Rules: ?Sized, Argument: ?Sized, Result> Choose<Argument, Result> for Rules {
+        type Unit = ();
+    }
+
+    /// `key.as_ref()` returns bytes.
+    pub trait KeyRules: Choose<[u8], (), Unit = ()> {}
+
+    /// `dir.as_ref()` returns a path.
+    pub trait PathRules: for<'a> Choose<&'a Path, (), Unit = ()> {}
+
+    /// Slices are copied. Their conversion into [`Bytes`] demands the lifetime `'static`.
+    pub trait ValueRules:
+        for<'a> Choose<&'a str, Copied<Itself>, Unit = ()>
+        + for<'a> Choose<&'a [u8], Copied<Itself>, Unit = ()>
+    {
+    }
+
+    /// The keys of a range of references are these references. `..` has no keys, so any type will do.
+    pub trait RangeRules<K>:
+        Choose<RangeFull, [u8; 0], Unit = ()>
+        + Choose<Range<K>, K, Unit = ()>
+        + Choose<RangeInclusive<K>, K, Unit = ()>
+        + Choose<RangeFrom<K>, K, Unit = ()>
+        + Choose<RangeTo<K>, K, Unit = ()>
+        + Choose<RangeToInclusive<K>, K, Unit = ()>
+        + Choose<(Bound<K>, Bound<K>), K, Unit = ()>
+    {
+    }
+}

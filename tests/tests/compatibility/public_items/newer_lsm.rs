@@ -1,0 +1,70 @@
+//! Items of the embedded database that were added after commit 9768bfed, and calls whose arguments got their type from
+//! the parameter in that commit.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_lsm::{
+    AsDirectory, AsKey, Batch, Bytes, Db, Durability, Entries, Expect, IntoValue, KeyBounds, ManifestError,
+    ManifestState, Options, Position, Revision, ScanRange, SegmentMeta, SegmentRef, Snapshot, StoreError,
+    TableMeta, Value, Verified, VlogError, WriteBatch,
+};
+
+type Result<T> = std::result::Result<T, StoreError>;
+
+#[expect(clippy::needless_borrows_for_generic_args, reason = "programs of 9768bfed pass references")]
+fn inferred_arguments(text: String, mut list: Vec<u8>, shared: Arc<Vec<u8>>, dir: PathBuf) -> Result<()> {
+    let db = Db::open("data".as_ref(), Options::default())?;
+    db.checkpoint(text.as_ref())?;
+    db.checkpoint(&dir)?;
+    db.put("key".as_ref(), "value")?;
+    db.put(&[7], Vec::new())?;
+    db.get(text.as_ref())?;
+    db.get(list.as_ref())?;
+    db.get(&mut list)?;
+    db.get(&shared)?;
+    db.get(&[])?;
+    db.write(Default::default())?;
+    db.scan(ScanRange::prefix(text.as_ref()))?;
+    db.range::<&[u8]>(..);
+    db.range::<Vec<u8>>(&list..);
+    Ok(())
+}
+
+fn generic_arguments<K, V, R: AsRef<[u8]>>(
+    dir: impl AsDirectory,
+    key: impl AsKey<K>,
+    value: impl IntoValue<V>,
+    range: impl KeyBounds<R>,
+) -> Result<Entries> {
+    let db = Db::open(dir, Options::default())?;
+    db.put(key, value)?;
+    Ok(db.range(range))
+}
+
+fn named_results(_: (TableMeta, SegmentRef, SegmentMeta, ManifestState, Position, Verified)) {}
+fn named_errors(_: ManifestError, _: VlogError, key: Bytes, current: Option<Revision>) -> [StoreError; 2] {
+    [StoreError::Refused { key, current }, StoreError::Closed]
+}
+
+has_traits!(Batch: Clone + Default + Send + Sync + std::fmt::Debug);
+
+fn batches(db: &Db, time: Duration) -> Result<(bool, Revision, Revision)> {
+    let batch =
+        Batch::new().check("a", Expect::Revision(1)).put("a", "1").put_with_ttl("b", "2", time).delete("c");
+    Ok((batch.is_empty(), db.commit(batch.durability(Durability::Sync))?, db.commit(WriteBatch::new())?))
+}
+
+fn db_reads(db: &Db) -> Result<(bool, Entries, [Option<(Bytes, Value)>; 2])> {
+    Ok((db.contains_key("a")?, db.prefix("a"), [db.first()?, db.last()?]))
+}
+
+fn snapshot_reads(snapshot: &Snapshot) -> Result<(bool, [Entries; 2], Option<Value>)> {
+    let _: [Option<(Bytes, Value)>; 2] = [snapshot.first()?, snapshot.last()?];
+    Ok((
+        snapshot.contains_key("a")?,
+        [snapshot.range(..), snapshot.prefix("a")],
+        snapshot.get_range("a", 0, 1)?,
+    ))
+}
