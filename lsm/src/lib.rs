@@ -159,7 +159,7 @@ pub use bytes::Bytes;
 pub use compaction::damage::{TableDamage, TableRepair};
 pub use compaction::jobs::CompactionStats;
 pub use compaction::repair::{ListedVersion, VersionList};
-pub use db::{Db, DbBatch as Batch, Durability, WriteBatch};
+pub use db::{Db, DbBatch as Batch, DbTransaction, Durability, WriteBatch};
 pub use error::StoreError;
 pub use gc::job::GcJob;
 pub use gc::repairs::DamagedValue;

@@ -19,8 +19,8 @@ use crate::gc::{DiskUsage, GcOptions};
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::table::{ExpiryHistogram, TableError, TableReader};
 use crate::{
-    Db, DiskSpace, GcJob, GcStats, LogClock, PinnedFile, PointerRewriter, StateImport, Store, StoreError,
-    WriteBatch,
+    AsKey, Batch, Db, DiskSpace, Expect, GcJob, GcStats, IntoValue, LogClock, PinnedFile, PointerRewriter,
+    StateImport, Store, StoreError, WriteBatch, WriteOutcome,
 };
 
 /// Old names in [`crate::compaction`].
@@ -242,6 +242,21 @@ impl Store {
 
 #[expect(missing_docs, reason = "each names the function that it calls")]
 impl Db {
+    #[deprecated(note = "use `compare_and_set`, whose refusal is an error, and cannot be overlooked")]
+    pub fn put_if<K, V>(
+        &self,
+        key: impl AsKey<K>,
+        value: impl IntoValue<V>,
+        expect: Expect,
+    ) -> Result<WriteOutcome, StoreError> {
+        self.write(self.batch_that_keeps_ttl(key.as_key(), expect, value.into_value())?)
+    }
+
+    #[deprecated(note = "use `compare_and_delete`, whose refusal is an error, and cannot be overlooked")]
+    pub fn delete_if<K>(&self, key: impl AsKey<K>, expect: Expect) -> Result<WriteOutcome, StoreError> {
+        self.write(Batch::new().check(key.as_key(), expect).delete(key).into())
+    }
+
     #[deprecated(note = "use `put_with_ttl`")]
     pub fn put_for(&self, key: &[u8], value: impl Into<Bytes>, time: Duration) -> Result<u64, StoreError> {
         self.put_with_ttl(key, value, time)

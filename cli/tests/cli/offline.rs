@@ -137,7 +137,7 @@ fn find_names_the_record_of_the_current_value() {
         db.put(format!("key{n:02}").as_bytes(), vec![n; 2000]).unwrap();
     }
     db.store().flush().unwrap();
-    db.put_if(b"key35", "refused", kv_lsm::Expect::Absent).unwrap();
+    db.compare_and_set("key35", kv_lsm::Expect::Absent, "refused").unwrap_err();
     db.put(b"key36", vec![36; 3000]).unwrap();
     db.put(b"key37", "short").unwrap();
     // `find` ignores the last write in the log, because only a later write would show that it is committed.

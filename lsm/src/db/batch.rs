@@ -31,12 +31,30 @@ pub struct WriteBatch {
 }
 
 #[derive(Clone, Debug)]
-enum Change {
-    /// Key and value.
-    Put(Bytes, Bytes),
-    /// Key, value, and the time after which the key expires.
-    PutWithTtl(Bytes, Bytes, Duration),
-    Delete(Bytes),
+struct Change {
+    key: Bytes,
+    /// `None` deletes the key.
+    value: Option<(Bytes, Lifetime)>,
+}
+
+/// Time for which a value exists.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lifetime {
+    /// A time to live, which counts from the write.
+    For(Duration),
+    Until(Expiry),
+}
+
+impl Lifetime {
+    pub(super) const FOREVER: Self = Self::Until(Expiry::NEVER);
+
+    /// Returns the expiry of a value that is written now. `now` returns the log time.
+    pub(super) fn expiry(self, now: impl Fn() -> LogTime) -> Expiry {
+        match self {
+            Self::For(time) => Expiry::after(now(), time),
+            Self::Until(expires) => expires,
+        }
+    }
 }
 
 impl WriteBatch {
@@ -49,8 +67,7 @@ impl WriteBatch {
     /// Sets a key. A batch that sets a key with the prefix [`RESERVED_PREFIX`](crate::key::RESERVED_PREFIX) is
     /// refused as a whole.
     pub fn put<K, V>(&mut self, key: impl AsKey<K>, value: impl IntoValue<V>) -> &mut Self {
-        self.changes.push(Change::Put(Bytes::copy_from_slice(key.as_key()), value.into_value()));
-        self
+        self.change(key.as_key(), Some((value.into_value(), Lifetime::FOREVER)))
     }
 
     /// Sets a key that expires after `time`, at most two seconds late. It never expires early, whatever the
@@ -74,13 +91,16 @@ impl WriteBatch {
         value: impl IntoValue<V>,
         time: Duration,
     ) -> &mut Self {
-        self.changes.push(Change::PutWithTtl(Bytes::copy_from_slice(key.as_key()), value.into_value(), time));
-        self
+        self.change(key.as_key(), Some((value.into_value(), Lifetime::For(time))))
     }
 
     /// Deletes a key.
     pub fn delete<K>(&mut self, key: impl AsKey<K>) -> &mut Self {
-        self.changes.push(Change::Delete(Bytes::copy_from_slice(key.as_key())));
+        self.change(key.as_key(), None)
+    }
+
+    pub(super) fn change(&mut self, key: &[u8], value: Option<(Bytes, Lifetime)>) -> &mut Self {
+        self.changes.push(Change { key: Bytes::copy_from_slice(key), value });
         self
     }
 
@@ -118,14 +138,12 @@ impl WriteBatch {
         options: &Options,
         now: impl Fn() -> LogTime,
     ) -> Result<Vec<Op>, StoreError> {
-        let put = |key: Bytes, value, expires| {
-            let value = StoredValue::expiring(&key, value, &options.compression, expires);
-            Op::Put { key, value: OpValue::Full(value) }
-        };
-        let change = |change| match change {
-            Change::Put(key, value) => put(key, value, Expiry::NEVER),
-            Change::PutWithTtl(key, value, time) => put(key, value, Expiry::after(now(), time)),
-            Change::Delete(key) => Op::Delete { key },
+        let change = |Change { key, value }| match value {
+            Some((value, lifetime)) => {
+                let value = StoredValue::expiring(&key, value, &options.compression, lifetime.expiry(&now));
+                Op::Put { key, value: OpValue::Full(value) }
+            }
+            None => Op::Delete { key },
         };
         let ops: Vec<Op> = self.checks.into_iter().chain(self.changes.into_iter().map(change)).collect();
         if ops.is_empty() || ops.len() > usize::from(u16::MAX) {

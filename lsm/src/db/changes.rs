@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use kv_vlog::{Expect, Op};
+use bytes::Bytes;
+use kv_vlog::{Expect, Expiry, Op};
 
 use super::Db;
-use super::batch::{Durability, WriteBatch};
+use super::batch::{DbBatch, Durability, Lifetime, WriteBatch};
 use crate::error::StoreError;
 use crate::input::{AsKey, IntoValue};
 use crate::key::Seq;
@@ -66,18 +67,19 @@ impl Db {
                 return Ok(WriteOutcome::Done { revision: self.current_revision() });
             }
             let durability = batch.requested_durability();
-            let ops = batch.into_ops(self.store.options(), || self.writer.log_time_now())?;
-            // Fail before the append if the store is stopped, or if a condition cannot be evaluated. Otherwise the
-            // next open would find the refused write in the log, and apply it.
-            self.store.check()?;
-            self.store
-                .can_read(ops.iter().filter(|op| matches!(op, Op::Check { .. })).map(|op| &**op.key()))?;
-            self.store.log().wait_below_unsynced(self.store.options().waiting_bytes_max)?;
-            match durability {
-                Durability::Sync => self.writer.write_durably(ops),
-                Durability::Batched => self.writer.write_batched(ops),
-            }
+            self.writer.write(self.prepare(batch)?, durability)
         })
+    }
+
+    /// Returns the operations of a batch, when the log has space for them.
+    pub(super) fn prepare(&self, batch: WriteBatch) -> Result<Vec<Op>, StoreError> {
+        let ops = batch.into_ops(self.store.options(), || self.writer.log_time_now())?;
+        // Fail before the append if the store is stopped, or if a condition cannot be evaluated. Otherwise the
+        // next open would find the refused write in the log, and apply it.
+        self.store.check()?;
+        self.store.can_read(ops.iter().filter(|op| matches!(op, Op::Check { .. })).map(|op| &**op.key()))?;
+        self.store.log().wait_below_unsynced(self.store.options().waiting_bytes_max)?;
+        Ok(ops)
     }
 
     fn current_revision(&self) -> u64 {
@@ -111,39 +113,63 @@ impl Db {
         self.commit_batch(batch)
     }
 
-    /// Sets a key if `expect` holds for it. The result says whether it did. Durable on return.
+    /// Sets a key if `expect` holds for it, and returns its new revision. The key keeps its time to live.
     ///
     /// ```
-    /// use kv_lsm::{Expect, WriteOutcome};
+    /// use kv_lsm::{Expect, StoreError};
     /// # let dir = tempfile::tempdir()?;
     /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
-    /// let outcome = db.put_if(b"lock", "me", Expect::Absent)?;
-    /// let WriteOutcome::Done { revision } = outcome else { unreachable!() };
-    /// assert_eq!(
-    ///     db.put_if(b"lock", "you", Expect::Absent)?,
-    ///     WriteOutcome::Refused { check: 0, current: Some(revision) }
-    /// );
-    /// db.delete_if(b"lock", Expect::Seq(revision))?;
-    /// assert_eq!(db.get(b"lock")?, None);
+    /// let revision = db.compare_and_set("lock", Expect::Absent, "me")?;
+    /// let second = db.compare_and_set("lock", Expect::Absent, "you");
+    /// assert!(matches!(second, Err(StoreError::Refused { current, .. }) if current == Some(revision)));
+    /// db.compare_and_delete("lock", Expect::Revision(revision))?;
     /// # db.close()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn put_if<K, V>(
+    ///
+    /// # Errors
+    /// [`StoreError::Refused`] if `expect` does not hold.
+    pub fn compare_and_set<K, V>(
         &self,
         key: impl AsKey<K>,
-        value: impl IntoValue<V>,
         expect: Expect,
-    ) -> Result<WriteOutcome, StoreError> {
-        let mut batch = WriteBatch::new();
-        batch.check(key.as_key(), expect).put(key, value);
-        self.write(batch)
+        value: impl IntoValue<V>,
+    ) -> Result<u64, StoreError> {
+        self.commit_batch(self.batch_that_keeps_ttl(key.as_key(), expect, value.into_value())?)
     }
 
-    /// Deletes a key if `expect` holds for it. The result says whether it did. Durable on return.
-    pub fn delete_if<K>(&self, key: impl AsKey<K>, expect: Expect) -> Result<WriteOutcome, StoreError> {
+    /// Returns a batch that sets a key if `expect` holds, with the expiry of the expected revision.
+    pub(crate) fn batch_that_keeps_ttl(
+        &self,
+        key: &[u8],
+        expect: Expect,
+        value: Bytes,
+    ) -> Result<WriteBatch, StoreError> {
+        // If the key has another revision than the expected one, the batch is refused, and its expiry has no effect.
+        let current = if expect == Expect::Absent { None } else { self.find(key)? };
+        let expires = current.map_or(Expiry::NEVER, |item| item.slot.expires());
         let mut batch = WriteBatch::new();
-        batch.check(key.as_key(), expect).delete(key);
-        self.write(batch)
+        batch.check(key, expect).change(key, Some((value, Lifetime::Until(expires))));
+        Ok(batch)
+    }
+
+    /// Does the same as [`Db::compare_and_set`], but the key expires after `time`.
+    pub fn compare_and_set_with_ttl<K, V>(
+        &self,
+        key: impl AsKey<K>,
+        expect: Expect,
+        value: impl IntoValue<V>,
+        time: Duration,
+    ) -> Result<u64, StoreError> {
+        self.commit(DbBatch::new().check(key.as_key(), expect).put_with_ttl(key, value, time))
+    }
+
+    /// Deletes a key if `expect` holds for it, and returns the revision of the deletion.
+    ///
+    /// # Errors
+    /// [`StoreError::Refused`] if `expect` does not hold.
+    pub fn compare_and_delete<K>(&self, key: impl AsKey<K>, expect: Expect) -> Result<u64, StoreError> {
+        self.commit(DbBatch::new().check(key.as_key(), expect).delete(key))
     }
 
     /// Deletes a key, and returns its last value. If several callers do this at the same time, only one gets
@@ -152,9 +178,10 @@ impl Db {
         let key = key.as_key();
         loop {
             let Some(found) = self.get(key)? else { return Ok(None) };
-            // If the deletion is refused, another caller has changed the key meanwhile: try again.
-            if let WriteOutcome::Done { .. } = self.delete_if(key, Expect::Seq(found.revision))? {
-                return Ok(Some(found));
+            match self.compare_and_delete(key, Expect::Seq(found.revision)) {
+                // Another caller has changed the key meanwhile: try again.
+                Err(StoreError::Refused { .. }) => {}
+                deleted => return deleted.map(|_| Some(found)),
             }
         }
     }

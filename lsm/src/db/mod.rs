@@ -7,6 +7,9 @@ mod admin;
 mod batch;
 mod changes;
 mod reads;
+mod transaction;
+mod turns;
+mod updates;
 mod write;
 
 use std::path::Path;
@@ -17,6 +20,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use batch::{DbBatch, Durability, WriteBatch};
 use kv_manifest::names;
 use kv_vfs::{DirLock, LockError, RealVfs, SystemClock, ThreadExecutor, WorkerHandle};
+pub use transaction::DbTransaction;
+use turns::TransactionTurns;
 use write::{DbWriter, Reclaimer};
 
 use crate::error::StoreError;
@@ -50,6 +55,7 @@ struct Running {
     writer: Arc<DbWriter>,
     /// Advances log time when data has expired, so that compaction can remove it.
     reclaimer: Arc<dyn WorkerHandle>,
+    turns: TransactionTurns,
     /// Shared with snapshots and iterators.
     lock: Arc<dyn DirLock>,
 }
@@ -120,7 +126,13 @@ impl Db {
             return Err(error);
         }
         let reclaimer = executor.spawn("reclaimer", Box::new(Reclaimer(writer.clone())));
-        let running = Running { store: store.clone(), writer: writer.clone(), reclaimer, lock: lock.into() };
+        let running = Running {
+            store: store.clone(),
+            writer: writer.clone(),
+            reclaimer,
+            turns: TransactionTurns::default(),
+            lock: lock.into(),
+        };
         Ok(Self { store, writer, running: Arc::new(running) })
     }
 

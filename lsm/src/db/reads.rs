@@ -14,7 +14,7 @@ use crate::read::iter::{Iter, IterOptions};
 use crate::read::scan::{Scan, ScanOrder, UserKeyCursor};
 use crate::read::scope::ReadScope;
 use crate::read::snapshot::{Entries, Snapshot};
-use crate::read::values::{Found, ScanRange};
+use crate::read::values::{Found, ScanItem, ScanRange};
 use crate::store::view::TreeView;
 use crate::table::CacheUse;
 
@@ -41,8 +41,13 @@ impl Db {
 
     /// Returns true if the key exists. Does not read its value.
     pub fn contains_key<K>(&self, key: impl AsKey<K>) -> Result<bool, StoreError> {
+        Ok(self.find(key.as_key())?.is_some())
+    }
+
+    /// Returns the newest version of a key without its value.
+    pub(super) fn find(&self, key: &[u8]) -> Result<Option<ScanItem>, StoreError> {
         let (view, read_point) = self.current_read();
-        Ok(self.store.find_in(&view, &Bytes::copy_from_slice(key.as_key()), read_point)?.is_some())
+        self.store.find_in(&view, &Bytes::copy_from_slice(key), read_point)
     }
 
     /// Returns the newest values of the keys, in the given order, all as of one read point. Several threads

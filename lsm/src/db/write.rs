@@ -2,6 +2,7 @@
 //! Entries are applied in log order.
 
 use std::collections::VecDeque;
+use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,8 +11,11 @@ use kv_vfs::{Clock, Latch, Step, Worker};
 use kv_vlog::{Appended, LogTime, Op};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::batch::Durability;
 use crate::error::StoreError;
+use crate::key::Seq;
 use crate::log_clock::LogClock;
+use crate::read::values::ScanRange;
 use crate::store::{Store, WriteOutcome};
 
 /// The term of all entries of an embedded database.
@@ -23,10 +27,22 @@ const RECLAIM_INTERVAL: Duration = Duration::from_secs(10);
 /// Time after which a read that waits for a write checks again whether it must wait.
 const APPLYING_WAIT: Duration = Duration::from_millis(1);
 
+/// Place for the result of an entry. The thread that applies the entry fills it.
+type SharedResult = Arc<Mutex<Option<Result<WriteOutcome, StoreError>>>>;
+
 /// An entry of the log that is not applied yet, and the place for its result.
 struct Waiting {
     entry: Appended,
-    result: Arc<Mutex<Option<Result<WriteOutcome, StoreError>>>>,
+    result: SharedResult,
+}
+
+/// The caller's part of a [`Waiting`] entry.
+struct Queued {
+    index: u64,
+    durability: Durability,
+    /// Opens when the entry is as durable as requested, or never will be.
+    stored: Arc<Latch>,
+    result: SharedResult,
 }
 
 /// Appends and applies the writes of a database.
@@ -69,23 +85,88 @@ impl DbWriter {
         })
     }
 
-    /// Writes operations and waits until they are durable.
-    pub(super) fn write_durably(&self, ops: Vec<Op>) -> Result<WriteOutcome, StoreError> {
-        let log = self.store.log();
-        let (durable, result) = (Arc::new(Latch::default()), Arc::new(Mutex::new(None)));
+    /// Writes operations, and waits until they are as durable as requested.
+    pub(super) fn write(&self, ops: Vec<Op>, durability: Durability) -> Result<WriteOutcome, StoreError> {
         let time = self.log_time_now();
-        let index = {
-            // Appends and queues under one lock, so that the queue is in log order.
-            let mut waiting = self.waiting.lock();
-            let entry = log.append_for(TERM, time, ops, durable.clone())?;
-            let index = entry.at.index;
-            waiting.push_back(Waiting { entry, result: result.clone() });
-            index
+        if durability == Durability::Batched {
+            return self.write_next(ops, time, &self.applying.lock());
+        }
+        let queued = self.append(ops, time, durability, &mut self.waiting.lock())?;
+        self.finish(queued)
+    }
+
+    /// Does the same as [`DbWriter::write`], unless a key in `ranges` was set after the revision `seen`. Then writes
+    /// nothing, and returns `None`. The log has no condition for this, so no entry may be appended between the
+    /// comparison and this one.
+    pub(super) fn write_unless_set(
+        &self,
+        ops: Vec<Op>,
+        durability: Durability,
+        ranges: &[ScanRange],
+        seen: Seq,
+    ) -> Result<Option<WriteOutcome>, StoreError> {
+        let time = self.log_time_now();
+        // With both locks, each entry of the log is either applied or in the queue.
+        let applying = self.applying.lock();
+        for range in ranges {
+            for item in self.store.scan(range.clone())? {
+                if item?.revision > seen {
+                    return Ok(None);
+                }
+            }
+        }
+        let mut waiting = self.waiting.lock();
+        let sets_key =
+            |op: &Op| matches!(op, Op::Put { key, .. } if ranges.iter().any(|range| range.contains(key)));
+        let conflict = waiting.iter().rfind(|queued| queued.entry.payload.ops().iter().any(sets_key));
+        if let Some(index) = conflict.map(|queued| queued.entry.at.index) {
+            drop((waiting, applying));
+            // Otherwise the next attempt would not see that entry either.
+            self.store.log().wait_durable()?;
+            let _applying = self.applying.lock();
+            self.apply_waiting(index);
+            return Ok(None);
+        }
+        let queued = self.append(ops, time, durability, &mut waiting)?;
+        drop((waiting, applying));
+        self.finish(queued).map(Some)
+    }
+
+    /// Appends an entry and queues it. One lock covers both, so that the queue is in log order. The caller must call
+    /// [`DbWriter::finish`] next.
+    fn append(
+        &self,
+        ops: Vec<Op>,
+        time: LogTime,
+        durability: Durability,
+        waiting: &mut VecDeque<Waiting>,
+    ) -> Result<Queued, StoreError> {
+        let log = self.store.log();
+        let (stored, result) = (Arc::new(Latch::default()), Arc::new(Mutex::new(None)));
+        let entry = match durability {
+            Durability::Sync => log.append_for(TERM, time, ops, stored.clone())?,
+            Durability::Batched => log.append_next(TERM, time, ops, None)?,
         };
-        log.wait(&durable);
-        // The latch also opens if the write has failed. Then `wait_durable` returns the error.
-        if log.durable_next() <= index {
-            log.wait_durable()?;
+        let index = entry.at.index;
+        waiting.push_back(Waiting { entry, result: result.clone() });
+        Ok(Queued { index, durability, stored, result })
+    }
+
+    /// Waits until a queued entry is as durable as requested, and applies it.
+    fn finish(
+        &self,
+        Queued { index, durability, stored, result }: Queued,
+    ) -> Result<WriteOutcome, StoreError> {
+        let log = self.store.log();
+        match durability {
+            Durability::Sync => {
+                log.wait(&stored);
+                // The latch also opens if the write has failed. Then `wait_durable` returns the error.
+                if log.durable_next() <= index {
+                    log.wait_durable()?;
+                }
+            }
+            Durability::Batched => {}
         }
         {
             let _applying = self.applying.lock();
@@ -95,12 +176,6 @@ impl DbWriter {
         }
         let result = result.lock().take();
         result.unwrap_or_else(|| Err(StoreError::Invalid("a write was not applied".into())))
-    }
-
-    /// Writes operations, and returns before they are durable.
-    pub(super) fn write_batched(&self, ops: Vec<Op>) -> Result<WriteOutcome, StoreError> {
-        let time = self.log_time_now();
-        self.write_next(ops, time, &self.applying.lock())
     }
 
     /// Appends and applies an entry. The caller holds `applying` since before the append, so no other thread
@@ -113,7 +188,7 @@ impl DbWriter {
     ) -> Result<WriteOutcome, StoreError> {
         let log = self.store.log();
         let entry = {
-            // With this lock, all earlier entries of `write_durably` are in the queue when `apply_waiting` runs.
+            // With this lock, all earlier entries of `append` are in the queue when `apply_waiting` runs.
             let _waiting = self.waiting.lock();
             let callback = None;
             log.append_next(TERM, time, ops, callback)?

@@ -188,7 +188,7 @@ fn only_a_write_that_depends_on_a_lost_key_is_refused() {
     let (world, options) = (World::stepped(), small());
     let lost = with_lost_key(&world, &options);
     let db = world.open(&options);
-    let error = db.put_if(&lost, "value", Expect::Absent).unwrap_err();
+    let error = db.compare_and_set(&lost, Expect::Absent, "value").unwrap_err();
     assert!(error.is_damage(), "{error}");
     db.put(b"other", "value").unwrap();
     db.close().unwrap();
@@ -196,7 +196,8 @@ fn only_a_write_that_depends_on_a_lost_key_is_refused() {
     assert!(db.get(b"other").unwrap().is_some() && db.get(&lost).is_err());
     db.put(&lost, "written anew").unwrap();
     // The check can be decided again. It does not hold, which is no error.
-    assert!(db.put_if(&lost, "value", Expect::Absent).is_ok());
+    let evaluated = db.compare_and_set(&lost, Expect::Absent, "value");
+    assert!(matches!(evaluated, Err(kv_lsm::StoreError::Refused { .. })), "{evaluated:?}");
 }
 
 /// Catches: a bad sector that stops the store, or makes a compaction retry for ever. Also catches a compaction

@@ -135,10 +135,11 @@ fn keys_with_the_reserved_prefix_are_refused_and_their_neighbours_are_not() {
         batch.put(b"beside", "1").put(key, "2").durability(durability);
         db.write(batch).map(drop)
     };
-    let puts: [(&str, Put<'_>); 5] = [
+    let puts: [(&str, Put<'_>); 6] = [
         ("put", &|key| db.put(key, "1").map(drop)),
         ("put_with_ttl", &|key| db.put_with_ttl(key, "1", second).map(drop)),
-        ("put_if", &|key| db.put_if(key, "1", Expect::Absent).map(drop)),
+        ("compare_and_set", &|key| db.compare_and_set(key, Expect::Absent, "1").map(drop)),
+        ("add", &|key| db.add(key, 1).map(drop)),
         ("batch", &|key| in_batch(key, Durability::Sync)),
         ("batched", &|key| in_batch(key, Durability::Batched)),
     ];
@@ -159,7 +160,7 @@ fn keys_with_the_reserved_prefix_are_refused_and_their_neighbours_are_not() {
     // Reads, conditions and deletes remain possible, because old versions accepted puts of such keys.
     assert_eq!(db.get(b"\0kv/x").unwrap(), None);
     db.delete(b"\0kv/x").unwrap();
-    assert!(matches!(db.delete_if(b"\0kv/x", Expect::Absent).unwrap(), WriteOutcome::Done { .. }));
+    db.compare_and_delete(b"\0kv/x", Expect::Absent).unwrap();
     db.close().unwrap();
 }
 

@@ -9,3 +9,4 @@ mod handles;
 mod limits;
 mod offline;
 mod options_recorded;
+mod transactions;

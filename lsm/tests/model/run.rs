@@ -122,7 +122,8 @@ impl Run {
             0..20 => self.put(),
             20..30 => self.delete(),
             30..40 => self.batch(),
-            40..50 => self.conditional(),
+            40..46 => self.conditional(),
+            46..50 => self.transaction(),
             50..53 => self.get_and_delete(),
             53..56 => self.delete_range(),
             56..66 => self.get(),
@@ -255,6 +256,7 @@ impl Run {
         let (_, log_time) = self.last_applied();
         let seen = self.model.at(log_time.max(self.seconds()));
         let current = seen.get(&key).map(|(_, revision, _)| *revision);
+        let kept_expiry = seen.get(&key).map_or(Expiry::NEVER, |(.., expires)| *expires);
         let expect = match (self.dice.below(3), current) {
             (0, _) => Expect::Absent,
             (1, Some(revision)) => Expect::Seq(revision),
@@ -267,21 +269,47 @@ impl Run {
         };
         let is_delete = self.dice.once_in(3);
         let applied = match is_delete {
-            true => self.db().delete_if(&key, expect).unwrap(),
-            false => self.db().put_if(&key, value.clone(), expect).unwrap(),
+            true => self.db().compare_and_delete(&key, expect),
+            false => self.db().compare_and_set(&key, expect, value.clone()),
         };
         match applied {
-            WriteOutcome::Done { revision } if holds => self.change_model(revision, |now, _| {
+            Ok(revision) if holds => self.change_model(revision, |now, _| {
                 now.remove(&key);
                 if !is_delete {
-                    now.insert(key, (value, revision, Expiry::NEVER));
+                    now.insert(key, (value, revision, kept_expiry));
                 }
             }),
-            WriteOutcome::Refused { check: 0, current: found } if !holds => assert_eq!(found, current),
+            Err(StoreError::Refused { key: named, current: found }) if !holds => {
+                assert_eq!((named, found), (key, current))
+            }
             other => panic!("{expect:?} of {current:?}: {other:?}"),
         }
         // A refused write has a durable log entry, too. So all entries before it are durable.
         self.mark_applied_durable();
+    }
+
+    /// Moves the first value of a range to another key, which keeps its time to live.
+    fn transaction(&mut self) {
+        let (range, to) = (iterators::range(&mut self.dice), self.dice.key());
+        let moved = self.db().transaction(|t| {
+            let Some((from, found)) = t.scan(range.clone(), 1)?.pop() else { return Ok(None) };
+            t.delete(&from);
+            t.put_keep_ttl(&to, found.value)?;
+            Ok(Some(from))
+        });
+        let (index, time) = self.last_applied();
+        let seen = self.model.at(time);
+        let from = in_range(&seen, &range).next().cloned();
+        assert_eq!(moved.unwrap(), from);
+        let Some(from) = from else { return };
+        let expires = seen.get(&to).filter(|_| to != from).map_or(Expiry::NEVER, |(.., expires)| *expires);
+        // The entry has a check for each key, then the changes in the order of their keys.
+        let operation = if to == from { 1 } else { 2 + u64::from(from < to) };
+        self.model.change(index, time, |now| {
+            now.remove(&from);
+            now.insert(to, (seen[&from].0.clone(), (index << 16) + operation, expires));
+        });
+        self.model.mark_durable();
     }
 
     fn get_and_delete(&mut self) {

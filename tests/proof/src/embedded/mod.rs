@@ -46,6 +46,7 @@ impl Subject for Embedded {
         "in close",
         "in compact_range",
         "in gc",
+        "in transaction",
         "torn tail",
         "Create table while recovering",
         "Remove table while recovering",

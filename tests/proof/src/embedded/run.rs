@@ -106,6 +106,22 @@ impl Driver<'_> {
                 self.process.known().acknowledge();
                 self.read_back(changes)?;
             }
+            Step::Move(to) => {
+                self.process.set_stage("transaction");
+                let changes = db.transaction(|t| {
+                    let Some((from, found)) = t.scan(.., 1)?.pop() else { return Ok(Vec::new()) };
+                    t.delete(&from);
+                    t.put_keep_ttl(to, &found.value)?;
+                    let changes = vec![(from, None), (to.clone(), Some(found.value))];
+                    self.process.known().begin(&changes);
+                    Ok(changes)
+                })?;
+                if !changes.is_empty() {
+                    self.process.known().acknowledge();
+                }
+                self.read_back(&changes)?;
+                self.process.set_stage("write");
+            }
             Step::FalseCondition((key, value)) => {
                 let is_there = self.process.known().last().contains_key(key);
                 let mut batch = batch_of(&[(key.clone(), value.clone())]);

@@ -17,6 +17,8 @@ pub enum Step {
     Write(Vec<Change>, Durability),
     /// Writes a batch with a condition that holds: the first key has its current version.
     Update(Vec<Change>),
+    /// Moves the value of the first key to this one, in a transaction that scans.
+    Move(Bytes),
     /// Writes with a condition that does not hold. The write must be refused.
     FalseCondition(Change),
     /// Flushes the memtables to tables.
@@ -57,7 +59,8 @@ impl Chooser {
     fn step(&mut self) -> Vec<Step> {
         let write = |change| Step::Write(vec![change], Durability::Sync);
         match self.0.below(16) {
-            0..7 => vec![write(self.change())],
+            0..6 => vec![write(self.change())],
+            6 => vec![Step::Move(self.key())],
             7..9 => vec![Step::Write((0..4).map(|_| self.change()).collect(), Durability::Sync)],
             9 => vec![Step::Update(vec![self.change(), self.change()])],
             10 => vec![Step::FalseCondition(self.change())],
@@ -100,6 +103,7 @@ pub fn script(seed: u64) -> Vec<Step> {
         // The compaction removes old versions, so GC finds their values as garbage.
         steps.insert(at, Step::Compact(0, KEYS));
     }
+    steps.insert(STEPS - 2, Step::Move(chooser.key()));
     steps.insert(STEPS - 1, Step::Checkpoint(2));
     steps.insert(STEPS / 3, Step::Stop);
     steps.insert(STEPS / 4, Step::Checkpoint(1));

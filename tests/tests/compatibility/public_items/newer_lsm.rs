@@ -68,3 +68,26 @@ fn snapshot_reads(snapshot: &Snapshot) -> Result<(bool, [Entries; 2], Option<Val
         snapshot.get_range("a", 0, 1)?,
     ))
 }
+
+fn updates(db: &Db, expect: Expect, time: Duration) -> Result<(i64, Option<Revision>, [Revision; 5])> {
+    let revisions = [
+        db.compare_and_set("a", expect, "1")?,
+        db.compare_and_set_with_ttl("a", expect, "1", time)?,
+        db.compare_and_delete("a", expect)?,
+        db.update("a", |_: Option<&Value>| "1")?,
+        db.update_with_ttl("a", time, |_: Option<&Value>| "1")?,
+    ];
+    Ok((db.add("a", 1)?, db.touch("a", time)?, revisions))
+}
+
+fn transaction(db: &Db, time: Duration) -> Result<(Option<Value>, bool, i64)> {
+    db.transaction(|t: &mut kv_lsm::DbTransaction| {
+        t.put("a", "1");
+        t.put_with_ttl("a", "1", time);
+        t.put_keep_ttl("a", "1")?;
+        t.delete("a");
+        t.discard();
+        let _: Vec<(Bytes, Value)> = t.scan(.., 1)?;
+        Ok((t.get("a")?, t.contains_key("a")?, t.add("a", 1)?))
+    })
+}
