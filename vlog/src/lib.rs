@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Invariants:
-//! - A callback runs only after a sync has made its records durable. Callbacks run in log order.
+//! - A callback runs only after a sync has made its records durable. Callbacks run in log order. Only
+//!   [`Vlog::append_for_write`] acknowledges earlier.
 //! - A block with acknowledged records is not overwritten while the manifest names its segment: each group
 //!   begins in a new block.
 //! - After a failed write or sync, the log writes and acknowledges nothing more ([`VlogError::Poisoned`]).

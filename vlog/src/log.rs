@@ -44,6 +44,12 @@ pub struct LogStats {
     pub waiting_records: u64,
 }
 
+/// Event for which the caller of an append waits, and its callback.
+enum Awaited {
+    Sync(Callback),
+    Write(Callback),
+}
+
 /// The log of one node. See the crate's documentation for its invariants.
 pub struct Vlog {
     pub(crate) shared: Arc<LogShared>,
@@ -162,7 +168,7 @@ impl Vlog {
         ops: Vec<Op>,
         callback: Option<Callback>,
     ) -> Result<Appended, VlogError> {
-        let (appended, must_wake) = self.append_without_wake(term, time, ops, callback)?;
+        let (appended, must_wake) = self.append_without_wake(term, time, ops, callback.map(Awaited::Sync))?;
         if must_wake {
             self.writer.wake();
         }
@@ -179,8 +185,34 @@ impl Vlog {
         latch: Arc<Latch>,
     ) -> Result<Appended, VlogError> {
         let callback: Callback = Box::new(move |_| latch.open());
-        let (appended, _must_wake) = self.append_without_wake(term, time, ops, Some(callback))?;
+        let (appended, _must_wake) =
+            self.append_without_wake(term, time, ops, Some(Awaited::Sync(callback)))?;
         Ok(appended)
+    }
+
+    /// Like [`Vlog::append_for`], but `latch` opens when the entry is written, without a sync. The entry then
+    /// survives the end of the process. Its sync begins within [`VlogOptions::batch_delay`]. The caller must call
+    /// [`Vlog::wait_written`] next.
+    pub fn append_for_write(
+        &self,
+        term: u64,
+        time: LogTime,
+        ops: Vec<Op>,
+        latch: Arc<Latch>,
+    ) -> Result<Appended, VlogError> {
+        let callback: Callback = Box::new(move |_| latch.open());
+        let (appended, _must_wake) =
+            self.append_without_wake(term, time, ops, Some(Awaited::Write(callback)))?;
+        Ok(appended)
+    }
+
+    /// [`Vlog::wait`] for the latch of [`Vlog::append_for_write`].
+    ///
+    /// # Errors
+    /// The log has failed, so the entry may not be written.
+    pub fn wait_written(&self, latch: &Latch) -> Result<(), VlogError> {
+        self.wait(latch);
+        self.shared.outcome()
     }
 
     /// Blocks until the latch of [`Vlog::append_for`] is open. If the writer is idle, the calling thread
@@ -203,7 +235,7 @@ impl Vlog {
         term: u64,
         time: LogTime,
         ops: Vec<Op>,
-        callback: Option<Callback>,
+        awaited: Option<Awaited>,
     ) -> Result<(Appended, bool), VlogError> {
         let mut entry = Entry { at: Position { term, index: 0 }, time, payload: Payload::Ops(ops) };
         check_size(&entry)?;
@@ -215,9 +247,13 @@ impl Vlog {
         // The first entry of a group starts the writer's batch delay. Later entries wake the writer only if a
         // group must be written without this delay: because a caller waits for it, because it is large, or
         // because it is queued, and so takes no more records.
-        let must_write = callback.is_some() || !inner.queue.is_empty() || inner.open.is_large();
-        inner.open.awaited |= callback.is_some();
-        inner.open.callbacks.extend(callback);
+        let must_write = awaited.is_some() || !inner.queue.is_empty() || inner.open.is_large();
+        inner.open.awaited |= awaited.is_some();
+        match awaited {
+            Some(Awaited::Sync(callback)) => inner.open.callbacks.push(callback),
+            Some(Awaited::Write(callback)) => inner.open.write_callbacks.push(callback),
+            None => {}
+        }
         drop(inner);
         Ok((Appended::new(cached, self.shared.options.separate_bytes_min), begins_group || must_write))
     }

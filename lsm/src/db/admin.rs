@@ -14,10 +14,10 @@ use crate::read::values::{Found, ScanItem, ScanRange};
 use crate::store::{SegmentInfo, Stats, Verification};
 
 impl Db {
-    /// Waits until all earlier writes are durable, batched writes included.
+    /// Waits until all earlier writes are durable, whatever their [`Durability`](crate::Durability).
     ///
     /// # Errors
-    /// A write or a sync has failed: batched writes that were acknowledged may be lost.
+    /// A write or a sync has failed: writes that were acknowledged without a sync may be lost.
     pub fn sync(&self) -> Result<(), StoreError> {
         self.while_open(|| Ok(self.store.log().wait_durable()?))
     }
@@ -28,6 +28,8 @@ impl Db {
     /// [`StoreError::NoRoom`] if the disk has no space for a table. The flush is repeated automatically, and
     /// the log keeps the entries until then.
     pub fn flush(&self) -> Result<(), StoreError> {
+        // The flush would otherwise wait for `Options::batch_delay`.
+        self.sync()?;
         self.while_open(|| self.store.flush())
     }
 

@@ -10,16 +10,28 @@ use crate::input::{AsKey, IntoValue};
 use crate::key::{MAX_KEY, check_not_reserved};
 use crate::options::Options;
 
-/// Point at which a write is acknowledged.
+/// Point at which a write is acknowledged, and so the crashes that it survives.
+///
+/// | level | end of the process: kill, panic, `exit` | end of the machine: power loss, crash of the kernel |
+/// |---|---|---|
+/// | [`Sync`](Self::Sync) | survives | survives |
+/// | [`Written`](Self::Written) | survives | may be lost |
+/// | [`Batched`](Self::Batched) | may be lost | may be lost |
+///
+/// A crash loses only the newest writes, each as a whole: those since the start of the last complete sync, at most
+/// [`Options::waiting_bytes_max`] bytes. [`Db::sync`](crate::Db::sync), [`Db::close`](crate::Db::close), dropping the
+/// last handle, and a write with `Sync` make all earlier writes durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// After the write is on disk. Concurrent writes share a sync.
+    /// After the write is synced. Concurrent writes share a sync.
     #[default]
     Sync,
-    /// After the write is in the memory of the log. The log writes this memory to disk when it has half a MiB,
-    /// when a caller waits for a sync, or after [`Options::batch_delay`]. A crash loses only the newest
-    /// writes: those since the start of the last complete sync, at most [`Options::waiting_bytes_max`] bytes.
+    /// After the write is in the memory of the log. The log writes and syncs this memory when it has half a MiB,
+    /// when a caller waits for a later write, or after [`Options::batch_delay`].
     Batched,
+    /// After the write is in the file, without a sync. The sync begins within [`Options::batch_delay`]. As with
+    /// `Sync`, the log grows by at least 4 KiB, which concurrent writes share.
+    Written,
 }
 
 /// Changes and conditions that take effect together, or not at all. At most 65,535 of both.
@@ -27,7 +39,8 @@ pub enum Durability {
 pub struct WriteBatch {
     checks: Vec<Op>,
     changes: Vec<Change>,
-    durability: Durability,
+    /// `None`: that of the handle.
+    durability: Option<Durability>,
 }
 
 #[derive(Clone, Debug)]
@@ -110,14 +123,14 @@ impl WriteBatch {
         self
     }
 
-    /// Sets when the write is acknowledged.
+    /// Sets when the write is acknowledged. Default: see [`Db::with_durability`](crate::Db::with_durability).
     pub fn durability(&mut self, durability: Durability) -> &mut Self {
-        self.durability = durability;
+        self.durability = Some(durability);
         self
     }
 
     /// Returns when the write is acknowledged.
-    pub(super) fn requested_durability(&self) -> Durability {
+    pub(super) fn requested_durability(&self) -> Option<Durability> {
         self.durability
     }
 

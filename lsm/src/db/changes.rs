@@ -20,6 +20,23 @@ const RANGE_KEYS_MAX: usize = 4096;
 const RANGE_BYTES_MAX: usize = 1 << 20;
 
 impl Db {
+    /// Returns a handle whose writes have this durability, unless their batch names another one. The writes of a
+    /// newly opened database have [`Durability::Sync`].
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+    /// let fast = db.with_durability(kv_lsm::Durability::Written);
+    /// fast.add("visits", 1)?; // survives a kill
+    /// fast.sync()?; // now also a power loss
+    /// # db.close()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn with_durability(&self, durability: Durability) -> Self {
+        Self { durability, ..self.clone() }
+    }
+
     /// Writes all changes of a [`Batch`](crate::Batch) or a [`WriteBatch`], or none. Returns the revision of the
     /// first change; later changes have higher ones. Without changes, returns the revision of the current state.
     ///
@@ -66,7 +83,7 @@ impl Db {
             if batch.is_empty() {
                 return Ok(WriteOutcome::Done { revision: self.current_revision() });
             }
-            let durability = batch.requested_durability();
+            let durability = batch.requested_durability().unwrap_or(self.durability);
             self.writer.write(self.prepare(batch)?, durability)
         })
     }
@@ -86,15 +103,14 @@ impl Db {
         self.store.applied().map_or(0, |at| visible_after(at.index))
     }
 
-    /// Sets a key, and returns its revision. Durable on return.
+    /// Sets a key, and returns its revision.
     pub fn put<K, V>(&self, key: impl AsKey<K>, value: impl IntoValue<V>) -> Result<u64, StoreError> {
         let mut batch = WriteBatch::new();
         batch.put(key, value);
         self.commit_batch(batch)
     }
 
-    /// Sets a key that expires, and returns its revision: see [`WriteBatch::put_with_ttl`]. Durable on
-    /// return.
+    /// Sets a key that expires, and returns its revision: see [`WriteBatch::put_with_ttl`].
     pub fn put_with_ttl<K, V>(
         &self,
         key: impl AsKey<K>,
@@ -106,7 +122,7 @@ impl Db {
         self.commit_batch(batch)
     }
 
-    /// Deletes a key, and returns the revision of the deletion. Durable on return.
+    /// Deletes a key, and returns the revision of the deletion.
     pub fn delete<K>(&self, key: impl AsKey<K>) -> Result<u64, StoreError> {
         let mut batch = WriteBatch::new();
         batch.delete(key);
@@ -173,7 +189,7 @@ impl Db {
     }
 
     /// Deletes a key, and returns its last value. If several callers do this at the same time, only one gets
-    /// the value. Durable on return.
+    /// the value.
     pub fn get_and_delete<K>(&self, key: impl AsKey<K>) -> Result<Option<Found>, StoreError> {
         let key = key.as_key();
         loop {

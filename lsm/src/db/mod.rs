@@ -47,6 +47,8 @@ pub struct Db {
     store: Arc<Store>,
     writer: Arc<DbWriter>,
     running: Arc<Running>,
+    /// Durability of writes that name none.
+    durability: Durability,
 }
 
 /// Workers and lock that end when the last handle is dropped.
@@ -133,7 +135,7 @@ impl Db {
             turns: TransactionTurns::default(),
             lock: lock.into(),
         };
-        Ok(Self { store, writer, running: Arc::new(running) })
+        Ok(Self { store, writer, running: Arc::new(running), durability: Durability::Sync })
     }
 
     /// Returns the underlying engine.
@@ -148,6 +150,8 @@ impl Db {
     pub fn close(self) -> Result<(), StoreError> {
         self.running.stop_reclaimer();
         let recorded = self.writer.record_clock_offsets();
+        // The flush would otherwise wait for `Options::batch_delay`. If the log has failed, `close` reports it.
+        let _ = self.store.log().wait_durable();
         self.store.close().and(recorded)
     }
 

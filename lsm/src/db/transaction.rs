@@ -118,12 +118,11 @@ impl Db {
             batch.change(&key, value);
         }
         let outcome = self.while_open(|| {
-            let durability = batch.requested_durability();
             let ops = self.prepare(batch)?;
             if ranges.is_empty() {
-                return self.writer.write(ops, durability).map(Some);
+                return self.writer.write(ops, self.durability).map(Some);
             }
-            self.writer.write_unless_set(ops, durability, &ranges, snapshot.seq())
+            self.writer.write_unless_set(ops, self.durability, &ranges, snapshot.seq())
         })?;
         Ok(match outcome {
             Some(WriteOutcome::Done { revision }) => Some(revision),

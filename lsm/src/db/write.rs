@@ -145,6 +145,7 @@ impl DbWriter {
         let (stored, result) = (Arc::new(Latch::default()), Arc::new(Mutex::new(None)));
         let entry = match durability {
             Durability::Sync => log.append_for(TERM, time, ops, stored.clone())?,
+            Durability::Written => log.append_for_write(TERM, time, ops, stored.clone())?,
             Durability::Batched => log.append_next(TERM, time, ops, None)?,
         };
         let index = entry.at.index;
@@ -166,6 +167,7 @@ impl DbWriter {
                     log.wait_durable()?;
                 }
             }
+            Durability::Written => log.wait_written(&stored)?,
             Durability::Batched => {}
         }
         {

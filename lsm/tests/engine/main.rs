@@ -3,6 +3,7 @@
 mod arguments;
 mod committed;
 mod db;
+mod durability;
 mod expiry;
 mod full_disk;
 mod handles;

@@ -179,7 +179,8 @@ impl Run {
     }
 
     fn durability(&mut self) -> Durability {
-        if self.dice.once_in(4) { Durability::Sync } else { Durability::Batched }
+        [Durability::Sync, Durability::Written, Durability::Batched, Durability::Batched]
+            [self.dice.below(4) as usize]
     }
 
     /// Writes a batch, and makes the same change in the model. `change` gets the contents and the revision of

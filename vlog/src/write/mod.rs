@@ -135,7 +135,10 @@ impl LogWriter {
                 return Ok(Step::More);
             }
             // The worker that syncs wakes this one.
-            WriterAction::WaitForSync => return Ok(Step::Idle),
+            WriterAction::WaitForSync => {
+                self.syncs.end_delay_if_awaited();
+                return Ok(Step::Idle);
+            }
             WriterAction::WaitForMore => {
                 let now = self.clock.monotonic();
                 let until = *self.batch_deadline.get_or_insert(now + self.shared.options.batch_delay);
@@ -176,14 +179,23 @@ impl LogWriter {
         }
         let result = self.write_records(&mut group);
         let (file, end) = (self.active.file.clone(), (self.active.identity.segment, self.active.end));
-        let written = WrittenGroup { file, used: group.used, end, callbacks, began: self.last_write };
+        let mut written =
+            WrittenGroup { file, used: group.used, end, callbacks, began: self.last_write, sync_at: None };
         if result.is_err() {
+            written.callbacks.append(&mut group.write_callbacks);
             return self.syncs.complete(vec![written], result);
         }
+        let is_write_awaited = !group.write_callbacks.is_empty();
+        group.write_callbacks.into_iter().for_each(|callback| callback(self.shared.outcome()));
         if let Some((next, footer)) = self.shared.take_footer() {
             return self.end_segment(written, next, *footer);
         }
-        if syncing == Syncing::BySyncer || self.shared.syncer_must_sync() {
+        if is_write_awaited && written.callbacks.is_empty() {
+            // A sync after each of these groups would slow down the next writes.
+            written.sync_at = Some(self.last_write + self.shared.options.batch_delay);
+        }
+        // The caller that runs this step may be one that must not wait for a sync.
+        if syncing == Syncing::BySyncer || is_write_awaited || self.shared.syncer_must_sync() {
             self.syncs.hand_over(written);
             return Ok(());
         }

@@ -27,6 +27,9 @@ const LARGE_BYTES: u32 = 512 << 10;
 /// Maximum number of groups that are written, but not durable: one is synced while the next one is written.
 const GROUPS_IN_FLIGHT_MAX: usize = 2;
 
+/// The same maximum for a group whose callers wait only for its write.
+const WRITTEN_GROUPS_MAX: usize = 1024;
+
 /// Records that the writer will write as one group.
 pub(crate) struct PendingGroup {
     pub segment: u64,
@@ -37,6 +40,8 @@ pub(crate) struct PendingGroup {
     /// Called when these and all earlier records are durable. A group without records has callbacks if a
     /// caller only waits for earlier groups ([`crate::Vlog::wait_durable`]).
     pub callbacks: Vec<Callback>,
+    /// Called when the group is written, without a sync.
+    pub write_callbacks: Vec<Callback>,
     /// True if a caller waits for the group.
     pub awaited: bool,
     /// Index after the last entry of this and all earlier groups. Later truncations lower it.
@@ -99,6 +104,7 @@ impl PendingGroup {
             used: GROUP_HEADER_BYTES,
             records: Vec::new(),
             callbacks: Vec::new(),
+            write_callbacks: Vec::new(),
             awaited: false,
             end_next,
             committed: 0,
@@ -259,11 +265,25 @@ impl LogQueue {
     }
 
     /// Returns true if the next group is worth a write while earlier groups are synced. A small group waits,
-    /// and grows meanwhile. The first group of a segment waits, because the footer of the previous segment
+    /// and grows meanwhile, unless a caller waits only for its write. The first group of a segment waits, because the footer of the previous segment
     /// must be durable first.
     pub(crate) fn can_overlap(&self) -> bool {
         let next = self.queue.front().or(Some(&self.open).filter(|open| open.is_large()));
-        next.is_some_and(|group| !group.begins_segment)
+        next.map_or_else(
+            || self.is_write_awaited() && !self.open.begins_segment,
+            |group| !group.begins_segment,
+        )
+    }
+
+    /// Returns true if a caller waits for the write of a queued group, but not for its sync.
+    fn is_write_awaited(&self) -> bool {
+        self.queue.iter().chain([&self.open]).any(|group| !group.write_callbacks.is_empty())
+    }
+
+    /// Returns true if no further group may be written before a sync has ended.
+    fn has_groups_in_flight_max(&self) -> bool {
+        let in_flight = self.in_flight.len();
+        in_flight >= GROUPS_IN_FLIGHT_MAX && (in_flight >= WRITTEN_GROUPS_MAX || !self.is_write_awaited())
     }
 
     /// Returns the number of records that wait for the writer, without those that it is writing.
@@ -327,7 +347,7 @@ impl LogShared {
     pub(crate) fn take_next_action(&self, due: bool) -> WriterAction {
         let mut inner = self.inner.lock();
         let in_flight = inner.in_flight.len();
-        if in_flight >= GROUPS_IN_FLIGHT_MAX || in_flight > 0 && !inner.can_overlap() {
+        if inner.has_groups_in_flight_max() || in_flight > 0 && !inner.can_overlap() {
             return WriterAction::WaitForSync;
         }
         if inner.queue.is_empty() && !inner.open.records.is_empty() {
@@ -372,6 +392,17 @@ impl LogShared {
     pub(crate) fn syncer_must_sync(&self) -> bool {
         let inner = self.inner.lock();
         inner.in_flight.len() > 1 || inner.can_overlap()
+    }
+
+    /// Returns true if a caller or the writer cannot continue before the written groups are synced.
+    pub(crate) fn is_sync_awaited(&self) -> bool {
+        let inner = self.inner.lock();
+        let blocks_writer = !inner.queue.is_empty()
+            || inner.open.begins_segment
+            || inner.open.is_large()
+            || inner.in_flight.len() >= WRITTEN_GROUPS_MAX;
+        let has_ended = inner.closing.is_some() || inner.poisoned.is_some();
+        blocks_writer || has_ended || !inner.open.callbacks.is_empty() || !inner.throttled.is_empty()
     }
 
     pub(crate) fn durable_end(&self) -> (u64, u64) {
@@ -516,7 +547,9 @@ impl LogShared {
             groups.push(open);
             (groups, std::mem::take(&mut inner.throttled))
         };
-        for callback in groups.into_iter().flat_map(|group| group.callbacks) {
+        for callback in
+            groups.into_iter().flat_map(|group| group.write_callbacks.into_iter().chain(group.callbacks))
+        {
             callback(self.outcome());
         }
         throttled.into_iter().for_each(|latch| latch.open());

@@ -1,5 +1,6 @@
 //! Syncs written groups, then runs their callbacks. Usually the writer does this itself. If it can write the
-//! next group or create the next segment meanwhile, a second worker (`Syncer`) does it.
+//! next group or create the next segment meanwhile, a second worker (`Syncer`) does it. So it does for groups whose
+//! callers wait only for the write: these groups share a sync after the batch delay.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -23,6 +24,8 @@ pub(crate) struct WrittenGroup {
     pub callbacks: Vec<Callback>,
     /// Time at which its write began.
     pub began: Duration,
+    /// Time until which the sync may wait for further groups; `None`: it must begin now.
+    pub sync_at: Option<Duration>,
 }
 
 /// Syncs groups for the writer and the `Syncer`. Keeps the written groups that the `Syncer` must sync.
@@ -68,9 +71,29 @@ impl Syncs {
         if planted_bug::is("acknowledgement out of order") && !unsynced.groups.is_empty() {
             group.callbacks.drain(..).for_each(|callback| callback(Ok(())));
         }
+        // The timer of the oldest group also covers this one.
+        let has_timer = group.sync_at.is_some() && !unsynced.groups.is_empty();
         unsynced.groups.push_back(group);
         drop(unsynced);
-        self.wake(|workers| &workers.syncer);
+        if !has_timer {
+            self.wake(|workers| &workers.syncer);
+        }
+    }
+
+    /// Wakes the `Syncer` if it delays a sync that is now awaited.
+    pub(crate) fn end_delay_if_awaited(&self) {
+        let is_delayed = self.unsynced.lock().groups.front().is_some_and(|oldest| oldest.sync_at.is_some());
+        if is_delayed && self.shared.is_sync_awaited() {
+            self.wake(|workers| &workers.syncer);
+        }
+    }
+
+    /// Returns the time for which the sync of these groups may still wait; `None` if it must begin now.
+    fn remaining_delay(&self, groups: &VecDeque<WrittenGroup>) -> Option<Duration> {
+        // `None` sorts first, so one group that must not wait decides.
+        let sync_at = groups.iter().map(|group| group.sync_at).min()??;
+        let delay = sync_at.saturating_sub(self.clock.monotonic());
+        (!delay.is_zero() && !self.shared.is_sync_awaited()).then_some(delay)
     }
 
     /// Tells the `Syncer` that the writer has ended, so that no more groups come.
@@ -142,6 +165,9 @@ impl Worker for Syncer {
         let Self(syncs) = self;
         let (groups, writer_has_ended) = {
             let mut unsynced = syncs.unsynced.lock();
+            if let Some(delay) = syncs.remaining_delay(&unsynced.groups) {
+                return Step::After(delay);
+            }
             (Vec::from(std::mem::take(&mut unsynced.groups)), unsynced.writer_has_ended)
         };
         if groups.is_empty() {

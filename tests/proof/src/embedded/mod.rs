@@ -47,6 +47,7 @@ impl Subject for Embedded {
         "in compact_range",
         "in gc",
         "in transaction",
+        "in unsynced write",
         "torn tail",
         "Create table while recovering",
         "Remove table while recovering",

@@ -83,7 +83,11 @@ impl Driver<'_> {
         let db = self.db;
         match step {
             Step::Write(changes, durability) => {
-                self.process.set_stage("write");
+                self.process.set_stage(if *durability == Durability::Written {
+                    "unsynced write"
+                } else {
+                    "write"
+                });
                 let mut batch = batch_of(changes);
                 batch.durability(*durability);
                 self.process.known().begin(changes);
@@ -91,6 +95,7 @@ impl Driver<'_> {
                 if *durability == Durability::Sync {
                     self.process.known().acknowledge();
                 }
+                self.process.set_stage("write");
                 self.read_back(changes)?;
             }
             Step::Update(changes) => {

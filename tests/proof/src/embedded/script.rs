@@ -68,7 +68,11 @@ impl Chooser {
             12 => vec![Step::Advance(Duration::from_millis(self.0.below(100)))],
             // Writes without a sync, sometimes followed by a flush, which must sync them.
             _ => {
-                let batched = |chooser: &mut Self| Step::Write(vec![chooser.change()], Durability::Batched);
+                let batched = |chooser: &mut Self| {
+                    let durability =
+                        if chooser.0.once_in(2) { Durability::Written } else { Durability::Batched };
+                    Step::Write(vec![chooser.change()], durability)
+                };
                 let mut steps: Vec<_> = (0..3 + self.0.below(5)).map(|_| batched(self)).collect();
                 steps.extend(self.0.once_in(2).then_some(Step::Flush));
                 steps

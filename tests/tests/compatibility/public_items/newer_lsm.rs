@@ -91,3 +91,7 @@ fn transaction(db: &Db, time: Duration) -> Result<(Option<Value>, bool, i64)> {
         Ok((t.get("a")?, t.contains_key("a")?, t.add("a", 1)?))
     })
 }
+
+fn with_durability(db: &Db) -> Db {
+    db.with_durability(Durability::Written)
+}
