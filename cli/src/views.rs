@@ -155,6 +155,7 @@ pub fn edit_json(edit: &Edit) -> Value {
         Edit::NextFile(number) => ("NextFile", json!({ "number": number })),
         Edit::Epoch(number) => ("Epoch", json!({ "number": number })),
         Edit::LogTime(step) => ("LogTime", json!({ "index": step.index, "unix_s": step.time })),
+        Edit::Sessions(sessions) => ("Sessions", json!({ "bytes": sessions.len() })),
         Edit::HistoryFloor(floor) => ("HistoryFloor", json!({ "index": floor })),
         Edit::LogChecksum(log) => {
             ("LogChecksum", json!({ "index": log.index, "checksum": format!("{:016x}", log.checksum) }))
@@ -202,6 +203,7 @@ pub fn edit_text(edit: &Edit) -> String {
         Edit::Epoch(number) => format!("epoch {number}"),
         Edit::LogTime(step) => format!("log time {} from entry {} on", seconds(step.time.into()), step.index),
         Edit::HistoryFloor(Some(floor)) => format!("revisions from entry {floor} on are readable"),
+        Edit::Sessions(sessions) => format!("client sessions, {} bytes", sessions.len()),
         Edit::HistoryFloor(None) => "only the newest revision is readable".to_string(),
         Edit::LogChecksum(log) => {
             format!("checksum {:016x} of the log up to entry {}", log.checksum, log.index)
@@ -243,6 +245,7 @@ mod tests {
             Edit::Epoch(9),
             Edit::LogTime(TimeStep { index: 1, time: 2 }),
             Edit::HistoryFloor(Some(3)),
+            Edit::Sessions(vec![1]),
             Edit::LogChecksum(LogChecksum { index: 1, checksum: 2 }),
             Edit::AddValueSegment {
                 segment: 1,

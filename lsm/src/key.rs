@@ -123,7 +123,7 @@ impl InternalValue {
     /// [`StoreError::Damaged`] if the value cannot be decompressed.
     pub(crate) fn of(op: &Op) -> Result<Option<Self>, StoreError> {
         Ok(match op {
-            Op::Check { .. } => None,
+            Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. } | Op::Session { .. } => None,
             Op::Delete { .. } => Some(Self::Tombstone),
             Op::Put { value: OpValue::At { pointer, value_bytes, expires }, .. } => {
                 let (segment, offset, length) = (pointer.segment, pointer.offset, pointer.length);

@@ -176,9 +176,10 @@ pub use read::scan::{Scan, ScanOrder};
 pub use read::snapshot::{Entries, Snapshot};
 pub use read::values::{Found, ScanItem, ScanRange, ScanStep, ValueCacheStats};
 pub use store::{
-    DiskSpace, Environment, ExportRecord, ExportValue, ExportedFile, FilesExport, LevelStats, PinOwner,
-    PinnedFile, ReadStats, SegmentInfo, StallStats, StateExport, StateImport, Stats, Store, StoreIdentity,
-    VerifiableFile, Verification, WriteOutcome, WriteStats, list_segments, verify_segment,
+    COUNTER_BYTES_END, DiskSpace, EntryEffect, Environment, Evaluation, ExportRecord, ExportValue,
+    ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, ReadStats, SESSION_ID_BYTES, SegmentInfo,
+    StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, VerifiableFile, Sum, Verification,
+    WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
 };
 pub use table::CacheStats;
 

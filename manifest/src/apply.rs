@@ -121,6 +121,7 @@ impl<'a> ChangeSetApplier<'a> {
                 }
                 Edit::LogTime(step) => self.add_time(*step)?,
                 Edit::LogChecksum(log) => self.state.log_checksum = Some(*log),
+                Edit::Sessions(sessions) => self.state.sessions = Arc::new(sessions.clone()),
                 Edit::HistoryFloor(floor) => {
                     if let (Some(from), Some(to)) = (self.state.history_floor, *floor) {
                         not_below("the history floor", from, to)?;
@@ -437,6 +438,7 @@ pub(crate) struct Undo {
     times: Arc<Vec<TimeStep>>,
     history_floor: Option<u64>,
     log_checksum: Option<LogChecksum>,
+    sessions: Arc<Vec<u8>>,
     number: u64,
 }
 
@@ -461,6 +463,7 @@ impl Undo {
             times: state.times.clone(),
             history_floor: state.history_floor,
             log_checksum: state.log_checksum,
+            sessions: state.sessions.clone(),
             number: state.number,
         }
     }
@@ -483,6 +486,7 @@ impl Undo {
         state.times = self.times;
         state.history_floor = self.history_floor;
         state.log_checksum = self.log_checksum;
+        state.sessions = self.sessions;
         state.number = self.number;
     }
 }

@@ -57,6 +57,10 @@ fn put_edit(out: &mut Vec<u8>, edit: &Edit) {
             put_kind(out, EditKind::LogTime, &[*index, u64::from(*time)])
         }
         Edit::LogChecksum(log) => put_kind(out, EditKind::LogChecksum, &[log.index, log.checksum]),
+        Edit::Sessions(sessions) => {
+            out.push(EditKind::Sessions as u8);
+            put_bytes(out, sessions);
+        }
         Edit::HistoryFloor(floor) => {
             out.push(EditKind::HistoryFloor as u8);
             put_optional(out, *floor);
@@ -140,6 +144,9 @@ pub(crate) fn whole_state_change_set(state: &ManifestState, unix_ms: u64) -> Cha
     edits.extend(state.times.iter().copied().map(Edit::LogTime));
     edits.extend(state.history_floor.map(|floor| Edit::HistoryFloor(Some(floor))));
     edits.extend(state.log_checksum.map(Edit::LogChecksum));
+    if !state.sessions.is_empty() {
+        edits.push(Edit::Sessions(state.sessions.to_vec()));
+    }
     edits.extend(state.replay_from.map(|segment| Edit::ReplayFrom { segment }));
     edits.extend(state.purge_floor.map(Edit::PurgeFloor));
     ChangeSet { number: state.number, unix_ms, cause: "rewrite".to_string(), edits }
@@ -336,6 +343,7 @@ impl Input<'_> {
             EditKind::AddValueSegment => self.added_values()?,
             EditKind::LogTime => Edit::LogTime(self.time_step()?),
             EditKind::HistoryFloor => Edit::HistoryFloor(self.optional("the history floor")?),
+            EditKind::Sessions => Edit::Sessions(self.bytes("the sessions")?),
             EditKind::LogChecksum => Edit::LogChecksum(LogChecksum {
                 index: self.number("the entry of a log checksum")?,
                 checksum: self.number("a log checksum")?,

@@ -210,6 +210,9 @@ pub enum Edit {
     /// Sets the running checksum of the log. It is dropped as soon as the last [`Edit::Flushed`] names another entry.
     /// The manifest does not interpret it.
     LogChecksum(LogChecksum),
+    /// Replaces the client sessions. The same change-set has the [`Edit::Flushed`] of the entry to which they belong. The
+    /// manifest does not interpret them.
+    Sessions(Vec<u8>),
 }
 
 /// Edits that take effect together.

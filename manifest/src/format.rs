@@ -99,11 +99,13 @@ pub enum EditKind {
     HistoryFloor = 16,
     /// [`crate::Edit::LogChecksum`]. Programs of commit 9768bfed do not know it.
     LogChecksum = 17,
+    /// [`crate::Edit::Sessions`]. Programs of commit 9768bfed do not know it.
+    Sessions = 18,
 }
 
 impl EditKind {
     /// Highest kind that this program can decode.
-    pub const LAST: u8 = EditKind::LogChecksum as u8;
+    pub const LAST: u8 = EditKind::Sessions as u8;
 
     /// Returns the kind that is stored as this byte; `None` if it is unknown.
     pub fn from_byte(byte: u8) -> Option<EditKind> {
@@ -125,6 +127,7 @@ impl EditKind {
             15 => EditKind::LogTime,
             16 => EditKind::HistoryFloor,
             17 => EditKind::LogChecksum,
+            18 => EditKind::Sessions,
             _ => return None,
         })
     }

@@ -79,6 +79,8 @@ pub struct ManifestState {
     pub history_floor: Option<u64>,
     /// Running checksum of the log up to `flushed`; `None`: unknown.
     pub log_checksum: Option<LogChecksum>,
+    /// Client sessions as of `flushed`; empty if there never was one. The manifest does not interpret them.
+    pub sessions: Arc<Vec<u8>>,
     /// Number of the last change-set; 0 before the first one.
     pub number: u64,
     pub(crate) index: StateIndex,

@@ -20,7 +20,7 @@ async fn main() -> Result<(), Error> {
     }
 
     // A batch is atomic. compare_and_set writes only if the key still has this revision.
-    client.write(Batch::new().put("albums/cats", "1 photo").delete("albums/dogs")).await?;
+    client.commit(Batch::new().put("albums/cats", "1 photo").delete("albums/dogs")).await?;
     match client.compare_and_set("photos/cat.jpg", Expect::Revision(revision), "smaller").await? {
         CasOutcome::Done { revision } => println!("replaced at revision {revision}"),
         CasOutcome::Conflict { current } => println!("the key has changed: {current:?}"),

@@ -200,7 +200,8 @@ impl Cluster {
             kvadmin(NO_NODE, ["-o", "json", "check", "--data-dir", dir.to_str().unwrap()]).json_with_code(0)
         };
         let mut reports: Vec<_> = ids.into_iter().map(report).collect();
-        let hashes: Vec<_> = reports.iter().map(|report| &report["content_hash"]).collect();
+        let hashes: Vec<_> =
+            reports.iter().map(|report| [&report["content_hash"], &report["sessions_hash"]]).collect();
         assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "the nodes differ: {hashes:?}");
         reports.pop().unwrap()
     }

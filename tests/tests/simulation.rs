@@ -197,6 +197,28 @@ fn new_node_joins_again_if_its_addition_was_lost() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
+/// Catches: an increment, a transfer or a job that is lost or done twice; an error that reaches a patient client.
+#[test]
+fn counters_accounts_and_queues_stay_exact_under_faults() {
+    for seed in seeds().take(if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 }) {
+        let output = simulate(&[&seed.to_string(), "--count"]);
+        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+/// Catches: a session that a restart, a flush or a snapshot forgets. In builds with debug assertions, the second part
+/// makes these mistakes on purpose.
+#[test]
+fn write_whose_answer_is_lost_takes_effect_once() {
+    let args = ["1", "--lose-answers"];
+    let output = simulate(&args);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_finds("repeated write applied again", &args, "NewLeader: the write took effect twice");
+    assert_finds("sessions not flushed", &args, "FlushAndBlackout: the write took effect twice");
+    assert_finds("snapshot without sessions", &args, "different");
+    assert_finds("expired session opened again", &args, "TwoHours: the write took effect twice");
+}
+
 /// Makes further mistakes on purpose, to show that the simulation finds them.
 #[test]
 fn broken_rules_of_votes_and_members_are_found() {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::format::KEY_BYTES_MAX;
 use crate::value::{Expiry, LogTime, StoredValue};
 
 /// Position of an entry in the log.
@@ -80,6 +81,68 @@ pub enum Op {
         /// Condition that must hold just before the entry is applied.
         expect: Expect,
     },
+    /// A condition on a range of keys. If it is false, no operation of the entry takes effect.
+    CheckRange(RangeCheck),
+    /// Adds to the decimal number that is the value of a key. The sum is computed when the entry is applied.
+    Add {
+        /// The key.
+        key: Bytes,
+        /// Number to add.
+        summand: i64,
+    },
+    /// Identifies the write, so that it takes effect only once. It is the last operation of its entry.
+    Session {
+        /// Id of the session.
+        id: Bytes,
+        /// Number of the write in its session.
+        number: u64,
+        /// True if the client has sent this write before.
+        is_repeated: bool,
+    },
+}
+
+/// Condition that a range has exactly `keys` keys, none of them newer than `newest`. Each new or changed key is newer, so
+/// the range is then unchanged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeCheck {
+    /// Start of the range, then its end.
+    pub(crate) bounds: Bytes,
+    /// Invariant: at most the length of `bounds`.
+    pub(crate) start_bytes: u32,
+    pub(crate) has_end: bool,
+    /// Highest sequence number of a key in the range; 0 if there is no key.
+    pub newest: u64,
+    /// Number of keys in the range.
+    pub keys: u32,
+}
+
+impl RangeCheck {
+    /// Creates the condition for the keys from `start` on, and before `end`. Returns `None` if both together are longer
+    /// than the longest key.
+    #[must_use]
+    pub fn new(start: &[u8], end: Option<&[u8]>, newest: u64, keys: u32) -> Option<Self> {
+        let bounds = [start, end.unwrap_or_default()].concat();
+        let (start_bytes, has_end) = (start.len() as u32, end.is_some());
+        (bounds.len() <= KEY_BYTES_MAX).then(|| Self {
+            bounds: bounds.into(),
+            start_bytes,
+            has_end,
+            newest,
+            keys,
+        })
+    }
+
+    /// Returns the first key of the range.
+    #[must_use]
+    pub fn start(&self) -> Bytes {
+        self.bounds.slice(..self.start_bytes as usize)
+    }
+
+    /// Returns the end of the range, which is not part of it; `None`: there is no end.
+    #[must_use]
+    pub fn end(&self) -> Option<Bytes> {
+        self.has_end.then(|| self.bounds.slice(self.start_bytes as usize..))
+    }
 }
 
 /// Condition of an [`Op::Check`].
@@ -141,12 +204,26 @@ pub fn with_seqs<T>(index: u64, ops: impl IntoIterator<Item = T>) -> impl Iterat
 }
 
 impl Op {
-    /// Key of the operation.
+    /// Key of the operation. A session has its id in place of a key, and a range both its bounds.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {
-            Op::Put { key, .. } | Op::Delete { key } | Op::Check { key, .. } => key,
+            Op::Put { key, .. } | Op::Delete { key } | Op::Check { key, .. } | Op::Add { key, .. } => key,
+            Op::CheckRange(range) => &range.bounds,
+            Op::Session { id, .. } => id,
         }
+    }
+
+    /// Returns true if the operation writes a version of its key.
+    #[must_use]
+    pub fn is_change(&self) -> bool {
+        matches!(self, Op::Put { .. } | Op::Delete { .. } | Op::Add { .. })
+    }
+
+    /// Returns true if the effect of the operation depends on stored keys.
+    #[must_use]
+    pub fn reads_keys(&self) -> bool {
+        matches!(self, Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. })
     }
 }
 

@@ -48,7 +48,7 @@ mod write;
 mod tests;
 
 pub use entry::{
-    Entry, Expect, Op, OpValue, Payload, Pointer, Position, ValueRecord, Vote, seq_of, with_seqs,
+    Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, ValueRecord, Vote, seq_of, with_seqs,
 };
 pub use error::VlogError;
 pub use format::footer::{RemapCache, RemapEntry, SegmentSummary};

@@ -92,6 +92,36 @@ pub struct Put {
     pub if_absent: bool,
 }
 
+/// Add to a counter.
+#[derive(Debug, Args)]
+pub struct Add {
+    /// The key. Its value is a decimal number; a missing key counts as 0. Its time to live stays.
+    #[arg(value_parser = key())]
+    pub key: Key,
+    /// Whole number to add; may be negative.
+    #[arg(default_value_t = 1, allow_negative_numbers = true, value_parser = summand)]
+    pub number: i64,
+}
+
+fn summand(text: &str) -> Result<i64, String> {
+    text.parse().map_err(|_| format!("give a whole number from {} to {}", i64::MIN, i64::MAX))
+}
+
+/// Change a time to live.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("time").required(true))]
+pub struct Touch {
+    /// The key. Its value is written again.
+    #[arg(value_parser = key())]
+    pub key: Key,
+    /// Delete the key after this time from now: 30s, 5m, 2h, 7d.
+    #[arg(long, group = "time", value_name = "TIME", value_parser = ttl)]
+    pub ttl: Option<Duration>,
+    /// Remove the time to live.
+    #[arg(long, group = "time")]
+    pub no_ttl: bool,
+}
+
 /// Read a value.
 #[derive(Debug, Args)]
 pub struct Get {

@@ -18,7 +18,7 @@ pub use cluster::{
 };
 pub use files::{Find, Gc, HistoryFilter, InspectFilter, Manifest, Recover, Repair, Sst, Vlog};
 use keys::positive_duration;
-pub use keys::{Bench, DataDir, Delete, Export, Get, Import, Key, Put, Scan, Workload, literal};
+pub use keys::{Add, Bench, DataDir, Delete, Export, Get, Import, Key, Put, Scan, Touch, Workload, literal};
 pub use lenient::asks_for_json;
 
 /// Reads, writes and inspects a kvnode store.
@@ -142,6 +142,10 @@ pub enum Command {
     /// Delete a key, or all keys with a prefix.
     #[command(visible_alias = "rm")]
     Delete(Delete),
+    /// Add to a counter, and print its new value.
+    Add(Add),
+    /// Give a key a new time to live, and print its new revision.
+    Touch(Touch),
     /// List keys in order.
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),

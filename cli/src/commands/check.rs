@@ -45,6 +45,7 @@ fn report_json(report: &CheckReport) -> Value {
         "applied_term": report.applied.map(|at| at.term),
         "uncommitted": report.uncommitted,
         "content_hash": report.content_hash,
+        "sessions_hash": report.sessions_hash,
         "keys": report.keys,
         "value_bytes": report.value_bytes,
         "tables": report.tables,

@@ -3,20 +3,16 @@
 //! Order of the search: log entries that are not in tables yet (newer than all tables) -> tables -> record of
 //! the value in a segment.
 
-use std::collections::{HashMap, VecDeque};
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_lsm::StoreError;
 use kv_lsm::key::InternalValue;
-use kv_lsm::offline::{segment_input, table_identity};
+use kv_lsm::offline::{segment_input, table_identity, unflushed_key};
 use kv_lsm::table::TableReader;
-use kv_lsm::{Options, StoreError};
-use kv_manifest::{ManifestState, SegmentMeta, names};
+use kv_manifest::names;
 use kv_vlog::{
-    Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, Position, Record, RecoverInput, ReplayHandler,
-    SegmentDescriptor, SegmentIdentity, SegmentKind, SegmentScanner, StoredValue, read_moves, recover,
-    with_seqs,
+    Codec, Expiry, Op, OpValue, Record, SegmentDescriptor, SegmentScanner, StoredValue, read_moves, with_seqs,
 };
 use serde_json::json;
 
@@ -35,16 +31,14 @@ use crate::{keys, views};
 pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
     let (key, directory) = (&args.key.0[..], OfflineDirectory::open(&args.at.data_dir)?);
     let tables = Tables::open(&directory)?;
-    let mut replay = Replay::new(&tables, directory.state());
-    let input = recover_input(&directory.path, directory.state());
-    recover(&directory.vfs, input, &mut replay).map_err(failure)?;
-    let mut pending = replay.pending.iter().flat_map(|entry| entry.payload.ops());
-    if pending.any(|op| op.key() == key && !matches!(op, Op::Check { .. })) {
+    let unflushed =
+        unflushed_key(&directory.vfs, &directory.path, directory.state(), key).map_err(failure)?;
+    if unflushed.has_uncommitted_change {
         message("note: ignores a later write to this key, which is not known to be committed");
     }
-    let version = match replay.newest.remove(key) {
-        Some(version) => Some(version),
-        None => tables.get(key)?,
+    let version = match unflushed.version {
+        Some((seq, found)) => Some(Version::new(seq, found, None)),
+        None => tables.newest(key).map_err(failure)?,
     };
     let no_such_key = |why: &str| {
         let (key, dir) = (keys::format(key), directory.path.display());
@@ -54,10 +48,10 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
     if version.value == Value::Deleted {
         return no_such_key(&format!(" (deleted at revision {})", version.seq));
     }
-    if version.expires.is_past(replay.time) {
+    if version.expires.is_past(unflushed.time) {
         return no_such_key(&format!(" (expired at {})", views::expiry(version.expires)));
     }
-    let stored = locate(&directory, version.value)?;
+    let stored = locate(&directory, key, &version)?;
     show(key, &version, stored.as_ref(), context)
 }
 
@@ -71,18 +65,28 @@ struct Version {
     expires: Expiry,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+impl Version {
+    fn new(seq: u64, found: InternalValue, table: Option<u64>) -> Self {
+        let expires = found.expires();
+        let value = match found {
+            InternalValue::Tombstone => Value::Deleted,
+            InternalValue::Inline(value, _) => Value::Short(value),
+            InternalValue::Pointer(at, _) => Value::At { segment: at.segment, offset: at.offset },
+        };
+        Self { seq, table, value, expires }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Value {
     Deleted,
-    /// In a data block of the table, with this length.
-    InTable(u64),
+    /// In a data block of the table, or in the log entry of the version.
+    Short(Bytes),
     /// In a segment, at this offset.
     At {
         segment: u64,
         offset: u32,
     },
-    /// In the log entry at this position, in its operation with this number.
-    InEntry(Position, usize),
 }
 
 /// The tables of a directory.
@@ -98,10 +102,6 @@ impl Tables {
     }
 
     /// Returns the newest version of a key.
-    fn get(&self, key: &[u8]) -> Result<Option<Version>, Failure> {
-        self.newest(key).map_err(failure)
-    }
-
     fn newest(&self, key: &[u8]) -> Result<Option<Version>, StoreError> {
         let mut newest: Option<Version> = None;
         for table in &self.0 {
@@ -112,129 +112,10 @@ impl Tables {
             let seq_max = u64::MAX;
             let Some((seq, found)) = table.get(key, seq_max)? else { continue };
             if newest.as_ref().is_none_or(|newest| newest.seq < seq) {
-                let value = match &found {
-                    InternalValue::Tombstone => Value::Deleted,
-                    InternalValue::Inline(value, _) => Value::InTable(value.len() as u64),
-                    InternalValue::Pointer(at, _) => Value::At { segment: at.segment, offset: at.offset },
-                };
-                let (table, expires) = (Some(table.identity().table_id), found.expires());
-                newest = Some(Version { seq, table, value, expires });
+                newest = Some(Version::new(seq, found, Some(table.identity().table_id)));
             }
         }
         Ok(newest)
-    }
-}
-
-/// Applies the committed log entries that are not in tables, as a starting node does. An entry changes nothing if
-/// one of its conditions ([`Op::Check`]) does not hold.
-struct Replay<'a> {
-    tables: &'a Tables,
-    /// Index of the last entry in tables; 0 if nothing was flushed. So entry 0 is always skipped. It writes no
-    /// key: in a cluster it is the first membership, and an embedded store has no entry 0.
-    flushed: u64,
-    /// Log time of the last applied entry.
-    time: LogTime,
-    /// Entries that are not known to be committed.
-    pending: VecDeque<Entry>,
-    /// Newest versions of all keys that the applied entries write.
-    newest: HashMap<Bytes, Version>,
-}
-
-impl<'a> Replay<'a> {
-    fn new(tables: &'a Tables, state: &ManifestState) -> Self {
-        let flushed = state.flushed.as_ref().map_or(0, |at| at.index);
-        let time = state.times.last().map_or(0, |step| step.time);
-        Self { tables, flushed, time, pending: VecDeque::new(), newest: HashMap::new() }
-    }
-
-    fn apply(&mut self, entry: &Entry) -> Result<(), StoreError> {
-        if entry.at.index <= self.flushed {
-            return Ok(());
-        }
-        self.time = self.time.max(entry.time);
-        for op in entry.payload.ops() {
-            if let Op::Check { key, expect } = op
-                && !self.holds(key, expect)?
-            {
-                return Ok(());
-            }
-        }
-        for (number, (seq, op)) in with_seqs(entry.at.index, entry.payload.ops()).enumerate() {
-            let (value, expires) = match op {
-                Op::Check { .. } => continue,
-                Op::Delete { .. } => (Value::Deleted, Expiry::NEVER),
-                Op::Put { value: OpValue::At { pointer, expires, .. }, .. } => {
-                    (Value::At { segment: pointer.segment, offset: pointer.offset }, *expires)
-                }
-                Op::Put { value: OpValue::Full(value), .. } => {
-                    (Value::InEntry(entry.at, number), value.expires)
-                }
-            };
-            self.newest.insert(op.key().clone(), Version { seq, table: None, value, expires });
-        }
-        Ok(())
-    }
-
-    /// Returns true if the current version of the key is the expected one.
-    fn holds(&self, key: &Bytes, expect: &Expect) -> Result<bool, StoreError> {
-        let version = match self.newest.get(key) {
-            Some(version) => Some(version.clone()),
-            None => self.tables.newest(key)?,
-        };
-        let is_live =
-            |version: &Version| version.value != Value::Deleted && !version.expires.is_past(self.time);
-        let current = version.filter(is_live).map(|version| version.seq);
-        Ok(match expect {
-            Expect::Absent => current.is_none(),
-            Expect::Seq(seq) => current == Some(*seq),
-        })
-    }
-}
-
-impl ReplayHandler for Replay<'_> {
-    type Error = StoreError;
-
-    fn entry(&mut self, entry: Entry) -> Result<(), StoreError> {
-        // This entry replaces those that have its index or a higher one.
-        self.truncate(entry.at.index)?;
-        self.pending.push_back(entry);
-        Ok(())
-    }
-
-    fn truncate(&mut self, next: u64) -> Result<(), StoreError> {
-        self.pending.retain(|entry| entry.at.index < next);
-        Ok(())
-    }
-
-    fn committed(&mut self, next: u64) -> Result<(), StoreError> {
-        while self.pending.front().is_some_and(|entry| entry.at.index < next) {
-            if let Some(entry) = self.pending.pop_front() {
-                self.apply(&entry)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-fn recover_input(dir: &Path, state: &ManifestState) -> RecoverInput {
-    let descriptor = |segment: &SegmentMeta| {
-        let owner = segment_input(dir, state, segment);
-        if !segment.remapped {
-            return owner;
-        }
-        // GC has moved the values of this segment into the file of another one, the owner.
-        let kind = SegmentKind::Remapped { into: owner.identity.segment };
-        let identity = SegmentIdentity { segment: segment.segment, ..owner.identity };
-        SegmentDescriptor { kind, identity, ..owner }
-    };
-    RecoverInput {
-        segments: state.segments.values().map(descriptor).collect(),
-        replay_from: state.replay_from.unwrap_or_default(),
-        purged: state.purge_floor.as_ref().map(|at| Position { term: at.term, index: at.index }),
-        // Replayed entries have pointers instead of values of this length or more. `Replay` accepts both.
-        separate_bytes_min: Options::default().separate_bytes_min,
-        // With `true`, recovery would write, to make the end of the log durable. This command only reads.
-        durable: false,
     }
 }
 
@@ -247,12 +128,13 @@ struct Stored {
     value: StoredValue,
 }
 
-/// Finds the record of a value; `None` if the value is in a table.
-fn locate(directory: &OfflineDirectory, value: Value) -> Result<Option<Stored>, Failure> {
+/// Finds the record of a value; `None` if the value is in a table, or is a sum that no table has yet.
+fn locate(directory: &OfflineDirectory, key: &[u8], version: &Version) -> Result<Option<Stored>, Failure> {
     let state = directory.state();
-    let found = match value {
-        Value::Deleted | Value::InTable(_) => return Ok(None),
-        Value::At { segment, offset } => match state.segments.get(&segment) {
+    let found = match &version.value {
+        Value::Deleted => return Ok(None),
+        Value::Short(_) if version.table.is_some() => return Ok(None),
+        &Value::At { segment, offset } => match state.segments.get(&segment) {
             Some(meta) => {
                 let owner = segment_input(&directory.path, state, meta);
                 // If GC has moved the value, the remap has its new offset.
@@ -264,13 +146,15 @@ fn locate(directory: &OfflineDirectory, value: Value) -> Result<Option<Stored>, 
             }
             None => None,
         },
-        Value::InEntry(at, number) => {
-            let in_entry = |record: &Record| match record {
-                Record::Entry(entry, offsets) if entry.at == at => {
-                    let offset = *offsets.get(number)?;
-                    Some((offset, value_at(record, offset.into())?))
-                }
-                _ => None,
+        Value::Short(value) => {
+            let in_entry = |record: &Record| {
+                let Record::Entry(entry, offsets) = record else { return None };
+                let mut ops = with_seqs(entry.at.index, entry.payload.ops().iter().zip(offsets));
+                let (_, (op, offset)) = ops.find(|(seq, _)| *seq == version.seq)?;
+                let stored = value_at(record, (*offset).into())?;
+                // A truncated entry can have the same index.
+                (op.key() == key && stored.decode().is_ok_and(|found| found == value))
+                    .then_some((*offset, stored))
             };
             // Newest segment first: the entry is not in tables yet, so it is near the end of the log.
             let segments = state.segments.values().rev().filter(|segment| !segment.remapped);
@@ -281,7 +165,7 @@ fn locate(directory: &OfflineDirectory, value: Value) -> Result<Option<Stored>, 
                     break;
                 }
             }
-            found
+            return Ok(found);
         }
     };
     let dir = directory.path.display();
@@ -339,8 +223,8 @@ fn show(
     stored: Option<&Stored>,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let value_bytes = match version.value {
-        Value::InTable(bytes) => bytes,
+    let value_bytes = match &version.value {
+        Value::Short(value) => value.len() as u64,
         _ => stored.map_or(0, |stored| stored.value.value_bytes),
     };
     let table_file = version.table.map(names::table_name);
@@ -370,6 +254,9 @@ fn show(
             format!("segment {segment}, file {file}, offset {offset}"),
             format!("{value_bytes} bytes, stored as {} ({})", value.stored_bytes(), codec_name(value.codec)),
         ),
+        None if version.table.is_none() => {
+            ("no file: it is the sum of additions".to_owned(), format!("{value_bytes} bytes"))
+        }
         None => ("the table, next to the key".to_owned(), format!("{value_bytes} bytes")),
     };
     let expires = version.expires.time().map_or_else(|| "never".into(), |time| views::seconds(time.into()));

@@ -253,6 +253,9 @@ fn op_kind(op: &Op) -> &'static str {
         Op::Delete { .. } => "delete",
         Op::Check { expect: Expect::Absent, .. } => "check absent",
         Op::Check { expect: Expect::Seq(_), .. } => "check version",
+        Op::CheckRange(_) => "check range",
+        Op::Add { .. } => "add",
+        Op::Session { .. } => "session",
     }
 }
 
@@ -441,7 +444,8 @@ impl<'a> OpRow<'a> {
                 Self { expires_at: expires.time(), ..row(None) }
             }
             Op::Check { expect: Expect::Seq(seq), .. } => Self { expected_seq: Some(*seq), ..row(None) },
-            Op::Check { expect: Expect::Absent, .. } | Op::Delete { .. } => row(None),
+            Op::CheckRange(range) => Self { expected_seq: Some(range.newest), ..row(None) },
+            Op::Check { .. } | Op::Delete { .. } | Op::Add { .. } | Op::Session { .. } => row(None),
         }
     }
 

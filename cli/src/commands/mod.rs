@@ -52,6 +52,8 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Put(args) => put::run(args, context).await,
         Command::Get(args) => get::run(args, context).await,
         Command::Delete(args) => put::delete(args, context).await,
+        Command::Add(args) => put::add(&args, context).await,
+        Command::Touch(args) => put::touch(&args, context).await,
         Command::Scan(args) => scan::run(args, context).await,
         Command::Import(args) => import::run(args, context).await,
         Command::Export(args) => export::run(args, context).await,

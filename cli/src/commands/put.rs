@@ -1,4 +1,4 @@
-//! `put` and `delete`: writes a value; deletes one key, or all keys with a prefix.
+//! Commands that change keys: `put`, `add`, `touch` and `delete`.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_client::object::{Header, ObjectKey};
-use kv_client::{Batch, Client, Expect, Limits, Scan, WriteOutcome};
+use kv_client::{Batch, Client, Expect, Limits, Scan, Ttl, WriteOutcome};
 use serde::Serialize;
 
 use crate::context::Context;
@@ -97,6 +97,27 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
         ));
     }
     print(revision, context)
+}
+
+/// Runs `add`.
+///
+/// # Errors
+/// The value is no number, or cannot be written.
+pub async fn add(args: &args::Add, context: &mut Context) -> Result<Exit, Failure> {
+    let value = context.client()?.add(&args.key.0, args.number).await?;
+    context.out.result(&serde_json::json!({ "value": value }), &value.to_string())?;
+    Ok(Exit::Ok)
+}
+
+/// Runs `touch`.
+///
+/// # Errors
+/// There is no such key, or it cannot be written.
+pub async fn touch(args: &args::Touch, context: &mut Context) -> Result<Exit, Failure> {
+    match context.client()?.touch(&args.key.0, args.ttl.map_or(Ttl::Never, Ttl::After)).await? {
+        Some(revision) => print(revision, context),
+        None => Err(Failure::new(Exit::NotFound, format!("no such key: {}", keys::format(&args.key.0)))),
+    }
 }
 
 /// Deletes the parts of the previous value, if it was stored in parts.

@@ -1,13 +1,17 @@
 //! Checks the combined contents of tables and log: all keys and their values.
 
+use std::path::Path;
+use std::sync::Arc;
+
 use kv_manifest::{Manifest, ManifestState, names};
-use kv_vlog::{SegmentFiles, VlogError};
-use xxhash_rust::xxh3::Xxh3;
+use kv_vfs::Vfs;
+use kv_vlog::{LogTime, SegmentFiles, VlogError};
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::DirectoryCheck;
 use super::files::missing_change_sets;
 use crate::error::StoreError;
-use crate::key::{InternalValue, RESERVED_PREFIX, pointer};
+use crate::key::{InternalValue, RESERVED_PREFIX, Seq, pointer};
 use crate::options::Options;
 use crate::read::scan::{ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
@@ -36,6 +40,38 @@ impl ContentHash {
     }
 }
 
+/// What the log says about a key, beyond the tables.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnflushedKey {
+    /// The newest version, if only the log has it.
+    pub version: Option<(Seq, InternalValue)>,
+    /// Log time of the last committed entry.
+    pub time: LogTime,
+    /// True if a later entry, which is not known to be committed, changes the key.
+    pub has_uncommitted_change: bool,
+}
+
+/// Applies the committed entries of a directory in memory, as a starting node does, and looks for a key in them.
+///
+/// # Errors
+/// Damage; a failed read.
+pub fn unflushed_key(
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
+    state: &ManifestState,
+    key: &[u8],
+) -> Result<UnflushedKey, StoreError> {
+    let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, Options::default(), state)?;
+    let manifest_to_change = None;
+    let (_, pending) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
+    let (view, applied) = (tree.view(), tree.progress().applied.map(|at| at.index));
+    let version = if view.is_in_memtable(key, Seq::MAX) { view.get(key, Seq::MAX)? } else { None };
+    let pending = pending.iter().filter(|entry| Some(entry.at.index) > applied);
+    let has_uncommitted_change =
+        pending.flat_map(|entry| entry.payload.ops()).any(|op| op.is_change() && op.key() == key);
+    Ok(UnflushedKey { version, time: tree.progress().time, has_uncommitted_change })
+}
+
 impl DirectoryCheck<'_> {
     /// Replays the log, and reads the value of every existing key.
     pub(super) fn check_contents(&mut self, manifest: &Manifest) -> Result<(), StoreError> {
@@ -54,6 +90,9 @@ impl DirectoryCheck<'_> {
         self.compare_with_log(manifest, recovered.end.change_set, recovered.end.last.map(|at| at.index));
         let applied = tree.progress().applied;
         self.report.applied = applied;
+        let time = tree.progress().time;
+        let sessions = tree.sessions.lock().encode(time);
+        self.report.sessions_hash = (!sessions.is_empty()).then(|| format!("{:032x}", xxh3_128(&sessions)));
         // Entries in tables are committed, even if no later group of the log records that.
         let pending = pending.iter().filter(|entry| Some(entry.at.index) > applied.map(|at| at.index));
         self.report.uncommitted = pending.count() as u64;

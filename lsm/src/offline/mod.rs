@@ -26,6 +26,7 @@ use kv_vfs::{ManualClock, Vfs};
 use kv_vlog::{Position, SegmentDescriptor, VlogError};
 
 pub(crate) use contents::ContentHash;
+pub use contents::{UnflushedKey, unflushed_key};
 pub use files::table_identity;
 
 use crate::error::StoreError;
@@ -253,6 +254,9 @@ pub struct CheckReport {
     /// The hash is equal on replicas that have applied the same entries. `None` if damage prevents reading
     /// some of the contents.
     pub content_hash: Option<String>,
+    /// XXH3 (128 bits, hexadecimal) over the encoded client sessions. It is equal on replicas that have applied the same
+    /// entries. `None` if there never was a session, or if damage prevents the replay.
+    pub sessions_hash: Option<String>,
     /// Existing keys whose values could be read, without the reserved keys of the system.
     pub keys: u64,
     /// Length of their values, in bytes.

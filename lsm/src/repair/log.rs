@@ -4,12 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kv_manifest::{SegmentKind, SegmentMeta};
-use kv_vlog::{Entry, Expect, HardState, LogTime, Op, Position, Salvaged, SalvagedValueInfo, with_seqs};
+use kv_vlog::{Entry, HardState, LogTime, Op, Position, Salvaged, SalvagedValueInfo};
 
 use super::found::{FoundSegment, Inventory, RepairReport};
-use super::lost::{Lost, Scratch, first_seq_of, newer, newest};
+use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
 use crate::error::StoreError;
 use crate::key::{InternalValue, ValuePointer};
+use crate::store::entry::{WriteOutcome, evaluate, versions};
+use crate::store::sessions::{Sessions, session_of};
 use crate::table::TableReader;
 
 /// Highest possible index of an entry.
@@ -44,6 +46,8 @@ pub(super) struct LogReading<'a> {
     pub term: u64,
     /// Log time after the restored entries.
     pub time: LogTime,
+    /// Client sessions after the restored entries.
+    pub sessions: Sessions,
 }
 
 impl<'a> LogReading<'a> {
@@ -71,6 +75,7 @@ impl<'a> LogReading<'a> {
             complete_from: INDEX_MAX,
             term: flushed.map_or(0, |at| at.term),
             time: inventory.partial_state.times.last().map_or(0, |step| step.time),
+            sessions: Sessions::decode(&inventory.partial_state.sessions).unwrap_or_default(),
         }
     }
 
@@ -237,45 +242,46 @@ impl<'a> LogReading<'a> {
         if !is_new && self.lost.is_empty() {
             return Ok(());
         }
-        let has_checks = entry.payload.ops().iter().any(|op| matches!(op, Op::Check { .. }));
-        if is_new {
-            self.last = Some(entry.at);
-            if has_checks && !self.all_checks_hold(entry)? {
-                return Ok(());
-            }
-        } else if has_checks {
-            // Compactions may have dropped the versions on which the checks of this entry depend. So it is
-            // unknown whether the entry took effect, and it counts as missing.
-            self.complete_from = self.complete_from.max(entry.at.index + 1);
+        if !is_new {
+            return self.restore_flushed(entry);
+        }
+        self.last = Some(entry.at);
+        let (ops, time) = (entry.payload.ops(), self.time);
+        let session = session_of(ops);
+        if session.is_some_and(|(id, number)| self.sessions.find(id, number, time).is_some()) {
             return Ok(());
         }
-        for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
-            if let Some(value) = InternalValue::of(op)?
-                && (is_new || self.lost.may_have_held(op.key(), seq))
-            {
-                self.scratch.insert(op.key(), seq, value)?;
+        let before = first_seq_of(entry.at.index).saturating_sub(1);
+        let keys = FoundKeys { scratch: self.scratch, tables: self.tables, seq_max: before };
+        let evaluation = evaluate(&keys, entry.at.index, ops, time)?;
+        if let Some((id, number)) = session {
+            self.sessions.record(id, number, time, &evaluation);
+        }
+        if let WriteOutcome::Done { .. } = evaluation.outcome {
+            for version in versions(entry, &evaluation.sums) {
+                let (key, seq, value) = version?;
+                self.scratch.insert(key, seq, value)?;
             }
         }
         Ok(())
     }
 
-    /// Returns true if all checks of an entry hold in the state just before the entry.
-    fn all_checks_hold(&self, entry: &Entry) -> Result<bool, StoreError> {
-        let before = first_seq_of(entry.at.index).saturating_sub(1);
-        for op in entry.payload.ops() {
-            let Op::Check { key, expect } = op else { continue };
-            let found = newer(self.scratch.get(key, before)?, newest(self.tables, key, before)?);
-            let current =
-                found.filter(|(_, value)| !value.is_deleted_or_expired(self.time)).map(|(seq, _)| seq);
-            let holds = match expect {
-                Expect::Absent => current.is_none(),
-                Expect::Seq(seq) => current == Some(*seq),
-            };
-            if !holds {
-                return Ok(false);
+    /// Restores the versions of a flushed entry that lost tables may have held.
+    fn restore_flushed(&mut self, entry: &Entry) -> Result<(), StoreError> {
+        let may_be_refused = |op: &Op| op.reads_keys() || matches!(op, Op::Session { is_repeated: true, .. });
+        if entry.payload.ops().iter().any(may_be_refused) {
+            // Compactions may have dropped the versions on which the checks of this entry depend. So it is
+            // unknown whether the entry took effect, and it counts as missing.
+            self.complete_from = self.complete_from.max(entry.at.index + 1);
+            return Ok(());
+        }
+        for version in versions(entry, &[]) {
+            let (key, seq, value) = version?;
+            if self.lost.may_have_held(key, seq) {
+                self.scratch.insert(key, seq, value)?;
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Restores pointers of lost tables, from the value records of a segment.

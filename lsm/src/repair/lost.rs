@@ -7,13 +7,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{TableMeta, names};
 use kv_vfs::Vfs;
-use kv_vlog::seq_of;
+use kv_vlog::{LogTime, seq_of};
 
 use super::found::{DamagedTable, LostRange, RepairReport};
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
+use crate::read::values::ScanRange;
+use crate::store::entry::KeysBefore;
 use crate::table::{self, LostKeys, TableError, TableIdentity, TableOptions, TableReader, TableWriter};
 
 /// Returns the lowest sequence number of a log entry: that of its first operation.
@@ -194,33 +196,51 @@ impl Scratch {
         self.tables.push(TableReader::open_without_manifest(&self.vfs, &path)?);
         Ok(())
     }
+}
 
-    /// Returns the newest version of a key that is not newer than `seq`.
-    pub(super) fn get(&self, key: &[u8], seq: Seq) -> Result<Option<(Seq, InternalValue)>, StoreError> {
-        let in_memory = self.memtable.get(key, seq);
-        Ok(newer(in_memory, newest(&self.tables, key, seq)?))
+/// All versions that were found so far, up to `seq_max`.
+pub(super) struct FoundKeys<'a> {
+    pub scratch: &'a Scratch,
+    pub tables: &'a [Arc<TableReader>],
+    pub seq_max: Seq,
+}
+
+impl FoundKeys<'_> {
+    fn tables(&self) -> impl Iterator<Item = &Arc<TableReader>> {
+        self.tables.iter().chain(&self.scratch.tables)
     }
 }
 
-/// Returns the newest version of a key in the tables that is not newer than `seq`.
-pub(super) fn newest(
-    tables: &[Arc<TableReader>],
-    key: &[u8],
-    seq: Seq,
-) -> Result<Option<(Seq, InternalValue)>, StoreError> {
-    let mut best = None;
-    for table in tables {
-        best = newer(best, table.get(key, seq)?);
+impl KeysBefore for FoundKeys<'_> {
+    fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError> {
+        let mut versions = vec![self.scratch.memtable.get(key, self.seq_max)];
+        for table in self.tables() {
+            versions.push(table.get(key, self.seq_max)?);
+        }
+        Ok(versions.into_iter().flatten().max_by_key(|(seq, _)| *seq))
     }
-    Ok(best)
-}
 
-/// Returns the newer one of two versions of a key.
-pub(super) fn newer(
-    a: Option<(Seq, InternalValue)>,
-    b: Option<(Seq, InternalValue)>,
-) -> Option<(Seq, InternalValue)> {
-    if a.as_ref().map(|(seq, _)| seq) < b.as_ref().map(|(seq, _)| seq) { b } else { a }
+    fn visit(
+        &self,
+        range: ScanRange,
+        time: LogTime,
+        each: &mut dyn FnMut(&[u8], Seq) -> bool,
+    ) -> Result<(), StoreError> {
+        let mut sources: Vec<Box<dyn Cursor + Send>> = vec![Box::new(self.scratch.memtable.cursor())];
+        sources.extend(self.tables().map(|table| Box::new(table.cursor()) as Box<_>));
+        let (mut merge, mut last_key) = (MergeCursor::new(sources), None);
+        merge.seek(&range.from, Seq::MAX)?;
+        while merge.valid() && range.to.as_ref().is_none_or(|to| merge.key() < &**to) {
+            if merge.seq() <= self.seq_max && last_key.as_deref() != Some(merge.key()) {
+                last_key = Some(merge.key().to_vec());
+                if !merge.slot().is_deleted_or_expired(time) && !each(merge.key(), merge.seq()) {
+                    break;
+                }
+            }
+            merge.next()?;
+        }
+        Ok(())
+    }
 }
 
 impl Drop for Scratch {

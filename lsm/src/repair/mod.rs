@@ -33,6 +33,7 @@ use crate::key::{InternalValue, Seq, pointer};
 use crate::log_clock::ClockOffsets;
 use crate::offline::{CheckProgress, ContentHash};
 use crate::options::{Options, options_for_replacement};
+use crate::store::sessions::Sessions;
 use crate::store::{
     Environment, ExportRecord, ExportValue, StateImport, Store, StoreIdentity, visible_after,
 };
@@ -122,6 +123,7 @@ fn fill(
     let mut reading = LogReading::new(&inventory, &lost, &mut scratch, report, separate_bytes_min);
     let last = reading.run(&inventory, whole_log)?;
     let (complete_from, term, time) = (reading.complete_from, reading.term, reading.time);
+    let had_sessions = !reading.sessions.encode(time).is_empty();
     lost.remove_restored(complete_from, report);
     report.files += inventory.tables.len() as u64 + inventory.damaged.len() as u64;
     // If the last entry is only known from tables, its term is unknown. The highest term that was found takes
@@ -132,6 +134,10 @@ fn fill(
     let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
     let (inventory, values) = open_values(inventory, report);
     let mut import = store.begin_import()?;
+    if had_sessions {
+        // Writes may be lost, so no answer is valid any more.
+        import.sessions = Sessions::forgotten_until(time);
+    }
     let build = Build { values: &values, lost: &lost, report, at, time, progress, total_bytes };
     build.run(&inventory, &scratch, &mut import)?;
     // The new store begins without the membership of the old cluster.

@@ -5,51 +5,50 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_vfs::{Latch, Step, Worker};
-use kv_vlog::{Entry, Op};
+use kv_vlog::{Entry, LogTime, Op};
 
-use super::entry::{WriteOutcome, log_bytes};
+use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, log_bytes};
+use super::sessions::{EntryEffect, session_of};
 use super::stalls::{CompactionBacklog, StallStats, in_micros, pressure, write_delay, write_delay_for_gc};
 use super::tree::Applier;
 use super::view::TreeView;
 use super::{Store, StoreInner};
 use crate::error::StoreError;
-use crate::key::Seq;
+use crate::key::{InternalValue, Seq};
 
 impl Store {
     /// Applies the next committed entry, whose large values are pointers. May wait for a flush, and may read
     /// from the disk.
     pub fn apply(&self, entry: &Entry) -> Result<WriteOutcome, StoreError> {
-        self.apply_with(entry, None)
+        Ok(self.apply_as(entry, None)?.outcome())
     }
 
-    /// Applies the next committed entry as another replica has applied it, because this store cannot read a key that a
-    /// check of the entry names. `refused_by`: number of the check that did not hold, if any.
-    pub fn apply_as(&self, entry: &Entry, refused_by: Option<u32>) -> Result<WriteOutcome, StoreError> {
-        self.apply_with(entry, Some(refused_by))
-    }
-
-    fn apply_with(&self, entry: &Entry, refused_by: Option<Option<u32>>) -> Result<WriteOutcome, StoreError> {
+    /// [`Store::apply`] with the whole result, which entries with sessions or sums need. `known`: how another replica has
+    /// evaluated the entry, if this store [cannot](Store::can_evaluate).
+    pub fn apply_as(&self, entry: &Entry, known: Option<Evaluation>) -> Result<EntryEffect, StoreError> {
         let mut applier = self.shared.applier.lock();
         self.shared.check()?;
         self.make_room_for_write(&mut applier, log_bytes(entry))?;
         let needs_checksum = self.shared.tree.needs_checksum(&applier, entry);
         let checksum = needs_checksum.then(|| self.shared.log.record_checksum(entry.at.index)).transpose();
         let checksum = checksum.map_err(StoreError::from).inspect_err(|error| self.shared.poison(error))?;
-        self.apply_next(&mut applier, entry, checksum, refused_by)
+        self.apply_next(&mut applier, entry, checksum, known)
     }
 
     /// [`Store::apply`] without waiting. Returns `None`, and does nothing, if it would have to wait or read
     /// from the disk.
     pub fn try_apply(&self, entry: &Entry) -> Result<Option<WriteOutcome>, StoreError> {
+        Ok(self.try_apply_whole(entry)?.map(|effect| effect.outcome()))
+    }
+
+    /// [`Store::try_apply`] with the whole result.
+    pub fn try_apply_whole(&self, entry: &Entry) -> Result<Option<EntryEffect>, StoreError> {
         let Some(mut applier) = self.shared.applier.try_lock() else { return Ok(None) };
         self.shared.check()?;
         if !self.has_room_for_write() {
             return Ok(None);
         }
-        let view = self.shared.tree.view();
-        let may_read_disk =
-            |op: &Op| matches!(op, Op::Check { key, .. } if !view.is_in_memtable(key, Seq::MAX));
-        if entry.payload.ops().iter().any(may_read_disk) {
+        if !self.can_evaluate_in_memory(entry.payload.ops()) {
             return Ok(None);
         }
         let mut record_checksum = None;
@@ -72,16 +71,69 @@ impl Store {
         applier: &mut Applier,
         entry: &Entry,
         record_checksum: Option<u32>,
-        refused_by: Option<Option<u32>>,
-    ) -> Result<WriteOutcome, StoreError> {
+        known: Option<Evaluation>,
+    ) -> Result<EntryEffect, StoreError> {
         let padding_bytes = applier.take_padding(&self.shared.log);
         self.shared.gc_state.usage_tracker.count_written(log_bytes(entry) + padding_bytes);
         self.shared.counters.count_applied(entry);
         if !entry.payload.is_timestamp_only() {
             self.shared.note_change();
         }
-        let applied = self.shared.tree.apply(applier, entry, record_checksum, padding_bytes, refused_by);
+        let applied = self.shared.tree.apply(applier, entry, record_checksum, padding_bytes, known);
         applied.inspect_err(|error| self.shared.poison(error))
+    }
+
+    /// Returns true if the checks and sums of these operations need only short values in memtables.
+    #[must_use]
+    pub fn can_evaluate_in_memory(&self, ops: &[Op]) -> bool {
+        let is_in_memory = |op: &Op| {
+            let view = self.shared.tree.view();
+            match op {
+                Op::Check { key, .. } => view.is_in_memtable(key, Seq::MAX),
+                Op::Add { key, .. } => {
+                    view.is_in_memtable(key, Seq::MAX)
+                        && !matches!(view.get(key, Seq::MAX), Ok(Some((_, InternalValue::Pointer(..)))))
+                }
+                _ => false,
+            }
+        };
+        ops.iter().filter(|op| op.reads_keys()).all(is_in_memory)
+    }
+
+    /// Returns an error if this store cannot evaluate the next entry. Applying it would then stop the store.
+    ///
+    /// # Errors
+    /// Damage or a failed read.
+    pub fn can_evaluate(&self, entry: &Entry) -> Result<(), StoreError> {
+        let (ops, tree) = (entry.payload.ops(), &self.shared.tree);
+        let time = tree.progress().time.max(entry.time);
+        if session_of(ops).is_some_and(|(id, number)| self.find_write(id, number, time).is_some()) {
+            return Ok(());
+        }
+        evaluate(&ViewAt(&tree.view(), Seq::MAX), entry.at.index, ops, time).map(drop)
+    }
+
+    /// Evaluates checks on the newest state, without a log entry. Returns the highest sequence number of this state, and
+    /// the result.
+    ///
+    /// # Errors
+    /// Damage or a failed read.
+    pub fn evaluate(&self, ops: &[Op]) -> Result<(Seq, WriteOutcome), StoreError> {
+        let (view, read_point) = self.shared.tree.current_read();
+        let evaluation = evaluate(&ViewAt(&view, read_point.seq), 0, ops, read_point.time)?;
+        Ok((read_point.seq, evaluation.outcome))
+    }
+
+    /// Returns the effect that a write of this session would have at the log time `time`; `None` if it would be new.
+    #[must_use]
+    pub fn find_write(&self, session: &[u8], number: u64, time: LogTime) -> Option<EntryEffect> {
+        self.shared.tree.sessions.lock().find(session, number, time)
+    }
+
+    /// Returns the number of client sessions in memory.
+    #[must_use]
+    pub fn session_count(&self) -> usize {
+        self.shared.tree.sessions.lock().count()
     }
 
     pub(crate) fn freeze(&self, applier: &mut Applier) {

@@ -1,11 +1,23 @@
-//! Effect of one log entry: its checks, the versions that it adds to a memtable, and its share of the log.
+//! Effect of one log entry: its checks and sums, the versions that it writes, and its share of the log.
+//!
+//! All replicas must decide alike, so the rules in this file are part of the format.
 
-use kv_vlog::{Codec, Entry, Expect, LogTime, Op, OpValue, with_seqs};
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use kv_vlog::{Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, RangeCheck, with_seqs};
 
 use super::view::TreeView;
 use crate::error::StoreError;
-use crate::key::{InternalValue, Seq};
+use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
 use crate::memtable::Memtable;
+use crate::read::scan::{ScanOrder, scan};
+use crate::read::values::ScanRange;
+use crate::table::CacheUse;
+
+/// Values of this length or more are no counters. A store that applies [`Op::Add`] must keep shorter values in its
+/// tables ([`Options::separate_bytes_min`](crate::Options::separate_bytes_min)): recovery cannot read segments.
+pub const COUNTER_BYTES_END: u64 = 32;
 
 /// Result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,47 +38,216 @@ pub enum WriteOutcome {
     },
 }
 
-/// Returns the outcome for the first check that does not hold; `None` if all hold.
-pub(super) fn failed_check(
-    view: &TreeView,
-    entry: &Entry,
-    time: LogTime,
-) -> Result<Option<WriteOutcome>, StoreError> {
-    for (check, op) in (0u32..).zip(entry.payload.ops()) {
-        let Op::Check { key, expect } = op else { continue };
-        // A damaged block is an error here, never "absent": replicas must not decide differently.
-        let current = view
-            .get(key, Seq::MAX)?
-            .filter(|(_, value)| !value.is_deleted_or_expired(time))
-            .map(|(seq, _)| seq);
-        let holds = match expect {
-            Expect::Absent => current.is_none(),
-            Expect::Seq(seq) => current == Some(*seq),
-        };
-        if !holds {
-            return Ok(Some(WriteOutcome::Refused { check, current }));
-        }
-    }
-    Ok(None)
+/// Result of the checks and sums of an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Evaluation {
+    /// The outcome. An [`Op::Add`] refuses its entry like a check if the value is no number, or the sum overflows.
+    pub outcome: WriteOutcome,
+    /// Result of each [`Op::Add`], in order; empty if the entry is refused.
+    pub sums: Vec<Sum>,
 }
 
-/// Adds the puts and deletes of the entry to the memtable.
-pub(super) fn insert(memtable: &Memtable, entry: &Entry) -> Result<WriteOutcome, StoreError> {
-    let mut first = None;
+/// New version of a counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sum {
+    /// The number.
+    pub value: i64,
+    /// Expiry of the previous version.
+    pub expires: Expiry,
+}
+
+impl From<WriteOutcome> for Evaluation {
+    fn from(outcome: WriteOutcome) -> Self {
+        Self { outcome, sums: Vec::new() }
+    }
+}
+
+impl Sum {
+    fn to_value(self) -> InternalValue {
+        InternalValue::Inline(self.value.to_string().into(), self.expires)
+    }
+}
+
+/// Returns the number in the value of a counter: decimal, with or without a sign, and with any white space around it.
+#[must_use]
+pub fn parse_counter(value: &[u8]) -> Option<i64> {
+    let text = str::from_utf8(value.trim_ascii()).ok()?;
+    text.parse().ok().filter(|_| (value.len() as u64) < COUNTER_BYTES_END)
+}
+
+/// Keys as they are before an entry. A damaged block is an error, never "absent": replicas must not decide differently.
+pub(crate) trait KeysBefore {
+    /// Returns the newest version of a key.
+    fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError>;
+
+    /// Calls `each` with key and revision of the keys in the range that exist at `time`, until it returns false.
+    fn visit(
+        &self,
+        range: ScanRange,
+        time: LogTime,
+        each: &mut dyn FnMut(&[u8], Seq) -> bool,
+    ) -> Result<(), StoreError>;
+}
+
+/// A view, up to a sequence number.
+pub(super) struct ViewAt<'a>(pub &'a TreeView, pub Seq);
+
+impl KeysBefore for ViewAt<'_> {
+    fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError> {
+        self.0.get(key, self.1)
+    }
+
+    fn visit(
+        &self,
+        range: ScanRange,
+        time: LogTime,
+        each: &mut dyn FnMut(&[u8], Seq) -> bool,
+    ) -> Result<(), StoreError> {
+        let read_point = ReadPoint { seq: self.1, time };
+        for item in scan(self.0, range, ScanOrder::Ascending, read_point, CacheUse::Fill)? {
+            let item = item?;
+            if !each(&item.key, item.revision) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Evaluates the checks and computes the sums of the entry `index`, at the log time `time`. Changes nothing.
+pub(crate) fn evaluate(
+    keys: &impl KeysBefore,
+    index: u64,
+    ops: &[Op],
+    time: LogTime,
+) -> Result<Evaluation, StoreError> {
+    let (mut first_change, mut has_sums) = (None, false);
+    for (check, (seq, op)) in (0u32..).zip(with_seqs(index, ops)) {
+        match op {
+            Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } => {
+                first_change.get_or_insert(seq);
+                has_sums |= matches!(op, Op::Add { .. });
+            }
+            Op::Check { key, expect } => {
+                let current = existing(keys.newest(key)?, time).map(|(seq, _)| seq);
+                let holds = match expect {
+                    Expect::Absent => current.is_none(),
+                    Expect::Seq(seq) => current == Some(*seq),
+                };
+                if !holds {
+                    return Ok(WriteOutcome::Refused { check, current }.into());
+                }
+            }
+            Op::CheckRange(range) => {
+                if !is_unchanged(keys, range, time)? {
+                    return Ok(WriteOutcome::Refused { check, current: None }.into());
+                }
+            }
+            Op::Session { .. } => {}
+        }
+    }
+    let outcome = first_change.map_or(WriteOutcome::Nothing, |revision| WriteOutcome::Done { revision });
+    if has_sums { add_up(keys, ops, time, outcome) } else { Ok(outcome.into()) }
+}
+
+fn existing(version: Option<(Seq, InternalValue)>, time: LogTime) -> Option<(Seq, InternalValue)> {
+    version.filter(|(_, value)| !value.is_deleted_or_expired(time))
+}
+
+/// Returns true if the condition on a range holds. Keys of the system do not count.
+fn is_unchanged(keys: &impl KeysBefore, check: &RangeCheck, time: LogTime) -> Result<bool, StoreError> {
+    let (mut found, mut has_newer) = (0u64, false);
+    keys.visit(ScanRange { from: check.start(), to: check.end() }, time, &mut |key, seq| {
+        if !key.starts_with(RESERVED_PREFIX) {
+            found += 1;
+            has_newer |= seq > check.newest;
+        }
+        !has_newer && found <= u64::from(check.keys)
+    })?;
+    Ok(!has_newer && found == u64::from(check.keys))
+}
+
+/// Computes the sums of an entry whose checks hold. Each sum sees the earlier operations of the entry.
+fn add_up(
+    keys: &impl KeysBefore,
+    ops: &[Op],
+    time: LogTime,
+    outcome: WriteOutcome,
+) -> Result<Evaluation, StoreError> {
+    enum Written<'a> {
+        By(&'a Op),
+        Sum(Sum),
+    }
+    let (mut sums, mut written) = (Vec::new(), HashMap::<&Bytes, Written<'_>>::new());
+    for (check, op) in (0u32..).zip(ops).filter(|(_, op)| op.is_change()) {
+        let Op::Add { key, summand } = op else {
+            written.insert(op.key(), Written::By(op));
+            continue;
+        };
+        let before = match written.get(key) {
+            Some(Written::Sum(sum)) => Some(sum.to_value()),
+            Some(Written::By(op)) => InternalValue::of(op)?,
+            None => keys.newest(key)?.map(|(_, value)| value),
+        };
+        let before = before.filter(|value| !value.is_deleted_or_expired(time));
+        let number = before.as_ref().map_or(Ok(Some(0)), counter_in)?;
+        let Some(value) = number.and_then(|number| number.checked_add(*summand)) else {
+            let current = existing(keys.newest(key)?, time).map(|(seq, _)| seq);
+            return Ok(WriteOutcome::Refused { check, current }.into());
+        };
+        let sum = Sum { value, expires: before.map_or(Expiry::NEVER, |value| value.expires()) };
+        sums.push(sum);
+        written.insert(key, Written::Sum(sum));
+    }
+    Ok(Evaluation { outcome, sums })
+}
+
+/// Returns the number in a value; `None` if it is no counter.
+fn counter_in(value: &InternalValue) -> Result<Option<i64>, StoreError> {
+    match value {
+        InternalValue::Inline(value, _) => Ok(parse_counter(value)),
+        // Another replica may have this value in a table, so "no counter" would be a different decision.
+        _ if value.value_bytes() < COUNTER_BYTES_END => {
+            Err(StoreError::Damaged("a counter is in a segment, where an addition cannot read it".into()))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Returns the versions that an entry writes if it is not refused.
+pub(crate) fn versions<'a>(
+    entry: &'a Entry,
+    sums: &'a [Sum],
+) -> impl Iterator<Item = Result<(&'a Bytes, Seq, InternalValue), StoreError>> {
+    let mut sums = sums.iter();
+    with_seqs(entry.at.index, entry.payload.ops()).filter_map(move |(seq, op)| {
+        version_of(op, &mut sums).transpose().map(|value| Ok((op.key(), seq, value?)))
+    })
+}
+
+fn version_of(op: &Op, sums: &mut std::slice::Iter<'_, Sum>) -> Result<Option<InternalValue>, StoreError> {
+    let Op::Add { .. } = op else { return InternalValue::of(op) };
+    let sum = sums.next().ok_or_else(|| StoreError::Received("a sum of an entry is missing".into()))?;
+    Ok(Some(sum.to_value()))
+}
+
+/// Adds the [`versions`] of the entry to the memtable.
+pub(super) fn insert(memtable: &Memtable, entry: &Entry, sums: &[Sum]) -> Result<(), StoreError> {
+    let mut sums = sums.iter();
     for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
         match op {
             // The memtable copies the bytes, so no other copy is needed.
             Op::Put { key, value: OpValue::Full(value) } if value.codec == Codec::Raw => {
                 memtable.insert_inline(key, seq, &value.body, value.expires);
             }
-            op => match InternalValue::of(op)? {
-                Some(value) => memtable.insert(op.key(), seq, value),
-                None => continue,
-            },
+            op => {
+                if let Some(value) = version_of(op, &mut sums)? {
+                    memtable.insert(op.key(), seq, value);
+                }
+            }
         }
-        first.get_or_insert(seq);
     }
-    Ok(first.map_or(WriteOutcome::Nothing, |revision| WriteOutcome::Done { revision }))
+    Ok(())
 }
 
 /// Returns the approximate bytes of the entry in the log, with its large values: recovery would read them,
@@ -76,7 +257,7 @@ pub(super) fn log_bytes(entry: &Entry) -> u64 {
     let op_bytes = |op: &Op| match op {
         Op::Put { value: OpValue::At { pointer, .. }, .. } => u64::from(pointer.length),
         Op::Put { key, value: OpValue::Full(value) } => (40 + key.len() + value.stored_bytes()) as u64,
-        Op::Delete { key } | Op::Check { key, .. } => 40 + key.len() as u64,
+        op => 40 + op.key().len() as u64,
     };
     32 + entry.payload.ops().iter().map(op_bytes).sum::<u64>()
 }

@@ -13,7 +13,7 @@ mod apply;
 mod checkpoint;
 mod clock;
 mod deletion;
-mod entry;
+pub(crate) mod entry;
 mod flush;
 mod log_checksum;
 mod manifest;
@@ -21,6 +21,7 @@ mod open;
 pub(crate) mod purge;
 pub(crate) mod read_points;
 mod replication;
+pub(crate) mod sessions;
 pub(crate) mod stalls;
 mod stats;
 mod tree;
@@ -51,12 +52,13 @@ use crate::store::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallS
 use crate::store::tree::Applier;
 
 pub use checkpoint::{ExportedFile, FilesExport};
-pub use entry::WriteOutcome;
+pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};
 pub(crate) use manifest::{decode_membership, segment_input};
 pub use open::{Environment, StoreIdentity};
 pub(crate) use open::{later_change_set, recover};
 pub(crate) use read_points::visible_after;
 pub use replication::{ExportRecord, ExportValue, StateExport, StateImport};
+pub use sessions::{EntryEffect, SESSION_ID_BYTES};
 pub use stalls::StallStats;
 pub use stats::{
     DiskSpace, LevelStats, ReadStats, SegmentInfo, Stats, Verification, WriteStats, list_segments,

@@ -286,10 +286,6 @@ fn recovery_input(dir: &Path, state: &ManifestState, segment: &SegmentMeta) -> S
     }
 }
 
-fn has_checks(entry: &Entry) -> bool {
-    entry.payload.ops().iter().any(|op| matches!(op, Op::Check { .. }))
-}
-
 fn start_log(
     environment: &Environment,
     tree: &LsmTree,
@@ -363,8 +359,8 @@ impl Replayer<'_> {
         }
         let padding_bytes = 0; // `add_recovered_padding` adds it for all entries
         let record_checksum = record_checksum.filter(|_| self.tree.needs_checksum(self.applier, entry));
-        let refused_by = None;
-        self.tree.apply(self.applier, entry, record_checksum, padding_bytes, refused_by).map(drop)
+        let known = None;
+        self.tree.apply(self.applier, entry, record_checksum, padding_bytes, known).map(drop)
     }
 }
 
@@ -394,7 +390,7 @@ impl ReplayHandler for Replayer<'_> {
             && let Some((entry, checksum)) = self.pending.pop_front()
         {
             match self.apply(&entry, checksum) {
-                Err(StoreError::Table(error)) if error.is_damage() && has_checks(&entry) => {
+                Err(error) if error.is_damage() && entry.payload.ops().iter().any(Op::reads_keys) => {
                     self.is_undecided = true;
                     self.pending.push_front((entry, checksum));
                 }

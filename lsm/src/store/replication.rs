@@ -13,6 +13,7 @@ use kv_vlog::{
 
 use super::manifest::{checksum_edit, flushed_edit, to_manifest};
 use super::read_points::visible_after;
+use super::sessions::Sessions;
 use super::tree::Applier;
 use super::view::{Levels, Pin, PinOwner, Table, TreeView};
 use super::{Store, StoreInner, purge};
@@ -72,6 +73,7 @@ pub struct StateExport {
     time: LogTime,
     membership: Option<(Position, Bytes)>,
     log_checksum: Option<u64>,
+    sessions: Bytes,
     bytes: u64,
 }
 
@@ -91,6 +93,7 @@ impl Store {
             time: self.shared.tree.newest_read_point().time,
             membership: progress.membership,
             log_checksum: progress.log_checksum,
+            sessions: self.shared.tree.sessions.lock().encode(progress.time).into(),
             bytes: self.live_bytes(),
         }
     }
@@ -127,6 +130,13 @@ impl StateExport {
     #[must_use]
     pub fn log_checksum(&self) -> Option<u64> {
         self.log_checksum
+    }
+
+    /// Returns the encoded client sessions; empty if there never was one. The receiver passes them to
+    /// [`StateImport::set_sessions`].
+    #[must_use]
+    pub fn sessions(&self) -> Bytes {
+        self.sessions.clone()
     }
 
     /// Returns the next page: existing keys after `after` in order, or from the first key on if it is `None`.
@@ -209,6 +219,7 @@ pub struct StateImport {
     segments: Vec<Segment>,
     tables: Vec<TableSummary>,
     log_checksum: Option<u64>,
+    pub(crate) sessions: Sessions,
     /// Files that are deleted on drop: all files so far. Empty once the manifest may name them.
     files: Vec<PathBuf>,
     failed: bool,
@@ -243,6 +254,7 @@ impl Store {
             segments: Vec::new(),
             tables: Vec::new(),
             log_checksum: None,
+            sessions: Sessions::default(),
             files: Vec::new(),
             failed: false,
         })
@@ -268,8 +280,13 @@ impl StateImport {
         self.log_checksum = Some(checksum);
     }
 
-    pub(crate) fn log_checksum(&self) -> Option<u64> {
-        self.log_checksum
+    /// Sets the client sessions. Without this call, there are none after the install.
+    ///
+    /// # Errors
+    /// [`StoreError::Received`] if the bytes do not come from [`StateExport::sessions`].
+    pub fn set_sessions(&mut self, encoded: &[u8]) -> Result<(), StoreError> {
+        self.sessions = Sessions::decode(encoded).map_err(StoreError::Received)?;
+        Ok(())
     }
 
     /// Bytes of keys and values added so far, as they are stored.
@@ -506,7 +523,7 @@ impl Store {
     fn replace(
         &self,
         applier: &mut Applier,
-        received: StateImport,
+        mut received: StateImport,
         tables: Vec<Arc<Table>>,
         (at, time): (Position, LogTime),
         membership: Option<(Position, Bytes)>,
@@ -518,8 +535,13 @@ impl Store {
         let old = tree.view();
         let mut edits: Vec<Edit> =
             old.tables.iter().map(|table| Edit::RemoveTable { id: table.meta.id }).collect();
-        let log_checksum = received.log_checksum();
+        let (log_checksum, sessions) = (received.log_checksum, std::mem::take(&mut received.sessions));
         edits.extend(received.into_edits());
+        let encoded = sessions.encode(time);
+        // Older programs do not know this edit, so a store without sessions does not write it.
+        if manifest.with_state(|state| *state.sessions != encoded) {
+            edits.push(Edit::Sessions(encoded));
+        }
         edits.extend(tree.install_edits(at, time));
         edits.extend(checksum_edit(at, log_checksum));
         edits.push(flushed_edit(at, membership.as_ref()));
@@ -536,6 +558,7 @@ impl Store {
         let mut next = Levels::default();
         tables.into_iter().for_each(|table| next.add(table));
         self.shared.note_change();
+        *tree.sessions.lock() = sessions;
         tree.replace(applier, next, at, time, membership, log_checksum);
         log.purge(at);
         log.set_committed(at.index + 1);

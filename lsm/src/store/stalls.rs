@@ -214,8 +214,8 @@ fn user_bytes(op: &Op) -> u64 {
     let value = match op {
         Op::Put { value: OpValue::At { value_bytes, .. }, .. } => *value_bytes,
         Op::Put { value: OpValue::Full(value), .. } => value.value_bytes,
-        Op::Delete { .. } => 0,
-        Op::Check { .. } => return 0,
+        Op::Delete { .. } | Op::Add { .. } => 0,
+        Op::Check { .. } | Op::CheckRange(_) | Op::Session { .. } => return 0,
     };
     op.key().len() as u64 + value
 }

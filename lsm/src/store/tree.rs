@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_manifest::{Edit, ManifestState, TableMeta};
-use kv_vfs::Vfs;
+use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Entry, LogTime, Payload, Position, Vlog};
 use parking_lot::{Mutex, RwLock};
 
-use super::entry::{WriteOutcome, failed_check, insert, log_bytes};
+use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert, log_bytes};
 use super::log_checksum::{self, KeptChecksums};
 use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manifest};
 use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTracker, visible_after};
+use super::sessions::{EntryEffect, Sessions, session_of};
 use super::view::{ImmutableMemtable, Levels, Pin, Table, TreeView};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
@@ -86,6 +87,8 @@ pub(crate) struct LsmTree {
     progress: Mutex<AppliedState>,
     /// Checksums for comparison with other replicas. Only the applier adds to them.
     kept_checksums: Mutex<KeptChecksums>,
+    /// Client sessions as of the last applied entry. Only the applier changes them. Lock order: after `progress`.
+    pub sessions: Mutex<Sessions>,
     /// The last flushed entry.
     pub flushed: Mutex<Option<Position>>,
     /// Lock order: after `progress` and `flushed`.
@@ -135,6 +138,7 @@ impl LsmTree {
             disposal,
             progress: Mutex::new(progress),
             kept_checksums: Mutex::default(),
+            sessions: Mutex::new(Sessions::decode(&state.sessions).map_err(StoreError::Damaged)?),
             flushed: Mutex::new(applied),
             read_points: Mutex::new(SnapshotTracker::new(applied.map(|at| at.index), history)),
         };
@@ -401,6 +405,8 @@ impl LsmTree {
         progress.previous_padding_bytes = std::mem::take(&mut progress.padding_bytes);
         let since = std::mem::replace(&mut progress.since, now);
         let (membership, log_checksum) = (progress.membership.clone(), progress.log_checksum);
+        // Copied now: by the time of the flush, they would include entries that recovery applies again.
+        let sessions = self.sessions.lock().take_changed(progress.time);
         self.update_view(|view| {
             let memtable = std::mem::replace(&mut view.active, Arc::new(Memtable::with(&self.disposal)));
             view.frozen.push(Arc::new(ImmutableMemtable {
@@ -408,6 +414,7 @@ impl LsmTree {
                 last_entry,
                 membership,
                 log_checksum,
+                sessions,
                 since,
                 log_bytes,
             }));
@@ -433,7 +440,7 @@ impl LsmTree {
     }
 
     /// Applies the next entry. Does nothing for an entry that was applied before. `padding_bytes` of the log
-    /// belong to this entry. `record_checksum` is only needed if [`LsmTree::needs_checksum`] returns true. `refused_by`:
+    /// belong to this entry. `record_checksum` is only needed if [`LsmTree::needs_checksum`] returns true. `known`:
     /// see [`Store::apply_as`](crate::Store::apply_as).
     pub(crate) fn apply(
         &self,
@@ -441,14 +448,15 @@ impl LsmTree {
         entry: &Entry,
         record_checksum: Option<u32>,
         padding_bytes: u64,
-        refused_by: Option<Option<u32>>,
-    ) -> Result<WriteOutcome, StoreError> {
-        let view = self.view();
+        known: Option<Evaluation>,
+    ) -> Result<EntryEffect, StoreError> {
         // Log time as of this entry.
         let time = {
             let progress = self.progress.lock();
             match progress.applied {
-                Some(applied) if entry.at.index <= applied.index => return Ok(WriteOutcome::Nothing),
+                Some(applied) if entry.at.index <= applied.index => {
+                    return Ok(EntryEffect::New(WriteOutcome::Nothing.into()));
+                }
                 Some(applied) if entry.at.index != applied.index + 1 => {
                     let (next, last) = (entry.at.index, applied.index);
                     return Err(StoreError::Damaged(format!(
@@ -458,22 +466,19 @@ impl LsmTree {
                 _ => progress.time.max(entry.time),
             }
         };
-        let refused = match refused_by {
-            Some(check) => check.map(|check| WriteOutcome::Refused { check, current: None }),
-            None => failed_check(&view, entry, time)?,
-        };
-        let outcome = match refused {
-            Some(refused) => refused,
-            None => insert(&view.active, entry)?,
-        };
+        let effect = self.write_once(entry, time, known)?;
         let mut progress = self.progress.lock();
         progress.log_bytes += log_bytes(entry) + padding_bytes;
         progress.padding_bytes += padding_bytes;
         progress.applied = Some(entry.at);
         if record_checksum.is_some() || progress.log_checksum.is_some() {
-            let refused_by = match outcome {
-                WriteOutcome::Refused { check, .. } => Some(check),
-                WriteOutcome::Done { .. } | WriteOutcome::Nothing => None,
+            let refused_by = match &effect {
+                EntryEffect::New(Evaluation { outcome: WriteOutcome::Refused { check, .. }, .. }) => {
+                    Some(*check)
+                }
+                EntryEffect::New(_) => None,
+                // Its session, which is the last operation, has refused the entry.
+                _ => Some(entry.payload.ops().len() as u32 - 1),
             };
             let checksum = log_checksum::after(progress.log_checksum, entry, record_checksum, refused_by);
             progress.log_checksum = checksum;
@@ -491,7 +496,33 @@ impl LsmTree {
         // Make the entry visible before the `progress` lock is released. A read that waits until the entry is
         // applied must see it.
         self.read_points.lock().applied(entry.at.index, time);
-        Ok(outcome)
+        Ok(effect)
+    }
+
+    /// Adds the versions of an entry to the memtable, unless its session or a check refuses it.
+    fn write_once(
+        &self,
+        entry: &Entry,
+        time: LogTime,
+        known: Option<Evaluation>,
+    ) -> Result<EntryEffect, StoreError> {
+        let ops = entry.payload.ops();
+        let session = session_of(ops);
+        if let Some(effect) = session.and_then(|(id, number)| self.sessions.lock().find(id, number, time)) {
+            return Ok(effect);
+        }
+        let view = self.view();
+        let evaluation = match known {
+            Some(known) => known,
+            None => evaluate(&ViewAt(&view, Seq::MAX), entry.at.index, ops, time)?,
+        };
+        if let WriteOutcome::Done { .. } = evaluation.outcome {
+            insert(&view.active, entry, &evaluation.sums)?;
+        }
+        if let Some((id, number)) = session {
+            self.sessions.lock().record(id, number, time, &evaluation);
+        }
+        Ok(EntryEffect::New(evaluation))
     }
 
     /// Returns the edits that record a flushed memtable, with its table in level 0. `None`: the memtable was
@@ -502,6 +533,9 @@ impl LsmTree {
             table.map(|table| Edit::AddTable(table.to_meta(level))).into_iter().collect();
         edits.extend(self.read_points.lock().history.flush_edits(frozen.last_entry.index));
         edits.extend(checksum_edit(frozen.last_entry, frozen.log_checksum));
+        if !planted_bug::is("sessions not flushed") {
+            edits.extend(frozen.sessions.clone().map(Edit::Sessions));
+        }
         edits.push(flushed_edit(frozen.last_entry, frozen.membership.as_ref()));
         edits
     }

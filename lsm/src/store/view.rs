@@ -124,6 +124,8 @@ pub(crate) struct ImmutableMemtable {
     pub membership: Option<(Position, Bytes)>,
     /// Running checksum of the log up to that entry; `None`: unknown.
     pub log_checksum: Option<u64>,
+    /// Encoded client sessions as of that entry; `None`: those of the previous memtable.
+    pub sessions: Option<Vec<u8>>,
     /// Monotonic time at which the memtable began; `None`: before this process.
     pub since: Option<Duration>,
     /// Bytes of log that were applied to the memtable.

@@ -77,6 +77,7 @@ fn any_edit() -> impl Strategy<Value = Edit> {
         any::<u64>().prop_map(Edit::Epoch),
         any::<(u64, u32)>().prop_map(|(index, time)| Edit::LogTime(TimeStep { index, time })),
         any::<Option<u64>>().prop_map(Edit::HistoryFloor),
+        any::<Vec<u8>>().prop_map(Edit::Sessions),
         any::<(u64, u64)>().prop_map(|(index, checksum)| Edit::LogChecksum(LogChecksum { index, checksum })),
         any::<(u64, u64, u32, u64, u64, u64, u64)>().prop_map(
             |(segment, file, generation, epoch, end, values, value_bytes)| {

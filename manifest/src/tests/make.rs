@@ -139,6 +139,7 @@ pub(crate) fn workload() -> Vec<(&'static str, Vec<Edit>)> {
             vec![
                 Edit::AddTable(table(5, 0, "c", "z", &[1, 2])),
                 Edit::LogChecksum(LogChecksum { index: 7, checksum: u64::MAX }),
+                Edit::Sessions(vec![1, 2, 3]),
                 flushed(7),
             ],
         ),

@@ -177,6 +177,7 @@ impl WriteOp {
 }
 
 /// Result of a write. In both cases the log entry of the write is replicated and durable.
+#[must_use = "if a check did not hold, nothing was written; `Client::commit` returns that as an error"]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteReply {
     /// All operations took effect.
@@ -292,6 +293,13 @@ pub trait Kv {
     /// Reads short values that are in memory, and returns an answer to each request. Nodes of the oldest
     /// supported version do not support it.
     async fn multi_get(request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError>;
+    /// Applies a write atomically, unless an earlier attempt of it has arrived. This call and the following ones need a
+    /// node whose [`Welcome`](crate::transport::Welcome) has session ids.
+    async fn write_once(request: crate::once::OnceRequest) -> Result<crate::once::OnceReply, KvError>;
+    /// Returns the answer that another attempt of a write would get; `None` if no attempt is known. One may still arrive.
+    async fn find_write(id: crate::once::WriteId) -> Result<Option<crate::once::OnceReply>, KvError>;
+    /// Compares the conditions of a write without changes with the newest state. If they hold, returns its revision.
+    async fn verify(write: crate::once::AtomicWrite) -> Result<WriteReply, KvError>;
 }
 
 impl Limits {
@@ -305,19 +313,25 @@ impl Limits {
             self.check_stored_key(&check.key)?;
         }
         for op in &request.ops {
-            let Some(value) = op.value() else {
-                self.check_stored_key(op.key())?;
-                continue;
-            };
-            self.check_key(op.key())?;
-            check_max(Limit::Value, self.value_bytes_max, value.len() as u64)?;
-            check_ttl(op.ttl_ms())?;
+            match op.value() {
+                Some(value) => self.check_put(op.key(), value, op.ttl_ms())?,
+                None => self.check_stored_key(op.key())?,
+            }
         }
-        let has_put = request.ops.iter().any(|op| op.value().is_some());
+        self.check_batch_bytes(request.payload_bytes(), request.ops.iter().any(|op| op.value().is_some()))
+    }
+
+    pub(crate) fn check_put(&self, key: &[u8], value: &[u8], ttl_ms: Option<u64>) -> Result<(), KvError> {
+        self.check_key(key)?;
+        check_max(Limit::Value, self.value_bytes_max, value.len() as u64)?;
+        check_ttl(ttl_ms)
+    }
+
+    pub(crate) fn check_batch_bytes(&self, bytes: u64, has_put: bool) -> Result<(), KvError> {
         // A delete with a check contains the key twice. Such a delete must be possible for every stored key,
         // even under a low limit.
         let limit_min = if has_put { 0 } else { 2 * KEY_BYTES_MAX };
-        check_max(Limit::BatchBytes, self.batch_bytes_max.max(limit_min), request.payload_bytes())
+        check_max(Limit::BatchBytes, self.batch_bytes_max.max(limit_min), bytes)
     }
 
     /// Checks the length of the bounds of a scan.

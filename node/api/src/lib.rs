@@ -9,6 +9,7 @@ pub mod kv;
 pub mod limits;
 pub mod members;
 mod old_names;
+pub mod once;
 pub mod stats;
 pub mod transport;
 pub mod units;

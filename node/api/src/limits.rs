@@ -13,6 +13,8 @@ pub const KEY_BYTES_MAX: u32 = 64 << 10;
 pub const REPLY_BYTES_MAX: u32 = 514 << 20;
 /// Maximum number of values in the reply to a [`MultiGetRequest`](crate::kv::MultiGetRequest).
 pub const MULTI_GET_MAX: usize = 128;
+/// Maximum number of keys in the range of a [`Condition`](crate::once::Condition).
+pub const RANGE_KEYS_MAX: u32 = 1_000;
 /// Upper bound for the overhead of an [`Item`](crate::kv::Item) in a page, in bytes.
 pub const ITEM_BYTES: u64 = 42;
 /// Upper bound for the overhead of an operation or check in a frame, in bytes.

@@ -16,16 +16,29 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::BoxStream};
 use kv_api::kv::{Expect, Item, Revision, WriteReply};
-use tokio::runtime::{Builder as RuntimeBuilder, Runtime};
+use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
 
-use crate::{Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, Scan, Value};
+use crate::{Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, Scan, Ttl, Value};
 
 /// A client whose calls block until they are done. Cheap to clone. Panics if it is used by a thread that runs
 /// async code.
 #[derive(Clone, Debug)]
 pub struct Client {
     client: crate::Client,
-    runtime: Arc<Runtime>,
+    runtime: Arc<OwnRuntime>,
+}
+
+/// Runtime that may be dropped in async code, because it does not wait for its thread.
+#[derive(Debug)]
+struct OwnRuntime {
+    handle: Handle,
+    runtime: Option<Runtime>,
+}
+
+impl Drop for OwnRuntime {
+    fn drop(&mut self) {
+        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+    }
 }
 
 impl Client {
@@ -47,7 +60,10 @@ impl Client {
     pub fn new(builder: Builder) -> Result<Self, Error> {
         let runtime = RuntimeBuilder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(|error| Error::Failed(format!("cannot start a thread: {error}")))?;
-        Ok(Self { client: builder.build()?, runtime: Arc::new(runtime) })
+        Ok(Self {
+            client: builder.build()?,
+            runtime: Arc::new(OwnRuntime { handle: runtime.handle().clone(), runtime: Some(runtime) }),
+        })
     }
 
     /// Returns the async client.
@@ -57,7 +73,7 @@ impl Client {
 
     /// Runs a call of the async client to its end.
     pub fn wait<T>(&self, call: impl Future<Output = T>) -> T {
-        self.runtime.block_on(call)
+        self.runtime.handle.block_on(call)
     }
 
     /// See [`Client::get`](crate::Client::get).
@@ -118,6 +134,53 @@ impl Client {
         self.wait(self.client.compare_and_set(key, expect, value))
     }
 
+    /// See [`Client::commit`](crate::Client::commit).
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn commit(&self, batch: Batch) -> Result<Revision, Error> {
+        self.wait(self.client.commit(batch))
+    }
+
+    /// See [`Client::add`](crate::Client::add).
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn add(&self, key: impl AsRef<[u8]>, summand: i64) -> Result<i64, Error> {
+        self.wait(self.client.add(key, summand))
+    }
+
+    /// See [`Client::touch`](crate::Client::touch).
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn touch(&self, key: impl AsRef<[u8]>, ttl: impl Into<Ttl>) -> Result<Option<Revision>, Error> {
+        self.wait(self.client.touch(key, ttl))
+    }
+
+    /// See [`Client::update`](crate::Client::update).
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn update<K, V, N: IntoBytes<V>>(
+        &self,
+        key: impl IntoBytes<K>,
+        change: impl FnMut(Option<&Value>) -> N,
+    ) -> Result<Revision, Error> {
+        self.wait(self.client.update(key, change))
+    }
+
+    /// See [`Client::transaction`](crate::Client::transaction).
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn transaction<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        body: impl FnMut(crate::Transaction) -> F,
+    ) -> Result<T, Error> {
+        self.wait(self.client.transaction(body))
+    }
+
     /// Reads keys in order; see [`Client::scan`](crate::Client::scan). The first error ends the iterator.
     pub fn scan(&self, scan: Scan) -> Items {
         // This needs no runtime: the first request starts when `Items::next` polls the stream.
@@ -128,14 +191,14 @@ impl Client {
 /// Items of a [`Client::scan`].
 pub struct Items {
     items: BoxStream<'static, Result<Item, Error>>,
-    runtime: Arc<Runtime>,
+    runtime: Arc<OwnRuntime>,
 }
 
 impl Iterator for Items {
     type Item = Result<Item, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.runtime.block_on(self.items.next())
+        self.runtime.handle.block_on(self.items.next())
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::{
     Error, IntoEndpoints,
     endpoints::{Endpoint, Endpoints, Route, Size},
-    retry::{Jitter, Repeat},
+    retry::Repeat,
     shared::ClientInner,
 };
 
@@ -86,6 +86,10 @@ impl Client {
     #[must_use]
     pub fn stale(&self) -> Self {
         Self { consistency: Consistency::Stale, ..self.clone() }
+    }
+
+    pub(crate) fn linearizable(&self) -> Self {
+        Self { consistency: Consistency::Linearizable, ..self.clone() }
     }
 
     /// Returns this client with reads of single keys that do not join objects: for a value that is stored in
@@ -201,19 +205,18 @@ impl Builder {
         self
     }
 
-    /// Repeats puts, deletes and unconditional batches also after an unknown outcome. Default false.
+    /// Repeats puts, deletes and unconditional batches after an unknown outcome even without a session, that is while a
+    /// node runs an older version. Default false. With a session, the client always repeats, and a write takes effect once.
     ///
-    /// The first attempt may have taken effect, and then another client may have written the same keys. The
-    /// second attempt overwrites that write. Each attempt has its own revision. So use this only if this
-    /// client is the only writer of its keys, as in an import. (A node cannot recognise a repeated write,
-    /// because there are no client sessions yet.) A write with conditions is never repeated: its own first
-    /// attempt could make them fail.
+    /// Without a session, the first attempt may have taken effect, and then another client may have written the same
+    /// keys. The second attempt overwrites that write. So use this only if this client is the only writer of its keys, as
+    /// in an import.
     pub fn retry_unknown_writes(mut self, yes: bool) -> Self {
         self.retry_unknown_writes = yes;
         self
     }
 
-    /// Seeds the jitter of the back-off, for simulations. Default: random.
+    /// Seeds the jitter of the back-off, and numbers writes without the clock, for simulations. Default: random.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self
@@ -276,7 +279,7 @@ impl Builder {
             token,
             self.connect_timeout,
             self.retry_unknown_writes,
-            Jitter::new(self.seed),
+            self.seed,
         );
         Ok(Client::new(inner, self.deadline))
     }

@@ -37,14 +37,12 @@ use tokio::{
 use crate::{
     Error,
     error::{AttemptFailure, ConnectFailure},
+    sessions::SessionPool,
 };
 
 /// Maximum number of calls in flight on one connection. Further calls wait in the client. A node allows more,
 /// so it never refuses a call for this reason.
 const IN_FLIGHT_MAX: usize = 256;
-
-/// Number of calls for which a connection counts as shared after two calls have used it at the same time.
-const SHARED_CALLS: usize = 32;
 
 /// A service of a node, with its types of requests and responses.
 pub(crate) trait Rpc: 'static {
@@ -171,6 +169,8 @@ pub(crate) struct NodeConnection<R: Rpc> {
     /// Number of the node.
     pub(crate) node_id: u64,
     pub(crate) limits: Limits,
+    /// `None`: the node does not support sessions.
+    pub(crate) sessions: Option<Arc<SessionPool>>,
 }
 
 impl<R: Rpc> NodeConnection<R> {
@@ -223,6 +223,43 @@ impl<R: Rpc> NodeConnection<R> {
     }
 }
 
+/// Counts calls that run at the same time.
+#[derive(Default)]
+pub(crate) struct Usage {
+    calls: AtomicUsize,
+    /// Number of the next calls that count as shared, although no other call runs.
+    shared_calls: AtomicUsize,
+}
+
+impl Usage {
+    /// Number of calls that count as shared after two calls have run at the same time.
+    const SHARED_CALLS: usize = 32;
+
+    pub(crate) fn enter(&self) {
+        if self.calls.fetch_add(1, Ordering::Relaxed) > 0 {
+            self.shared_calls.store(Self::SHARED_CALLS, Ordering::Relaxed);
+        } else {
+            let one_less = |calls: usize| calls.checked_sub(1);
+            // Fails at 0.
+            let _ = self.shared_calls.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+        }
+    }
+
+    pub(crate) fn leave(&self) {
+        self.calls.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    fn calls(&self) -> usize {
+        self.calls.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if a program makes several calls at the same time. The first of them finds no other one, so calls
+    /// shortly before count, too.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.shared_calls.load(Ordering::Relaxed) > 0
+    }
+}
+
 /// Attempt to open a connection, and later its result. Several callers can wait for it.
 type ConnectionAttempt<R> = Shared<BoxFuture<'static, Result<Arc<NodeConnection<R>>, ConnectFailure>>>;
 
@@ -230,15 +267,12 @@ type ConnectionAttempt<R> = Shared<BoxFuture<'static, Result<Arc<NodeConnection<
 /// failure.
 pub(crate) struct SharedConnection<R: Rpc> {
     current: Mutex<Option<ConnectionAttempt<R>>>,
-    in_use: AtomicUsize,
-    /// Number of the next calls for which the connection counts as shared, although no other call uses it.
-    shared_calls: AtomicUsize,
+    usage: Usage,
 }
 
 impl<R: Rpc> Default for SharedConnection<R> {
     fn default() -> Self {
-        let (in_use, shared_calls) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        Self { current: Mutex::new(None), in_use, shared_calls }
+        Self { current: Mutex::new(None), usage: Usage::default() }
     }
 }
 
@@ -276,19 +310,13 @@ impl<R: Rpc> SharedConnection<R> {
 
     /// Counts a call until the guard is dropped.
     pub(crate) fn enter(self: &Arc<Self>) -> InUse<R> {
-        if self.in_use.fetch_add(1, Ordering::Relaxed) > 0 {
-            self.shared_calls.store(SHARED_CALLS, Ordering::Relaxed);
-        } else {
-            let one_less = |calls: usize| calls.checked_sub(1);
-            // Fails at 0.
-            let _ = self.shared_calls.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
-        }
+        self.usage.enter();
         InUse(Arc::clone(self))
     }
 
     /// Returns the number of calls that use the connection now.
     pub(crate) fn in_use(&self) -> usize {
-        self.in_use.load(Ordering::Relaxed)
+        self.usage.calls()
     }
 }
 
@@ -305,7 +333,7 @@ impl<R: Rpc> std::ops::Deref for InUse<R> {
 
 impl<R: Rpc> Drop for InUse<R> {
     fn drop(&mut self) {
-        self.0.in_use.fetch_sub(1, Ordering::Relaxed);
+        self.0.usage.leave();
     }
 }
 
@@ -316,10 +344,9 @@ pub(crate) struct ConnectionGuard<R: Rpc> {
 }
 
 impl<R: Rpc> ConnectionGuard<R> {
-    /// Returns true if a program makes several calls at the same time. The first of them finds the connection
-    /// unused, so calls shortly before count, too.
+    /// See [`Usage::is_shared`].
     pub(crate) fn is_shared(&self) -> bool {
-        self.in_use.shared_calls.load(Ordering::Relaxed) > 0
+        self.in_use.usage.is_shared()
     }
 }
 
@@ -371,8 +398,9 @@ fn start_attempt<R: Rpc>(
             }
         });
         let (channel, endpoint) = (client.client, options.endpoint);
-        let Welcome { node_id, limits, .. } = welcome;
-        Ok(Arc::new(NodeConnection { channel, dispatch, cluster, end, endpoint, node_id, limits }))
+        let Welcome { node_id, limits, sessions, .. } = welcome;
+        let sessions = sessions.map(|grant| SessionPool::new(grant, IN_FLIGHT_MAX));
+        Ok(Arc::new(NodeConnection { channel, dispatch, cluster, end, endpoint, node_id, limits, sessions }))
     });
     let ended_early = |error| Err(ConnectFailure::Transient(format!("dialling ended early: {error}")));
     task.map(move |result| result.unwrap_or_else(ended_early)).boxed().shared()

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::{
     connection::{AdminRpc, InUse, KvRpc, SharedConnection},
-    short_calls::{ShortReads, ShortWrites},
+    short_calls::{SMALL_BYTES, ShortReads},
 };
 
 /// Maximum number of addresses learned from nodes. A cluster has fewer nodes.
@@ -58,6 +58,12 @@ pub(crate) enum Size {
     Bulk,
 }
 
+impl Size {
+    pub(crate) fn of(bytes: u64) -> Self {
+        if bytes <= SMALL_BYTES { Self::Small } else { Self::Bulk }
+    }
+}
+
 /// A node and the connections to it.
 pub(crate) struct Endpoint {
     pub(crate) address: String,
@@ -78,7 +84,6 @@ pub(crate) struct Endpoint {
     has_failed: AtomicBool,
     pub(crate) admin: Arc<SharedConnection<AdminRpc>>,
     pub(crate) short_reads: ShortReads,
-    pub(crate) short_writes: ShortWrites,
     /// Connection for small calls.
     small: Arc<SharedConnection<KvRpc>>,
     /// Connections for bulk calls.
@@ -98,7 +103,6 @@ impl Endpoint {
             last_failure: Mutex::default(),
             admin: Arc::default(),
             short_reads: ShortReads::default(),
-            short_writes: ShortWrites::default(),
             small: Arc::default(),
             bulk: std::iter::repeat_with(Arc::default).take(bulk_connections).collect(),
         })

@@ -1,6 +1,9 @@
 //! Errors of calls, and of single attempts.
 
+use bytes::Bytes;
 use kv_api::{KvError, Limit, kv::Revision, transport::TlsError};
+
+use crate::values::Shortened;
 
 /// Reason for [`AttemptFailure::Lost`] if the task of a common request has ended without an answer.
 pub(crate) const ABORTED: &str = "the task that sent the request was aborted";
@@ -95,7 +98,19 @@ pub enum Error {
     /// scan again.
     #[error("the snapshot of this scan has expired; start the scan again")]
     SnapshotExpired,
-    /// The write may or may not have happened, and may still happen.
+    /// A condition of a batch does not hold. Nothing happened.
+    #[error("a condition on {:?} does not hold: {}", Shortened(key), match current {
+        Some(revision) => format!("the key has revision {revision}"),
+        None => "there is no such key".into(),
+    })]
+    Refused {
+        /// Key of the first condition that does not hold.
+        key: Bytes,
+        /// Current revision of the key; `None`: the key does not exist.
+        current: Option<Revision>,
+    },
+    /// The write may or may not have happened, and may still happen. The client cannot repeat it safely: its session has
+    /// expired, a node has an older version, or a later attempt has failed. The text says which.
     #[error("outcome unknown: {0}")]
     Unknown(String),
     /// The node could not decode the request, or this client could not decode the answer. No write happened:
@@ -125,6 +140,18 @@ impl Error {
                 | Error::VersionMismatch { .. }
                 | Error::ForeignCluster { .. }
                 | Error::Tls { .. }
+        )
+    }
+
+    /// Returns true if nothing happened, and the call would perhaps have succeeded with other keys or values.
+    pub(crate) fn may_concern_one_call(&self) -> bool {
+        matches!(
+            self,
+            Error::TooLarge { .. }
+                | Error::Invalid(_)
+                | Error::Denied(_)
+                | Error::Failed(_)
+                | Error::Corrupt(_)
         )
     }
 
@@ -173,6 +200,8 @@ pub(crate) enum AttemptFailure {
     },
     /// The node has too many requests of this connection. Nothing happened.
     Throttled,
+    /// Nothing happened, and another attempt at the same node can succeed.
+    Again(&'static str),
     /// The service returned an error.
     Answered(KvError),
     /// No further attempt can succeed. Nothing happened.

@@ -6,10 +6,14 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
     Limits,
-    kv::{Expect, Revision, WriteReply},
+    kv::Revision,
+    once::{AtomicWrite, Condition},
 };
 
-use crate::{Batch, CasOutcome, Client, Error, IntoBytes, Scan, Value};
+use crate::{
+    Batch, CasOutcome, Client, Error, IntoBytes, Scan, Ttl, Value, object::Header, transaction::Conflicts,
+    writes::put,
+};
 
 /// Maximum number of concurrent reads of one [`Client::multi_get`].
 const READS_MAX: usize = 32;
@@ -89,20 +93,18 @@ impl Client {
         let mut deleted = 0;
         while let Some(key) = keys.try_next().await? {
             if batch.ops_count() >= DELETES_MAX || !has_room(&batch, &key, &limits) {
-                self.write(std::mem::take(&mut batch)).await?;
+                self.commit(std::mem::take(&mut batch)).await?;
             }
             batch.push_delete(key);
             deleted += 1;
         }
-        if !batch.is_empty() {
-            self.write(batch).await?;
-        }
+        self.commit(batch).await?;
         Ok(deleted)
     }
 
     /// Replaces a value by the result of `change`, which gets the current value, or `None` if the key does
-    /// not exist. Calls `change` again if another client has written the key meanwhile. Returns the new
-    /// revision.
+    /// not exist. Calls `change` again if another client has written the key meanwhile. Keeps the time
+    /// to live. Returns the new revision. For a counter, [`add`](Client::add) is much faster.
     ///
     /// ```no_run
     /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
@@ -120,21 +122,57 @@ impl Client {
     pub async fn update<K, V, N: IntoBytes<V>>(
         &self,
         key: impl IntoBytes<K>,
+        change: impl FnMut(Option<&Value>) -> N,
+    ) -> Result<Revision, Error> {
+        self.update_with_ttl(key, Ttl::Keep, change).await
+    }
+
+    /// [`update`](Client::update) with another time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`].
+    ///
+    /// # Errors
+    /// See [`Client::compare_and_set`].
+    pub async fn update_with_ttl<K, V, N: IntoBytes<V>>(
+        &self,
+        key: impl IntoBytes<K>,
+        ttl: impl Into<Ttl>,
         mut change: impl FnMut(Option<&Value>) -> N,
     ) -> Result<Revision, Error> {
-        let key = key.into_bytes();
+        let (key, ttl, mut conflicts) = (key.into_bytes(), ttl.into(), Conflicts::new(self));
         loop {
             let found = self.get(key.clone()).await?;
-            let expect = found.as_ref().map_or(Expect::Absent, |found| Expect::Revision(found.revision));
-            let value = change(found.as_ref());
-            if let CasOutcome::Done { revision } = self.compare_and_set(key.clone(), expect, value).await? {
+            let write = replacement(&key, found.as_ref(), change(found.as_ref()).into_bytes(), ttl);
+            if let Some(revision) = conflicts.submit(&write).await? {
                 return Ok(revision);
             }
         }
     }
 
+    /// Gives a key a new time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`]. Returns the new revision;
+    /// `None` if the key does not exist. Reads the value and writes it again, because its record contains the expiry.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the value is stored in parts. Otherwise see [`Client::compare_and_set`].
+    pub async fn touch(&self, key: impl AsRef<[u8]>, ttl: impl Into<Ttl>) -> Result<Option<Revision>, Error> {
+        let (key, ttl, mut conflicts) =
+            (Bytes::copy_from_slice(key.as_ref()), ttl.into(), Conflicts::new(self));
+        let reader = self.linearizable().raw();
+        while let Some(found) = reader.get(key.clone()).await? {
+            if matches!(Header::decode(&found.bytes), Ok(Some(_))) {
+                return Err(Error::Invalid(
+                    "a value that is stored in parts cannot have a time to live".into(),
+                ));
+            }
+            let write = replacement(&key, Some(&found), found.bytes.clone(), ttl);
+            if let Some(revision) = conflicts.submit(&write).await? {
+                return Ok(Some(revision));
+            }
+        }
+        Ok(None)
+    }
+
     /// Sets a key if its value is `expected`. The client reads the value, compares it, and writes only if the
     /// key has not changed since; [`compare_and_set`](Client::compare_and_set) with a revision needs no read.
+    /// Keeps the time to live.
     ///
     /// # Errors
     /// See [`Client::compare_and_set`].
@@ -144,7 +182,7 @@ impl Client {
         expected: impl AsRef<[u8]>,
         value: impl IntoBytes<V>,
     ) -> Result<CasOutcome, Error> {
-        let (key, value) = (key.into_bytes(), value.into_bytes());
+        let (key, value, mut conflicts) = (key.into_bytes(), value.into_bytes(), Conflicts::new(self));
         loop {
             let Some(found) = self.get(key.clone()).await? else {
                 return Ok(CasOutcome::Conflict { current: None });
@@ -152,14 +190,20 @@ impl Client {
             if found.bytes != expected.as_ref() {
                 return Ok(CasOutcome::Conflict { current: Some(found.revision) });
             }
-            let expect = Expect::Revision(found.revision);
-            let write = Batch::new().check(key.clone(), expect).put(key.clone(), value.clone());
-            if let WriteReply::Done { revision } = self.write(write).await? {
+            if let Some(revision) =
+                conflicts.submit(&replacement(&key, Some(&found), value.clone(), Ttl::Keep)).await?
+            {
                 return Ok(CasOutcome::Done { revision });
             }
             // The key has changed, but perhaps to the same value: compare again.
         }
     }
+}
+
+/// Returns the write that sets a key if it is still as it was found.
+fn replacement(key: &Bytes, found: Option<&Value>, value: Bytes, ttl: Ttl) -> AtomicWrite {
+    let unchanged = Condition::unchanged(key.clone(), found.map(|found| found.revision));
+    AtomicWrite { conditions: vec![unchanged], changes: vec![put(key.clone(), value, ttl)] }
 }
 
 /// Returns true if the batch has space for a delete of this key.

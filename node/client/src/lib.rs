@@ -9,8 +9,9 @@
 //! let revision = client.put("greeting", "hello").await?;
 //! assert_eq!(client.get("greeting").await?.unwrap().bytes, "hello");
 //!
-//! client.write(Batch::new().put("a", "1").delete("b")).await?;
+//! client.commit(Batch::new().put("a", "1").delete("b")).await?;
 //! client.compare_and_set("greeting", Expect::Revision(revision), "hi").await?;
+//! assert_eq!(client.add("visits", 1).await?, 1);
 //! assert!(client.exists("greeting").await?);
 //! client.put_with_ttl("session", "ann", std::time::Duration::from_secs(3600)).await?;
 //! let names: Vec<_> = client.scan(Scan::prefix("user/").keys_only()).try_collect().await?;
@@ -21,13 +22,12 @@
 //! # What the client does automatically
 //! - Connects when needed, and reconnects after a lost connection. Follows the leader, and tries all
 //!   endpoints.
-//! - Retries a call until its deadline while it is certain that **nothing happened**: no connection, request
-//!   not sent, `Busy`, not the leader, unavailable. One deadline covers all attempts. The pauses grow
-//!   exponentially, with full jitter.
-//! - After an **unknown outcome** (request sent, no answer), repeats only reads. Repeating a `put` or
-//!   `delete` could overwrite what another client wrote in between. So the caller gets an error for which
-//!   [`may_have_happened`](Error::may_have_happened) returns true. [`Builder::retry_unknown_writes`] changes
-//!   this.
+//! - Repeats a call until its deadline: after a lost connection, a lost answer, a change of the leader. One deadline
+//!   covers all attempts. The pauses grow exponentially, with full jitter.
+//! - **Each write takes effect once**, however often it is sent: the cluster remembers its answer. If no answer has come
+//!   by the deadline, or the call is dropped, the write may still take effect: see
+//!   [`may_have_happened`](Error::may_have_happened). While a node runs an older version, a write without an answer is not
+//!   repeated, and ends with [`Error::Unknown`].
 //! - Combines short calls that a program makes at the same time: reads into one request, and unconditional writes
 //!   of different keys into one batch.
 //! - Sends bulk calls (over 64 KiB) on separate connections, so that small calls do not wait behind them.
@@ -35,7 +35,8 @@
 //!
 //! [`Builder::tls`] encrypts the connections.
 //!
-//! The client needs a tokio runtime with time and I/O.
+//! The client needs a tokio runtime with time and I/O. Several runtimes can share a client, if each of them runs until it
+//! is dropped: a connection belongs to the runtime that has opened it.
 
 mod admin;
 #[cfg(feature = "blocking")]
@@ -47,11 +48,14 @@ mod error;
 mod keys;
 pub mod object;
 mod old_names;
+mod once;
 mod reads;
 mod retry;
 mod scan;
+mod sessions;
 mod shared;
 mod short_calls;
+mod transaction;
 mod values;
 mod writes;
 
@@ -61,13 +65,18 @@ pub use client::{Builder, Client};
 pub use error::Error;
 pub use kv_api::{
     KvError, Limit, Limits,
-    admin::{ClusterHealth, ClusterStatus},
+    admin::{
+        BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport, GcRun,
+        GcStatus, KeptData, NodeStatus, PinnedBackup, Problem, ScrubReport, SegmentStatus, TablesReport,
+        VerifyReport,
+    },
     kv::{Expect, Item, Revision, WriteReply as WriteOutcome},
-    members::MemberChange,
+    members::{Member, MemberChange, MemberRole, MembersChange},
     stats::Stats,
     transport::{Dialer, Tls, TlsError},
     users::{Token, User, UserRole},
 };
 pub use scan::{Scan, prefix_end};
-pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, Value};
+pub use transaction::Transaction;
+pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, Ttl, Value};
 pub use writes::Batch;

@@ -135,7 +135,7 @@ impl Client {
         part: ByteRange,
         at_revision: Option<Revision>,
     ) -> Result<Option<Value>, Error> {
-        let size = if part.length <= SMALL_BYTES { Size::Small } else { Size::Bulk };
+        let size = Size::of(part.length);
         let request = GetRequest { key, consistency: self.consistency, range: Some(part), at_revision };
         self.fetch(&request, size, self.until_for(part.length)).await
     }

@@ -62,7 +62,7 @@ impl Jitter {
         Duration::from_micros(self.next() % micros.saturating_add(1))
     }
 
-    fn next(&self) -> u64 {
+    pub(crate) fn next(&self) -> u64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
         let mut z = self.0.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -222,6 +222,7 @@ impl<'a> RetryState<'a> {
         }
         match failure {
             AttemptFailure::Lost(why) => self.lost(endpoint, why),
+            AttemptFailure::Again(why) => self.later(why),
             AttemptFailure::Throttled => self.later("busy: too many requests on this connection"),
             AttemptFailure::Answered(error) => self.on_error_answer(endpoint, error),
             AttemptFailure::Final(error) => self.end(error),

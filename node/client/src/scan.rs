@@ -35,9 +35,9 @@ pub struct Scan {
     pub(crate) to: Option<Bytes>,
     pub(crate) limit: Option<u64>,
     page_items: u32,
-    keys_only: bool,
+    pub(crate) keys_only: bool,
     pub(crate) at_revision: Option<Revision>,
-    value_bytes_max: Option<u64>,
+    pub(crate) value_bytes_max: Option<u64>,
     pub(crate) is_reverse: bool,
 }
 
@@ -54,7 +54,7 @@ impl Scan {
         Self { from, to, ..Self::default() }
     }
 
-    /// Keys in a range: `Scan::range("a".."c")`.
+    /// Keys in a range: `Scan::range("a".."c")`. [`Scan::all`] stands for `..`.
     pub fn range<K: AsRef<[u8]>>(range: impl RangeBounds<K>) -> Self {
         // The first key after `key` is `key` and a zero byte.
         let after = |key: &K| Bytes::from([key.as_ref(), &[0]].concat());

@@ -18,7 +18,7 @@ use crate::{
     endpoints::{Endpoint, Endpoints, Nodes, Route, Size},
     error::AttemptFailure,
     retry::{self, Jitter, Repeat, SILENCE_MAX},
-    short_calls::ValueSizePredictor,
+    short_calls::{ShortWrites, ValueSizePredictor},
 };
 
 /// Time between two questions whether a silent leader was replaced.
@@ -35,7 +35,12 @@ pub(crate) struct ClientInner {
     token: Option<Token>,
     connect_timeout: Duration,
     pub(crate) retry_unknown_writes: bool,
-    jitter: Jitter,
+    pub(crate) jitter: Jitter,
+    /// False if the writes of a session count from 1, so that a simulation is reproducible.
+    pub(crate) numbers_by_clock: bool,
+    /// The process that has created the client.
+    process: u32,
+    pub(crate) short_writes: ShortWrites,
     pub(crate) value_sizes: ValueSizePredictor,
     /// What is known about the cluster. Attempts to connect share it.
     cluster: Arc<Mutex<KnownCluster>>,
@@ -48,7 +53,7 @@ impl ClientInner {
         token: Option<Token>,
         connect_timeout: Duration,
         retry_unknown_writes: bool,
-        jitter: Jitter,
+        seed: Option<u64>,
     ) -> Self {
         Self {
             endpoints,
@@ -56,7 +61,10 @@ impl ClientInner {
             token,
             connect_timeout,
             retry_unknown_writes,
-            jitter,
+            jitter: Jitter::new(seed),
+            numbers_by_clock: seed.is_none(),
+            process: std::process::id(),
+            short_writes: ShortWrites::default(),
             value_sizes: ValueSizePredictor::default(),
             cluster: Arc::default(),
         }
@@ -77,6 +85,10 @@ impl ClientInner {
         F: Fn(Arc<Endpoint>) -> Fut,
         Fut: Future<Output = Result<T, AttemptFailure>>,
     {
+        // The child would share the sessions of its parent, and lacks the threads that serve the connections.
+        if repeat != Repeat::Read && std::process::id() != self.process {
+            return Err(Error::Invalid("this client was created before a fork: create a new one".into()));
+        }
         let replaced = |endpoint| self.wait_until_replaced(endpoint);
         retry::run(&self.endpoints, &self.jitter, route, repeat, until, attempt, replaced).await
     }

@@ -1,26 +1,27 @@
 //! Combines short calls that a program makes at the same time: reads into one request, and writes into one batch, which
 //! the node stores as one log entry. That costs the client and the node much less than one request for each call.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering},
+use std::{
+    mem::discriminant,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering},
+    },
 };
 
 use bytes::Bytes;
 use kv_api::{
     combining::Combiner,
-    kv::{
-        GetReply, GetRequest, KvRequest, KvResponse, MultiGetRequest, ShortRead, WriteOp, WriteReply,
-        WriteRequest,
-    },
+    kv::{GetReply, GetRequest, KvRequest, KvResponse, MultiGetRequest, Revision, ShortRead, WriteReply},
     limits::MULTI_GET_MAX,
+    once::{AtomicWrite, KeyChange},
 };
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
     Error,
-    connection::{KvRpc, NodeConnection},
-    error::{ABORTED, AttemptFailure, mismatch},
+    connection::{KvRpc, NodeConnection, Usage},
+    error::{ABORTED, AttemptFailure},
 };
 
 /// Maximum length of a small value. Calls that send or receive more bytes use bulk connections.
@@ -97,7 +98,7 @@ fn fits(others: &[Read], own: &Read) -> bool {
         })
 }
 
-/// Returns true if calls with these deadlines can be combined. The common request has the latest deadline.
+/// Returns true if calls with these deadlines can be combined.
 fn is_similar(deadline: Instant, other: Instant) -> bool {
     let difference = deadline.max(other) - deadline.min(other);
     difference.as_millis() <= 100
@@ -138,99 +139,105 @@ async fn read_together(
     answers.into_iter().map(Ok).collect()
 }
 
-/// Short writes to one node.
-pub(crate) struct ShortWrites(Combiner<Write, Outcome>);
+/// Short writes of one client. A common batch has one session, and is repeated as a whole.
+pub(crate) struct ShortWrites {
+    combiner: Combiner<Write, Result<Option<ChangeResult>, Error>>,
+    usage: Usage,
+}
 
-/// Result of a write. `None`: the common batch was refused, maybe only because of another write in it. Nothing
-/// happened.
-type Outcome = Option<Result<WriteReply, AttemptFailure>>;
+/// Revision of a change, and its new value if it is an addition.
+pub(crate) type ChangeResult = (Revision, Option<i64>);
 
 struct Write {
-    op: WriteOp,
+    change: KeyChange,
     until: Instant,
+    /// A common batch ends with the runtime of its first caller, so it has no callers of others.
+    runtime: tokio::runtime::Id,
 }
 
 impl Default for ShortWrites {
     fn default() -> Self {
-        Self(Combiner::of_ready_tasks())
+        Self { combiner: Combiner::of_ready_tasks(), usage: Usage::default() }
+    }
+}
+
+/// Counts a write until it is dropped.
+pub(crate) struct Writing<'a>(&'a ShortWrites);
+
+impl Drop for Writing<'_> {
+    fn drop(&mut self) {
+        self.0.usage.leave();
     }
 }
 
 impl ShortWrites {
-    /// Makes an unconditional write of one key, together with others.
-    pub(crate) async fn write(
+    pub(crate) fn enter(&self) -> Writing<'_> {
+        self.usage.enter();
+        Writing(self)
+    }
+}
+
+impl Writing<'_> {
+    /// Makes an unconditional change of one key, together with others. `prepare` returns the function that writes the common
+    /// batch. Returns `None` if nothing happened, and the change needs a batch of its own.
+    pub(crate) async fn write<W, F>(
         &self,
-        connection: &Arc<NodeConnection<KvRpc>>,
-        op: &WriteOp,
+        change: &KeyChange,
         until: Instant,
-    ) -> Result<WriteReply, AttemptFailure> {
+        prepare: impl FnOnce() -> W,
+    ) -> Result<Option<ChangeResult>, Error>
+    where
+        W: FnOnce(AtomicWrite, Instant) -> F + Send + 'static,
+        F: Future<Output = Result<(WriteReply, Vec<i64>), Error>> + Send + 'static,
+    {
+        if !self.0.usage.is_shared() {
+            return Ok(None);
+        }
         let prepare = || {
-            let connection = Arc::clone(connection);
-            move |writes| async move { write_together(&connection, writes).await }
+            let write = prepare();
+            move |writes| write_together(writes, write)
         };
-        let (writes_max, bytes_max) =
-            (connection.limits.batch_ops_max as usize, connection.limits.batch_bytes_max);
-        let fits = |others: &[Write], own: &Write| {
-            others.len() < WRITES_MAX.min(writes_max)
-                && others.iter().map(bytes).sum::<u64>() + bytes(own) <= SMALL_BYTES.min(u64::from(bytes_max))
-                && others.iter().all(|other| can_share(other, own))
-        };
-        let write = Write { op: op.clone(), until };
-        let Ok(outcome) = timeout_at(until, self.0.join(write, fits, prepare)).await else {
-            // The common request may have been sent.
-            return Err(AttemptFailure::Late { sent: true });
-        };
-        match outcome {
-            Some(Some(outcome)) => outcome,
-            Some(None) => {
-                send_write(connection, WriteRequest { checks: vec![], ops: vec![op.clone()] }, until).await
-            }
-            None => Err(AttemptFailure::Lost(ABORTED.into())),
-        }
+        let own = Write { change: change.clone(), until, runtime: tokio::runtime::Handle::current().id() };
+        let written = self.0.combiner.join(own, can_join, prepare).await;
+        written.unwrap_or_else(|| Err(Error::Unknown(ABORTED.into())))
     }
 }
 
-/// Returns true if two writes can be in the same batch.
-fn can_share(one: &Write, other: &Write) -> bool {
-    // Reads of a past revision show the state after a whole batch. So two writes of a key need two batches.
-    one.op.key() != other.op.key()
-        // If the disk is nearly full, nodes accept only batches without puts.
-        && one.op.value().is_some() == other.op.value().is_some()
-        && is_similar(one.until, other.until)
+/// Returns true if a write can be in the same batch as others.
+fn can_join(others: &[Write], own: &Write) -> bool {
+    let Some(first) = others.first() else { return true };
+    let bytes = others.iter().chain([own]).map(|write| write.change.payload_bytes());
+    others.len() < WRITES_MAX
+        && bytes.sum::<u64>() <= SMALL_BYTES
+        && first.runtime == own.runtime
+        && is_similar(first.until, own.until)
+        // If the disk is nearly full, nodes accept only deletes. Older nodes accept no additions.
+        && discriminant(&first.change) == discriminant(&own.change)
+        // Reads of a past revision show the state after a whole batch. So two revisions of a key need two batches.
+        && (matches!(own.change, KeyChange::Add { .. })
+            || others.iter().all(|other| other.change.key() != own.change.key()))
 }
 
-/// Sends a common batch.
-async fn write_together(connection: &NodeConnection<KvRpc>, writes: Vec<Write>) -> Vec<Outcome> {
+/// Writes a common batch, until the earliest of its deadlines.
+async fn write_together<F: Future<Output = Result<(WriteReply, Vec<i64>), Error>>>(
+    writes: Vec<Write>,
+    write: impl FnOnce(AtomicWrite, Instant) -> F,
+) -> Vec<Result<Option<ChangeResult>, Error>> {
     let count = writes.len();
-    let Some(until) = writes.iter().map(|write| write.until).max() else { return vec![] };
-    let ops = writes.into_iter().map(|write| write.op).collect();
-    match send_write(connection, WriteRequest { checks: vec![], ops }, until).await {
-        // Operations of a batch have consecutive revisions.
-        Ok(WriteReply::Done { revision }) => {
-            let revisions = (revision..).take(count);
-            revisions.map(|revision| Some(Ok(WriteReply::Done { revision }))).collect()
+    let Some(until) = writes.iter().map(|write| write.until).min() else { return vec![] };
+    let changes = writes.into_iter().map(|write| write.change).collect();
+    match write(AtomicWrite { conditions: vec![], changes }, until).await {
+        // Changes of a batch have consecutive revisions.
+        Ok((WriteReply::Done { revision }, sums)) => {
+            let mut sums = sums.into_iter();
+            (revision..).take(count).map(|revision| Ok(Some((revision, sums.next())))).collect()
         }
+        // One of the values is no number.
+        Ok((WriteReply::Refused { .. }, _)) => vec![Ok(None); count],
         // For example, the user may write only some of the keys.
-        Err(failure) if count > 1 && failure.may_concern_one_call() => vec![None; count],
-        outcome => vec![Some(outcome); count],
+        Err(error) if count > 1 && error.may_concern_one_call() => vec![Ok(None); count],
+        Err(error) => vec![Err(error); count],
     }
-}
-
-/// Makes one attempt of a write.
-pub(crate) async fn send_write(
-    connection: &NodeConnection<KvRpc>,
-    request: WriteRequest,
-    until: Instant,
-) -> Result<WriteReply, AttemptFailure> {
-    match connection.call(KvRequest::Write { request }, until).await? {
-        KvResponse::Write(reply) => Ok(reply?),
-        _ => Err(mismatch(&connection.endpoint)),
-    }
-}
-
-/// Bytes of key and value.
-fn bytes(write: &Write) -> u64 {
-    (write.op.key().len() + write.op.value().map_or(0, Bytes::len)) as u64
 }
 
 /// Predicts from earlier reads if the next value is small. This decides which connection a `get` uses.

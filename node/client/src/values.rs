@@ -1,18 +1,21 @@
 //! Arguments and results of calls.
 
-use std::fmt;
+use std::{borrow::Cow, fmt, time::Duration};
 
 use bytes::Bytes;
-use kv_api::kv::{Revision, WriteReply};
+use kv_api::{
+    kv::{Revision, WriteReply},
+    once::PutTtl,
+};
 
 /// Maximum number of bytes of a key or a value that debug output shows.
 const SHOWN_BYTES: usize = 64;
 
 /// A key or a value as an argument.
 ///
-/// Pass owned bytes by value (`String`, `Vec<u8>`, [`Bytes`], a literal), and borrowed bytes by reference:
-/// `client.get(&key)` works for a `key` of any type that contains bytes, even `&str`. Bytes behind a
-/// reference are copied.
+/// Pass owned bytes by value (`String`, `Vec<u8>`, [`Bytes`], an array, a `Cow`, a literal), and borrowed bytes by
+/// reference: `client.get(&key)` works for a `key` of any type that contains bytes. Bytes behind a reference are copied.
+/// A `&str` or `&[u8]` that is no literal needs this `&`, too: Rust cannot accept both it and each `impl Into<Bytes>`.
 ///
 /// `Form` distinguishes the two cases. The compiler infers it, so you never write it.
 pub trait IntoBytes<Form> {
@@ -37,6 +40,54 @@ impl<T: Into<Bytes>> IntoBytes<Owned> for T {
 impl<T: AsRef<[u8]>> IntoBytes<Borrowed> for &T {
     fn into_bytes(self) -> Bytes {
         Bytes::copy_from_slice(self.as_ref())
+    }
+}
+
+impl<const N: usize> IntoBytes<Borrowed> for [u8; N] {
+    fn into_bytes(self) -> Bytes {
+        Bytes::copy_from_slice(&self)
+    }
+}
+
+impl IntoBytes<Borrowed> for Cow<'_, str> {
+    fn into_bytes(self) -> Bytes {
+        self.into_owned().into()
+    }
+}
+
+impl IntoBytes<Borrowed> for Cow<'_, [u8]> {
+    fn into_bytes(self) -> Bytes {
+        self.into_owned().into()
+    }
+}
+
+/// Time to live of a key after a write. A [`Duration`] converts to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ttl {
+    /// The key expires when it would have without the write. While a node runs an older version, it does not expire.
+    Keep,
+    /// The key does not expire.
+    Never,
+    /// The key expires after this time, which is 1 second to 50 years.
+    After(Duration),
+}
+
+impl From<Duration> for Ttl {
+    fn from(time: Duration) -> Self {
+        Self::After(time)
+    }
+}
+
+impl From<Ttl> for PutTtl {
+    fn from(ttl: Ttl) -> Self {
+        match ttl {
+            Ttl::Keep => Self::Keep,
+            Ttl::Never => Self::Never,
+            // Rounded up, so that the key does not expire too early.
+            Ttl::After(time) => {
+                Self::Ms(u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX))
+            }
+        }
     }
 }
 
@@ -152,6 +203,13 @@ mod tests {
         let owned = [bytes("k"), bytes(&b"k"[..]), generic("k"), generic(shared.clone())];
         assert!(borrowed.iter().chain(&owned).all(|bytes| bytes == "k"));
         assert_eq!([bytes(text), bytes(list), bytes(shared)], ["k"; 3]);
+        assert_eq!([bytes([b'k']), bytes(Cow::from("k")), bytes(Cow::from(&b"k"[..]))], ["k"; 3]);
+    }
+
+    #[test]
+    fn a_time_to_live_is_rounded_up_to_milliseconds() {
+        let times = [Duration::from_nanos(1_500_000_001), Duration::from_secs(2), Duration::MAX];
+        assert_eq!(times.map(|time| PutTtl::from(Ttl::from(time))), [1_501, 2_000, u64::MAX].map(PutTtl::Ms));
     }
 
     #[test]

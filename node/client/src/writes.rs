@@ -2,16 +2,14 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use kv_api::kv::{Check, Expect, Revision, WriteOp, WriteReply, WriteRequest};
-use tokio::time::Instant;
+use bytes::Bytes;
+use kv_api::{
+    kv::{Check, Expect, Revision, WriteReply},
+    once::{AtomicWrite, Condition, KeyChange},
+};
 
 use crate::{
-    CasOutcome, Client, Error, IntoBytes,
-    endpoints::{Endpoint, Route, Size},
-    error::AttemptFailure,
-    retry::Repeat,
-    short_calls::{SMALL_BYTES, send_write},
-    values::Shortened,
+    CasOutcome, Client, Error, IntoBytes, Ttl, once::Answered, short_calls::SMALL_BYTES, values::Shortened,
 };
 
 /// Maximum number of conditions and operations that debug output shows.
@@ -30,7 +28,7 @@ const SHOWN_OPS: usize = 100;
 /// # assert_eq!((pair.ops_count(), many.ops_count()), (2, 10));
 /// ```
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Batch(WriteRequest);
+pub struct Batch(pub(crate) AtomicWrite);
 
 impl Batch {
     /// Creates an empty batch.
@@ -72,17 +70,33 @@ impl Batch {
         self
     }
 
-    /// Adds the condition that the key does not exist, or that it has this revision. The client never repeats a
-    /// batch with conditions after an unknown outcome.
+    /// Adds a put that keeps the time to live of the key. The batch must have a [`check`](Self::check) of this key.
+    #[must_use]
+    pub fn put_keep_ttl<K, V>(self, key: impl IntoBytes<K>, value: impl IntoBytes<V>) -> Self {
+        self.with(put(key, value, Ttl::Keep))
+    }
+
+    /// Adds to a counter: see [`Client::add`]. [`Client::commit_with_sums`] returns the new value.
+    #[must_use]
+    pub fn add(self, key: impl AsRef<[u8]>, summand: i64) -> Self {
+        self.with(KeyChange::Add { key: Bytes::copy_from_slice(key.as_ref()), summand })
+    }
+
+    /// Adds the condition that the key does not exist, or that it has this revision.
     #[must_use]
     pub fn check<F>(mut self, key: impl IntoBytes<F>, expect: Expect) -> Self {
-        self.0.checks.push(Check { key: key.into_bytes(), expect });
+        self.0.conditions.push(Condition::Key(Check { key: key.into_bytes(), expect }));
+        self
+    }
+
+    pub(crate) fn with(mut self, change: KeyChange) -> Self {
+        self.0.changes.push(change);
         self
     }
 
     /// [`put`](Self::put) for loops.
     pub fn push_put<K, V>(&mut self, key: impl IntoBytes<K>, value: impl IntoBytes<V>) {
-        self.0.ops.push(WriteOp::Put { key: key.into_bytes(), value: value.into_bytes(), ttl_ms: None });
+        self.0.changes.push(put(key, value, Ttl::Never));
     }
 
     /// [`put_with_ttl`](Self::put_with_ttl) for loops.
@@ -92,14 +106,12 @@ impl Batch {
         value: impl IntoBytes<V>,
         time: Duration,
     ) {
-        // Rounded up, so that the key does not expire too early.
-        let ms = u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
-        self.0.ops.push(WriteOp::Put { key: key.into_bytes(), value: value.into_bytes(), ttl_ms: Some(ms) });
+        self.0.changes.push(put(key, value, time.into()));
     }
 
     /// [`delete`](Self::delete) for loops.
     pub fn push_delete<F>(&mut self, key: impl IntoBytes<F>) {
-        self.0.ops.push(WriteOp::Delete { key: key.into_bytes() });
+        self.0.changes.push(KeyChange::Delete { key: key.into_bytes() });
     }
 
     /// Returns the number of operations and conditions. [`Limits::batch_ops_max`](crate::Limits) limits it.
@@ -116,21 +128,24 @@ impl Batch {
     pub fn is_empty(&self) -> bool {
         self.ops_count() == 0
     }
+}
 
-    pub(crate) fn into_request(self) -> WriteRequest {
-        self.0
-    }
+pub(crate) fn put<K, V>(key: impl IntoBytes<K>, value: impl IntoBytes<V>, ttl: Ttl) -> KeyChange {
+    KeyChange::Put { key: key.into_bytes(), value: value.into_bytes(), ttl: ttl.into() }
 }
 
 impl fmt::Debug for Batch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let checks =
-            self.0.checks.iter().map(|check| format!("{:?}: {:?}", Shortened(&check.key), check.expect));
-        let ops = self.0.ops.iter().map(|op| match op {
-            WriteOp::Put { key, value, .. } => format!("put {:?} {:?}", Shortened(key), Shortened(value)),
-            WriteOp::Delete { key } => format!("delete {:?}", Shortened(key)),
+        let conditions = self.0.conditions.iter().map(|condition| match condition {
+            Condition::Key(check) => format!("{:?}: {:?}", Shortened(&check.key), check.expect),
+            other => format!("range from {:?}", Shortened(other.key())),
         });
-        f.debug_list().entries(checks.chain(ops).take(SHOWN_OPS)).finish()
+        let changes = self.0.changes.iter().map(|change| match change {
+            KeyChange::Put { key, value, .. } => format!("put {:?} {:?}", Shortened(key), Shortened(value)),
+            KeyChange::Add { key, summand } => format!("add {:?} {summand}", Shortened(key)),
+            other => format!("delete {:?}", Shortened(other.key())),
+        });
+        f.debug_list().entries(conditions.chain(changes).take(SHOWN_OPS)).finish()
     }
 }
 
@@ -144,7 +159,7 @@ impl Client {
         key: impl IntoBytes<K>,
         value: impl IntoBytes<V>,
     ) -> Result<Revision, Error> {
-        self.write_one(Batch::new().put(key, value)).await
+        self.commit(Batch::new().put(key, value)).await
     }
 
     /// Sets a key that expires after `time`, which is 1 second to 50 years. Linearizable reads may return the
@@ -170,7 +185,7 @@ impl Client {
         value: impl IntoBytes<V>,
         time: Duration,
     ) -> Result<Revision, Error> {
-        self.write_one(Batch::new().put_with_ttl(key, value, time)).await
+        self.commit(Batch::new().put_with_ttl(key, value, time)).await
     }
 
     /// Deletes a key. Returns the revision of the deletion, also if the key did not exist. To delete a value
@@ -179,68 +194,123 @@ impl Client {
     /// # Errors
     /// See [`Error`]; check [`may_have_happened`](Error::may_have_happened).
     pub async fn delete<F>(&self, key: impl IntoBytes<F>) -> Result<Revision, Error> {
-        self.write_one(Batch::new().delete(key)).await
+        self.commit(Batch::new().delete(key)).await
     }
 
-    async fn write_one(&self, batch: Batch) -> Result<Revision, Error> {
-        match self.write(batch).await? {
-            WriteReply::Done { revision } => Ok(revision),
-            WriteReply::Refused { .. } => {
-                Err(Error::Unknown("a node refused a write that has no conditions".into()))
+    /// Adds to a counter, and returns its new value. The value of the key is a decimal number of 64 bits with a sign. A
+    /// missing key counts as 0. The time to live of the key stays.
+    ///
+    /// ```no_run
+    /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
+    /// let visits = client.add("visits", 1).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the value is no such number, or the sum is none. [`Error::Failed`] while a node runs an older
+    /// version. Otherwise see [`Client::put`].
+    pub async fn add(&self, key: impl AsRef<[u8]>, summand: i64) -> Result<i64, Error> {
+        let (_, sums) = self.commit_with_sums(Batch::new().add(key, summand)).await?;
+        sums.first().copied().ok_or_else(|| Error::Unknown("the answer to an addition has no sum".into()))
+    }
+
+    /// Writes a batch: all operations or none. Returns the revision of the first one. A batch of conditions alone writes
+    /// nothing, and returns the revision of the state in which they hold. An empty batch returns 0.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if a condition does not hold. Otherwise see [`Client::put`] and [`Client::add`].
+    pub async fn commit(&self, batch: Batch) -> Result<Revision, Error> {
+        Ok(self.commit_with_sums(batch).await?.0)
+    }
+
+    /// [`commit`](Client::commit) that also returns the new value of each [`Batch::add`], in order.
+    ///
+    /// # Errors
+    /// See [`Client::commit`].
+    pub async fn commit_with_sums(&self, batch: Batch) -> Result<(Revision, Vec<i64>), Error> {
+        let Answered { reply, sums, .. } = self.submit(&batch.0, None).await?;
+        match reply {
+            WriteReply::Done { revision } => Ok((revision, sums)),
+            WriteReply::Refused { check, current } => {
+                let key = batch.0.conditions.get(check as usize).map(|condition| condition.key().clone());
+                Err(Error::Refused { key: key.unwrap_or_default(), current })
             }
         }
     }
 
-    /// Writes a batch: all operations or none.
+    /// [`commit`](Client::commit) that returns a refusal as a result, not as an error.
     ///
     /// # Errors
     /// See [`Error`]; check [`may_have_happened`](Error::may_have_happened).
     pub async fn write(&self, batch: Batch) -> Result<WriteReply, Error> {
-        let request = batch.into_request();
-        let until = self.until_for(request.payload_bytes());
-        let size = if request.payload_bytes() <= SMALL_BYTES { Size::Small } else { Size::Bulk };
-        let repeat = if self.inner.retry_unknown_writes && !request.is_conditional() {
-            Repeat::WriteAgain
-        } else {
-            Repeat::WriteOnce
+        Ok(self.submit(&batch.0, None).await?.reply)
+    }
+
+    /// Makes a write in the way that suits it. Only a condition can have refused it.
+    pub(crate) async fn submit(&self, write: &AtomicWrite, turn: Option<u64>) -> Result<Answered, Error> {
+        let until = self.until_for(write.payload_bytes());
+        let _writing = match (&write.conditions[..], &write.changes[..]) {
+            ([], []) => return Ok(Answered::done(0)),
+            (_, []) => return Box::pin(self.inner.verify(write, until)).await,
+            ([], [change]) if change.payload_bytes() <= SMALL_BYTES => {
+                let prepare = || {
+                    let inner = Arc::clone(&self.inner);
+                    async move |common, until| {
+                        inner.write(&common, None, until).await.map(|written| (written.reply, written.sums))
+                    }
+                };
+                let writing = self.inner.short_writes.enter();
+                if let Some((revision, sum)) = writing.write(change, until, prepare).await? {
+                    return Ok(Answered { sums: Vec::from_iter(sum), ..Answered::done(revision) });
+                }
+                Some(writing)
+            }
+            _ => None,
         };
-        let attempt = async |endpoint| self.try_write(endpoint, &request, size, until).await;
-        let reply = self.inner.run(&Route::Leader, repeat, until, attempt).await?;
-        self.inner.record_write();
-        Ok(reply)
-    }
-
-    async fn try_write(
-        &self,
-        endpoint: Arc<Endpoint>,
-        request: &WriteRequest,
-        size: Size,
-        until: Instant,
-    ) -> Result<WriteReply, AttemptFailure> {
-        let connection = self.inner.connect(&endpoint, size, until).await?;
-        connection.limits.check_write(request)?;
-        if size == Size::Small
-            && connection.is_shared()
-            && let ([], [op]) = (&request.checks[..], &request.ops[..])
-        {
-            return endpoint.short_writes.write(&connection.inner, op, until).await;
+        let answered = Box::pin(self.inner.write(write, turn, until)).await?;
+        let WriteReply::Refused { check, .. } = answered.reply else { return Ok(answered) };
+        match (check as usize).checked_sub(write.conditions.len()).map(|change| write.changes.get(change)) {
+            None => Ok(answered),
+            Some(Some(KeyChange::Add { key, summand })) => Err(Error::Invalid(format!(
+                "cannot add {summand} to {:?}: its value is no whole number, or the sum needs more than 64 bits",
+                Shortened(key)
+            ))),
+            Some(_) => {
+                Err(Error::Unknown("a node refused a write for a condition that it does not have".into()))
+            }
         }
-        send_write(&connection.inner, request.clone(), until).await
     }
 
-    /// Sets a key if `expect` holds for it.
+    /// Sets a key if `expect` holds for it. Keeps its time to live.
     ///
     /// # Errors
-    /// See [`Error`]; check [`may_have_happened`](Error::may_have_happened). The client never repeats this
-    /// call after an unknown outcome: the second attempt would see what the first one wrote.
+    /// See [`Error`]; check [`may_have_happened`](Error::may_have_happened).
     pub async fn compare_and_set<K, V>(
         &self,
         key: impl IntoBytes<K>,
         expect: Expect,
         value: impl IntoBytes<V>,
     ) -> Result<CasOutcome, Error> {
+        self.compare_and_set_with_ttl(key, expect, value, Ttl::Keep).await
+    }
+
+    /// [`compare_and_set`](Client::compare_and_set) with another time to live: a [`Duration`], or [`Ttl::Never`].
+    ///
+    /// # Errors
+    /// See [`Client::compare_and_set`].
+    pub async fn compare_and_set_with_ttl<K, V>(
+        &self,
+        key: impl IntoBytes<K>,
+        expect: Expect,
+        value: impl IntoBytes<V>,
+        ttl: impl Into<Ttl>,
+    ) -> Result<CasOutcome, Error> {
         let key = key.into_bytes();
-        Ok(self.write(Batch::new().check(key.clone(), expect).put(key, value)).await?.into())
+        Ok(self
+            .write(Batch::new().check(key.clone(), expect).with(put(key, value, ttl.into())))
+            .await?
+            .into())
     }
 
     /// Deletes a key if `expect` holds for it.
@@ -254,19 +324,5 @@ impl Client {
     ) -> Result<CasOutcome, Error> {
         let key = key.into_bytes();
         Ok(self.write(Batch::new().check(key.clone(), expect).delete(key)).await?.into())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_to_live_is_rounded_up_to_milliseconds() {
-        let ttl = |time| Batch::new().put_with_ttl("k", "v", time).into_request().ops[0].ttl_ms();
-        assert_eq!(ttl(Duration::from_nanos(1_500_000_001)), Some(1_501));
-        assert_eq!(ttl(Duration::from_secs(2)), Some(2_000));
-        assert_eq!(ttl(Duration::MAX), Some(u64::MAX));
-        assert_eq!(Batch::new().put("k", "v").into_request().ops[0].ttl_ms(), None);
     }
 }

@@ -83,14 +83,14 @@ macro_rules! replies {
     };
 }
 
-replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet);
+replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
-    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome);
+    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {
@@ -168,7 +168,11 @@ impl ServiceRequests {
 impl Call {
     /// Records the start of a request.
     pub fn begin(service: &Arc<ServiceRequests>, context: &Context, request: &impl RequestName) -> Self {
-        let name = request.name();
+        let name = match request.name() {
+            // One label for all writes, whichever version the client has.
+            "Kv.write_once" => "Kv.write",
+            name => name,
+        };
         let new = || Arc::new(Method { name: name.to_owned(), outcomes: List::default() });
         let method = service.methods.find_or_add(|method| method.name == name, new).cloned();
         service.in_progress.fetch_add(1, Relaxed);

@@ -34,16 +34,19 @@ pub struct Feature {
 }
 
 /// Features that this version supports.
-pub const FEATURES: &[Feature] = &[LOG_CHECKSUM];
+pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
+
+/// Client sessions, additions and conditions on ranges. From its key on, tables have all values that can be counters.
+pub const SESSIONS: Feature = Feature { name: "sessions", title: "the safe repetition of writes" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";
 
 impl Feature {
-    pub(super) fn key(self) -> Bytes {
+    pub(crate) fn key(self) -> Bytes {
         [PREFIX, self.name.as_bytes()].concat().into()
     }
 }
@@ -58,6 +61,8 @@ struct Inner {
     on: Mutex<SwitchedOn>,
     /// Last answer of each member, this node included.
     told: Mutex<BTreeMap<u64, Told>>,
+    /// Held by a request that switches a feature on.
+    switching: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -85,7 +90,12 @@ impl Features {
             );
         }
         let on = Mutex::new(SwitchedOn { names, changes });
-        Ok(Self(Arc::new(Inner { supported, on, told: Mutex::default() })))
+        Ok(Self(Arc::new(Inner {
+            supported,
+            on,
+            told: Mutex::default(),
+            switching: tokio::sync::Mutex::default(),
+        })))
     }
 
     /// Reads again which features are on, unless the number of changes of system keys is still the same.
@@ -96,6 +106,10 @@ impl Features {
         let names = read_names(store).await.map_err(|error| error.to_string())?;
         *self.0.on.lock() = SwitchedOn { names, changes };
         Ok(())
+    }
+
+    pub(super) fn switching(&self) -> &tokio::sync::Mutex<()> {
+        &self.0.switching
     }
 
     /// Returns true if any feature is on.

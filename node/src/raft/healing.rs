@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_lsm::compaction::KeyRange;
-use kv_lsm::{ExportRecord, StoreError, TableDamage, VersionList};
+use kv_lsm::{Evaluation, ExportRecord, StoreError, TableDamage, VersionList};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::node::RaftNode;
-use super::peer::wire::{EntryOutcome, VersionRange, WireRecord};
+use super::peer::wire::{VersionRange, WireRecord};
 use super::storage::Undecided;
 
 /// Maximum time in which a member must answer, while bytes move.
@@ -160,8 +160,8 @@ impl RaftNode {
     pub(super) async fn decide_checks(self, mut undecided: mpsc::Receiver<Undecided>) {
         while let Some((index, answer)) = undecided.recv().await {
             // Without an answer, the node stops: it must not guess.
-            if let Some(refused_by) = self.decide(index).await {
-                _ = answer.send(refused_by);
+            if let Some(evaluation) = self.decide(index).await {
+                _ = answer.send(evaluation);
             }
         }
         // The state machine has ended.
@@ -169,7 +169,7 @@ impl RaftNode {
     }
 
     /// Asks until a member knows how the entry was applied. Returns `None` if no member can know.
-    async fn decide(&self, index: u64) -> Option<Option<u32>> {
+    async fn decide(&self, index: u64) -> Option<Evaluation> {
         loop {
             let mut unaware = 0;
             for id in self.others() {
@@ -180,8 +180,7 @@ impl RaftNode {
                     })
                     .await;
                 match asking {
-                    Ok(Some(EntryOutcome::Done)) => return Some(None),
-                    Ok(Some(EntryOutcome::RefusedBy(check))) => return Some(Some(check)),
+                    Ok(Some(encoded)) => return Evaluation::decode(&encoded).ok(),
                     Ok(None) => unaware += 1,
                     Err(error) => tracing::debug!(%error, id, index, "no outcome of an entry"),
                 }

@@ -43,6 +43,7 @@ mod reports;
 mod restored;
 mod retention;
 pub mod runtime;
+mod sessions;
 mod start;
 mod storage;
 #[cfg(test)]

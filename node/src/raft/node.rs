@@ -9,7 +9,7 @@ use kv_api::KvError;
 use kv_api::admin::{NodeStatus, Role};
 use kv_api::combining::Combiner;
 use kv_api::transport::Dialer;
-use kv_lsm::{DamagedValue, Store, WriteOutcome};
+use kv_lsm::{DamagedValue, EntryEffect, Store};
 use kv_vfs::planted_bug;
 use kv_vlog::{Op, Position};
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -228,7 +228,7 @@ impl RaftNode {
     }
 
     /// Replicates and applies operations. They are durable on a quorum when this function returns.
-    pub async fn write(&self, ops: Vec<Op>) -> Result<WriteOutcome, KvError> {
+    pub async fn write(&self, ops: Vec<Op>) -> Result<EntryEffect, KvError> {
         // The first client write bootstraps the cluster. A timestamp entry, which has no operations, does not need
         // a bootstrapped cluster.
         if !ops.is_empty() {

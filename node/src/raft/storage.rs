@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
+use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
 use kv_vfs::planted_bug;
 use kv_vlog::{Entry, Op, Payload, Position, Vlog, VlogError};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
@@ -295,39 +295,46 @@ pub(crate) enum SnapshotData {
     Received(Box<StateImport>, LogTime),
 }
 
-/// Outcomes of the last log entries with checks, for a member that cannot read the key of a check. Clones share them.
+/// Results of the last log entries that read keys, for a member that cannot read one of these keys. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outcomes(Arc<Mutex<VecDeque<(u64, Option<u32>)>>>);
+pub(super) struct Outcomes(Arc<Mutex<KeptOutcomes>>);
+
+#[derive(Debug, Default)]
+struct KeptOutcomes {
+    by_index: VecDeque<(u64, Evaluation)>,
+    sums: usize,
+}
 
 impl Outcomes {
-    /// Number of outcomes that are remembered.
+    /// Number of results that are remembered, and of the sums in them.
     const MAX: usize = 1 << 16;
 
-    /// Returns the number of the check that has refused the entry `index`, if any. The outer `None`: not known any more.
-    pub(super) fn of(&self, index: u64) -> Option<Option<u32>> {
-        let outcomes = self.0.lock();
-        let found = outcomes.binary_search_by_key(&index, |(index, _)| *index);
-        found.ok().and_then(|at| outcomes.get(at)).map(|(_, refused_by)| *refused_by)
+    /// Returns the result of the entry `index`; `None`: not known any more.
+    pub(super) fn of(&self, index: u64) -> Option<Evaluation> {
+        let kept = &self.0.lock().by_index;
+        let found = kept.binary_search_by_key(&index, |(index, _)| *index);
+        found.ok().and_then(|at| kept.get(at)).map(|(_, evaluation)| evaluation.clone())
     }
 
-    fn add(&self, index: u64, outcome: WriteOutcome) {
-        let refused_by = match outcome {
-            WriteOutcome::Refused { check, .. } => Some(check),
-            // It was applied before.
-            WriteOutcome::Nothing => return,
-            WriteOutcome::Done { .. } => None,
-        };
-        let mut outcomes = self.0.lock();
-        if outcomes.len() == Self::MAX {
-            outcomes.pop_front();
+    fn add(&self, index: u64, effect: &EntryEffect) {
+        // Otherwise the entry has read no key.
+        let EntryEffect::New(evaluation) = effect else { return };
+        if evaluation.outcome == WriteOutcome::Nothing {
+            return;
         }
-        outcomes.push_back((index, refused_by));
+        let kept = &mut *self.0.lock();
+        kept.sums += evaluation.sums.len();
+        kept.by_index.push_back((index, evaluation.clone()));
+        while kept.by_index.len().max(kept.sums) > Self::MAX
+            && let Some((_, oldest)) = kept.by_index.pop_front()
+        {
+            kept.sums -= oldest.sums.len();
+        }
     }
 }
 
-/// Asks how the other members have applied the log entry with this index. Its answer is the number of the check that has
-/// refused the entry, if any. It is dropped if nobody knows.
-pub(super) type Undecided = (u64, oneshot::Sender<Option<u32>>);
+/// Asks how the other members have evaluated the log entry with this index. The sender is dropped if no member knows.
+pub(super) type Undecided = (u64, oneshot::Sender<Evaluation>);
 
 /// State machine for openraft.
 #[derive(Clone, Debug)]
@@ -353,14 +360,11 @@ impl StateMachine {
 
     /// Applies an entry on a thread that may wait. If a check names a damaged key, waits until another member says whether
     /// the check holds.
-    async fn apply_slowly(&self, entry: Entry) -> io::Result<WriteOutcome> {
+    async fn apply_slowly(&self, entry: Entry) -> io::Result<EntryEffect> {
         let (store, checked) = (self.store.clone(), entry.clone());
-        let applying = crate::tasks::run_blocking(move || {
-            let checks = checked.payload.ops().iter().filter(|op| matches!(op, Op::Check { .. }));
-            match store.can_read(checks.map(|op| &**op.key())) {
-                Err(error) if error.is_damage() => Err(error),
-                _ => Ok(store.apply(&checked)),
-            }
+        let applying = crate::tasks::run_blocking(move || match store.can_evaluate(&checked) {
+            Err(error) if error.is_damage() => Err(error),
+            _ => Ok(store.apply_as(&checked, None)),
         });
         let damage = match applying.await.map_err(io::Error::other)? {
             Ok(applied) => return applied.map_err(store_error),
@@ -369,9 +373,9 @@ impl StateMachine {
         tracing::warn!(%damage, index = entry.at.index, "another node must say whether a condition holds");
         let (answer, answered) = oneshot::channel();
         let asked = self.undecided.send((entry.at.index, answer)).await.is_ok();
-        let Some(refused_by) = answered.await.ok().filter(|_| asked) else { return Err(store_error(damage)) };
+        let Some(known) = answered.await.ok().filter(|_| asked) else { return Err(store_error(damage)) };
         let store = self.store.clone();
-        let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, refused_by));
+        let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, Some(known)));
         applying.await.map_err(io::Error::other)?.map_err(store_error)
     }
 
@@ -419,18 +423,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let entry = to_vlog_entry(entry)?;
-            let has_checks = entry.payload.ops().iter().any(|op| matches!(op, Op::Check { .. }));
+            let reads_keys = entry.payload.ops().iter().any(Op::reads_keys);
             let index = entry.at.index;
-            let has_system_key = entry.payload.ops().iter().any(|op| op.key().starts_with(RESERVED_PREFIX));
-            let applied = match self.store.try_apply(&entry) {
+            let is_system_change = |op: &Op| op.is_change() && op.key().starts_with(RESERVED_PREFIX);
+            let has_system_key = entry.payload.ops().iter().any(is_system_change);
+            let applied = match self.store.try_apply_whole(&entry) {
                 Ok(Some(applied)) => applied,
                 // Applying this entry has to wait for a flush or read from disk, so it must not block the
                 // async runtime.
                 Ok(None) => self.apply_slowly(entry).await?,
                 Err(error) => return Err(store_error(error)),
             };
-            if has_checks {
-                self.outcomes.add(index, applied);
+            if reads_keys {
+                self.outcomes.add(index, &applied);
             }
             if has_system_key {
                 self.system_changes.fetch_add(1, Ordering::Release);

@@ -5,7 +5,7 @@ use std::fmt;
 use std::io;
 
 use bytes::Bytes;
-use kv_lsm::WriteOutcome;
+use kv_lsm::EntryEffect;
 use kv_vlog::{Entry, LogTime, Op, Payload, Position};
 use openraft::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
 use openraft::{EntryPayload, LogId, Membership, RaftTypeConfig, StoredMembership};
@@ -17,7 +17,7 @@ openraft::declare_raft_types!(
     /// Type parameters of openraft: node numbers are `u64`, one leader per term.
     pub TypeConfig:
         D = Command,
-        R = WriteOutcome,
+        R = EntryEffect,
         NodeId = u64,
         Node = RaftMember,
         Term = u64,
@@ -30,7 +30,7 @@ pub(crate) type RaftEntry = EntryOf<TypeConfig>;
 pub(crate) type RaftVote = VoteOf<TypeConfig>;
 pub(crate) type StoredRaftMembership = StoredMembershipOf<TypeConfig>;
 
-/// Content of a log entry: first the checks of a write, then its puts and deletes. An entry without
+/// Content of a log entry: first the checks of a write, then its changes, then its session. An entry without
 /// operations only advances log time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {

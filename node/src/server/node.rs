@@ -23,7 +23,7 @@ use crate::config::{Cluster, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
 use crate::process::{self, ExitError};
-use crate::raft::features::{FEATURES, Feature};
+use crate::raft::features::{FEATURES, Feature, SESSIONS};
 use crate::raft::{Join, NodeConfig, RaftNode, peer};
 use crate::service::{self, Serving, Shared};
 use crate::tasks;
@@ -275,7 +275,13 @@ fn serve<A: Acceptor>(
     let welcome = move || {
         let BootstrapId { cluster_id, number } = raft.settled_cluster();
         let founding_number = if planted_bug::is("welcome without the bootstrap") { 0 } else { number };
-        Welcome { cluster_id, node_id: raft.id(), limits: limits.clone(), founding_number }
+        Welcome {
+            cluster_id,
+            node_id: raft.id(),
+            limits: limits.clone(),
+            founding_number,
+            sessions: Some(raft.grant_sessions()),
+        }
     };
     let mut listening = ListenOptions::new(welcome(), service::services());
     listening.slots = Some(connections);
@@ -321,7 +327,10 @@ pub(super) async fn open_store(
     let cannot_write: OnFatal = Arc::new(move |why: &str| {
         on_fatal(&format!("cannot write: {why}; no write was acknowledged after this error"))
     });
-    let (path, options) = (dir.path().to_path_buf(), engine_options(settings, cannot_write));
+    let (path, mut options) = (dir.path().to_path_buf(), engine_options(settings, cannot_write));
+    if world.features.contains(&SESSIONS) {
+        options.separate_bytes_min = options.separate_bytes_min.max(kv_lsm::COUNTER_BYTES_END);
+    }
     let opened =
         tasks::run_blocking(move || Store::open(&environment, &path, options, Some(identity_if_new)))
             .await

@@ -14,6 +14,7 @@ use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::{
     Check, Expect, GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteReply, WriteRequest,
 };
+use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::transport::Connection;
 use kv_api::users::{TokenHash, User, UserRole};
 use kv_lsm::{ScanOrder, ScanRange};
@@ -21,9 +22,10 @@ use parking_lot::Mutex;
 use tarpc::{RequestName, ServerError};
 use tokio_util::sync::CancellationToken;
 
-use super::kv::{remaining_range, write};
+use super::kv::remaining_range;
 use super::shared::{Shared, USER_PREFIX, UserRecord, Users};
 use super::stopping::{self, Continues};
+use super::writing::write;
 
 /// Maximum length of a request in a line of the audit log, in bytes.
 const LOGGED_BYTES_MAX: usize = 500;
@@ -261,6 +263,8 @@ enum Keys<'a> {
     Range(ScanRange),
     /// Keys of all conditions and operations.
     Batch(&'a WriteRequest),
+    /// Keys and ranges of all conditions and changes.
+    Atomic(&'a AtomicWrite),
     /// All keys with one of these prefixes; without prefixes, all keys.
     Prefixes(&'a [Bytes]),
     /// All keys: only a user without prefixes may send the request.
@@ -342,6 +346,9 @@ methods! {
         Nodes { } needs Read, Keys::None, "";
         Reverse { request } needs Read, range(&request.scan, ScanOrder::Descending), "the range";
         MultiGet { request } needs Read, Keys::Several(&request.gets), "all keys";
+        WriteOnce { request } needs Write, Keys::Atomic(&request.write), "all keys and ranges of the write";
+        FindWrite { } needs Write, Keys::None, "";
+        Verify { write } needs Read, Keys::Atomic(write), "all keys and ranges of the conditions";
     }
 }
 
@@ -400,6 +407,17 @@ impl Keys<'_> {
             Keys::Batch(request) => {
                 let checked = request.checks.iter().map(|check| &check.key);
                 checked.chain(request.ops.iter().map(WriteOp::key)).all(has_prefix)
+            }
+            Keys::Atomic(write) => {
+                let is_within = |condition: &Condition| match condition {
+                    Condition::Key(check) => has_prefix(&check.key),
+                    Condition::Range { from, to, .. } => {
+                        Keys::Range(ScanRange { from: from.clone(), to: to.clone() }).are_within(prefixes)
+                    }
+                    _ => false,
+                };
+                write.conditions.iter().all(is_within)
+                    && write.changes.iter().map(KeyChange::key).all(has_prefix)
             }
             Keys::Prefixes(wanted) => !wanted.is_empty() && wanted.iter().all(has_prefix),
         }

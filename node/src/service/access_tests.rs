@@ -84,6 +84,20 @@ fn keys_of_a_batch_all_need_a_prefix() {
     assert!(!may(&ann, &batch("c", "b/")) && !may(&ann, &batch("a/", "a")) && !may(&ann, &get("a")));
 }
 
+/// Catches: a condition that tells a user about keys of others.
+#[test]
+fn ranges_and_counters_need_a_prefix() {
+    let ann = user(UserRole::Write, &["a/"]);
+    let may_write = |to: Option<&'static str>, counter: &'static str| {
+        let conditions =
+            vec![Condition::Range { from: "a/".into(), to: to.map(Into::into), newest: 0, keys: 0 }];
+        let changes = vec![KeyChange::Add { key: counter.into(), summand: 1 }];
+        may(&ann, &KvRequest::Verify { write: AtomicWrite { conditions, changes } })
+    };
+    assert!(may_write(Some("a0"), "a/1"));
+    assert!(!may_write(Some("a0\0"), "a/1") && !may_write(None, "a/1") && !may_write(Some("a0"), "b"));
+}
+
 /// Catches: a scan whose cursor leads it out of the prefix that its range is in.
 #[test]
 fn scans_stay_within_one_prefix() {

@@ -2,13 +2,12 @@
 
 use kv_api::KvError;
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals, KeptData};
-use kv_api::kv::WriteReply;
 use kv_api::stats::{
     BlockCache, Compactions, Disk, Flushes, Level, Memory, Reads, Segments, Stalls, Stats, ValueCache, Waits,
     Written,
 };
 use kv_lsm::gc::{Candidate, Eligibility, FileDecision, Plan, Priority};
-use kv_lsm::{GcStats, PinOwner, PinnedFile, Store, StoreError, WriteOutcome};
+use kv_lsm::{GcStats, PinOwner, PinnedFile, Store, StoreError};
 use tokio::task::JoinError;
 
 /// Converts an error of the store.
@@ -18,18 +17,6 @@ pub(super) fn to_wire(error: &StoreError) -> KvError {
         StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest: *oldest },
         damage if damage.is_damage() => KvError::Corrupt(damage.to_string()),
         other => KvError::Unavailable(other.to_string()),
-    }
-}
-
-/// Converts the outcome of a write.
-///
-/// # Errors
-/// The store had applied the entry before. It returns the outcome of each entry only once.
-pub(super) fn write_reply(outcome: WriteOutcome) -> Result<WriteReply, KvError> {
-    match outcome {
-        WriteOutcome::Done { revision } => Ok(WriteReply::Done { revision }),
-        WriteOutcome::Refused { check, current } => Ok(WriteReply::Refused { check, current }),
-        WriteOutcome::Nothing => Err(KvError::Unknown("the write was applied before its answer".into())),
     }
 }
 
@@ -223,13 +210,6 @@ pub fn gc_totals(done: GcStats) -> GcTotals {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Catches: a write that is answered with revision 0, which no version of a key has.
-    #[test]
-    fn write_without_an_outcome_is_not_answered_as_done() {
-        assert_eq!(write_reply(WriteOutcome::Done { revision: 7 }), Ok(WriteReply::Done { revision: 7 }));
-        assert!(matches!(write_reply(WriteOutcome::Nothing), Err(KvError::Unknown(_))));
-    }
 
     #[test]
     fn waits_that_did_not_occur_are_left_out() {

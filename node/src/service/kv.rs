@@ -1,24 +1,21 @@
 //! The service `Kv`: reads, writes and scans.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
+use kv_api::KvError;
 use kv_api::kv::{
-    Consistency, Cursor, Expect, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision,
-    ScanPage, ScanRequest, ShortRead, WriteOp, WriteReply, WriteRequest,
+    Consistency, Cursor, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision, ScanPage,
+    ScanRequest, ShortRead, WriteReply, WriteRequest,
 };
 use kv_api::limits::MULTI_GET_MAX;
-use kv_api::transport::run_to_end;
-use kv_api::{KvError, Limits};
-use kv_lsm::key::check_not_reserved;
+use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_lsm::{ScanOrder, ScanRange, Snapshot};
-use kv_vlog::{Compression, Expiry, LogTime, Op, OpValue, StoredValue};
 use tarpc::context::Context;
 
-use super::convert::{to_wire, write_reply};
+use super::convert::to_wire;
 use super::reading::{self, PageRead};
-use super::shared::{Shared, hidden};
+use super::shared::{Shared, check_keys};
+use super::writing;
 
 /// Implementation of [`Kv`].
 #[derive(Clone, Debug)]
@@ -34,8 +31,21 @@ impl Kv for KvService {
     }
 
     async fn write(self, _: Context, request: WriteRequest) -> Result<WriteReply, KvError> {
-        check_write(&self.0.limits, &request)?;
-        write(self.0, request).await
+        let write = request.into();
+        writing::check_write(&self.0.limits, &write)?;
+        writing::write(self.0, write).await
+    }
+
+    async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        writing::write_once(self.0, request).await
+    }
+
+    async fn find_write(self, _: Context, id: WriteId) -> Result<Option<OnceReply>, KvError> {
+        writing::find_write(&self.0, &id).await
+    }
+
+    async fn verify(self, _: Context, write: AtomicWrite) -> Result<WriteReply, KvError> {
+        writing::verify(&self.0, write).await
     }
 
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {
@@ -139,103 +149,4 @@ async fn barrier(shared: &Shared, consistency: Consistency) -> Result<(), KvErro
         Consistency::Linearizable => shared.raft.read_barrier().await,
         Consistency::Stale => shared.raft.wait_recovered().await,
     }
-}
-
-fn check_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), KvError> {
-    for key in keys {
-        if key.is_empty() {
-            return Err(KvError::Invalid("a key must not be empty".into()));
-        }
-        if let Some(what) = hidden(key) {
-            let key = key.escape_ascii();
-            return Err(KvError::Invalid(format!("{key} is {what}")));
-        }
-    }
-    Ok(())
-}
-
-fn check_write(limits: &Limits, request: &WriteRequest) -> Result<(), KvError> {
-    if request.ops.is_empty() {
-        return Err(KvError::Invalid("a write must hold at least one put or delete".into()));
-    }
-    limits.check_write(request)?;
-    check_keys(request.checks.iter().map(|check| &check.key).chain(request.ops.iter().map(WriteOp::key)))?;
-    // Deletes may name any reserved key: earlier versions allowed users to write them.
-    for op in request.ops.iter().filter(|op| matches!(op, WriteOp::Put { .. })) {
-        check_not_reserved(op.key()).map_err(|error| KvError::Invalid(error.to_string()))?;
-    }
-    Ok(())
-}
-
-/// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
-/// use a separate thread.
-const RUNTIME_THREAD_BYTES_MAX: u64 = 256 << 10;
-
-/// Replicates a write whose keys and sizes were checked.
-pub(super) async fn write(shared: Arc<Shared>, request: WriteRequest) -> Result<WriteReply, KvError> {
-    // Check only on the leader. On any other node, the write fails below and names the leader.
-    if shared.raft.is_leader() {
-        if !request.checks.is_empty() {
-            // All nodes evaluate the checks when they apply the entry. A node that cannot read one of the
-            // keys at that time has to stop. So find out before the entry is in the log.
-            let keys: Arc<[_]> = request.checks.iter().map(|check| check.key.clone()).collect();
-            let can_read = || {
-                let keys = keys.clone();
-                shared.blocking(move |shared| shared.store.can_read(keys.iter().map(|key| &**key)))
-            };
-            match can_read().await {
-                Err(KvError::Corrupt(_)) => {
-                    shared.raft.heal().await;
-                    can_read().await?;
-                }
-                other => other?,
-            }
-        }
-        let admitting = async {
-            if request.ops.iter().any(|op| op.value().is_some()) {
-                let check_voters = || shared.raft.check_space_of_voters();
-                shared.disk.wait_for_put(&shared.store, check_voters).await?;
-            }
-            shared.disk.admit_write(&shared.store, request.payload_bytes()).await
-        };
-        let admitted = admitting.await;
-        if let Err(refused) = admitted {
-            return Err(shared.raft.leave_to_another_leader(refused).await);
-        }
-    }
-    // Run to the end even if the caller stops waiting: a write must not be abandoned halfway.
-    run_to_end(async move {
-        let compression = shared.store.options().compression;
-        let has_ttl = request.ops.iter().any(|op| op.ttl_ms().is_some());
-        let now = if has_ttl { shared.raft.log_time().await? } else { 0 };
-        let ops = if request.payload_bytes() > RUNTIME_THREAD_BYTES_MAX {
-            crate::tasks::run_blocking(move || to_ops(request, now, &compression)).await.map_err(|e| {
-                KvError::Unavailable(format!("write not started, so it is safe to retry: {e}"))
-            })?
-        } else {
-            to_ops(request, now, &compression)
-        };
-        write_reply(shared.raft.write(ops).await?)
-    })
-    .await
-}
-
-/// Returns the operations to replicate. Times to live count from `now`, which is ignored if there are none.
-fn to_ops(request: WriteRequest, now: LogTime, compression: &Compression) -> Vec<Op> {
-    let checks = request.checks.into_iter().map(|check| Op::Check {
-        key: check.key,
-        expect: match check.expect {
-            Expect::Absent => kv_vlog::Expect::Absent,
-            Expect::Revision(revision) => kv_vlog::Expect::Seq(revision),
-        },
-    });
-    let changes = request.ops.into_iter().map(|op| match op {
-        WriteOp::Put { key, value, ttl_ms } => {
-            let expires = ttl_ms.map_or(Expiry::NEVER, |ms| Expiry::after(now, Duration::from_millis(ms)));
-            let value = OpValue::Full(StoredValue::expiring(&key, value, compression, expires));
-            Op::Put { key, value }
-        }
-        WriteOp::Delete { key } => Op::Delete { key },
-    });
-    checks.chain(changes).collect()
 }

@@ -9,6 +9,8 @@ mod reading;
 mod scrub;
 mod shared;
 mod stopping;
+mod turns;
+mod writing;
 
 use std::sync::Arc;
 

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::convert;
+use super::turns::Turns;
 use crate::disk::{DiskGuard, Keeps};
 use crate::metrics::requests::Requests;
 use crate::raft::{RaftNode, features};
@@ -50,6 +51,7 @@ pub struct Shared {
     pub(super) scans: OpenScans,
     pub(super) backups: OpenBackups,
     pub(super) long_reads: LongReads,
+    pub(super) turns: Turns,
     pub(super) maintenance: MaintenanceSlots,
     /// Results of the scrub since the start of the node. Its other fields are unused.
     pub(super) scrubbed: Mutex<ScrubReport>,
@@ -82,6 +84,7 @@ impl Shared {
             scans,
             backups: OpenBackups::default(),
             long_reads: LongReads::default(),
+            turns: Turns::default(),
             maintenance,
             scrubbed: Mutex::default(),
             cached_stats,
@@ -452,6 +455,20 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+/// Refuses empty and hidden keys.
+pub(super) fn check_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), KvError> {
+    for key in keys {
+        if key.is_empty() {
+            return Err(KvError::Invalid("a key must not be empty".into()));
+        }
+        if let Some(what) = hidden(key) {
+            let key = key.escape_ascii();
+            return Err(KvError::Invalid(format!("{key} is {what}")));
+        }
+    }
+    Ok(())
 }
 
 /// User as the store contains it, without the name, which is in the key. Each variant is a version of the

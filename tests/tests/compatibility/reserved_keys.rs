@@ -27,7 +27,7 @@ async fn puts_below_the_reserved_prefix_are_refused_by_every_command_and_call() 
         }
         assert_eq!(client.get(key).await.unwrap().is_some(), !reserved, "{key:?}");
         assert_eq!(client.get("beside").await.unwrap().is_some(), !reserved, "half of the batch of {key:?}");
-        client.write(Batch::new().delete(key).delete("beside")).await.unwrap();
+        client.commit(Batch::new().delete(key).delete("beside")).await.unwrap();
     }
 
     let tree = dir.path().join("tree");

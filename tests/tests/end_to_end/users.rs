@@ -104,7 +104,7 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
     let app_token = app;
     let app = client(address, &app_token);
     app.put("app/1", "x").await.unwrap();
-    app.write(Batch::new().check("app/2", Expect::Absent).put("tmp/1", "x").delete("app/3")).await.unwrap();
+    app.commit(Batch::new().check("app/2", Expect::Absent).put("tmp/1", "x").delete("app/3")).await.unwrap();
     assert_denied(app.get("other").await, "app/, tmp/");
     assert_denied(app.write(Batch::new().put("app/4", "x").delete("other")).await, "app/, tmp/");
     assert_denied(app.write(Batch::new().check("other", Expect::Absent).put("app/4", "x")).await, "app/");

@@ -67,6 +67,14 @@ pub mod op {
     pub const CHECK_ABSENT: u8 = 3;
     /// Condition: the newest version of the key has this sequence number.
     pub const CHECK_SEQ: u8 = 4;
+    /// Session and number of the write.
+    pub const SESSION: u8 = 5;
+    /// Condition: a range of keys is unchanged.
+    pub const CHECK_RANGE: u8 = 6;
+    /// Adds to a number.
+    pub const ADD: u8 = 7;
+    /// Highest kind that this version knows.
+    pub const LAST: u8 = ADD;
 }
 
 /// Number of entry offsets in one page of a footer. Each page has a checksum of its own.

@@ -6,7 +6,9 @@
 use bytes::Bytes;
 use kv_vfs::AlignedBuf;
 
-use crate::entry::{Entry, Expect, Op, OpValue, Payload, Pointer, Position, ValueRecord, Vote, with_seqs};
+use crate::entry::{
+    Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, ValueRecord, Vote, with_seqs,
+};
 use crate::format::header::{GroupHeader, decode_vote, encode_vote};
 use crate::format::{
     Fields, FixedFields, GROUP_HEADER_BYTES, KEY_BYTES_MAX, OP_HEADER_BYTES, RECORD_HEADER_BYTES, kind, op,
@@ -33,7 +35,7 @@ pub(crate) fn op_bytes(op: &Op) -> u64 {
     let value = match op {
         Op::Put { value: OpValue::Full(value), .. } => value.stored_bytes() as u64,
         Op::Put { value: OpValue::At { pointer, .. }, .. } => return u64::from(pointer.length),
-        Op::Delete { .. } | Op::Check { .. } => 0,
+        _ => 0,
     };
     u64::from(OP_HEADER_BYTES) + op.key().len() as u64 + value
 }
@@ -176,24 +178,28 @@ fn put_crc(record: &mut [u8], crc: u32) {
 
 /// Returns the header of an operation that has no value, and the header's checksum.
 fn op_header(op: &Op, seq: u64) -> ([u8; OP_HEAD], u32) {
-    let (kind, value_bytes) = match op {
+    let key_bytes = op.key().len() as u32;
+    let empty = OpHeader { key_bytes, seq, ..OpHeader::EMPTY };
+    // These kinds store their arguments in the fields that describe the value of a put.
+    let header = match op {
         Op::Put { .. } => unreachable!("an appended entry has values, not pointers"),
-        Op::Delete { .. } => (op::DELETE, 0),
-        Op::Check { expect: Expect::Absent, .. } => (op::CHECK_ABSENT, 0),
-        // This kind stores the expected sequence number in the field `value_bytes`.
-        Op::Check { expect: Expect::Seq(expected), .. } => (op::CHECK_SEQ, *expected),
-    };
-    let header = OpHeader {
-        crc: 0,
-        kind,
-        codec: 0,
-        key_bytes: op.key().len() as u32,
-        stored_bytes: 0,
-        value_bytes,
-        seq,
-        value_crc: 0,
-        expires: Expiry::NEVER,
-        has_unknown: false,
+        Op::Delete { .. } => OpHeader { kind: op::DELETE, ..empty },
+        Op::Check { expect: Expect::Absent, .. } => OpHeader { kind: op::CHECK_ABSENT, ..empty },
+        Op::Check { expect: Expect::Seq(expected), .. } => {
+            OpHeader { kind: op::CHECK_SEQ, value_bytes: *expected, ..empty }
+        }
+        Op::Session { number, is_repeated, .. } => {
+            OpHeader { kind: op::SESSION, codec: u8::from(*is_repeated), value_bytes: *number, ..empty }
+        }
+        Op::CheckRange(range) => OpHeader {
+            kind: op::CHECK_RANGE,
+            codec: u8::from(!range.has_end),
+            value_bytes: range.newest,
+            value_crc: range.start_bytes,
+            expires: Expiry::from_stored(range.keys),
+            ..empty
+        },
+        Op::Add { summand, .. } => OpHeader { kind: op::ADD, value_bytes: summand.cast_unsigned(), ..empty },
     };
     header.encode(op.key())
 }
@@ -241,6 +247,19 @@ pub(crate) struct OpHeader {
 }
 
 impl OpHeader {
+    const EMPTY: Self = Self {
+        crc: 0,
+        kind: 0,
+        codec: 0,
+        key_bytes: 0,
+        stored_bytes: 0,
+        value_bytes: 0,
+        seq: 0,
+        value_crc: 0,
+        expires: Expiry::NEVER,
+        has_unknown: false,
+    };
+
     /// Returns the encoded header and its checksum. Ignores `crc` of `self`.
     fn encode(&self, key: &[u8]) -> ([u8; OP_HEAD], u32) {
         let mut f = FixedFields::new();
@@ -280,7 +299,8 @@ impl OpHeader {
             seq: f.u64(24)?,
             value_crc: f.u32(32)?,
             expires: Expiry::from_stored(f.u32(36)?),
-            has_unknown: f.u16(6)? != 0,
+            // Kinds without a value have at most one flag in place of the codec.
+            has_unknown: f.u16(6)? != 0 || (f.u8(4)? >= op::SESSION && f.u8(5)? > 1),
         })
     }
 
@@ -442,6 +462,16 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
         op::DELETE => Op::Delete { key },
         op::CHECK_ABSENT => Op::Check { key, expect: Expect::Absent },
         op::CHECK_SEQ => Op::Check { key, expect: Expect::Seq(header.value_bytes) },
+        op::SESSION => Op::Session { id: key, number: header.value_bytes, is_repeated: header.codec != 0 },
+        op::CHECK_RANGE if header.value_crc > header.key_bytes => return Err("range makes no sense".into()),
+        op::CHECK_RANGE => Op::CheckRange(RangeCheck {
+            bounds: key,
+            start_bytes: header.value_crc,
+            has_end: header.codec == 0,
+            newest: header.value_bytes,
+            keys: header.expires.stored(),
+        }),
+        op::ADD => Op::Add { key, summand: header.value_bytes.cast_signed() },
         other => {
             return Err(format!("unknown operation kind {other}: written by a newer version, or damaged"));
         }
@@ -562,7 +592,7 @@ fn unknown_op(count: u16, body: &[u8]) -> Option<String> {
     for _ in 0..count {
         let rest = body.get(at..)?;
         let (header, _) = OpHeader::decode(rest).ok()?;
-        if ![op::PUT, op::DELETE, op::CHECK_ABSENT, op::CHECK_SEQ].contains(&header.kind) {
+        if !(op::PUT..=op::LAST).contains(&header.kind) {
             return Some(format!("operation kind {}", header.kind));
         }
         if header.has_unknown {

@@ -2,6 +2,7 @@
 
 use kv_api::KvError;
 use kv_api::kv::*;
+use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use tarpc::context::Context;
 
 use super::{Right, Services};
@@ -59,6 +60,18 @@ impl Kv for Services {
             return Err(KvError::Unknown("as the test wants".into()));
         }
         Ok(WriteReply::Done { revision })
+    }
+
+    async fn write_once(self, _: Context, _: OnceRequest) -> Result<OnceReply, KvError> {
+        Ok(OnceReply::Off("a fake".into()))
+    }
+
+    async fn find_write(self, _: Context, _: WriteId) -> Result<Option<OnceReply>, KvError> {
+        Ok(None)
+    }
+
+    async fn verify(self, _: Context, _: AtomicWrite) -> Result<WriteReply, KvError> {
+        Ok(WriteReply::Done { revision: 0 })
     }
 
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {

@@ -14,7 +14,7 @@ use super::{
     message,
     tls::{HANDSHAKE, TlsError},
 };
-use crate::{Limits, members::BootstrapId, users::Token};
+use crate::{Limits, members::BootstrapId, once::SessionGrant, users::Token};
 
 #[doc(hidden)]
 pub use crate::old_names::Refusal;
@@ -77,6 +77,9 @@ pub struct Welcome {
     /// of its own, which earlier clients ignore, and earlier nodes do not send.
     #[serde(skip)]
     pub founding_number: u64,
+    /// Session ids for this connection; `None`: the node does not support sessions. They follow the number.
+    #[serde(skip)]
+    pub sessions: Option<SessionGrant>,
 }
 
 impl Welcome {
@@ -321,8 +324,11 @@ fn encode_answer(verdict: Verdict<'_>) -> Result<Vec<u8>, PreambleError> {
     let mut body = Vec::new();
     if let Ok(welcome) = verdict {
         body = postcard::to_stdvec(welcome).map_err(io::Error::other)?;
-        if welcome.founding_number != 0 {
+        if welcome.founding_number != 0 || welcome.sessions.is_some() {
             body.put_u64_le(welcome.founding_number);
+        }
+        if let Some(grant) = &welcome.sessions {
+            body = postcard::to_extend(grant, body).map_err(io::Error::other)?;
         }
     }
     let mut answer = Vec::with_capacity(ANSWER_BYTES + body.len());
@@ -362,6 +368,7 @@ fn decode_welcome(bytes: &[u8]) -> Result<Welcome, PreambleError> {
         .map_err(|error| PreambleError::NotKvnode(format!("welcome: {error}")))?;
     // A node that does not know the number sends no further bytes.
     welcome.founding_number = rest.try_get_u64_le().unwrap_or(0);
+    welcome.sessions = postcard::from_bytes(rest).ok();
     welcome.limits.validate().map_err(|error| PreambleError::NotKvnode(format!("limits: {error}")))?;
     Ok(welcome)
 }

@@ -2,6 +2,7 @@
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
+use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::{
     KvError, Limits,
     kv::*,
@@ -61,6 +62,18 @@ impl Kv for Echo {
 
     async fn write(self, _: Context, request: WriteRequest) -> Result<WriteReply, KvError> {
         Ok(WriteReply::Done { revision: request.payload_bytes() })
+    }
+
+    async fn write_once(self, _: Context, _: OnceRequest) -> Result<OnceReply, KvError> {
+        Ok(OnceReply::Off("a fake".into()))
+    }
+
+    async fn find_write(self, _: Context, _: WriteId) -> Result<Option<OnceReply>, KvError> {
+        Ok(None)
+    }
+
+    async fn verify(self, _: Context, _: AtomicWrite) -> Result<WriteReply, KvError> {
+        Ok(WriteReply::Done { revision: 0 })
     }
 
     async fn scan(self, _: Context, _: ScanRequest) -> Result<ScanPage, KvError> {

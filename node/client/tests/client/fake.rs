@@ -12,6 +12,7 @@ use kv_api::{
     admin::*,
     kv::*,
     members::{BootstrapId, Member, MemberChange, MembersChange},
+    once::{AtomicWrite, OnceReply, OnceRequest, SessionGrant, WriteId},
     stats::Stats,
     transport::{Connection, ListenOptions, ServeOptions, Service, Welcome, listen_as, serve},
     users::{TokenHash, User},
@@ -49,6 +50,12 @@ pub struct Shared {
     pub cluster: Mutex<BootstrapId>,
     /// Addresses that the fake returns as those of the cluster's nodes.
     pub nodes: Mutex<Vec<String>>,
+    /// Session ids for new connections; `None`: the fake acts like a node without sessions.
+    pub grant: Mutex<Option<SessionGrant>>,
+    /// Answers to the next calls of `write_once` and `find_write`, in order. Further writes are done.
+    pub once_replies: Mutex<VecDeque<Result<Option<OnceReply>, KvError>>>,
+    /// All requests of `write_once`.
+    pub once_requests: Mutex<Vec<OnceRequest>>,
 }
 
 impl Default for Fake {
@@ -62,6 +69,9 @@ impl Fake {
         Self(Arc::new(Shared {
             map: Mutex::default(),
             nodes: Mutex::default(),
+            grant: Mutex::default(),
+            once_replies: Mutex::default(),
+            once_requests: Mutex::default(),
             errors: Mutex::default(),
             log: Mutex::default(),
             gate: Semaphore::new(0),
@@ -133,6 +143,22 @@ impl Kv for Fake {
             };
         }
         Ok(WriteReply::Done { revision: first })
+    }
+
+    async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        self.begin("once", request.write.changes.first().unwrap().key()).await?;
+        self.0.once_requests.lock().unwrap().push(request);
+        let reply = self.0.once_replies.lock().unwrap().pop_front().unwrap_or(Ok(None))?;
+        Ok(reply.unwrap_or(OnceReply::Done { revision: 100, sums: vec![] }))
+    }
+
+    async fn find_write(self, _: Context, _: WriteId) -> Result<Option<OnceReply>, KvError> {
+        self.begin("find", b"").await?;
+        self.0.once_replies.lock().unwrap().pop_front().unwrap_or(Ok(None))
+    }
+
+    async fn verify(self, _: Context, _: AtomicWrite) -> Result<WriteReply, KvError> {
+        self.begin("verify", b"").await.map(|()| WriteReply::Done { revision: 100 })
     }
 
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {
@@ -366,7 +392,13 @@ impl Node {
         let told = fake.clone();
         let welcome = move || {
             let BootstrapId { cluster_id, number } = *told.0.cluster.lock().unwrap();
-            Welcome { cluster_id, node_id: 1, limits: told.0.limits.clone(), founding_number: number }
+            Welcome {
+                cluster_id,
+                node_id: 1,
+                limits: told.0.limits.clone(),
+                founding_number: number,
+                sessions: *told.0.grant.lock().unwrap(),
+            }
         };
         let budget_bytes = 64 << 20;
         let options = ServeOptions::new(fake.0.limits.frame_bytes_max, budget_bytes);

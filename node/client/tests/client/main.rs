@@ -6,5 +6,6 @@ mod calls;
 mod failures;
 mod fake;
 mod objects;
+mod once;
 mod scans;
 mod strangers;

@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use super::network::Turns;
 use super::wire::{
-    Answer, AppendEntries, AppendEntriesReply, Declined, EntryOutcome, Peer, RequestVote, RequestVoteReply,
-    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage, VersionRange,
-    WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
+    Answer, AppendEntries, AppendEntriesReply, Declined, Peer, RequestVote, RequestVoteReply, SnapshotBegun,
+    SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage, VersionRange, WireEntry,
+    WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
 };
 use crate::raft::admission::Admission;
 use crate::raft::identity::{Envelope, MessageRefusal};
@@ -312,6 +312,17 @@ impl Peer for PeerService {
             .await
     }
 
+    async fn snapshot_sessions(
+        self,
+        _: Context,
+        envelope: Envelope,
+        transfer: u64,
+        sessions: Bytes,
+    ) -> Answer<()> {
+        let receiving = self.node.receiving().clone();
+        self.answer_leader(envelope, async move { receiving.set_sessions(transfer, &sessions).await }).await
+    }
+
     async fn facts(self, _: Context, envelope: Envelope) -> Answer<Bytes> {
         let facts = async { self.node.facts().encode() };
         if envelope.recorded.is_some() {
@@ -354,13 +365,11 @@ impl Peer for PeerService {
         self.answer(envelope, reading).await
     }
 
-    async fn outcome(self, _: Context, envelope: Envelope, index: u64) -> Answer<Option<EntryOutcome>> {
+    async fn outcome(self, _: Context, envelope: Envelope, index: u64) -> Answer<Option<Bytes>> {
         let node = self.node.clone();
         let reading = async {
             node.wait_applied(index).await.map_err(|error| error.to_string())?;
-            let outcome =
-                |refused_by: Option<u32>| refused_by.map_or(EntryOutcome::Done, EntryOutcome::RefusedBy);
-            Ok(node.outcomes().of(index).map(outcome))
+            Ok(node.outcomes().of(index).map(|evaluation| evaluation.encode().into()))
         };
         self.answer(envelope, reading).await
     }

@@ -89,6 +89,7 @@ pub(super) async fn send_snapshot(
         SnapshotBegun::HigherVote(vote) => return Ok(vote),
     };
     send_log_checksum(connection, transfer, &export).await?;
+    send_sessions(connection, transfer, export.sessions()).await?;
     let started = Instant::now();
     let mut sent_bytes = 0;
     let mut sent_pages = 0;
@@ -143,6 +144,22 @@ async fn send_log_checksum(
         Err(CallError::UnknownCall(_)) => Ok(()),
         sent => sent,
     }
+}
+
+/// Sends the client sessions, if there ever was one. A node that does not know the call gets no snapshot: without the
+/// sessions, it would apply repeated writes again after its upgrade.
+async fn send_sessions(
+    connection: &PeerConnection,
+    transfer: u64,
+    sessions: bytes::Bytes,
+) -> Result<(), CallError> {
+    if sessions.is_empty() || kv_vfs::planted_bug::is("snapshot without sessions") {
+        return Ok(());
+    }
+    let sending = connection.call_while_moving(PAGE_DEADLINE, |peer, context, from| async move {
+        peer.snapshot_sessions(context, from, transfer, sessions).await
+    });
+    sending.await
 }
 
 /// Returns the time that a page takes at this rate; 0: unlimited.
@@ -258,6 +275,14 @@ impl SnapshotReceiver {
             _ => return Err("this transfer was cancelled".into()),
         }
         Ok(())
+    }
+
+    /// Sets the client sessions as of the end of the snapshot.
+    pub(super) async fn set_sessions(&self, number: u64, sessions: &[u8]) -> Result<(), String> {
+        let mut current = self.0.lock().await;
+        let transfer = current.as_mut().filter(|transfer| transfer.number == number);
+        let transfer = transfer.ok_or("this transfer was cancelled")?;
+        transfer.import.set_sessions(sessions).map_err(|error| error.to_string())
     }
 
     /// Returns the number of stored pages of a transfer; `None` if it was cancelled.

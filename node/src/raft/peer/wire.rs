@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv_api::encoding;
 use kv_lsm::{ExportRecord, ExportValue, ListedVersion, VersionList};
-use kv_vlog::{Codec, Expect, Expiry, LogTime, Op, OpValue, Position, StoredValue};
+use kv_vlog::{Codec, Expect, Expiry, LogTime, Op, OpValue, Position, RangeCheck, StoredValue};
 use openraft::EntryPayload;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -156,18 +156,11 @@ pub trait Peer {
     /// Returns the newest version of each key in a range. The sender has lost some of them. Nodes of commit 9768bfed do
     /// not support this call.
     async fn versions(envelope: Envelope, range: VersionRange) -> Answer<VersionPage>;
-    /// Returns how this node has applied a recent log entry with checks. `None`: not known any more. Nodes of commit
+    /// Returns how this node has evaluated a recent log entry ([`kv_lsm::Evaluation::encode`]). `None`: not known any more. Nodes of commit
     /// 9768bfed do not support this call.
-    async fn outcome(envelope: Envelope, index: u64) -> Answer<Option<EntryOutcome>>;
-}
-
-/// How a log entry with checks was applied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EntryOutcome {
-    /// All checks held.
-    Done,
-    /// The check with this number did not hold.
-    RefusedBy(u32),
+    async fn outcome(envelope: Envelope, index: u64) -> Answer<Option<Bytes>>;
+    /// Receives the client sessions as of the end of the snapshot. Nodes of commit 9768bfed do not support this call.
+    async fn snapshot_sessions(envelope: Envelope, transfer: u64, sessions: Bytes) -> Answer<()>;
 }
 
 /// Range of keys of which a node has lost versions.
@@ -302,6 +295,9 @@ enum WireOp {
     Delete { key: Bytes },
     Absent { key: Bytes },
     Version { key: Bytes, seq: u64 },
+    Session { id: Bytes, number: u64, is_repeated: bool },
+    Range { start: Bytes, end: Option<Bytes>, newest: u64, keys: u32 },
+    Add { key: Bytes, summand: i64 },
 }
 
 impl WireEntry {
@@ -363,6 +359,11 @@ fn pack_op(op: Op) -> Result<WireOp, MalformedMessage> {
         Op::Delete { key } => WireOp::Delete { key },
         Op::Check { key, expect: Expect::Absent } => WireOp::Absent { key },
         Op::Check { key, expect: Expect::Seq(seq) } => WireOp::Version { key, seq },
+        Op::Session { id, number, is_repeated } => WireOp::Session { id, number, is_repeated },
+        Op::CheckRange(range) => {
+            WireOp::Range { start: range.start(), end: range.end(), newest: range.newest, keys: range.keys }
+        }
+        Op::Add { key, summand } => WireOp::Add { key, summand },
     })
 }
 
@@ -376,6 +377,12 @@ fn unpack_op(op: WireOp) -> Result<Op, MalformedMessage> {
         WireOp::Delete { key } => Op::Delete { key },
         WireOp::Absent { key } => Op::Check { key, expect: Expect::Absent },
         WireOp::Version { key, seq } => Op::Check { key, expect: Expect::Seq(seq) },
+        WireOp::Session { id, number, is_repeated } => Op::Session { id, number, is_repeated },
+        WireOp::Range { start, end, newest, keys } => Op::CheckRange(
+            RangeCheck::new(&start, end.as_deref(), newest, keys)
+                .ok_or_else(|| MalformedMessage("the bounds of a range are too long".into()))?,
+        ),
+        WireOp::Add { key, summand } => Op::Add { key, summand },
     })
 }
 

@@ -51,6 +51,7 @@ pub fn compare(store: &Store, process: &TestProcess<Model>, coverage: &Coverage)
     let (found, expected) = (contents(store)?, log.contents(applied));
     assert!(found == expected, "{}", explain(&found, &expected));
     assert_eq!(store.membership(), log.membership(applied));
+    assert_eq!(store.export().sessions(), log.sessions(applied), "sessions");
     // After a crash, the checksum is that of a node that has applied the same entries without a crash.
     assert_eq!(store.log_checksum().map(|(_, checksum)| checksum), log.checksum(applied));
     if store.log_checksum().is_some() {

@@ -3,6 +3,7 @@
 
 mod check;
 mod model;
+mod replica;
 mod run;
 mod script;
 
@@ -51,6 +52,9 @@ impl Subject for Node {
         "a delete under way",
         "a batch under way",
         "a condition under way",
+        "a condition on a range under way",
+        "an addition under way",
+        "a session under way",
         "a blank entry under way",
         "a membership under way",
         "a truncation under way",

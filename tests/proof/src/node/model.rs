@@ -1,12 +1,13 @@
 //! Model of a node's data.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::key::CHECKSUM_KEY;
-use kv_vlog::{Entry, Expect, Expiry, LogTime, Op, OpValue, Payload, Position, Vote, with_seqs};
+use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, Payload, Position, Vote};
 
+pub use super::replica::Contents;
+use super::replica::Replica;
 use crate::crash::Known;
 
 /// Request to the log.
@@ -31,9 +32,6 @@ pub struct Log {
     pub entries: Vec<Arc<Entry>>,
     pub vote: Option<Vote>,
 }
-
-/// All keys with revision, value and expiry time.
-pub type Contents = BTreeMap<Bytes, (u64, Bytes, Expiry)>;
 
 /// Returns an entry as a leader creates it. Its log time increases with the index; blank entries have no log
 /// time (0).
@@ -97,6 +95,9 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
             Op::Put { .. } => note("a put"),
             Op::Delete { .. } => note("a delete"),
             Op::Check { .. } => note("a condition"),
+            Op::CheckRange(_) => note("a condition on a range"),
+            Op::Add { .. } => note("an addition"),
+            Op::Session { .. } => note("a session"),
         }
     }
 }
@@ -114,18 +115,21 @@ impl Log {
         }
     }
 
+    /// Applies the entries below this index.
+    fn replica(&self, next: u64) -> Replica {
+        let mut replica = Replica::default();
+        self.entries.iter().take(next as usize).for_each(|entry| replica.apply(entry));
+        replica
+    }
+
     /// Returns the keys and values after the entries below this index are applied.
     pub fn contents(&self, next: u64) -> Contents {
-        let (mut contents, mut time) = (Contents::new(), 0);
-        for entry in self.entries.iter().take(next as usize) {
-            time = entry.time.max(time);
-            // For the conditions and operations of an entry, keys that have expired at its log time do not
-            // exist.
-            contents.retain(|_, (.., expires)| !expires.is_past(time));
-            let _ = apply(&mut contents, entry);
-        }
-        contents.retain(|_, (.., expires)| !expires.is_past(time));
-        contents
+        self.replica(next).contents
+    }
+
+    /// Returns the encoded sessions after the entries below this index.
+    pub fn sessions(&self, next: u64) -> Vec<u8> {
+        self.replica(next).encoded_sessions()
     }
 
     /// Returns the log time after the entries below this index.
@@ -135,12 +139,10 @@ impl Log {
 
     /// Returns the running checksum of the entries below this index; `None`: it has not begun.
     pub fn checksum(&self, next: u64) -> Option<u64> {
-        let (mut checksum, mut contents) = (None, Contents::new());
-        let mut time = 0;
+        let (mut checksum, mut replica) = (None, Replica::default());
         for entry in self.entries.iter().take(next as usize) {
-            time = entry.time.max(time);
-            contents.retain(|_, (.., expires)| !expires.is_past(time));
-            let refused_by = apply(&mut contents, entry).map_or(0, |check| check + 1);
+            replica.apply(entry);
+            let refused_by = replica.refused_by.map_or(0, |op| op as u32 + 1);
             let begins = |op: &Op| matches!(op, Op::Put { key, .. } if key == CHECKSUM_KEY);
             let before = if entry.payload.ops().iter().any(begins) { Some(0) } else { checksum };
             let crc = entry.record_checksum().expect("the model holds values");
@@ -161,30 +163,6 @@ impl Log {
             _ => None,
         })
     }
-}
-
-/// Applies an entry. Returns the number of the operation that is a condition and does not hold, if there is one.
-fn apply(contents: &mut Contents, entry: &Entry) -> Option<u32> {
-    let holds = |op: &Op| match op {
-        Op::Check { key, expect: Expect::Absent } => !contents.contains_key(key),
-        Op::Check { key, expect: Expect::Seq(seq) } => contents.get(key).is_some_and(|(at, ..)| at == seq),
-        Op::Put { .. } | Op::Delete { .. } => true,
-    };
-    if let Some(refused_by) = entry.payload.ops().iter().position(|op| !holds(op)) {
-        return Some(refused_by as u32);
-    }
-    for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
-        match op {
-            Op::Put { key, value: OpValue::Full(value) } => {
-                let (expires, value) = (value.expires, value.decode().expect("made here"));
-                contents.insert(key.clone(), (seq, value, expires));
-            }
-            Op::Put { value: OpValue::At { .. }, .. } => unreachable!("the model holds values"),
-            Op::Delete { key } => drop(contents.remove(key)),
-            Op::Check { .. } => {}
-        }
-    }
-    None
 }
 
 impl Model {

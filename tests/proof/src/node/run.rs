@@ -276,6 +276,7 @@ impl Driver<'_> {
             known.purging = next;
             known.add(Request::Install(Arc::new(log.entries.clone())))
         };
+        whole.set_sessions(&log.sessions(next))?;
         if let Some(checksum) = log.checksum(next) {
             whole.set_log_checksum(checksum);
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_lsm::key::CHECKSUM_KEY;
-use kv_vlog::{Compression, Expect, Expiry, LogTime, Op, OpValue, Payload, StoredValue};
+use kv_vlog::{Compression, Expect, Expiry, LogTime, Op, OpValue, Payload, RangeCheck, StoredValue};
 
 use super::model::FIRST_TIME;
 use crate::dice::{Dice, INCOMPRESSIBLE, key};
@@ -49,9 +49,28 @@ pub fn payload(dice: &mut Dice) -> Payload {
     match dice.below(12) {
         0 => Payload::Blank,
         1 => Payload::Membership(dice.bytes(60, INCOMPRESSIBLE)),
-        2..5 => Payload::Ops((0..2 + dice.below(4)).map(|_| op(dice)).collect()),
-        _ => Payload::Ops(vec![op(dice)]),
+        2..5 => with_session((0..2 + dice.below(4)).map(|_| op(dice)).collect(), dice),
+        _ => with_session(vec![op(dice)], dice),
     }
+}
+
+/// Gives some entries a session, and some of these an addition or a condition on a range.
+fn with_session(mut ops: Vec<Op>, dice: &Dice) -> Payload {
+    let dice = &mut Dice(!dice.0);
+    match dice.below(8) {
+        0..4 => return Payload::Ops(ops),
+        4 => ops.push(Op::Add { key: key(dice.below(KEYS)), summand: dice.below(9) as i64 - 4 }),
+        5 => {
+            let first = dice.below(KEYS - 1);
+            let range = RangeCheck::new(&key(first), Some(&key(first + 1)), u64::MAX, dice.below(2) as u32);
+            ops.splice(..0, range.map(Op::CheckRange));
+        }
+        _ => {}
+    }
+    // Few sessions and numbers, so that some writes are repeated or overtaken.
+    let id = [&FIRST_TIME.to_le_bytes()[..], &[dice.below(12) as u8; 10]].concat();
+    ops.push(Op::Session { id: id.into(), number: dice.below(4), is_repeated: false });
+    Payload::Ops(ops)
 }
 
 fn op(dice: &mut Dice) -> Op {

@@ -308,7 +308,7 @@ pub fn contents(disks: BTreeMap<Host, Arc<dyn Vfs>>) -> BTreeMap<Host, Option<St
         note!("node {id} holds {report:?}");
         // The last applied entry is not compared: nodes that stopped later may have elected another leader
         // meanwhile.
-        (id, report.content_hash)
+        (id, report.content_hash.map(|contents| format!("{contents}, sessions {:?}", report.sessions_hash)))
     };
     disks.into_iter().map(hash).collect()
 }

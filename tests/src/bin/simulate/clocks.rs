@@ -73,6 +73,11 @@ impl MachineClock {
         *state = State { wall, boot_id: state.boot_id + 1, booted: machine::now(), ..*state };
     }
 
+    /// Sets the wall clock ahead by this time.
+    pub fn set_ahead(&self, time: Duration) {
+        self.0.lock().wall.ahead_ms += time.as_millis() as i64;
+    }
+
     fn set_wall(&self, wall: Wall) -> Wall {
         std::mem::replace(&mut self.0.lock().wall, wall)
     }

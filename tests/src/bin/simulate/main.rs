@@ -10,6 +10,7 @@
 //! - `--restore-copies`: see [`restored`];
 //! - `--first-member-misses-bootstrap`, `--late-member-misses-bootstrap` and `--bootstrap-twice`: see [`bootstrap`];
 //! - `--lose-first-bootstrap` and `--lose-new-member`: see [`bootstrap`];
+//! - `--count` and `--lose-answers`: see [`once`];
 //! - `--two-sites`: see [`sites`].
 //!
 //! Modules in reading order: [`machine`] (real time), [`clocks`] (what the machines take for it), [`net`], [`disk`],
@@ -28,6 +29,7 @@ mod history;
 mod lease;
 mod machine;
 mod net;
+mod once;
 mod operator;
 mod restored;
 mod resume;
@@ -65,7 +67,8 @@ fn main() -> ExitCode {
         eprintln!(
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
-             --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites] [--show]"
+             --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
+             --lose-answers] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -107,6 +110,10 @@ fn main() -> ExitCode {
         runtime.block_on(bootstrap::lose_the_first_bootstrap(seed));
     } else if given("--lose-new-member") {
         runtime.block_on(bootstrap::lose_the_entry_that_adds_a_node(seed));
+    } else if given("--count") {
+        runtime.block_on(once::count(seed));
+    } else if given("--lose-answers") {
+        runtime.block_on(once::lose_answers(seed));
     } else if given("--two-sites") {
         runtime.block_on(sites::write_through_a_tunnel(seed));
     } else {

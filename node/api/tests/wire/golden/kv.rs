@@ -1,12 +1,12 @@
 //! Messages of the `Kv` service: each method and variant, with each option set and not set.
 
 use bytes::Bytes;
-use kv_api::{KvError, kv::*};
+use kv_api::{KvError, kv::*, once::*};
 
 use super::{Sample, errors, reply_of, request_of};
 
 pub fn samples() -> Vec<Sample> {
-    gets().into_iter().chain(writes()).chain(scans()).collect()
+    gets().into_iter().chain(writes()).chain(scans()).chain(writes_with_sessions()).collect()
 }
 
 /// Returns a value that is part of the message, and one that is just long enough to be sent as an attachment
@@ -120,5 +120,40 @@ fn scans() -> Vec<Sample> {
             &KvRequest::MultiGet { request: MultiGetRequest { gets: vec![get.clone(), get] } },
         ),
         reply_of("multi_get", &KvResponse::MultiGet(Ok(answers))),
+    ]
+}
+
+fn writes_with_sessions() -> Vec<Sample> {
+    let grant = SessionGrant { issued: 2_000_000_000, random: [7; 8] };
+    let id = WriteId { session: grant.session(300), number: 70_000 };
+    let range = |to| Condition::Range { from: "a".into(), to, newest: 70_000, keys: 300 };
+    let conditions =
+        vec![Condition::unchanged("key".into(), Some(70_000)), range(Some("b".into())), range(None)];
+    let put = |value, ttl| KeyChange::Put { key: "key".into(), value, ttl };
+    let [(_, short), (_, long)] = values();
+    let changes = vec![
+        put(short.clone(), PutTtl::Never),
+        put(short, PutTtl::Ms(60_000)),
+        put(long, PutTtl::Keep),
+        KeyChange::Delete { key: "other".into() },
+        KeyChange::Add { key: "count".into(), summand: -300 },
+    ];
+    let request = |name, is_repeated, write, turn| {
+        request_of(name, &KvRequest::WriteOnce { request: OnceRequest { id, is_repeated, write, turn } })
+    };
+    let reply = |name, reply| reply_of(name, &KvResponse::WriteOnce(Ok(reply)));
+    let only_conditions = AtomicWrite { conditions: conditions.clone(), changes: vec![] };
+    vec![
+        request("write once, nothing set", false, AtomicWrite::default(), None),
+        request("write once, with everything set", true, AtomicWrite { conditions, changes }, Some(300)),
+        reply("write once, done", OnceReply::Done { revision: 70_000, sums: vec![-300, 300] }),
+        reply("write once, refused", OnceReply::Refused { op: 1, current: Some(70_000) }),
+        reply("write once, dead", OnceReply::Dead(grant)),
+        reply("write once, overtaken", OnceReply::Overtaken),
+        reply("write once, off", OnceReply::Off("why".into())),
+        request_of("find a write", &KvRequest::FindWrite { id }),
+        reply_of("find a write", &KvResponse::FindWrite(Ok(None))),
+        request_of("verify", &KvRequest::Verify { write: only_conditions }),
+        reply_of("verify", &KvResponse::Verify(Ok(WriteReply::Done { revision: 70_000 }))),
     ]
 }

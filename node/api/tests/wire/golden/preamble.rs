@@ -2,6 +2,7 @@
 
 use kv_api::{
     Limits,
+    once::SessionGrant,
     transport::preamble::{ConnectionRefusal, Service, Welcome, answer, greet},
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,6 +24,12 @@ const WELCOME_WITH_NUMBER: &[u8] = b"KVNODE\r\n\x02\0\0\x30\0\0\0\
     \x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\xac\x02\
     \x80\x80\x04\x80\x80\x80\x20\x80\x80\xc0\x20\xff\xff\x03\x80\x80\x80\x02\x80\x80\xc0\x21\
     \x02\x01\0\0\0\0\0\0";
+
+/// The same answer without a number, and with session ids: issued at 300, random bytes 09 09 ...
+const WELCOME_WITH_SESSIONS: &[u8] = b"KVNODE\r\n\x02\0\0\x3a\0\0\0\
+    \x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\xac\x02\
+    \x80\x80\x04\x80\x80\x80\x20\x80\x80\xc0\x20\xff\xff\x03\x80\x80\x80\x02\x80\x80\xc0\x21\
+    \0\0\0\0\0\0\0\0\xac\x02\x09\x09\x09\x09\x09\x09\x09\x09";
 
 const REFUSALS: [(ConnectionRefusal, &[u8; 15]); 4] = [
     (ConnectionRefusal::Version, b"KVNODE\r\n\x02\0\x01\0\0\0\0"),
@@ -65,7 +72,11 @@ async fn connections_begin_with_the_preamble_of_protocol_2() {
 
         let numbered = Welcome { founding_number: 258, ..welcome() };
         assert_eq!(answer_to(hello, Ok(&numbered)).await, WELCOME_WITH_NUMBER, "answer to {service:?}");
-        for (bytes, expected) in [(WELCOME, welcome()), (WELCOME_WITH_NUMBER, numbered)] {
+        let granting = Welcome { sessions: Some(SessionGrant { issued: 300, random: [9; 8] }), ..welcome() };
+        assert_eq!(answer_to(hello, Ok(&granting)).await, WELCOME_WITH_SESSIONS, "answer to {service:?}");
+        for (bytes, expected) in
+            [(WELCOME, welcome()), (WELCOME_WITH_NUMBER, numbered), (WELCOME_WITH_SESSIONS, granting)]
+        {
             let (mut client, mut node) = tokio::io::duplex(1_000);
             node.write_all(bytes).await.unwrap();
             let greeted = greet(&mut client, service).await;

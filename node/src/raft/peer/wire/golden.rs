@@ -11,8 +11,8 @@ mod frames;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{NodeStatus, Problem, Role};
-use kv_lsm::{ExportRecord, ExportValue, ListedVersion, VersionList};
-use kv_vlog::{Codec, Expect, Expiry, Op, OpValue, StoredValue};
+use kv_lsm::{Evaluation, ExportRecord, ExportValue, ListedVersion, VersionList, WriteOutcome};
+use kv_vlog::{Codec, Expect, Expiry, Op, OpValue, RangeCheck, StoredValue};
 
 use frames::{Sample, compare, reply_of, request_of};
 
@@ -22,7 +22,7 @@ use super::{
     WirePayload, WirePosition, WireVote, pack_op,
 };
 use crate::raft::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
-use crate::raft::peer::wire::{EntryOutcome, VersionRange};
+use crate::raft::peer::wire::VersionRange;
 use crate::raft::peer::{CONTROL, ENTRIES, SNAPSHOTS};
 
 const BOOTSTRAP: BootstrapId = BootstrapId { cluster_id: [7; 16], number: 70_000 };
@@ -121,12 +121,18 @@ fn entries() -> Vec<Sample> {
         Op::Check { key: key(), expect: Expect::Seq(70_000) },
         Op::Delete { key: key() },
     ];
+    let with_session = vec![
+        Op::CheckRange(RangeCheck::new(b"a", Some(b"b"), 70_000, 300).unwrap()),
+        Op::Add { key: key(), summand: -300 },
+        Op::Session { id: vec![7; 14].into(), number: 70_000, is_repeated: true },
+    ];
     let mut samples = vec![
         append("append, nothing known", heartbeat.clone()),
         entry("append, a blank entry", WirePayload::Blank),
         entry("append, a membership", WirePayload::Membership(Bytes::from_static(b"members"))),
         entry("append, an entry without operations", ops(vec![])),
         entry("append, checks and a delete", ops(checks)),
+        entry("append, a range, an addition and a session", ops(with_session)),
     ];
     samples.extend(values().map(|(length, value)| {
         let put = Op::Put { key: key(), value: OpValue::Full(value) };
@@ -209,6 +215,11 @@ fn snapshots() -> Vec<Sample> {
         reply_of("end a snapshot", &PeerResponse::EndSnapshot(answer(vote(true)))),
         reply_of("space for a snapshot", &PeerResponse::SpaceForSnapshot(answer(()))),
         reply_of("pages of a snapshot", &PeerResponse::SnapshotPages(answer(Some(300)))),
+        request_of(
+            "sessions of a snapshot",
+            &PeerRequest::SnapshotSessions { envelope, transfer: 300, sessions: vec![1, 0, 0, 0, 0].into() },
+        ),
+        reply_of("sessions of a snapshot", &PeerResponse::SnapshotSessions(answer(()))),
         reply_of("checksum of a snapshot", &PeerResponse::SnapshotChecksum(answer(()))),
         reply_of("pages of a snapshot, cancelled", &PeerResponse::SnapshotPages(answer(None))),
     ]
@@ -263,7 +274,12 @@ fn states() -> Vec<Sample> {
         reply_of("facts", &PeerResponse::Facts(answer(Bytes::from_static(b"{}")))),
         reply_of("value", &PeerResponse::Value(answer(None))),
         reply_of("versions", &PeerResponse::Versions(answer(versions.into()))),
-        reply_of("outcome", &PeerResponse::Outcome(answer(Some(EntryOutcome::RefusedBy(300))))),
+        reply_of(
+            "outcome",
+            &PeerResponse::Outcome(answer(Some(
+                Evaluation::from(WriteOutcome::Refused { check: 300, current: None }).encode().into(),
+            ))),
+        ),
     ]
 }
 

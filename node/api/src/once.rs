@@ -1,0 +1,277 @@
+//! Messages of writes that take effect once: sessions, and writes with all kinds of conditions and changes.
+//!
+//! A **session** is a sequence of writes of one client, one at a time. The cluster remembers the last write of each
+//! session, and its answer. So a client can repeat a write that got no answer.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::kv::{Check, Expect, Revision, WriteOp, WriteRequest};
+use crate::limits::{KEY_BYTES_MAX, RANGE_KEYS_MAX, check_max};
+use crate::{KvError, Limit, Limits};
+
+/// Source of session ids. A node issues one with each connection. It is valid for an hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionGrant {
+    /// Log time at which it was issued.
+    pub issued: u32,
+    /// Random bytes that make the ids unique.
+    pub random: [u8; 8],
+}
+
+impl SessionGrant {
+    /// Returns the id of the session with this number.
+    #[must_use]
+    pub fn session(&self, number: u16) -> [u8; 14] {
+        let mut id = [0; 14];
+        let bytes = self.issued.to_le_bytes().into_iter().chain(self.random).chain(number.to_le_bytes());
+        id.iter_mut().zip(bytes).for_each(|(place, byte)| *place = byte);
+        id
+    }
+}
+
+/// Identity of a write. All its attempts have the same one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteId {
+    /// Id of the session ([`SessionGrant::session`]).
+    pub session: [u8; 14],
+    /// Higher than the numbers of all earlier writes of the session.
+    pub number: u64,
+}
+
+/// Condition that must hold just before a write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Condition {
+    /// A key has a version.
+    Key(Check),
+    /// A range has exactly this number of keys, and none with a higher revision. Keys of the system do not count. It
+    /// counts as two operations of a batch.
+    Range {
+        /// First key.
+        from: Bytes,
+        /// End, exclusive; `None`: to the last key. Both bounds together have at most [`KEY_BYTES_MAX`] bytes.
+        to: Option<Bytes>,
+        /// Highest revision; 0 if there is no key.
+        newest: Revision,
+        /// Number of keys, at most [`RANGE_KEYS_MAX`].
+        keys: u32,
+    },
+}
+
+/// Time to live of a put.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PutTtl {
+    /// The key does not expire.
+    Never,
+    /// The key expires after this number of milliseconds: see [`WriteOp::Put`].
+    Ms(u64),
+    /// The key expires when it would have without this put. The write must have a condition on the key.
+    Keep,
+}
+
+/// Change of one key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum KeyChange {
+    /// Sets a key.
+    Put {
+        /// The key.
+        key: Bytes,
+        /// Its new value.
+        #[serde(with = "crate::encoding")]
+        value: Bytes,
+        /// Its time to live.
+        ttl: PutTtl,
+    },
+    /// Deletes a key.
+    Delete {
+        /// The key.
+        key: Bytes,
+    },
+    /// Adds to a decimal number of 64 bits with a sign. A missing key counts as 0, and the time to live stays. Refuses the
+    /// write if the value is no such number, or the sum is none.
+    Add {
+        /// The key.
+        key: Bytes,
+        /// Number to add.
+        summand: i64,
+    },
+}
+
+/// An atomic write: if all conditions hold, all changes happen, in order; else none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AtomicWrite {
+    /// Conditions.
+    #[serde(deserialize_with = "crate::encoding::limited_list")]
+    pub conditions: Vec<Condition>,
+    /// Changes.
+    #[serde(deserialize_with = "crate::encoding::limited_list")]
+    pub changes: Vec<KeyChange>,
+}
+
+/// One attempt of a write that takes effect once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnceRequest {
+    /// Identity of the write.
+    pub id: WriteId,
+    /// True if an earlier attempt may have arrived.
+    pub is_repeated: bool,
+    /// The write, with at least one change.
+    pub write: AtomicWrite,
+    /// Random number of a transaction that was refused several times. The leader lets such transactions take turns.
+    pub turn: Option<u64>,
+}
+
+/// Answer to a [`OnceRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnceReply {
+    /// The write has taken effect, by this attempt or an earlier one.
+    Done {
+        /// Revision of the first change. Change `n`, counted from 0, has `revision + n`.
+        revision: Revision,
+        /// New value of each [`KeyChange::Add`], in order.
+        #[serde(deserialize_with = "crate::encoding::limited_list")]
+        sums: Vec<i64>,
+    },
+    /// The write is refused, and no attempt of it takes effect.
+    Refused {
+        /// Number of the condition that did not hold. The changes count after the conditions.
+        op: u32,
+        /// Current version of the key; `None`: the key does not exist, or the condition is on a range.
+        current: Option<Revision>,
+    },
+    /// This attempt had no effect: the session has expired. Nothing is known of other attempts. Has new session ids.
+    Dead(SessionGrant),
+    /// This attempt had no effect: the session has made a later write. Nothing is known of other attempts.
+    Overtaken,
+    /// This attempt had no effect: the cluster has no sessions yet, for this reason.
+    Off(String),
+}
+
+impl Condition {
+    /// Returns the key, or the first key of the range.
+    #[must_use]
+    pub fn key(&self) -> &Bytes {
+        match self {
+            Self::Key(check) => &check.key,
+            Self::Range { from, .. } => from,
+        }
+    }
+
+    /// Returns the condition that a key has this revision; `None`: that it does not exist.
+    #[must_use]
+    pub fn unchanged(key: Bytes, revision: Option<Revision>) -> Self {
+        Self::Key(Check { key, expect: revision.map_or(Expect::Absent, Expect::Revision) })
+    }
+
+    fn payload_bytes(&self) -> usize {
+        match self {
+            Self::Key(check) => check.key.len(),
+            Self::Range { from, to, .. } => from.len() + to.as_ref().map_or(0, Bytes::len),
+        }
+    }
+}
+
+impl KeyChange {
+    /// Returns the key.
+    #[must_use]
+    pub fn key(&self) -> &Bytes {
+        match self {
+            Self::Put { key, .. } | Self::Delete { key } | Self::Add { key, .. } => key,
+        }
+    }
+
+    /// Returns true unless this is a delete.
+    #[must_use]
+    pub fn stores_value(&self) -> bool {
+        !matches!(self, Self::Delete { .. })
+    }
+
+    /// Returns the bytes of key and value.
+    #[must_use]
+    pub fn payload_bytes(&self) -> u64 {
+        let value_bytes = if let Self::Put { value, .. } = self { value.len() } else { 0 };
+        (self.key().len() + value_bytes) as u64
+    }
+}
+
+impl AtomicWrite {
+    /// Number of conditions and changes, which `batch_ops_max` limits.
+    #[must_use]
+    pub fn ops_count(&self) -> u64 {
+        let ranges = self.conditions.iter().filter(|condition| matches!(condition, Condition::Range { .. }));
+        (self.conditions.len() + ranges.count() + self.changes.len()) as u64
+    }
+
+    /// Bytes of all keys and values, which `batch_bytes_max` limits.
+    #[must_use]
+    pub fn payload_bytes(&self) -> u64 {
+        let conditions = self.conditions.iter().map(|condition| condition.payload_bytes() as u64);
+        conditions.chain(self.changes.iter().map(KeyChange::payload_bytes)).sum()
+    }
+
+    /// Returns the write as nodes without sessions understand it; `None` if it has a range or an addition. Such nodes
+    /// cannot keep a time to live: they remove it.
+    #[must_use]
+    pub fn to_plain(&self) -> Option<WriteRequest> {
+        let check = |condition: &Condition| match condition {
+            Condition::Key(check) => Some(check.clone()),
+            Condition::Range { .. } => None,
+        };
+        let op = |change: &KeyChange| match change.clone() {
+            KeyChange::Put { key, value, ttl } => Some(WriteOp::Put { key, value, ttl_ms: ttl.ms() }),
+            KeyChange::Delete { key } => Some(WriteOp::Delete { key }),
+            KeyChange::Add { .. } => None,
+        };
+        let checks = self.conditions.iter().map(check).collect::<Option<_>>()?;
+        Some(WriteRequest { checks, ops: self.changes.iter().map(op).collect::<Option<_>>()? })
+    }
+}
+
+impl PutTtl {
+    /// Returns the milliseconds of a new time to live.
+    #[must_use]
+    pub fn ms(self) -> Option<u64> {
+        if let Self::Ms(ms) = self { Some(ms) } else { None }
+    }
+}
+
+impl From<WriteRequest> for AtomicWrite {
+    fn from(WriteRequest { checks, ops }: WriteRequest) -> Self {
+        let change = |op| match op {
+            WriteOp::Put { key, value, ttl_ms } => {
+                KeyChange::Put { key, value, ttl: ttl_ms.map_or(PutTtl::Never, PutTtl::Ms) }
+            }
+            WriteOp::Delete { key } => KeyChange::Delete { key },
+        };
+        let conditions = checks.into_iter().map(Condition::Key).collect();
+        Self { conditions, changes: ops.into_iter().map(change).collect() }
+    }
+}
+
+impl Limits {
+    /// Checks a write.
+    ///
+    /// # Errors
+    /// [`KvError::TooLarge`] for the first limit that it exceeds; [`KvError::Invalid`] for too many keys in a range.
+    pub fn check_atomic_write(&self, write: &AtomicWrite) -> Result<(), KvError> {
+        check_max(Limit::BatchOps, self.batch_ops_max, write.ops_count())?;
+        for condition in &write.conditions {
+            check_max(Limit::Key, KEY_BYTES_MAX, condition.payload_bytes() as u64)?;
+            if matches!(condition, Condition::Range { keys, .. } if *keys > RANGE_KEYS_MAX) {
+                return Err(KvError::Invalid(format!(
+                    "a range in a transaction may have at most {RANGE_KEYS_MAX} keys: give the scan a limit"
+                )));
+            }
+        }
+        for change in &write.changes {
+            match change {
+                KeyChange::Put { key, value, ttl } => self.check_put(key, value, ttl.ms())?,
+                KeyChange::Delete { key } => self.check_stored_key(key)?,
+                KeyChange::Add { key, .. } => self.check_key(key)?,
+            }
+        }
+        self.check_batch_bytes(write.payload_bytes(), write.changes.iter().any(KeyChange::stores_value))
+    }
+}

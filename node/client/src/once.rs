@@ -1,0 +1,257 @@
+//! Sends a write until it gets an answer. All attempts have the same session and number, so it takes effect once.
+//!
+//! | answer to an attempt | next step |
+//! |---|---|
+//! | done, refused | this is the result |
+//! | none, or "outcome unknown" | repeat it. This attempt stays *open*: it may still take effect |
+//! | the session is dead | without an open attempt, repeat it in a new session; else [`Error::Unknown`] |
+//! | the node has no sessions | without an open attempt, send it without a session; else [`Error::Unknown`] |
+//! | an error that ends the call | with an open attempt, ask for its answer first |
+
+use std::sync::Arc;
+
+use kv_api::{
+    KvError,
+    kv::{KvRequest, KvResponse, Revision, WriteReply, WriteRequest},
+    limits::BATCH_OPS_MAX,
+    once::{AtomicWrite, OnceReply, OnceRequest, WriteId},
+};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    Error,
+    connection::{KvRpc, NodeConnection},
+    endpoints::{Endpoint, Route, Size},
+    error::{AttemptFailure, mismatch},
+    retry::Repeat,
+    sessions::SessionLease,
+    shared::ClientInner,
+};
+
+/// Reason why a node has issued no sessions.
+const OLD_NODE: &str = "a node runs an older version of kvnode";
+
+/// Result of a write.
+#[derive(Clone, Debug)]
+pub(crate) struct Answered {
+    pub(crate) reply: WriteReply,
+    /// New value of each addition, in order.
+    pub(crate) sums: Vec<i64>,
+    /// True if the write had a session. Only then can transactions take turns.
+    pub(crate) had_session: bool,
+}
+
+impl Answered {
+    pub(crate) fn done(revision: Revision) -> Self {
+        Self::plain(WriteReply::Done { revision })
+    }
+
+    fn plain(reply: WriteReply) -> Self {
+        Self { reply, sums: Vec::new(), had_session: false }
+    }
+}
+
+/// End of the attempts with a session.
+enum Ending {
+    Answered(Answered),
+    /// No further attempt can have this session, for this reason.
+    NoSession(String),
+}
+
+/// A write and its attempts. Several may run at a time.
+struct OnceCall<'a> {
+    client: &'a ClientInner,
+    write: &'a AtomicWrite,
+    turn: Option<u64>,
+    size: Size,
+    until: Instant,
+    state: Mutex<Attempts>,
+}
+
+#[derive(Default)]
+struct Attempts {
+    /// Invariant: it does not change while an attempt is open.
+    session: Option<SessionLease>,
+    /// Number of attempts that were sent, and may take effect.
+    open: u32,
+}
+
+impl ClientInner {
+    /// Makes a write. `turn`: see [`OnceRequest::turn`].
+    pub(crate) async fn write(
+        &self,
+        write: &AtomicWrite,
+        turn: Option<u64>,
+        until: Instant,
+    ) -> Result<Answered, Error> {
+        let size = Size::of(write.payload_bytes());
+        let call = OnceCall { client: self, write, turn, size, until, state: Mutex::default() };
+        // The session is an operation of the log entry, too.
+        let ending = if write.ops_count() < u64::from(BATCH_OPS_MAX) {
+            self.run(&Route::Leader, Repeat::WriteAgain, until, |endpoint| call.attempt(endpoint)).await?
+        } else {
+            Ending::NoSession(format!("the batch has more than {} operations", BATCH_OPS_MAX - 1))
+        };
+        let answered = match ending {
+            Ending::Answered(answered) => answered,
+            Ending::NoSession(why) => {
+                let is_open = call.state.into_inner().open > 0;
+                // In a box, because it is rare, and would double the size of this future.
+                Answered::plain(Box::pin(self.write_plain(write, is_open, &why, until)).await?)
+            }
+        };
+        self.record_write();
+        Ok(answered)
+    }
+
+    /// Makes a write without a session. `is_open`: an attempt with a session may have taken effect.
+    async fn write_plain(
+        &self,
+        write: &AtomicWrite,
+        is_open: bool,
+        why: &str,
+        until: Instant,
+    ) -> Result<WriteReply, Error> {
+        let may_repeat = |request: &WriteRequest| self.retry_unknown_writes && !request.is_conditional();
+        let request = match write.to_plain() {
+            Some(request) if !is_open || may_repeat(&request) => request,
+            _ if is_open => return Err(Error::Unknown(format!("the write got no answer, and {why}"))),
+            _ => {
+                return Err(Error::Failed(format!(
+                    "additions and scans in transactions need a session, but {why}"
+                )));
+            }
+        };
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = self.connect(&endpoint, Size::of(request.payload_bytes()), until).await?;
+            connection.limits.check_write(&request)?;
+            match connection.call(KvRequest::Write { request: request.clone() }, until).await? {
+                KvResponse::Write(reply) => Ok(reply?),
+                _ => Err(mismatch(&connection.endpoint)),
+            }
+        };
+        let repeat = if may_repeat(&request) { Repeat::WriteAgain } else { Repeat::WriteOnce };
+        let written = self.run(&Route::Leader, repeat, until, attempt).await;
+        written.map_err(|error| if is_open { error.after_unknown() } else { error })
+    }
+
+    /// Compares the conditions of a write without changes with the newest state.
+    pub(crate) async fn verify(&self, write: &AtomicWrite, until: Instant) -> Result<Answered, Error> {
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = self.connect(&endpoint, Size::of(write.payload_bytes()), until).await?;
+            connection.limits.check_atomic_write(write)?;
+            if connection.sessions.is_none() {
+                let why = format!("conditions without changes cannot be verified: {OLD_NODE}");
+                return Err(AttemptFailure::Final(Error::Failed(why)));
+            }
+            match connection.call(KvRequest::Verify { write: write.clone() }, until).await? {
+                KvResponse::Verify(reply) => Ok(reply?),
+                _ => Err(mismatch(&connection.endpoint)),
+            }
+        };
+        self.run(&Route::Leader, Repeat::Read, until, attempt).await.map(Answered::plain)
+    }
+}
+
+impl OnceCall<'_> {
+    async fn attempt(&self, endpoint: Arc<Endpoint>) -> Result<Ending, AttemptFailure> {
+        let connection = self.client.connect(&endpoint, self.size, self.until).await?;
+        connection.limits.check_atomic_write(self.write)?;
+        let Some(pool) = &connection.sessions else { return Ok(Ending::NoSession(OLD_NODE.into())) };
+        if self.state.lock().session.is_none() {
+            if let Some(why) = pool.why_off() {
+                return Ok(Ending::NoSession(why));
+            }
+            let taken = timeout_at(self.until, pool.take(self.client.numbers_by_clock)).await;
+            let lease = taken.ok().flatten().ok_or(AttemptFailure::Late { sent: false })?;
+            self.state.lock().session.get_or_insert(lease);
+        }
+        let done = |reply, sums| Ok(Ending::Answered(Answered { reply, sums, had_session: true }));
+        match self.ask(&connection).await? {
+            OnceReply::Done { revision, sums } => done(WriteReply::Done { revision }, sums),
+            OnceReply::Refused { op, current } => {
+                done(WriteReply::Refused { check: op, current }, Vec::new())
+            }
+            OnceReply::Off(why) => {
+                pool.switch_off(why.clone());
+                Ok(Ending::NoSession(why))
+            }
+            OnceReply::Overtaken => {
+                Err(AttemptFailure::Final(Error::Unknown("a copy of this client uses its session".into())))
+            }
+            OnceReply::Dead(grant) => {
+                pool.renew(grant);
+                let mut state = self.state.lock();
+                if state.open > 0 {
+                    return Ok(Ending::NoSession("its session has expired".into()));
+                }
+                state.session.take().into_iter().for_each(SessionLease::discard);
+                Err(expired())
+            }
+        }
+    }
+
+    /// Returns the answer to an earlier attempt, or makes another one.
+    async fn ask(&self, connection: &NodeConnection<KvRpc>) -> Result<OnceReply, AttemptFailure> {
+        // A long value should not be sent in vain.
+        if self.size == Size::Bulk
+            && let Some(id) = self.id_if(|open, session| open > 0 || session.is_stale)
+            && let Some(reply) = self.find(connection, id).await?
+        {
+            return Ok(reply);
+        }
+        let sent = self.send(connection).await;
+        if matches!(&sent, Err(failure) if failure.may_concern_one_call())
+            && let Some(id) = self.id_if(|open, _| open > 0)
+            && let Ok(Some(reply)) = self.find(connection, id).await
+        {
+            return Ok(reply);
+        }
+        sent
+    }
+
+    /// Returns the id of the write if `holds` for the number of open attempts and the session.
+    fn id_if(&self, holds: impl Fn(u32, &SessionLease) -> bool) -> Option<WriteId> {
+        let state = self.state.lock();
+        state.session.as_ref().filter(|session| holds(state.open, session)).map(|session| session.id)
+    }
+
+    async fn find(
+        &self,
+        connection: &NodeConnection<KvRpc>,
+        id: WriteId,
+    ) -> Result<Option<OnceReply>, AttemptFailure> {
+        match connection.call(KvRequest::FindWrite { id }, self.until).await? {
+            KvResponse::FindWrite(reply) => Ok(reply?),
+            _ => Err(mismatch(&connection.endpoint)),
+        }
+    }
+
+    async fn send(&self, connection: &NodeConnection<KvRpc>) -> Result<OnceReply, AttemptFailure> {
+        let request = {
+            let mut state = self.state.lock();
+            let id = state.session.as_ref().ok_or_else(expired)?.id;
+            state.open += 1;
+            OnceRequest { id, is_repeated: state.open > 1, write: self.write.clone(), turn: self.turn }
+        };
+        let answer = match connection.call(KvRequest::WriteOnce { request }, self.until).await {
+            Ok(KvResponse::WriteOnce(reply)) => reply.map_err(AttemptFailure::from),
+            Ok(_) => Err(mismatch(&connection.endpoint)),
+            Err(failure) => Err(failure),
+        };
+        let stays_open = matches!(
+            answer,
+            Err(AttemptFailure::Lost(_)
+                | AttemptFailure::Late { sent: true }
+                | AttemptFailure::Unreadable { .. }
+                | AttemptFailure::Answered(KvError::Unknown(_)))
+        );
+        self.state.lock().open -= u32::from(!stays_open);
+        answer
+    }
+}
+
+fn expired() -> AttemptFailure {
+    AttemptFailure::Again("the session of the write has expired")
+}

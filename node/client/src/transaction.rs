@@ -1,0 +1,282 @@
+//! Transactions: reads become conditions of one write. If it is refused, the transaction runs again.
+
+use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use kv_api::{
+    kv::{Item, Revision, WriteReply},
+    limits::RANGE_KEYS_MAX,
+    once::{AtomicWrite, Condition, KeyChange},
+};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use crate::{Client, Error, IntoBytes, Scan, Ttl, Value, writes::put};
+
+/// Number of refusals after which a transaction asks for its turn.
+const REFUSALS_BEFORE_TURN: u32 = 2;
+/// Limit of the pause after the first refusal. It doubles with each further one.
+const PAUSE_BASE: Duration = Duration::from_millis(1);
+/// Number of times that the limit doubles.
+const DOUBLINGS_MAX: u32 = 6;
+/// Start of the keys of the system, which conditions on ranges do not count.
+const RESERVED_PREFIX: &[u8] = b"\0kv/";
+
+/// Refusals of a call that reads, and then writes on condition of what it has read.
+pub(crate) struct Conflicts<'a> {
+    client: &'a Client,
+    refusals: u32,
+    turn: Option<u64>,
+}
+
+impl<'a> Conflicts<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        Self { client, refusals: 0, turn: None }
+    }
+
+    /// Makes a write. If it is refused, returns `None` when it is time to read again.
+    pub(crate) async fn submit(&mut self, write: &AtomicWrite) -> Result<Option<Revision>, Error> {
+        let answered = self.client.submit(write, self.turn).await?;
+        if let WriteReply::Done { revision } = answered.reply {
+            return Ok(Some(revision));
+        }
+        let jitter = &self.client.inner.jitter;
+        // With a turn, the leader does the waiting.
+        if self.turn.is_none() || !answered.had_session {
+            let micros_max = (PAUSE_BASE.as_micros() as u64) << self.refusals.min(DOUBLINGS_MAX);
+            sleep(Duration::from_micros(jitter.next() % micros_max)).await;
+        }
+        self.refusals = self.refusals.saturating_add(1);
+        if self.refusals == REFUSALS_BEFORE_TURN {
+            self.turn = Some(jitter.next());
+        }
+        Ok(None)
+    }
+}
+
+impl Client {
+    /// Runs `body`, and then makes its writes, all or none, if nothing that it has read has changed. Otherwise runs it
+    /// again. Transactions that conflict take turns.
+    ///
+    /// ```no_run
+    /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
+    /// let was_moved = client
+    ///     .transaction(async |t| {
+    ///         let Some(draft) = t.get("drafts/7").await? else { return Ok(false) };
+    ///         t.put("articles/7", draft.bytes);
+    ///         t.delete("drafts/7");
+    ///         Ok(true)
+    ///     })
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    /// One run can see keys of different times. Its result or error is then discarded. So `body` must have no other
+    /// effects, and must neither panic nor loop if values contradict each other.
+    ///
+    /// # Errors
+    /// The error of `body`; nothing is written then. [`Error::Deadline`] if conflicts go on after the deadline of the
+    /// client. Otherwise see [`Client::commit`].
+    pub async fn transaction<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        mut body: impl FnMut(Transaction) -> F,
+    ) -> Result<T, Error> {
+        let (mut conflicts, until) = (Conflicts::new(self), self.until());
+        loop {
+            let transaction = Transaction { client: self.linearizable(), log: Arc::default() };
+            let result = body(transaction.clone()).await;
+            match &result {
+                // A verification would only wait as long again.
+                Err(error) if error.is_unreachable() || matches!(error, Error::Deadline { .. }) => {
+                    return result;
+                }
+                Err(_) => transaction.discard(),
+                Ok(_) => {}
+            }
+            let write = transaction.finish().await?;
+            // One read cannot contradict itself.
+            let needs_nothing = write.changes.is_empty() && write.conditions.len() <= 1;
+            if needs_nothing || conflicts.submit(&write).await?.is_some() {
+                return result;
+            }
+            // A slow body gets its turn even after the deadline.
+            if Instant::now() >= until && conflicts.refusals > REFUSALS_BEFORE_TURN + 1 {
+                let last = format!(
+                    "other writes have changed what the transaction read, {} times",
+                    conflicts.refusals
+                );
+                return Err(Error::Deadline { may_have_happened: false, last });
+            }
+        }
+    }
+}
+
+/// One run of a [`Client::transaction`]. Clones share it. Reads see its own writes, with the revision 0 and no expiry.
+#[derive(Clone)]
+pub struct Transaction {
+    client: Client,
+    log: Arc<Mutex<Accesses>>,
+}
+
+/// Reads and writes of a transaction.
+#[derive(Default)]
+struct Accesses {
+    reads: BTreeMap<Bytes, Option<Value>>,
+    ranges: Vec<Condition>,
+    /// New value and time to live of each key; `None`: deleted.
+    writes: BTreeMap<Bytes, Option<(Bytes, Ttl)>>,
+}
+
+impl Transaction {
+    /// Reads a value. A second read of the key returns the same.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
+        let key = Bytes::copy_from_slice(key.as_ref());
+        let written = self.log.lock().writes.get(&key).cloned();
+        let Some(written) = written else { return self.read(key).await };
+        Ok(written.map(|(bytes, _)| Value {
+            value_bytes: bytes.len() as u64,
+            bytes,
+            revision: 0,
+            expires_at: None,
+        }))
+    }
+
+    async fn read(&self, key: Bytes) -> Result<Option<Value>, Error> {
+        if let Some(known) = self.log.lock().reads.get(&key) {
+            return Ok(known.clone());
+        }
+        let found = self.client.get(key.clone()).await?;
+        Ok(self.log.lock().reads.entry(key).or_insert(found).clone())
+    }
+
+    /// Reads up to 1,000 keys in order. The transaction runs again if a key in the part that was read is added, changed
+    /// or deleted.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), or if it is of a past
+    /// revision. Otherwise see [`Client::scan`].
+    pub async fn scan(&self, mut scan: Scan) -> Result<Vec<Item>, Error> {
+        if scan.is_past() {
+            return Err(Error::Invalid("a transaction cannot read a past revision".into()));
+        }
+        let limit = scan.limit.unwrap_or(u64::MAX);
+        if limit == 0 {
+            return Ok(Vec::new());
+        }
+        let deletes = self.log.lock().writes_in(&scan).filter(|(_, written)| written.is_none()).count();
+        let wanted = limit.saturating_add(deletes as u64).min(u64::from(RANGE_KEYS_MAX) + 1);
+        let mut stored: Vec<Item> = self.client.scan(scan.clone().limit(wanted)).try_collect().await?;
+        if stored.len() as u64 > u64::from(RANGE_KEYS_MAX) {
+            let why =
+                format!("a scan in a transaction may read at most {RANGE_KEYS_MAX} keys: give it a limit");
+            return Err(Error::Invalid(why));
+        }
+        // Keys beyond the limit do not matter.
+        match stored.last().filter(|_| stored.len() as u64 == wanted) {
+            Some(last) if scan.is_reverse => scan.from = last.key.clone(),
+            Some(last) => scan.to = Some([&*last.key, b"\0"].concat().into()),
+            None => {}
+        }
+        stored.retain(|item| !item.key.starts_with(RESERVED_PREFIX));
+        let (newest, keys) =
+            (stored.iter().map(|item| item.revision).max().unwrap_or(0), stored.len() as u32);
+        let mut log = self.log.lock();
+        log.ranges.push(Condition::Range { from: scan.from.clone(), to: scan.to.clone(), newest, keys });
+        let mut items: BTreeMap<Bytes, Item> =
+            stored.into_iter().map(|item| (item.key.clone(), item)).collect();
+        for (key, written) in log.writes_in(&scan) {
+            match written {
+                Some((value, _)) => items.insert(key.clone(), written_item(key, value, &scan)),
+                None => items.remove(key),
+            };
+        }
+        let mut items: Vec<Item> = items.into_values().collect();
+        if scan.is_reverse {
+            items.reverse();
+        }
+        items.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+        Ok(items)
+    }
+
+    /// Sets a key, without a time to live.
+    pub fn put<V>(&self, key: impl AsRef<[u8]>, value: impl IntoBytes<V>) {
+        self.put_with_ttl(key, value, Ttl::Never);
+    }
+
+    /// Sets a key with a time to live: a [`Duration`], or [`Ttl::Keep`].
+    pub fn put_with_ttl<V>(&self, key: impl AsRef<[u8]>, value: impl IntoBytes<V>, ttl: impl Into<Ttl>) {
+        let (key, writes) = (Bytes::copy_from_slice(key.as_ref()), &mut self.log.lock().writes);
+        let ttl = match (ttl.into(), writes.get(&key)) {
+            (Ttl::Keep, Some(earlier)) => earlier.as_ref().map_or(Ttl::Never, |(_, ttl)| *ttl),
+            (ttl, _) => ttl,
+        };
+        writes.insert(key, Some((value.into_bytes(), ttl)));
+    }
+
+    /// Deletes a key.
+    pub fn delete(&self, key: impl AsRef<[u8]>) {
+        self.log.lock().writes.insert(Bytes::copy_from_slice(key.as_ref()), None);
+    }
+
+    /// Forgets the writes so far.
+    pub fn discard(&self) {
+        self.log.lock().writes.clear();
+    }
+
+    /// Returns the write of the transaction.
+    async fn finish(&self) -> Result<AtomicWrite, Error> {
+        let writes = std::mem::take(&mut self.log.lock().writes);
+        let mut changes = Vec::with_capacity(writes.len());
+        for (key, written) in writes {
+            // The leader takes the time to live from the revision in the condition.
+            if matches!(written, Some((_, Ttl::Keep))) {
+                self.read(key.clone()).await?;
+            }
+            changes.push(match written {
+                Some((value, ttl)) => put(key, value, ttl),
+                None => KeyChange::Delete { key },
+            });
+        }
+        let Accesses { reads, ranges, .. } = std::mem::take(&mut *self.log.lock());
+        let unchanged = |(key, found): (Bytes, Option<Value>)| {
+            Condition::unchanged(key, found.map(|found| found.revision))
+        };
+        Ok(AtomicWrite {
+            conditions: ranges.into_iter().chain(reads.into_iter().map(unchanged)).collect(),
+            changes,
+        })
+    }
+}
+
+impl Accesses {
+    fn writes_in<'a>(
+        &'a self,
+        scan: &'a Scan,
+    ) -> impl Iterator<Item = (&'a Bytes, &'a Option<(Bytes, Ttl)>)> {
+        let from_start = self.writes.range::<Bytes, _>((Bound::Included(&scan.from), Bound::Unbounded));
+        from_start.take_while(|(key, _)| scan.to.as_ref().is_none_or(|to| *key < to))
+    }
+}
+
+/// Returns a key that the transaction has written, as the scan would return it.
+fn written_item(key: &Bytes, value: &Bytes, scan: &Scan) -> Item {
+    let value_bytes = value.len() as u64;
+    let shown = value.slice(..scan.value_bytes_max.map_or(value_bytes, |max| max.min(value_bytes)) as usize);
+    Item {
+        key: key.clone(),
+        revision: 0,
+        value_bytes,
+        value: (!scan.keys_only).then_some(shown),
+        expires_at: None,
+    }
+}
+
+impl std::fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Transaction").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,154 @@
+//! Writes with sessions: what the client does after each answer.
+
+use futures::future::join_all;
+use kv_api::{
+    KvError,
+    once::{OnceReply, SessionGrant, WriteId},
+};
+use kv_client::{Batch, Error};
+
+use crate::fake::{Fake, Node};
+
+type Reply = Result<Option<OnceReply>, KvError>;
+
+const GRANT: SessionGrant = SessionGrant { issued: 7, random: [1; 8] };
+const NEW_GRANT: SessionGrant = SessionGrant { issued: 9_000, random: [2; 8] };
+
+fn lost() -> Reply {
+    Err(KvError::Unknown("the leader changed".into()))
+}
+
+fn done(revision: u64) -> Reply {
+    Ok(Some(OnceReply::Done { revision, sums: vec![] }))
+}
+
+async fn node(replies: impl IntoIterator<Item = Reply>) -> Node {
+    let fake = Fake::default();
+    *fake.0.grant.lock().unwrap() = Some(GRANT);
+    fake.0.once_replies.lock().unwrap().extend(replies);
+    Node::start(fake).await
+}
+
+/// Returns the id of each attempt, and whether it says that it is repeated.
+fn attempts(node: &Node) -> Vec<(WriteId, bool)> {
+    node.fake
+        .0
+        .once_requests
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|request| (request.id, request.is_repeated))
+        .collect()
+}
+
+fn id(grant: SessionGrant, number: u64) -> WriteId {
+    WriteId { session: grant.session(0), number }
+}
+
+#[tokio::test]
+async fn write_without_an_answer_is_repeated_with_the_same_number() {
+    let node = node([Err(KvError::Unavailable("starting".into())), lost(), done(5)]).await;
+    let client = node.client();
+    assert_eq!(client.put("k", "v").await, Ok(5));
+    client.put("k", "w").await.unwrap();
+    let (first, second) = (id(GRANT, 1), id(GRANT, 2));
+    assert_eq!(attempts(&node), [(first, false), (first, false), (first, true), (second, false)]);
+}
+
+/// Catches: a write that takes a new session although its first attempt may have taken effect.
+#[tokio::test]
+async fn dead_session_is_replaced_only_if_no_attempt_is_open() {
+    let dead = || Ok(Some(OnceReply::Dead(NEW_GRANT)));
+    let node = node([dead(), done(5), lost(), dead()]).await;
+    let client = node.client();
+    assert_eq!(client.put("k", "v").await, Ok(5));
+    let error = client.put("k", "w").await.unwrap_err();
+    assert!(matches!(&error, Error::Unknown(why) if why.contains("session has expired")), "{error}");
+    let ids: Vec<_> = attempts(&node).into_iter().map(|(id, _)| id).collect();
+    assert_eq!(ids, [id(GRANT, 1), id(NEW_GRANT, 1), id(NEW_GRANT, 2), id(NEW_GRANT, 2)]);
+}
+
+/// Catches: a write that is sent with and without a session, and takes effect twice.
+#[tokio::test]
+async fn write_goes_without_a_session_only_if_no_attempt_is_open() {
+    let off = || Ok(Some(OnceReply::Off("node 3 is old".into())));
+    let node = node([lost(), off()]).await;
+    assert!(matches!(node.client().put("k", "v").await, Err(Error::Unknown(_))));
+    assert_eq!(node.fake.count("write"), 0);
+    node.fake.0.once_replies.lock().unwrap().extend([off(), off()]);
+    node.client().put("k", "v").await.unwrap();
+    assert_eq!(node.fake.count("write"), 1);
+    let error = node.client().add("k", 1).await.unwrap_err();
+    assert!(matches!(&error, Error::Failed(why) if why.contains("node 3 is old")), "{error}");
+}
+
+#[tokio::test]
+async fn overtaken_write_has_an_unknown_outcome() {
+    let node = node([Ok(Some(OnceReply::Overtaken))]).await;
+    assert!(node.client().put("k", "v").await.unwrap_err().may_have_happened());
+}
+
+/// Catches: "nothing happened" for a write whose first attempt took effect; "not known" taken for "will not happen".
+#[tokio::test]
+async fn error_after_a_lost_answer_asks_for_that_answer() {
+    let full = || Err(KvError::Failed("the disk is full".into()));
+    let node = node([lost(), full(), done(5), lost(), full(), Ok(None)]).await;
+    let client = node.client();
+    assert_eq!(client.put("k", "v").await, Ok(5));
+    assert!(matches!(client.put("k", "w").await, Err(Error::Unknown(why)) if why.contains("disk is full")));
+}
+
+#[tokio::test]
+async fn long_value_is_not_sent_again_if_it_has_arrived() {
+    let node = node([lost(), done(5), lost(), Ok(None), done(6)]).await;
+    let client = node.client();
+    assert_eq!(client.put("k", vec![0; 64 << 10]).await, Ok(5));
+    assert_eq!((node.fake.count("once"), node.fake.count("find")), (1, 1));
+    assert_eq!(client.put("k", vec![0; 64 << 10]).await, Ok(6));
+    assert_eq!((node.fake.count("once"), node.fake.count("find")), (3, 2));
+}
+
+/// Catches: a common batch that is split after an attempt without an answer, so that its writes take effect twice.
+#[tokio::test]
+async fn common_batch_is_repeated_as_a_whole_and_split_only_without_effect() {
+    let invalid = || Err(KvError::Invalid("one key".into()));
+    let node = node([]).await;
+    let client = node.client();
+    let write = async |replies: Vec<Reply>| {
+        node.fake.0.once_requests.lock().unwrap().clear();
+        node.fake.0.once_replies.lock().unwrap().extend(replies);
+        let results = join_all(["a", "b", "c"].map(|key| client.put(key, "v"))).await;
+        let requests = node.fake.0.once_requests.lock().unwrap();
+        (results, requests.iter().map(|request| request.write.changes.len()).collect::<Vec<_>>())
+    };
+    // From here on, the client expects calls at the same time.
+    write(vec![]).await;
+    assert_eq!(write(vec![lost(), done(5)]).await, (vec![Ok(5), Ok(6), Ok(7)], vec![3, 3]));
+    assert_eq!(write(vec![invalid()]).await, (vec![Ok(100); 3], vec![3, 1, 1, 1]));
+    let (results, sizes) = write(vec![lost(), invalid()]).await;
+    assert!(results.iter().all(|result| matches!(result, Err(Error::Unknown(_)))), "{results:?}");
+    assert_eq!(sizes, [3, 3]);
+}
+
+#[tokio::test]
+async fn longest_batch_has_no_place_for_a_session() {
+    let node = node([]).await;
+    let batch = |ops: u32| (0..ops).fold(Batch::new(), |batch, key| batch.delete(key.to_be_bytes()));
+    node.client().commit(batch(65_534)).await.unwrap();
+    node.client().commit(batch(65_535)).await.unwrap();
+    assert_eq!(node.client().commit(Batch::new()).await, Ok(0));
+    assert_eq!((node.fake.count("once"), node.fake.count("write")), (1, 1));
+}
+
+/// Catches: a session that stays in use after its caller has left; a number that is used twice.
+#[tokio::test]
+async fn cancelled_write_frees_its_session() {
+    let node = node([]).await;
+    let client = node.client();
+    tokio::select! {
+        _ = client.put("wait", "v") => panic!("the gate is closed"),
+        () = node.fake.0.arrived.notified() => {}
+    }
+    client.put("k", "v").await.unwrap();
+    assert_eq!(attempts(&node), [(id(GRANT, 2), false)]);
+}

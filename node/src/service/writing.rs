@@ -1,0 +1,378 @@
+//! The way of a write on the leader, from its request to its log entry.
+//!
+//! ```text
+//! check_write   limits and keys
+//! find_write    with a session: answer at once if an earlier attempt was applied
+//! turns         wait while another transaction has reserved a key
+//! read_ahead    read what the entry will need; copy the times to live that are kept
+//! admit         disk space and throttling
+//! to_ops        compress the values; then Raft replicates and applies the entry
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_api::kv::{Check, Expect, WriteReply};
+use kv_api::limits::BATCH_OPS_MAX;
+use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl, WriteId};
+use kv_api::transport::run_to_end;
+use kv_api::{KvError, Limit, Limits};
+use kv_lsm::key::check_not_reserved;
+use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome};
+use kv_vlog::{Compression, Expiry, LogTime, Op, OpValue, RangeCheck, StoredValue};
+
+use super::shared::{Shared, check_keys};
+use crate::raft::features::SESSIONS;
+
+/// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
+/// use a separate thread.
+const RUNTIME_THREAD_BYTES_MAX: u64 = 256 << 10;
+
+pub(super) fn check_write(limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
+    if write.changes.is_empty() {
+        return Err(KvError::Invalid("a write must hold at least one put or delete".into()));
+    }
+    check_conditions(limits, write)?;
+    check_keys(write.changes.iter().map(KeyChange::key))?;
+    // Deletes may name any reserved key: earlier versions allowed users to write them.
+    for change in write.changes.iter().filter(|change| change.stores_value()) {
+        check_not_reserved(change.key()).map_err(|error| KvError::Invalid(error.to_string()))?;
+    }
+    Ok(())
+}
+
+fn check_conditions(limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
+    limits.check_atomic_write(write)?;
+    check_keys(key_checks(write).map(|check| &check.key))
+}
+
+fn key_checks(write: &AtomicWrite) -> impl Iterator<Item = &Check> {
+    write.conditions.iter().filter_map(|condition| match condition {
+        Condition::Key(check) => Some(check),
+        _ => None,
+    })
+}
+
+/// Replicates a write without a session, whose keys and sizes were checked.
+pub(super) async fn write(shared: Arc<Shared>, write: impl Into<AtomicWrite>) -> Result<WriteReply, KvError> {
+    let session = None;
+    write_reply(propose(shared, write.into(), session).await?.outcome())
+}
+
+fn write_reply(outcome: WriteOutcome) -> Result<WriteReply, KvError> {
+    match outcome {
+        WriteOutcome::Done { revision } => Ok(WriteReply::Done { revision }),
+        WriteOutcome::Refused { check, current } => Ok(WriteReply::Refused { check, current }),
+        WriteOutcome::Nothing => Err(applied_before()),
+    }
+}
+
+/// Replicates a write, unless an earlier attempt of it was applied.
+pub(super) async fn write_once(shared: Arc<Shared>, request: OnceRequest) -> Result<OnceReply, KvError> {
+    let OnceRequest { id, is_repeated, write, turn } = request;
+    check_write(&shared.limits, &write)?;
+    // The session is an operation of the entry, too.
+    if write.ops_count() >= u64::from(BATCH_OPS_MAX) {
+        let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
+        return Err(KvError::TooLarge { limit: Limit::BatchOps, max, actual });
+    }
+    if let Err(why) = shared.raft.switch_sessions_on().await? {
+        return Ok(OnceReply::Off(why));
+    }
+    // Before the checks of disk space: a write that has happened must not be refused.
+    if let Some(effect) = shared.raft.find_write(&id).filter(|_| shared.raft.is_leader()) {
+        return once_reply(&shared, effect);
+    }
+    let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
+    let reservation = shared.turns.wait(turn, &keys).await;
+    let session = Op::Session { id: Bytes::copy_from_slice(&id.session), number: id.number, is_repeated };
+    let reply = once_reply(&shared, propose(shared.clone(), write, Some(session)).await?)?;
+    if let (Some(turn), OnceReply::Refused { op, .. }) = (turn, &reply)
+        && let Some(key) = keys.get(*op as usize)
+    {
+        shared.turns.reserve(turn, key, reservation);
+    }
+    Ok(reply)
+}
+
+/// Returns the answer to an earlier attempt of a write, once all entries in the log are applied.
+pub(super) async fn find_write(shared: &Shared, id: &WriteId) -> Result<Option<OnceReply>, KvError> {
+    shared.raft.apply_log().await?;
+    shared.raft.find_write(id).map(|effect| once_reply(shared, effect)).transpose()
+}
+
+/// Compares the conditions of a write with the newest state.
+pub(super) async fn verify(shared: &Arc<Shared>, write: AtomicWrite) -> Result<WriteReply, KvError> {
+    if !write.changes.is_empty() {
+        return Err(KvError::Invalid("a verification must hold only conditions".into()));
+    }
+    check_conditions(&shared.limits, &write)?;
+    let checks = to_checks(&write.conditions)?;
+    shared.raft.read_barrier().await?;
+    Ok(match read_healing(shared, move |store| store.evaluate(&checks)).await? {
+        (_, WriteOutcome::Refused { check, current }) => WriteReply::Refused { check, current },
+        (revision, _) => WriteReply::Done { revision },
+    })
+}
+
+fn once_reply(shared: &Shared, effect: EntryEffect) -> Result<OnceReply, KvError> {
+    let Evaluation { outcome, sums } = match effect {
+        EntryEffect::New(evaluation) | EntryEffect::Repeated(evaluation) => evaluation,
+        EntryEffect::Overtaken => return Ok(OnceReply::Overtaken),
+        EntryEffect::Dead => return Ok(OnceReply::Dead(shared.raft.grant_sessions())),
+    };
+    match outcome {
+        WriteOutcome::Done { revision } => {
+            Ok(OnceReply::Done { revision, sums: sums.iter().map(|sum| sum.value).collect() })
+        }
+        WriteOutcome::Refused { check, current } => Ok(OnceReply::Refused { op: check, current }),
+        WriteOutcome::Nothing => Err(applied_before()),
+    }
+}
+
+/// Returns the error for an entry that the store had applied before. It returns the outcome of each entry only once.
+fn applied_before() -> KvError {
+    KvError::Unknown("the write was applied before its answer".into())
+}
+
+/// Appends the entry of a write, and waits until it is applied.
+async fn propose(
+    shared: Arc<Shared>,
+    mut write: AtomicWrite,
+    session: Option<Op>,
+) -> Result<EntryEffect, KvError> {
+    let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
+    let keeps_ttl =
+        write.changes.iter().any(|change| matches!(change, KeyChange::Put { ttl: PutTtl::Keep, .. }));
+    if has_sums || keeps_ttl {
+        // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
+        shared.raft.log_time().await?;
+    }
+    let mut kept = BTreeMap::new();
+    // Otherwise the write fails below, and names the leader.
+    if has_sums || keeps_ttl || shared.raft.is_leader() {
+        if has_sums || keeps_ttl || !write.conditions.is_empty() {
+            kept = read_ahead(&shared, &mut write).await?;
+        }
+        admit(&shared, &write).await?;
+    }
+    // Run to the end even if the caller stops waiting: a write must not be abandoned halfway.
+    run_to_end(async move {
+        let compression = shared.store.options().compression;
+        let has_ttl =
+            write.changes.iter().any(|change| matches!(change, KeyChange::Put { ttl: PutTtl::Ms(_), .. }));
+        let expiries = Expiries { now: if has_ttl { shared.raft.log_time().await? } else { 0 }, kept };
+        let ops = if write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX {
+            let converting =
+                crate::tasks::run_blocking(move || to_ops(write, session, &expiries, &compression));
+            converting.await.map_err(not_started)?
+        } else {
+            to_ops(write, session, &expiries, &compression)
+        };
+        shared.raft.write(ops?).await
+    })
+    .await
+}
+
+fn not_started(why: impl std::fmt::Display) -> KvError {
+    KvError::Unavailable(format!("write not started, so it is safe to retry: {why}"))
+}
+
+async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {
+    let admitting = async {
+        if write.changes.iter().any(KeyChange::stores_value) {
+            let check_voters = || shared.raft.check_space_of_voters();
+            shared.disk.wait_for_put(&shared.store, check_voters).await?;
+        }
+        shared.disk.admit_write(&shared.store, write.payload_bytes()).await
+    };
+    match admitting.await {
+        Ok(()) => Ok(()),
+        Err(refused) => Err(shared.raft.leave_to_another_leader(refused).await),
+    }
+}
+
+/// Runs a read on a separate thread. After damage, runs it again with copies from other members.
+async fn read_healing<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
+) -> Result<T, KvError> {
+    let read = Arc::new(read);
+    let attempt = || {
+        let read = read.clone();
+        shared.blocking(move |shared| read(&shared.store))
+    };
+    match attempt().await {
+        Err(KvError::Corrupt(_)) => {
+            shared.raft.heal().await;
+            attempt().await
+        }
+        other => other,
+    }
+}
+
+/// Reads all keys that the entry of a write will read: no node could apply an entry that none can evaluate. Returns the
+/// expiries of the keys whose time to live is kept.
+async fn read_ahead(
+    shared: &Arc<Shared>,
+    write: &mut AtomicWrite,
+) -> Result<BTreeMap<Bytes, Expiry>, KvError> {
+    let (mut counters, mut keeping) = (BTreeSet::new(), BTreeSet::new());
+    for change in &write.changes {
+        match change {
+            KeyChange::Add { key, .. } => counters.insert(key.clone()),
+            KeyChange::Put { key, ttl: PutTtl::Keep, .. } => keeping.insert(key.clone()),
+            _ => false,
+        };
+    }
+    let named: BTreeMap<Bytes, Expect> = key_checks(write)
+        .filter(|check| keeping.contains(&check.key))
+        .map(|check| (check.key.clone(), check.expect))
+        .collect();
+    if named.len() < keeping.len() {
+        return Err(KvError::Invalid(
+            "a put that keeps the time to live needs a condition on its key".into(),
+        ));
+    }
+    // A follower may have shown the client a revision that this node has not applied yet.
+    let applied = shared.store.applied().map_or(0, |at| kv_vlog::seq_of(at.index, u16::MAX));
+    if named.values().any(|expect| matches!(expect, Expect::Revision(revision) if *revision > applied)) {
+        shared.raft.read_barrier().await?;
+    }
+    let checks = to_checks(&write.conditions)?;
+    let read = move |store: &Arc<Store>| {
+        checks.chunks(1).try_for_each(|check| store.evaluate(check).map(drop))?;
+        Ok((kept_expiries(store, &named)?, old_counters(store, &counters)?))
+    };
+    let (kept, old_counters) = read_healing(shared, read).await?;
+    for ops in old_counters {
+        shared.disk.check_put()?;
+        shared.raft.write(ops).await.map_err(not_started)?;
+    }
+    // The revision in such a condition is not the newest one. If it does not exist yet, it must not become true, because
+    // its expiry is unknown here.
+    for condition in &mut write.conditions {
+        if let Condition::Key(Check { key, expect }) = condition
+            && keeping.contains(key)
+            && !kept.contains_key(key)
+        {
+            *expect = Expect::Revision(u64::MAX);
+        }
+    }
+    Ok(kept)
+}
+
+/// Returns the expiry that each key has if its condition holds. Leaves out keys that lack the expected revision.
+fn kept_expiries(
+    store: &Arc<Store>,
+    named: &BTreeMap<Bytes, Expect>,
+) -> Result<BTreeMap<Bytes, Expiry>, StoreError> {
+    let mut kept = BTreeMap::new();
+    for (key, expect) in named {
+        let expires = match expect {
+            Expect::Absent => Some(Expiry::NEVER),
+            Expect::Revision(revision) => {
+                let found = store.snapshot().find(key)?;
+                found.filter(|found| found.revision == *revision).map(|found| found.slot.expires())
+            }
+        };
+        kept.extend(expires.map(|expires| (key.clone(), expires)));
+    }
+    Ok(kept)
+}
+
+/// Returns writes that put short values again if they are older than the sessions. A member may have stored such a value
+/// in a segment, where an addition cannot read it. If one of these writes is refused, a newer value has replaced it.
+fn old_counters(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Vec<Vec<Op>>, StoreError> {
+    let mut writes = Vec::new();
+    if keys.is_empty() {
+        return Ok(writes);
+    }
+    let snapshot = store.snapshot();
+    let since = snapshot.find(&SESSIONS.key())?.map_or(u64::MAX, |feature| feature.revision);
+    for key in keys {
+        let found = snapshot.find(key)?;
+        if found.is_some_and(|found| found.revision < since && found.slot.value_bytes() < COUNTER_BYTES_END)
+            && let Some(found) = snapshot.get(key, None)?
+        {
+            let value = StoredValue::expiring(key, found.value, &store.options().compression, found.expires);
+            let check = Op::Check { key: key.clone(), expect: kv_vlog::Expect::Seq(found.revision) };
+            writes.push(vec![check, Op::Put { key: key.clone(), value: OpValue::Full(value) }]);
+        }
+    }
+    Ok(writes)
+}
+
+/// Sources of the expiries of a write.
+struct Expiries {
+    /// Log time from which new times to live count; ignored if there are none.
+    now: LogTime,
+    /// Expiries that are kept. A key is missing if its condition cannot hold.
+    kept: BTreeMap<Bytes, Expiry>,
+}
+
+impl Expiries {
+    fn of(&self, key: &Bytes, ttl: PutTtl) -> Expiry {
+        match ttl {
+            PutTtl::Never => Expiry::NEVER,
+            PutTtl::Ms(ms) => Expiry::after(self.now, Duration::from_millis(ms)),
+            PutTtl::Keep => self.kept.get(key).copied().unwrap_or(Expiry::NEVER),
+        }
+    }
+}
+
+/// Returns the operations to replicate: conditions, changes, session.
+fn to_ops(
+    write: AtomicWrite,
+    session: Option<Op>,
+    expiries: &Expiries,
+    compression: &Compression,
+) -> Result<Vec<Op>, KvError> {
+    let mut ops = to_checks(&write.conditions)?;
+    ops.reserve_exact(write.changes.len() + 1);
+    for change in write.changes {
+        ops.push(match change {
+            KeyChange::Put { key, value, ttl } => {
+                let value = StoredValue::expiring(&key, value, compression, expiries.of(&key, ttl));
+                Op::Put { key, value: OpValue::Full(value) }
+            }
+            KeyChange::Delete { key } => Op::Delete { key },
+            KeyChange::Add { key, summand } => Op::Add { key, summand },
+            _ => return Err(KvError::Invalid("this node does not support a change of the write".into())),
+        });
+    }
+    ops.extend(session);
+    Ok(ops)
+}
+
+fn to_checks(conditions: &[Condition]) -> Result<Vec<Op>, KvError> {
+    let check = |condition: &Condition| match condition {
+        Condition::Key(Check { key, expect }) => {
+            let expect = match expect {
+                Expect::Absent => kv_vlog::Expect::Absent,
+                Expect::Revision(revision) => kv_vlog::Expect::Seq(*revision),
+            };
+            Some(Op::Check { key: key.clone(), expect })
+        }
+        Condition::Range { from, to, newest, keys } => {
+            RangeCheck::new(from, to.as_deref(), *newest, *keys).map(Op::CheckRange)
+        }
+        _ => None,
+    };
+    let checks = conditions.iter().map(check).collect::<Option<_>>();
+    checks.ok_or_else(|| KvError::Invalid("this node does not support a condition of the write".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a write that is answered with revision 0, which no version of a key has.
+    #[test]
+    fn write_without_an_outcome_is_not_answered_as_done() {
+        assert_eq!(write_reply(WriteOutcome::Done { revision: 7 }), Ok(WriteReply::Done { revision: 7 }));
+        assert!(matches!(write_reply(WriteOutcome::Nothing), Err(KvError::Unknown(_))));
+    }
+}

@@ -1,0 +1,109 @@
+//! Model of the effect of entries, written from `docs/format`: keys, sums, and the answers that sessions remember.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv_lsm::key::RESERVED_PREFIX;
+use kv_vlog::{Entry, Expect, Expiry, LogTime, Op, OpValue, with_seqs};
+
+/// All keys with revision, value and expiry time.
+pub type Contents = BTreeMap<Bytes, (u64, Bytes, Expiry)>;
+
+/// State after some entries. No session expires, because scripts last less than an hour.
+#[derive(Default)]
+pub struct Replica {
+    pub contents: Contents,
+    /// Number of the operation that has refused the last entry.
+    pub refused_by: Option<usize>,
+    time: LogTime,
+    /// Number of the last write, and the encoded time and answer, by session.
+    sessions: BTreeMap<Bytes, (u64, Vec<u8>)>,
+}
+
+impl Replica {
+    pub fn apply(&mut self, entry: &Entry) {
+        self.time = self.time.max(entry.time);
+        let (time, ops) = (self.time, entry.payload.ops());
+        self.contents.retain(|_, (.., expires)| !expires.is_past(time));
+        if let Some(Op::Session { id, number, .. }) = ops.last()
+            && self.sessions.get(id).is_some_and(|(last, _)| number <= last)
+        {
+            self.refused_by = Some(ops.len() - 1);
+            return;
+        }
+        let failed = ops.iter().position(|op| !self.holds(op));
+        let changed = failed.map_or_else(|| self.change(entry), Err);
+        self.refused_by = changed.as_ref().err().copied();
+        let answer = changed.unwrap_or_else(|op| self.refusal(op, &ops[op]));
+        if let Some(Op::Session { id, number, .. }) = ops.last() {
+            self.sessions.insert(id.clone(), (*number, [&time.to_le_bytes()[..], &answer].concat()));
+        }
+        self.contents.retain(|_, (.., expires)| !expires.is_past(time));
+    }
+
+    fn holds(&self, op: &Op) -> bool {
+        match op {
+            Op::Check { key, expect: Expect::Absent } => !self.contents.contains_key(key),
+            Op::Check { key, expect: Expect::Seq(seq) } => {
+                self.contents.get(key).is_some_and(|(at, ..)| at == seq)
+            }
+            Op::CheckRange(range) => {
+                let is_inside = |key: &Bytes| {
+                    range.end().is_none_or(|end| *key < end) && !key.starts_with(RESERVED_PREFIX)
+                };
+                let inside = self.contents.range(range.start()..).filter(|(key, _)| is_inside(key));
+                let revisions: Vec<u64> = inside.map(|(_, (seq, ..))| *seq).collect();
+                revisions.len() == range.keys as usize && revisions.iter().all(|seq| *seq <= range.newest)
+            }
+            _ => true,
+        }
+    }
+
+    /// Makes the changes, and returns the encoded answer. The error is the number of an addition that is impossible.
+    fn change(&mut self, entry: &Entry) -> Result<Vec<u8>, usize> {
+        let (mut contents, mut first, mut sums) = (self.contents.clone(), None, Vec::new());
+        for (number, (seq, op)) in with_seqs(entry.at.index, entry.payload.ops()).enumerate() {
+            match op {
+                Op::Put { key, value: OpValue::Full(value) } => {
+                    contents.insert(key.clone(), (seq, value.decode().expect("made here"), value.expires));
+                }
+                Op::Put { .. } => unreachable!("the model holds values"),
+                Op::Delete { key } => drop(contents.remove(key)),
+                Op::Add { key, summand } => {
+                    let before = contents.remove(key).filter(|(.., expires)| !expires.is_past(self.time));
+                    let (_, text, expires) = before.unwrap_or((0, "0".into(), Expiry::NEVER));
+                    let sum =
+                        String::from_utf8_lossy(&text).trim().parse::<i64>().map_err(|_| number)? + summand;
+                    sums.push([&sum.to_le_bytes()[..], &expires.stored().to_le_bytes()].concat());
+                    contents.insert(key.clone(), (seq, sum.to_string().into(), expires));
+                }
+                _ => continue,
+            }
+            first.get_or_insert(seq.to_le_bytes());
+        }
+        self.contents = contents;
+        Ok(match first {
+            None => vec![4],
+            Some(revision) if sums.is_empty() => [&[0][..], &revision].concat(),
+            Some(revision) => {
+                [&[3][..], &revision, &(sums.len() as u16).to_le_bytes(), &sums.concat()].concat()
+            }
+        })
+    }
+
+    /// Returns the encoded answer to an entry that this operation has refused.
+    fn refusal(&self, number: usize, op: &Op) -> Vec<u8> {
+        let number = (number as u16).to_le_bytes();
+        match self.contents.get(op.key()).filter(|_| !matches!(op, Op::CheckRange(_))) {
+            Some((current, ..)) => [&[2][..], &number, &current.to_le_bytes()].concat(),
+            None => [&[1][..], &number].concat(),
+        }
+    }
+
+    pub fn encoded_sessions(&self) -> Vec<u8> {
+        let version_and_floor = self.sessions.first_key_value().map(|_| vec![1, 0, 0, 0, 0]);
+        let sessions =
+            self.sessions.iter().map(|(id, (number, rest))| [&id[..], &number.to_le_bytes(), rest].concat());
+        version_and_floor.into_iter().chain(sessions).flatten().collect()
+    }
+}

@@ -1,0 +1,225 @@
+//! Counters, times to live that stay, and transactions, on one real node.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use kv_client::{Batch, CasOutcome, Client, Error, Expect, Scan, Transaction, Ttl};
+use kv_tests::{Launch, NO_NODE, Node, kvadmin};
+
+use crate::once::number;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+async fn expiry(client: &Client, key: &'static str) -> Option<u64> {
+    client.get(key).await.unwrap().unwrap().expires_at
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn counters_are_decimal_numbers_of_64_bits() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    assert_eq!(client.add("n", i64::MAX - 1).await, Ok(i64::MAX - 1));
+    assert_eq!(client.add("n", 1).await, Ok(i64::MAX));
+    assert!(matches!(client.add("n", 1).await, Err(Error::Invalid(_))));
+    let longest = format!("{:31}", 7);
+    for (value, sum) in
+        [("-3", Some(-2)), ("41\n", Some(42)), (&longest, Some(8)), (&format!("{longest} "), None)]
+    {
+        client.put("n", &value).await.unwrap();
+        assert_eq!(client.add("n", 1).await.ok(), sum, "{value:?}");
+    }
+    let batch = Batch::new().put("a", "10").add("a", 1).add("a", 1).delete("n").add("n", -1);
+    assert_eq!(client.commit_with_sums(batch).await.unwrap().1, [11, 12, -1]);
+    for text in ["", "1.5", &"7".repeat(5_000)] {
+        client.put("text", &text).await.unwrap();
+        let error = client.commit(Batch::new().add("a", 1).add("text", 1)).await.unwrap_err();
+        assert!(error.to_string().contains("cannot add 1 to b\"text\""), "{error}");
+    }
+    // One wrong counter among combined calls fails alone.
+    let sums = join_all(["a", "a", "text", "a"].map(|key| client.add(key, 1))).await;
+    assert_eq!(sums.iter().flatten().sum::<i64>(), 13 + 14 + 15, "{sums:?}");
+    assert_eq!(node.kvadmin(["add", "a", "-5"]).expect_code(0).trim(), "10");
+    node.kvadmin(["add", "text"]).fails_with_code(1, &["no whole number"]);
+    node.kvadmin(["add", "a", "1.5"]).fails_with_code(2, &["whole number"]);
+    node.kvadmin(["add", "\\x00kv/x"]).fails_with_code(1, &["reserved"]);
+    // The offline commands and the next start compute the same sums from the log.
+    client.put("last", "entry").await.unwrap();
+    drop(node.kill());
+    let found = kvadmin(NO_NODE, ["-o", "json", "find", "a", "--data-dir", dir.path().to_str().unwrap()]);
+    assert_eq!(found.json_with_code(0)["value_bytes"], 2);
+    let node = Node::start(dir.path());
+    assert_eq!(node.client().add("a", 0).await, Ok(10));
+}
+
+/// Catches: an addition that cannot read a number which an earlier version has stored in a segment.
+#[tokio::test(flavor = "multi_thread")]
+async fn counter_from_before_the_sessions_can_be_in_a_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |features| {
+        let launch = Launch::program(env!("CARGO_BIN_EXE_faulty_node").as_ref(), dir.path());
+        launch.env("KV_TESTS_FEATURES", features).setting("engine.separate_values_from_bytes", 1).start()
+    };
+    let old = start("none");
+    old.client().put_with_ttl("n", "41", HOUR).await.unwrap();
+    assert!(matches!(old.client().add("n", 1).await, Err(Error::Failed(_))));
+    old.kvadmin(["flush"]).expect_code(0);
+    old.terminate().expect_code(0);
+    let found = kvadmin(NO_NODE, ["-o", "json", "find", "n", "--data-dir", dir.path().to_str().unwrap()]);
+    assert!(found.json_with_code(0)["segment"].is_number());
+    let node = start("all");
+    assert_eq!(node.client().add("n", 1).await, Ok(42));
+    assert!(expiry(&node.client(), "n").await.is_some());
+}
+
+/// Catches: a session of a web service that never expires, because it was updated.
+#[tokio::test(flavor = "multi_thread")]
+async fn time_to_live_stays_unless_the_write_names_another() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let revision = client.put_with_ttl("s", "1", HOUR).await.unwrap();
+    let first = expiry(&client, "s").await.unwrap();
+    let is_done = |outcome| matches!(outcome, Ok(CasOutcome::Done { .. }));
+    assert!(is_done(client.compare_and_set("s", Expect::Revision(revision), vec![7; 100_000]).await));
+    client.update("s", |_| "2").await.unwrap();
+    assert!(is_done(client.compare_value_and_set("s", "2", "3").await));
+    client.add("s", 1).await.unwrap();
+    let keep = async |t: Transaction| {
+        t.put_with_ttl("s", "5", Ttl::Keep);
+        Ok(())
+    };
+    client.transaction(keep).await.unwrap();
+    assert!(expiry(&client, "s").await.unwrap().abs_diff(first) <= 1);
+    for outdated in [revision, u64::MAX - 1] {
+        assert!(!is_done(client.compare_and_set("s", Expect::Revision(outdated), "6").await));
+    }
+    assert!(matches!(client.commit(Batch::new().put_keep_ttl("s", "6")).await, Err(Error::Invalid(_))));
+
+    client.touch("s", 3 * HOUR).await.unwrap().unwrap();
+    assert!(expiry(&client, "s").await.unwrap() > first + 7_000);
+    client.update_with_ttl("s", Ttl::Never, |_| "7").await.unwrap();
+    assert_eq!(expiry(&client, "s").await, None);
+    assert!(is_done(client.compare_and_set_with_ttl("lock", Expect::Absent, "me", HOUR).await));
+    node.kvadmin(["touch", "s", "--ttl", "1h"]).expect_code(0);
+    node.kvadmin(["touch", "lock", "--no-ttl"]).expect_code(0);
+    assert!(expiry(&client, "s").await.is_some() && expiry(&client, "lock").await.is_none());
+    assert_eq!(client.get("s").await.unwrap().unwrap().bytes, "7");
+    node.kvadmin(["touch", "missing", "--ttl", "1h"]).fails_with_code(4, &["no such key"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_batch_is_an_error_and_conditions_alone_write_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let revision = client.put("k", "v").await.unwrap();
+    let refused = Err(Error::Refused { key: "k".into(), current: Some(revision) });
+    let conditions = |expect| Batch::new().check("other", Expect::Absent).check("k", expect);
+    assert_eq!(client.commit(conditions(Expect::Absent)).await, refused);
+    assert_eq!(client.commit(conditions(Expect::Revision(revision))).await, Ok(revision | 0xffff));
+    assert_eq!(client.commit(conditions(Expect::Absent).put("other", "v")).await, refused);
+    assert_eq!(client.exists("other").await, Ok(false));
+}
+
+/// Catches: a key that appears in a range, or leaves it, unnoticed; a needless conflict beyond the limit of a scan.
+#[tokio::test(flavor = "multi_thread")]
+async fn transaction_runs_again_if_what_it_has_scanned_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let first_two = || Scan::prefix("k/").limit(2);
+    for (scan, meanwhile, runs_expected) in [
+        (Scan::all(), Batch::new().put("z", "v"), 2),
+        (first_two(), Batch::new().put("k/3", "v"), 2),
+        (first_two(), Batch::new().put("k/4", "v"), 2),
+        (first_two(), Batch::new().delete("k/2"), 2),
+        (first_two(), Batch::new().delete("k/2").put("k/3", "v"), 2),
+        (first_two(), Batch::new().put("k/4\0", "v").delete("k/6").put("a", "v"), 1),
+        (first_two().reverse(), Batch::new().put("k/7", "v"), 2),
+        (first_two().reverse(), Batch::new().put("k/3", "v"), 1),
+    ] {
+        client.delete_range(Scan::all()).await.unwrap();
+        client.commit(Batch::new().put("k/2", "v").put("k/4", "v").put("k/6", "v")).await.unwrap();
+        let runs = AtomicU64::new(0);
+        let body = async |t: Transaction| {
+            t.scan(scan.clone()).await?;
+            if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+                client.commit(meanwhile.clone()).await?;
+            }
+            t.put("out", "v");
+            Ok(())
+        };
+        client.transaction(body).await.unwrap();
+        assert_eq!(runs.into_inner(), runs_expected, "{scan:?}, {meanwhile:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transaction_sees_its_writes_and_makes_none_after_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let all = (0..1_000).fold(Batch::new(), |batch, number| batch.put(format!("k/{number:04}"), "v"));
+    client.commit(all).await.unwrap();
+    let failed = client.transaction(async |t| {
+        t.delete("k/0000");
+        t.put("k/0001a", "new");
+        assert_eq!((t.get("k/0000").await?, t.get("k/0001a").await?.unwrap().bytes), (None, "new".into()));
+        let keys: Vec<_> =
+            t.scan(Scan::prefix("k/").limit(3)).await?.into_iter().map(|item| item.key).collect();
+        assert_eq!(keys, ["k/0001", "k/0001a", "k/0002"]);
+        Err::<(), _>(Error::Failed("of the program".into()))
+    });
+    assert_eq!(failed.await, Err(Error::Failed("of the program".into())));
+    let count = async |t: Transaction| {
+        t.put("k/1000", "v");
+        Ok(t.scan(Scan::prefix("k/")).await?.len())
+    };
+    assert_eq!(client.transaction(count).await, Ok(1_001));
+    assert!(matches!(client.transaction(count).await, Err(Error::Invalid(why)) if why.contains("1000 keys")));
+}
+
+/// Catches: a transaction that others overtake until its deadline.
+#[tokio::test(flavor = "multi_thread")]
+async fn many_transactions_on_one_key_take_turns() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let increments = async |client: Client| {
+        let mut runs_max = 0;
+        for _ in 0..4 {
+            let runs = AtomicU64::new(0);
+            let increment = async |t: Transaction| {
+                runs.fetch_add(1, Ordering::Relaxed);
+                t.put("n", (number(t.get("n").await?.as_ref()) + 1).to_string());
+                Ok(())
+            };
+            client.transaction(increment).await.unwrap();
+            runs_max = runs_max.max(runs.into_inner());
+        }
+        runs_max
+    };
+    let patient = || node.client().with_deadline(Duration::from_secs(60));
+    let runs_max = join_all((0..64).map(|_| increments(patient()))).await.into_iter().max().unwrap();
+    assert_eq!(node.client().add("n", 0).await, Ok(256));
+    assert!(runs_max < 20, "one transaction ran {runs_max} times");
+}
+
+/// Catches: calls that fail because another test has ended the runtime of their connection; a panic when a blocking
+/// client is dropped in async code.
+#[test]
+fn client_outlives_the_runtimes_that_use_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| (0..25).for_each(|_| _ = runtime().block_on(client.add("n", 1)).unwrap()));
+        }
+    });
+    let blocking = kv_client::blocking::Client::connect(&node.listen).unwrap();
+    assert_eq!(blocking.add("n", 0), Ok(100));
+    runtime().block_on(async move { drop(blocking) });
+}
