@@ -207,7 +207,7 @@ section! {
     EngineSettings at "engine.", |settings| &settings.engine, |settings| &mut settings.engine;
 
     /// Values of at least this size stay in the value log, and the LSM tree stores a pointer. Smaller values
-    /// are stored in the LSM tree.
+    /// are stored in the LSM tree, and so are all below 32 bytes, which may be counters.
     separate_values_from_bytes: u64 = KIB, SettingKind::bytes(1, MIB);
     /// Size of a memtable at which its flush starts.
     memtable_flush_bytes: u64 = 64 * MIB, SettingKind::bytes(4 * KIB, 16 * GIB);

@@ -206,6 +206,22 @@ async fn many_transactions_on_one_key_take_turns() {
     assert!(runs_max < 20, "one transaction ran {runs_max} times");
 }
 
+#[test]
+fn examples_print_what_they_have_done() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    for (name, expected) in [
+        ("counter", "visit 100 is the last one\ntotal and home page: [101, 1]\n"),
+        ("sessions", "ann, 1 book; expires: true\n"),
+        ("images", "[2, 2, 2, 2] of 3000000 bytes\nimages/cat.jpg: 3000000 bytes\n"),
+        ("transfers", "3 of 5 transfers were covered\n"),
+        ("queue", "4 jobs done\n"),
+    ] {
+        let output = std::process::Command::new(kv_tests::example(name)).arg(&node.listen).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
+    }
+}
+
 /// Catches: calls that fail because another test has ended the runtime of their connection; a panic when a blocking
 /// client is dropped in async code.
 #[test]
