@@ -178,7 +178,7 @@ pub use read::values::{Found, ScanItem, ScanRange, ScanStep, ValueCacheStats};
 pub use store::{
     COUNTER_BYTES_END, DiskSpace, EntryEffect, Environment, Evaluation, ExportRecord, ExportValue,
     ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, ReadStats, SESSION_ID_BYTES, SegmentInfo,
-    StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, VerifiableFile, Sum, Verification,
+    StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, Sum, VerifiableFile, Verification,
     WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
 };
 pub use table::CacheStats;

@@ -9,7 +9,8 @@ async fn main() -> Result<(), Error> {
     println!("visit {} is the last one", visits.into_iter().max().unwrap_or(0));
 
     // Several counters change together.
-    let (_, sums) = client.commit_with_sums(Batch::new().add("visits/total", 1).add("visits/home", 1)).await?;
+    let (_, sums) =
+        client.commit_with_sums(Batch::new().add("visits/total", 1).add("visits/home", 1)).await?;
     println!("total and home page: {sums:?}");
     Ok(())
 }

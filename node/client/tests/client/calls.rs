@@ -108,7 +108,8 @@ async fn short_reads_at_the_same_time_share_a_request() {
 async fn short_writes_at_the_same_time_share_a_batch() {
     let node = Node::start(Fake::default()).await;
     let client = node.client();
-    let _waiting = start_waiting_call(&node, &client).await;
+    // From here on, the client expects writes at the same time.
+    join_all(["x", "y"].map(|key| client.delete(key))).await;
     let put = async |key: usize, value: &'static str| {
         let revision = client.put(key.to_string(), value).await.unwrap();
         (key, revision)

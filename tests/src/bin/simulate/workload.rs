@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use futures::future::join_all;
-use kv_client::{CasOutcome, Client, Error, Expect, Scan};
+use kv_client::{CasOutcome, Client, Error, Expect, Scan, Ttl};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -121,7 +121,7 @@ impl User {
         let guess = self.history.lock().guess(key);
         let expect = guess.map_or(Expect::Absent, Expect::Revision);
         let (begun, value) = self.history.lock().begin_put(key);
-        match self.client.compare_and_set(key.to_owned(), expect, value).await {
+        match self.client.compare_and_set_with_ttl(key.to_owned(), expect, value, Ttl::Never).await {
             Ok(CasOutcome::Done { revision }) => {
                 note!("user {} {begun:?} follows {guess:?}: {revision}", self.host);
                 self.history.lock().end_swap(&begun, guess, revision, machine::now());

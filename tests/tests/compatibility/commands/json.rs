@@ -55,6 +55,8 @@ const SCRIPT: &[&str] = &[
     "repair {dir}/copy --into {dir}/repaired",
     "certs create {dir}/certs --node 1=10.0.0.1",
     "put --if-absent new value",
+    "add count 2",
+    "touch --ttl 1h count",
     "scan --count",
     "scan --keys-only --reverse --limit 1",
     "stats --all",

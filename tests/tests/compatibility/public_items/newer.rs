@@ -117,3 +117,32 @@ async fn client_notices(this: &kv_client::Admin) -> Result<Vec<Problem>, kv_clie
 async fn client_scrub(this: &kv_client::Admin, run: bool) -> Result<ScrubReport, kv_client::Error> {
     this.scrub(run).await
 }
+
+async fn client_writes(this: &kv_client::Client, key: &str) -> Result<Option<u64>, kv_client::Error> {
+    use kv_client::{Batch, Expect, Ttl};
+    let _: i64 = this.add(key, 1).await?;
+    let _: u64 = this.commit(Batch::new().check([7; 8], Expect::Absent).put_keep_ttl([7; 8], "v")).await?;
+    let _: (u64, Vec<i64>) = this.commit_with_sums(Batch::new().add(key, 1)).await?;
+    let _: u64 = this.update_with_ttl(&key, Ttl::Never, |_| "v").await?;
+    let _ = this.compare_and_set_with_ttl(&key, Expect::Absent, "v", Ttl::Keep).await?;
+    this.touch(key, std::time::Duration::from_secs(1)).await
+}
+
+/// A transaction that borrows variables can run in a task of its own.
+fn client_transaction(
+    this: kv_client::Client,
+    key: String,
+) -> tokio::task::JoinHandle<Result<(), kv_client::Error>> {
+    tokio::spawn(async move {
+        this.transaction(async |t| {
+            let _: Option<kv_client::Value> = t.get(&key).await?;
+            let _: Vec<kv_client::Item> = t.scan(kv_client::Scan::all()).await?;
+            t.put(&key, "v");
+            t.put_with_ttl(&key, "v", kv_client::Ttl::Keep);
+            t.delete(&key);
+            t.discard();
+            Ok(())
+        })
+        .await
+    })
+}
