@@ -163,7 +163,7 @@ pub enum Do {
     GiveUp,
     Receive,
     Apply,
-    Answer,
+    Hear,
     Flush,
     Crash,
     Snapshot,

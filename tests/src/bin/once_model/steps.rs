@@ -125,7 +125,7 @@ impl State {
                 }
             }
             // A client receives an answer.
-            Answer => {
+            Hear => {
                 let (request, answer) = take(&mut s.answers, x)?;
                 let c = &mut s.clients[request.client as usize - 1];
                 let write = request.write as usize;
@@ -270,7 +270,7 @@ impl State {
             GiveUp => format!("client {n} gives up"),
             Receive => format!("leader {} receives {}", self.leader + 1, show(self.requests[x])),
             Apply => format!("node {n} applies entry {}", self.memory[x].entries + 1),
-            Answer => format!(
+            Hear => format!(
                 "client {} is told {} for write {}",
                 self.answers[x].0.client,
                 answer(self.answers[x].1),
@@ -293,7 +293,7 @@ pub fn acts() -> Vec<Act> {
     };
     [
         each(&[Send, GiveUp, Apply, Flush, Crash, Snapshot, Elect, Ask], 2),
-        each(&[Receive, Answer], MESSAGES as u8),
+        each(&[Receive, Hear], MESSAGES as u8),
         each(&[Tick, Fork], 1),
     ]
     .concat()
