@@ -229,7 +229,7 @@ async fn delete_key(key: Bytes, context: &mut Context) -> Result<Exit, Failure> 
 
 async fn delete_prefix(prefix: &[u8], yes: bool, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.repeating_client()?;
-    let keys = client.walk(Scan::prefix(&prefix).keys_only()).map_ok(|item| item.key);
+    let keys = client.walk(Scan::prefix(prefix).keys_only()).map_ok(|item| item.key);
     if !yes {
         let total = keys.try_fold(0_u64, |count, _| std::future::ready(Ok(count + 1))).await?;
         let prefix = keys::format(prefix);

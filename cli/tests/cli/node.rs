@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kv_api::admin::Admin;
 use kv_api::kv::{Kv, Revision, WriteOp};
 use kv_api::members::MemberChange;
+use kv_api::once::SessionGrant;
 use kv_api::transport::{ListenOptions, ServeOptions, Service, Welcome, listen, serve};
 use kv_api::users::User;
 use kv_api::{KvError, Limits};
@@ -111,7 +112,13 @@ fn start_serving(address: &str, state: &Arc<Mutex<State>>) -> (Runtime, String) 
     let address = listener.local_addr().unwrap().to_string();
     state.lock().unwrap().address.clone_from(&address);
     let limits = state.lock().unwrap().limits.clone();
-    let welcome = Welcome { cluster_id: [7; 16], node_id: 1, limits: limits.clone(), ..Welcome::default() };
+    let welcome = Welcome {
+        cluster_id: [7; 16],
+        node_id: 1,
+        limits: limits.clone(),
+        sessions: Some(SessionGrant { issued: 1, random: [7; 8] }),
+        ..Welcome::default()
+    };
     let options = ListenOptions::new(welcome, [Service::KV, Service::ADMIN]);
     let services = Services(Arc::clone(state));
     runtime.spawn(listen(listener, options, CancellationToken::new(), move |connection| {

@@ -231,10 +231,8 @@ impl DbTransaction<'_> {
             |why| StoreError::Invalid(format!("cannot add {summand} to the key {}: {why}", quoted(key)));
         let number = match self.get(key)? {
             None => 0,
-            Some(Found { value, .. }) => {
-                (str::from_utf8(&value).ok().and_then(|text| text.parse::<i64>().ok()))
-                    .ok_or_else(|| invalid("its value is no decimal number of 64 bits"))?
-            }
+            Some(Found { value, .. }) => crate::store::parse_counter(&value)
+                .ok_or_else(|| invalid("its value is no decimal number of 64 bits"))?,
         };
         let sum = number.checked_add(summand).ok_or_else(|| invalid("the sum does not fit into 64 bits"))?;
         self.put_keep_ttl(key, sum.to_string())?;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use crate::error::StoreError;
 use crate::key::{InternalValue, ReadPoint, Seq};
+use crate::read::scan::{Scan, ScanOrder};
 use crate::read::values::{Found, ReadFor, ScanItem, ScanRange};
 use crate::store::Store;
 use crate::store::view::TreeView;
@@ -24,6 +25,12 @@ impl Store {
     pub fn get(&self, key: &[u8], range: Option<std::ops::Range<u64>>) -> Result<Option<Found>, StoreError> {
         let (view, read_point) = self.shared.tree.current_read();
         self.get_in(&view, key, read_point, range)
+    }
+
+    /// Returns the existing keys of a range, in order.
+    pub fn scan(&self, range: ScanRange) -> Result<Scan, StoreError> {
+        let (view, read_point) = self.shared.tree.current_read();
+        scan::scan(&view, range, ScanOrder::Ascending, read_point, CacheUse::Fill)
     }
 
     pub(crate) fn get_in(

@@ -7,7 +7,6 @@ use super::values::{ScanItem, ScanRange, ScanStep};
 use crate::cursor::{BidirectionalCursor, BidirectionalMergeCursor};
 use crate::error::StoreError;
 use crate::key::{ReadPoint, Seq};
-use crate::store::Store;
 use crate::store::view::{Pin, PinOwner, TreeView};
 use crate::table::{CacheUse, LevelCursor};
 
@@ -26,14 +25,6 @@ pub enum ScanOrder {
 pub struct Scan {
     cursor: UserKeyCursor,
     order: ScanOrder,
-}
-
-impl Store {
-    /// Returns the existing keys of a range, in order.
-    pub fn scan(&self, range: ScanRange) -> Result<Scan, StoreError> {
-        let (view, read_point) = self.shared.tree.current_read();
-        scan(&view, range, ScanOrder::Ascending, read_point, CacheUse::Fill)
-    }
 }
 
 pub(crate) fn scan(

@@ -308,7 +308,7 @@ pub struct RepairReport {
     pub applied: Option<Position>,
     /// Number of later entries that were left out, because they are not known to be committed.
     pub uncommitted: u64,
-    /// Keys in the new directory.
+    /// Keys in the new directory, without the reserved keys of the system.
     pub keys: u64,
     /// Length of the values of these keys, in bytes.
     pub value_bytes: u64,

@@ -29,7 +29,7 @@ use crate::cursor::{Cursor, MergeCursor};
 use crate::db::new_identity;
 use crate::error::StoreError;
 use crate::gc::GcOptions;
-use crate::key::{InternalValue, Seq, pointer};
+use crate::key::{InternalValue, RESERVED_PREFIX, Seq, pointer};
 use crate::log_clock::ClockOffsets;
 use crate::offline::{CheckProgress, ContentHash};
 use crate::options::{Options, options_for_replacement};
@@ -228,8 +228,10 @@ impl Build<'_> {
                         self.report.doubtful_keys.add(&key, seq, why);
                     }
                     hash.add(&key, seq, &value);
-                    self.report.keys += 1;
-                    self.report.value_bytes += value.len() as u64;
+                    if !key.starts_with(RESERVED_PREFIX) {
+                        self.report.keys += 1;
+                        self.report.value_bytes += value.len() as u64;
+                    }
                     into.add(ExportRecord { key, seq, value: stored })?;
                     let done_bytes = self.report.value_bytes;
                     let total_bytes = self.total_bytes.max(done_bytes);

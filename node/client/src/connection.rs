@@ -225,13 +225,13 @@ impl<R: Rpc> NodeConnection<R> {
 
 /// Counts calls that run at the same time.
 #[derive(Default)]
-pub(crate) struct Usage {
+pub(crate) struct CallCounter {
     calls: AtomicUsize,
     /// Number of the next calls that count as shared, although no other call runs.
     shared_calls: AtomicUsize,
 }
 
-impl Usage {
+impl CallCounter {
     /// Number of calls that count as shared after two calls have run at the same time.
     const SHARED_CALLS: usize = 32;
 
@@ -267,12 +267,12 @@ type ConnectionAttempt<R> = Shared<BoxFuture<'static, Result<Arc<NodeConnection<
 /// failure.
 pub(crate) struct SharedConnection<R: Rpc> {
     current: Mutex<Option<ConnectionAttempt<R>>>,
-    usage: Usage,
+    usage: CallCounter,
 }
 
 impl<R: Rpc> Default for SharedConnection<R> {
     fn default() -> Self {
-        Self { current: Mutex::new(None), usage: Usage::default() }
+        Self { current: Mutex::new(None), usage: CallCounter::default() }
     }
 }
 
@@ -344,7 +344,7 @@ pub(crate) struct ConnectionGuard<R: Rpc> {
 }
 
 impl<R: Rpc> ConnectionGuard<R> {
-    /// See [`Usage::is_shared`].
+    /// See [`CallCounter::is_shared`].
     pub(crate) fn is_shared(&self) -> bool {
         self.in_use.usage.is_shared()
     }

@@ -78,5 +78,5 @@ pub use kv_api::{
 };
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
-pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, Ttl, Value};
+pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, ScanBounds, Ttl, Value};
 pub use writes::Batch;

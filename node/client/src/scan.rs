@@ -1,10 +1,6 @@
 //! Reads keys in order, page by page.
 
-use std::{
-    ops::{Bound, RangeBounds},
-    sync::Arc,
-    time::Duration,
-};
+use std::{ops::Bound, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{
@@ -19,7 +15,7 @@ use tokio::{
 };
 
 use crate::{
-    Client, Error, IntoBytes,
+    Client, Error, IntoBytes, ScanBounds,
     endpoints::{Endpoint, Route, Size},
     error::mismatch,
     retry::Repeat,
@@ -54,8 +50,8 @@ impl Scan {
         Self { from, to, ..Self::default() }
     }
 
-    /// Keys in a range: `Scan::range("a".."c")`. [`Scan::all`] stands for `..`.
-    pub fn range<K: AsRef<[u8]>>(range: impl RangeBounds<K>) -> Self {
+    /// Keys in a range: `Scan::range("a".."c")`.
+    pub fn range<K: AsRef<[u8]>>(range: impl ScanBounds<K>) -> Self {
         // The first key after `key` is `key` and a zero byte.
         let after = |key: &K| Bytes::from([key.as_ref(), &[0]].concat());
         let at = |key: &K| Bytes::copy_from_slice(key.as_ref());

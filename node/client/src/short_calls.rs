@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     Error,
-    connection::{KvRpc, NodeConnection, Usage},
+    connection::{CallCounter, KvRpc, NodeConnection},
     error::{ABORTED, AttemptFailure},
 };
 
@@ -142,7 +142,7 @@ async fn read_together(
 /// Short writes of one client. A common batch has one session, and is repeated as a whole.
 pub(crate) struct ShortWrites {
     combiner: Combiner<Write, Result<Option<ChangeResult>, Error>>,
-    usage: Usage,
+    usage: CallCounter,
 }
 
 /// Revision of a change, and its new value if it is an addition.
@@ -157,7 +157,7 @@ struct Write {
 
 impl Default for ShortWrites {
     fn default() -> Self {
-        Self { combiner: Combiner::of_ready_tasks(), usage: Usage::default() }
+        Self { combiner: Combiner::of_ready_tasks(), usage: CallCounter::default() }
     }
 }
 

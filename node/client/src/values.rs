@@ -1,6 +1,11 @@
 //! Arguments and results of calls.
 
-use std::{borrow::Cow, fmt, time::Duration};
+use std::{
+    borrow::Cow,
+    fmt,
+    ops::{RangeBounds, RangeFull},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use kv_api::{
@@ -13,9 +18,8 @@ const SHOWN_BYTES: usize = 64;
 
 /// A key or a value as an argument.
 ///
-/// Pass owned bytes by value (`String`, `Vec<u8>`, [`Bytes`], an array, a `Cow`, a literal), and borrowed bytes by
-/// reference: `client.get(&key)` works for a `key` of any type that contains bytes. Bytes behind a reference are copied.
-/// A `&str` or `&[u8]` that is no literal needs this `&`, too: Rust cannot accept both it and each `impl Into<Bytes>`.
+/// Owned bytes (`String`, `Vec<u8>`, [`Bytes`], an owned `Cow`) are taken over. `&str`, `&[u8]`, arrays and references to
+/// anything that contains bytes are copied.
 ///
 /// `Form` distinguishes the two cases. The compiler infers it, so you never write it.
 pub trait IntoBytes<Form> {
@@ -31,33 +35,86 @@ pub enum Owned {}
 #[derive(Debug)]
 pub enum Borrowed {}
 
-impl<T: Into<Bytes>> IntoBytes<Owned> for T {
+impl<Form, T: rules::Convert<Form>> IntoBytes<Form> for T
+where
+    dyn rules::Slices: rules::Choose<T, Form, Unit = ()>,
+{
     fn into_bytes(self) -> Bytes {
-        self.into()
+        self.convert()
     }
 }
 
-impl<T: AsRef<[u8]>> IntoBytes<Borrowed> for &T {
-    fn into_bytes(self) -> Bytes {
-        Bytes::copy_from_slice(self.as_ref())
-    }
-}
+/// A range of keys as an argument: `..`, `"a".."c"`, or any other [`RangeBounds`].
+pub trait ScanBounds<K>: RangeBounds<K> {}
 
-impl<const N: usize> IntoBytes<Borrowed> for [u8; N] {
-    fn into_bytes(self) -> Bytes {
-        Bytes::copy_from_slice(&self)
-    }
-}
+impl<K, R: RangeBounds<K>> ScanBounds<K> for R where dyn rules::Ranges: rules::Choose<R, K, Unit = ()> {}
 
-impl IntoBytes<Borrowed> for Cow<'_, str> {
-    fn into_bytes(self) -> Bytes {
-        self.into_owned().into()
-    }
-}
+/// Decides the form of arguments that have several, such as `&str`, or none, such as `..`.
+///
+/// A bound `dyn Rules: Choose<Argument, Form>` holds for all types. But the compiler prefers a supertrait of `Rules` to the
+/// general implementation, and infers `Form` from it. A compiler that does not (`build.rs` finds out) demands `&key` for a
+/// borrowed slice, and `Scan::all()` for `..`.
+mod rules {
+    use super::*;
 
-impl IntoBytes<Borrowed> for Cow<'_, [u8]> {
-    fn into_bytes(self) -> Bytes {
-        self.into_owned().into()
+    pub trait Choose<Argument, Form> {
+        type Unit;
+    }
+
+    impl<Rules: ?Sized, Argument, Form> Choose<Argument, Form> for Rules {
+        type Unit = ();
+    }
+
+    /// Slices are copied. Their conversion into [`Bytes`] demands the lifetime `'static`.
+    pub trait Slices:
+        for<'a> Choose<&'a str, Borrowed, Unit = ()> + for<'a> Choose<&'a [u8], Borrowed, Unit = ()>
+    {
+    }
+
+    /// `..` has no keys, so any type will do.
+    pub trait Ranges: Choose<RangeFull, [u8; 0], Unit = ()> {}
+
+    /// One of the ways to make bytes from a type.
+    pub trait Convert<Form> {
+        fn convert(self) -> Bytes;
+    }
+
+    impl<T: Into<Bytes>> Convert<Owned> for T {
+        fn convert(self) -> Bytes {
+            self.into()
+        }
+    }
+
+    #[cfg(not(no_inference_from_rules))]
+    impl<T: AsRef<[u8]> + ?Sized> Convert<Borrowed> for &T {
+        fn convert(self) -> Bytes {
+            Bytes::copy_from_slice(self.as_ref())
+        }
+    }
+
+    #[cfg(no_inference_from_rules)]
+    impl<T: AsRef<[u8]>> Convert<Borrowed> for &T {
+        fn convert(self) -> Bytes {
+            Bytes::copy_from_slice(self.as_ref())
+        }
+    }
+
+    impl<const N: usize> Convert<Borrowed> for [u8; N] {
+        fn convert(self) -> Bytes {
+            Bytes::copy_from_slice(&self)
+        }
+    }
+
+    impl Convert<Borrowed> for Cow<'_, str> {
+        fn convert(self) -> Bytes {
+            self.into_owned().into()
+        }
+    }
+
+    impl Convert<Borrowed> for Cow<'_, [u8]> {
+        fn convert(self) -> Bytes {
+            self.into_owned().into()
+        }
     }
 }
 
@@ -195,6 +252,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::needless_borrows_for_generic_args, reason = "programs pass references to slices")]
     fn usual_types_are_accepted_owned_and_by_reference() {
         let (text, list) = (String::from("k"), vec![b'k']);
         let (borrowed_text, slice, shared): (&str, &[u8], Bytes) = (&text, &list, Bytes::from("k"));
@@ -203,6 +261,8 @@ mod tests {
         let owned = [bytes("k"), bytes(&b"k"[..]), generic("k"), generic(shared.clone())];
         assert!(borrowed.iter().chain(&owned).all(|bytes| bytes == "k"));
         assert_eq!([bytes(text), bytes(list), bytes(shared)], ["k"; 3]);
+        let text = String::from("k");
+        assert_eq!([bytes(text.as_str()), bytes(text.as_bytes()), bytes(&*text)], ["k"; 3]);
         assert_eq!([bytes([b'k']), bytes(Cow::from("k")), bytes(Cow::from(&b"k"[..]))], ["k"; 3]);
     }
 

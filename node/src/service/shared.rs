@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::convert;
-use super::turns::Turns;
+use super::turns::KeyTurns;
 use crate::disk::{DiskGuard, Keeps};
 use crate::metrics::requests::Requests;
 use crate::raft::{RaftNode, features};
@@ -51,7 +51,7 @@ pub struct Shared {
     pub(super) scans: OpenScans,
     pub(super) backups: OpenBackups,
     pub(super) long_reads: LongReads,
-    pub(super) turns: Turns,
+    pub(super) turns: KeyTurns,
     pub(super) maintenance: MaintenanceSlots,
     /// Results of the scrub since the start of the node. Its other fields are unused.
     pub(super) scrubbed: Mutex<ScrubReport>,
@@ -84,7 +84,7 @@ impl Shared {
             scans,
             backups: OpenBackups::default(),
             long_reads: LongReads::default(),
-            turns: Turns::default(),
+            turns: KeyTurns::default(),
             maintenance,
             scrubbed: Mutex::default(),
             cached_stats,

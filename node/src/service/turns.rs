@@ -23,44 +23,44 @@ const KEYS_MAX: usize = 1_024;
 
 /// Reservations of keys. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Turns(Arc<Mutex<State>>);
+pub(super) struct KeyTurns(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     /// Queues of the reserved keys, by the hash of the key. Each has one permit.
     queues: BTreeMap<u64, Weak<Semaphore>>,
     /// Reservations between two writes of their transactions, by turn, each with a number of its own.
-    held: BTreeMap<u64, (u64, Reservation)>,
+    held: BTreeMap<u64, (u64, KeyReservation)>,
     last_number: u64,
 }
 
 /// Right to write a key next. Ends when it is dropped.
 #[derive(Debug)]
-pub(super) struct Reservation {
+pub(super) struct KeyReservation {
     /// True if the transaction has read the key since it got the reservation.
     is_used: bool,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Turns {
+impl KeyTurns {
     /// Waits until a write with conditions on these keys may go on. Keep the result until the write is applied.
-    pub(super) async fn wait(&self, turn: Option<u64>, keys: &[Bytes]) -> Option<Reservation> {
+    pub(super) async fn wait(&self, turn: Option<u64>, keys: &[Bytes]) -> Option<KeyReservation> {
         if keys.is_empty() {
             return None;
         }
         let queue = {
             let mut state = self.0.lock();
             if let Some((_, own)) = turn.and_then(|turn| state.held.remove(&turn)) {
-                return Some(Reservation { is_used: true, ..own });
+                return Some(KeyReservation { is_used: true, ..own });
             }
             keys.iter().find_map(|key| state.queues.get(&xxh3_64(key))?.upgrade())?
         };
         let permit = timeout(WAIT_MAX, queue.acquire_owned()).await.ok()?.ok()?;
-        turn.map(|_| Reservation { is_used: false, _permit: permit })
+        turn.map(|_| KeyReservation { is_used: false, _permit: permit })
     }
 
-    /// Reserves the key that has refused a write. `waited_for`: the result of [`Turns::wait`] for this write.
-    pub(super) fn reserve(&self, turn: u64, key: &[u8], waited_for: Option<Reservation>) {
+    /// Reserves the key that has refused a write. `waited_for`: the result of [`KeyTurns::wait`] for this write.
+    pub(super) fn reserve(&self, turn: u64, key: &[u8], waited_for: Option<KeyReservation>) {
         let mut state = self.0.lock();
         // A transaction keeps the place for which it has waited, but gets no second one before others.
         let waited_for = waited_for.filter(|reservation| !reservation.is_used);
@@ -79,7 +79,7 @@ impl Turns {
 }
 
 impl State {
-    fn reserve_if_free(&mut self, key: u64) -> Option<Reservation> {
+    fn reserve_if_free(&mut self, key: u64) -> Option<KeyReservation> {
         if self.queues.len() >= KEYS_MAX {
             self.queues.retain(|_, queue| queue.strong_count() > 0);
         }
@@ -89,7 +89,7 @@ impl State {
             None => Arc::new(Semaphore::new(1)),
         };
         self.queues.insert(key, Arc::downgrade(&queue));
-        Some(Reservation { is_used: false, _permit: queue.try_acquire_owned().ok()? })
+        Some(KeyReservation { is_used: false, _permit: queue.try_acquire_owned().ok()? })
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
 
     use super::*;
 
-    async fn waiting_time(turns: &Turns, turn: Option<u64>, key: &str) -> Duration {
+    async fn waiting_time(turns: &KeyTurns, turn: Option<u64>, key: &str) -> Duration {
         let began = Instant::now();
         turns.wait(turn, &[Bytes::copy_from_slice(key.as_bytes())]).await;
         began.elapsed()
@@ -108,7 +108,7 @@ mod tests {
     /// Catches: a client that dies with a reservation, and blocks its key; a transaction that waits for itself.
     #[tokio::test(start_paused = true)]
     async fn reservation_ends_with_the_next_write_or_after_its_time() {
-        let turns = Turns::default();
+        let turns = KeyTurns::default();
         turns.reserve(1, b"k", None);
         assert_eq!(waiting_time(&turns, None, "other").await, Duration::ZERO);
         assert_eq!(waiting_time(&turns, None, "k").await, RESERVED_TIME);
@@ -120,7 +120,7 @@ mod tests {
     /// Catches: a transaction that is refused again and again, and keeps its key from all others.
     #[tokio::test(start_paused = true)]
     async fn waiting_transaction_is_next() {
-        let (turns, keys) = (Turns::default(), [Bytes::from("k")]);
+        let (turns, keys) = (KeyTurns::default(), [Bytes::from("k")]);
         turns.reserve(1, b"k", None);
         let first = async { turns.reserve(1, b"k", turns.wait(Some(1), &keys).await) };
         let (second, ()) = tokio::join!(biased; turns.wait(Some(2), &keys), first);
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn number_of_reserved_keys_is_limited() {
-        let turns = Turns::default();
+        let turns = KeyTurns::default();
         (0..=KEYS_MAX as u64).for_each(|turn| turns.reserve(turn, &turn.to_le_bytes(), None));
         assert_eq!(turns.0.lock().held.len(), KEYS_MAX);
         sleep(RESERVED_TIME * 2).await;

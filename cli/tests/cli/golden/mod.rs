@@ -35,6 +35,8 @@ const NODE: &[&str] = &[
     "scan",
     "scan --keys-only --reverse",
     "scan --count",
+    "add fruit/count 2",
+    "touch fruit/apple --ttl 1h",
     "delete fruit/pear",
     "delete --prefix fruit/",
     "delete --prefix fruit/ --yes",

@@ -2,7 +2,7 @@
 
 use kv_api::KvError;
 use kv_api::kv::*;
-use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
+use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
 use tarpc::context::Context;
 
 use super::{Right, Services};
@@ -62,8 +62,12 @@ impl Kv for Services {
         Ok(WriteReply::Done { revision })
     }
 
-    async fn write_once(self, _: Context, _: OnceRequest) -> Result<OnceReply, KvError> {
-        Ok(OnceReply::Off("a fake".into()))
+    /// Answers an addition as if its key were missing. Other writes go without a session.
+    async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        Ok(match request.write.changes[..] {
+            [KeyChange::Add { summand, .. }] => OnceReply::Done { revision: 1, sums: vec![summand] },
+            _ => OnceReply::Off("a fake".into()),
+        })
     }
 
     async fn find_write(self, _: Context, _: WriteId) -> Result<Option<OnceReply>, KvError> {

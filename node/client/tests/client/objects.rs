@@ -269,7 +269,7 @@ fn the_blocking_client_works_without_a_runtime() {
     let node = servers.block_on(Node::start(Fake::default()));
     let client = Client::connect([&node.address]).unwrap();
     for key in ["a", "b", "c", "d"] {
-        client.put(&key, "1").unwrap();
+        client.put(key, "1").unwrap();
     }
     client.delete("a").unwrap();
     assert_eq!(client.get("a").unwrap(), None);

@@ -123,8 +123,8 @@ async fn client_writes(this: &kv_client::Client, key: &str) -> Result<Option<u64
     let _: i64 = this.add(key, 1).await?;
     let _: u64 = this.commit(Batch::new().check([7; 8], Expect::Absent).put_keep_ttl([7; 8], "v")).await?;
     let _: (u64, Vec<i64>) = this.commit_with_sums(Batch::new().add(key, 1)).await?;
-    let _: u64 = this.update_with_ttl(&key, Ttl::Never, |_| "v").await?;
-    let _ = this.compare_and_set_with_ttl(&key, Expect::Absent, "v", Ttl::Keep).await?;
+    let _: u64 = this.update_with_ttl(key, Ttl::Never, |_| "v").await?;
+    let _ = this.compare_and_set_with_ttl(key, Expect::Absent, "v", Ttl::Keep).await?;
     this.touch(key, std::time::Duration::from_secs(1)).await
 }
 
@@ -145,4 +145,20 @@ fn client_transaction(
         })
         .await
     })
+}
+
+async fn client_arguments(this: &kv_client::Client, id: &str, body: &[u8]) -> Result<u64, kv_client::Error> {
+    this.put(id, body).await?;
+    this.put(7u64.to_be_bytes(), String::from_utf8_lossy(body)).await?;
+    this.multi_get([id, id]).await?;
+    this.count(kv_client::Scan::range(..)).await
+}
+
+/// Programs can make their own types keys.
+struct UserId(u64);
+
+impl kv_client::IntoBytes<kv_client::Owned> for UserId {
+    fn into_bytes(self) -> bytes::Bytes {
+        self.0.to_string().into()
+    }
 }
