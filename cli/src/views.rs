@@ -156,6 +156,7 @@ pub fn edit_json(edit: &Edit) -> Value {
         Edit::Epoch(number) => ("Epoch", json!({ "number": number })),
         Edit::LogTime(step) => ("LogTime", json!({ "index": step.index, "unix_s": step.time })),
         Edit::Sessions(sessions) => ("Sessions", json!({ "bytes": sessions.len() })),
+        Edit::KeySpace { number, name } => ("KeySpace", json!({ "number": number, "name": name })),
         Edit::HistoryFloor(floor) => ("HistoryFloor", json!({ "index": floor })),
         Edit::LogChecksum(log) => {
             ("LogChecksum", json!({ "index": log.index, "checksum": format!("{:016x}", log.checksum) }))
@@ -202,6 +203,8 @@ pub fn edit_text(edit: &Edit) -> String {
         Edit::NextFile(number) => format!("next file number {number}"),
         Edit::Epoch(number) => format!("epoch {number}"),
         Edit::LogTime(step) => format!("log time {} from entry {} on", seconds(step.time.into()), step.index),
+        Edit::KeySpace { number, name: Some(name) } => format!("key space {name:?} has number {number}"),
+        Edit::KeySpace { number, name: None } => format!("drop key space {number}"),
         Edit::HistoryFloor(Some(floor)) => format!("revisions from entry {floor} on are readable"),
         Edit::Sessions(sessions) => format!("client sessions, {} bytes", sessions.len()),
         Edit::HistoryFloor(None) => "only the newest revision is readable".to_string(),
@@ -246,6 +249,7 @@ mod tests {
             Edit::LogTime(TimeStep { index: 1, time: 2 }),
             Edit::HistoryFloor(Some(3)),
             Edit::Sessions(vec![1]),
+            Edit::KeySpace { number: 1, name: Some("users".into()) },
             Edit::LogChecksum(LogChecksum { index: 1, checksum: 2 }),
             Edit::AddValueSegment {
                 segment: 1,

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::edit::{ChangeSet, Edit, Identity, LogChecksum, LogPosition, SealedInfo, TableMeta, TimeStep};
+use crate::key_spaces::KeySpaces;
 use crate::state::{InvalidEdit, ManifestState, SegmentKind, SegmentMeta};
 
 impl ManifestState {
@@ -122,6 +123,9 @@ impl<'a> ChangeSetApplier<'a> {
                 Edit::LogTime(step) => self.add_time(*step)?,
                 Edit::LogChecksum(log) => self.state.log_checksum = Some(*log),
                 Edit::Sessions(sessions) => self.state.sessions = Arc::new(sessions.clone()),
+                Edit::KeySpace { number, name } => Arc::make_mut(&mut self.state.key_spaces)
+                    .apply(*number, name.as_deref())
+                    .map_err(|why| InvalidEdit::KeySpace { number: *number, why })?,
                 Edit::HistoryFloor(floor) => {
                     if let (Some(from), Some(to)) = (self.state.history_floor, *floor) {
                         not_below("the history floor", from, to)?;
@@ -436,6 +440,7 @@ pub(crate) struct Undo {
     next_file: u64,
     epoch: u64,
     times: Arc<Vec<TimeStep>>,
+    key_spaces: Arc<KeySpaces>,
     history_floor: Option<u64>,
     log_checksum: Option<LogChecksum>,
     sessions: Arc<Vec<u8>>,
@@ -461,6 +466,7 @@ impl Undo {
             next_file: state.next_file,
             epoch: state.epoch,
             times: state.times.clone(),
+            key_spaces: state.key_spaces.clone(),
             history_floor: state.history_floor,
             log_checksum: state.log_checksum,
             sessions: state.sessions.clone(),
@@ -484,6 +490,7 @@ impl Undo {
         state.next_file = self.next_file;
         state.epoch = self.epoch;
         state.times = self.times;
+        state.key_spaces = self.key_spaces;
         state.history_floor = self.history_floor;
         state.log_checksum = self.log_checksum;
         state.sessions = self.sessions;

@@ -61,6 +61,11 @@ fn put_edit(out: &mut Vec<u8>, edit: &Edit) {
             out.push(EditKind::Sessions as u8);
             put_bytes(out, sessions);
         }
+        Edit::KeySpace { number, name } => {
+            put_kind(out, EditKind::KeySpace, &[u64::from(*number)]);
+            out.push(u8::from(name.is_some()));
+            name.iter().for_each(|name| put_bytes(out, name.as_bytes()));
+        }
         Edit::HistoryFloor(floor) => {
             out.push(EditKind::HistoryFloor as u8);
             put_optional(out, *floor);
@@ -149,6 +154,7 @@ pub(crate) fn whole_state_change_set(state: &ManifestState, unix_ms: u64) -> Cha
     }
     edits.extend(state.replay_from.map(|segment| Edit::ReplayFrom { segment }));
     edits.extend(state.purge_floor.map(Edit::PurgeFloor));
+    edits.extend(state.key_spaces.edits());
     ChangeSet { number: state.number, unix_ms, cause: "rewrite".to_string(), edits }
 }
 
@@ -341,6 +347,7 @@ impl Input<'_> {
             EditKind::NextFile => Edit::NextFile(self.number("the next file number")?),
             EditKind::Epoch => Edit::Epoch(self.number("the epoch")?),
             EditKind::AddValueSegment => self.added_values()?,
+            EditKind::KeySpace => self.key_space()?,
             EditKind::LogTime => Edit::LogTime(self.time_step()?),
             EditKind::HistoryFloor => Edit::HistoryFloor(self.optional("the history floor")?),
             EditKind::Sessions => Edit::Sessions(self.bytes("the sessions")?),
@@ -349,6 +356,13 @@ impl Input<'_> {
                 checksum: self.number("a log checksum")?,
             }),
         })
+    }
+
+    fn key_space(&mut self) -> Result<Edit, DecodeError> {
+        let (of_number, of_name) = ("the number of a key space", "the name of a key space");
+        let number = u32::try_from(self.number(of_number)?).map_err(|_| malformed(of_number))?;
+        let name = if self.flag(of_name)? { Some(self.text(of_name)?) } else { None };
+        Ok(Edit::KeySpace { number, name })
     }
 
     fn time_step(&mut self) -> Result<TimeStep, DecodeError> {

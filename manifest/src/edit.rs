@@ -213,6 +213,13 @@ pub enum Edit {
     /// Replaces the client sessions. The same change-set has the [`Edit::Flushed`] of the entry to which they belong. The
     /// manifest does not interpret them.
     Sessions(Vec<u8>),
+    /// Creates or drops a key space of an embedded database.
+    KeySpace {
+        /// Number in the keys of the key space. That of a new one is above all earlier ones.
+        number: u32,
+        /// Name of the new key space; `None` drops the key space, or marks a new number as used.
+        name: Option<String>,
+    },
 }
 
 /// Edits that take effect together.

@@ -101,11 +101,13 @@ pub enum EditKind {
     LogChecksum = 17,
     /// [`crate::Edit::Sessions`]. Programs of commit 9768bfed do not know it.
     Sessions = 18,
+    /// [`crate::Edit::KeySpace`]. Programs of commit 9768bfed do not know it.
+    KeySpace = 19,
 }
 
 impl EditKind {
     /// Highest kind that this program can decode.
-    pub const LAST: u8 = EditKind::Sessions as u8;
+    pub const LAST: u8 = EditKind::KeySpace as u8;
 
     /// Returns the kind that is stored as this byte; `None` if it is unknown.
     pub fn from_byte(byte: u8) -> Option<EditKind> {
@@ -128,6 +130,7 @@ impl EditKind {
             16 => EditKind::HistoryFloor,
             17 => EditKind::LogChecksum,
             18 => EditKind::Sessions,
+            19 => EditKind::KeySpace,
             _ => return None,
         })
     }

@@ -17,6 +17,7 @@ mod edit;
 mod error;
 mod files;
 mod format;
+mod key_spaces;
 mod manifest;
 pub mod names;
 mod state;
@@ -33,6 +34,7 @@ pub use edit::{
 pub use error::ManifestError;
 pub use files::{TornTail, replace_file};
 pub use format::FORMAT_VERSION;
+pub use key_spaces::KeySpaces;
 pub use manifest::{FileNumberAllocator, Manifest, RecordedLogTime};
 pub use state::{InvalidEdit, ManifestState, SegmentKind, SegmentMeta};
 pub use tools::{LoggedChangeSet, ManifestDump, SalvagedManifest, dump_manifest, salvage_manifest};

@@ -5,6 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use crate::edit::{Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep};
+use crate::key_spaces::KeySpaces;
 
 /// Purpose of a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,6 +82,8 @@ pub struct ManifestState {
     pub log_checksum: Option<LogChecksum>,
     /// Client sessions as of `flushed`; empty if there never was one. The manifest does not interpret them.
     pub sessions: Arc<Vec<u8>>,
+    /// Key spaces of an embedded database.
+    pub key_spaces: Arc<KeySpaces>,
     /// Number of the last change-set; 0 before the first one.
     pub number: u64,
     pub(crate) index: StateIndex,
@@ -341,6 +344,8 @@ pub enum InvalidEdit {
     Backwards { what: &'static str, from: u64, to: u64 },
     #[error("the log is purged up to entry {floor}, but only entries up to {flushed} are in tables")]
     PurgeAboveFlushed { floor: u64, flushed: u64 },
+    #[error("key space {number} is invalid: {why}")]
+    KeySpace { number: u32, why: &'static str },
     #[error("the change-set takes {bytes} bytes, more than {limit}")]
     TooLarge { bytes: usize, limit: usize },
 }

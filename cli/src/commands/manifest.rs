@@ -125,6 +125,10 @@ fn dump_json(dump: &ManifestDump, changes: bool) -> Value {
         "segments": state.segments.values().map(views::segment_json).collect::<Vec<_>>(),
         "torn_tail": dump.torn_tail.as_ref().map(torn),
     });
+    if let Some(fields) = json.as_object_mut().filter(|_| state.key_spaces.highest() > 0) {
+        let spaces = state.key_spaces.iter().map(|(name, number)| json!({ "name": name, "number": number }));
+        fields.insert("key_spaces".into(), spaces.collect());
+    }
     if let Some(fields) = json.as_object_mut().filter(|_| changes) {
         fields.insert("changes".into(), dump.change_sets.iter().map(change_json).collect());
     }
@@ -165,7 +169,7 @@ fn head(dump: &ManifestDump) -> Vec<String> {
     let flushed = state.flushed.as_ref().map_or_else(none, views::position_text);
     let floor = state.purge_floor.as_ref().map_or_else(none, views::position_text);
     let options = identity.options.iter().map(|(name, value)| format!("{name} = {value}"));
-    vec![
+    let mut lines = vec![
         format!(
             "cluster {}  node {}  incarnation {}  group {}",
             views::hex(&identity.cluster_id),
@@ -186,7 +190,10 @@ fn head(dump: &ManifestDump) -> Vec<String> {
             "last entry in tables: {flushed}  last purged entry: {floor}  replay from segment: {}",
             state.replay_from.map_or_else(none, |segment| segment.to_string())
         ),
-    ]
+    ];
+    lines
+        .extend(state.key_spaces.iter().map(|(name, number)| format!("key space {name:?}: number {number}")));
+    lines
 }
 
 fn segments(state: &ManifestState, out: &mut Output) -> Result<(), Failure> {

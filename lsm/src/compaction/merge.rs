@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kv_manifest::TableMeta;
+use kv_manifest::{KeySpaces, TableMeta};
 use kv_vfs::Vfs;
 use kv_vlog::LogTime;
 
@@ -12,6 +12,7 @@ use super::input::RangeSet;
 use super::outputs::{Grandparent, Grandparents, NextTableIdentity, OutputTables, OutputWriter};
 use crate::cursor::Cursor;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
+use crate::key_space;
 use crate::merge::MergeCursor;
 use crate::table::{GapCursor, LevelCursor, TableError, TableOptions, TableReader};
 
@@ -269,6 +270,8 @@ pub struct Horizon {
     /// Sequence number of the oldest readable past revision. Each later one can be read, too. `Seq::MAX` if
     /// there is none.
     history: Seq,
+    /// No read needs the keys of the key spaces that are dropped here.
+    key_spaces: Option<Arc<KeySpaces>>,
 }
 
 impl Default for Horizon {
@@ -291,7 +294,22 @@ impl Horizon {
         // earliest time of all reads that see it: `earliest_read_time` relies on that.
         read_points.iter_mut().for_each(|read_point| read_point.time = read_point.time.min(now));
         read_points.sort_unstable();
-        Self { read_points, now, history: history.map_or(Seq::MAX, |oldest| oldest.seq) }
+        Self { read_points, now, history: history.map_or(Seq::MAX, |oldest| oldest.seq), key_spaces: None }
+    }
+
+    /// Returns a horizon at which the dropped key spaces of `key_spaces` are not read.
+    pub(crate) fn without_dropped(self, key_spaces: Option<Arc<KeySpaces>>) -> Self {
+        Self { key_spaces, ..self }
+    }
+
+    fn is_dropped(&self, key: &[u8]) -> bool {
+        self.key_spaces.as_ref().is_some_and(|spaces| key_space::is_dropped(spaces, key))
+    }
+
+    /// Returns true if all keys of the table belong to one dropped key space.
+    pub(super) fn is_table_dropped(&self, table: &TableMeta) -> bool {
+        self.is_dropped(&table.smallest)
+            && key_space::number_in(&table.smallest) == key_space::number_in(&table.largest)
     }
 
     /// Returns the sequence number of the oldest read point; `None` if all reads use the newest state.
@@ -385,6 +403,9 @@ impl<F: Fn(&[u8]) -> bool> VersionFilter<F> {
         value: &'a InternalValue,
         older_may_be_in_gap: bool,
     ) -> Option<&'a InternalValue> {
+        if self.horizon.is_dropped(key) {
+            return None;
+        }
         match self.decide(key, seq, value) {
             VersionDecision::Keep => Some(value),
             VersionDecision::Expired => Some(&InternalValue::Tombstone),

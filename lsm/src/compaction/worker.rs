@@ -5,7 +5,7 @@
 //! shows the result to reads, and only then deletes the inputs.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kv_manifest::{Edit, TableMeta};
@@ -287,7 +287,11 @@ impl StoreInner {
             meta: &table.meta,
             // Gaps may hide versions, so the number of keys is unknown.
             keys: if table.reader.properties().gaps > 0 { u64::MAX } else { table.reader.properties().keys },
-            expired: table.reader.properties().expiries.expired_by(time),
+            // One key of a dropped key space may have most of the table's bytes in its value, so all versions count.
+            expired: match table.has_dropped_keys.load(Ordering::Acquire) {
+                true => table.meta.entries,
+                false => table.reader.properties().expiries.expired_by(time),
+            },
             due: self.is_due(table, now),
         };
         let levels = view.tables.levels.iter().map(|level| level.iter().map(state).collect()).collect();
@@ -383,7 +387,8 @@ fn specs(
             to.as_ref().is_none_or(|to| table.meta.smallest < *to)
                 && from.as_ref().is_none_or(|from| table.meta.largest >= *from)
         };
-        let inputs = inputs.iter().filter(overlaps_part).map(|table| table.reader.clone()).collect();
+        let is_read = |table: &&Arc<Table>| overlaps_part(table) && !horizon.is_table_dropped(&table.meta);
+        let inputs = inputs.iter().filter(is_read).map(|table| table.reader.clone()).collect();
         Some(SubcompactionSpec { inputs, from: from.clone(), to: to.clone(), ..whole.clone() })
     };
     bounds.windows(2).filter_map(part).collect()

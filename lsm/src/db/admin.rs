@@ -39,7 +39,7 @@ impl Db {
     /// # Errors
     /// Damage or a failed read.
     pub fn value(&self, item: &ScanItem, range: Option<Range<u64>>) -> Result<Found, StoreError> {
-        self.store.value(&item.key, item.revision, &item.slot, range)
+        self.store.value(&item.stored_key(), item.revision, &item.slot, range)
     }
 
     /// Creates a copy of the database in a new directory, while writes continue. The copy has the state of
@@ -64,7 +64,8 @@ impl Db {
 
     /// Flushes the memtables, then compacts the tables of a range into one level. This removes all
     /// overwritten and deleted versions that no snapshot can read. Their values are garbage then, and
-    /// [`Db::gc_run`] frees their disk space.
+    /// [`Db::gc_run`] frees their disk space. The range of all keys of a `Db` also covers its key spaces, dropped
+    /// ones included.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -85,7 +86,15 @@ impl Db {
     /// See [`Db::flush`]. [`StoreError::NoRoom`] also if the disk has no space for the compaction.
     pub fn compact_range(&self, range: &ScanRange) -> Result<(), StoreError> {
         self.writer.expire_keys();
-        self.while_open(|| self.store.compact_range(range))
+        self.flush()?;
+        let range = self.key_scope(&self.store.shared.tree.view()).stored_range(range.clone());
+        let mark_dropped_keys = || self.writer.dropped_keys.lock().advance(&self.store);
+        self.while_open(|| {
+            mark_dropped_keys();
+            self.store.compact_range(&range)?;
+            // A compaction that was running already may have copied keys of dropped key spaces.
+            if mark_dropped_keys() { self.store.compact_range(&range) } else { Ok(()) }
+        })
     }
 
     /// Reads and verifies all data on disk, without using the caches.

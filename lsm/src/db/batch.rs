@@ -1,13 +1,15 @@
 //! Batches: changes and conditions that take effect together.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_vlog::{Expect, Expiry, LogTime, Op, OpValue, StoredValue};
 
+use super::target::{KeyTarget, key_to_write};
 use crate::error::StoreError;
 use crate::input::{AsKey, IntoValue};
-use crate::key::{MAX_KEY, check_not_reserved};
+use crate::key_space::KeyScope;
 use crate::options::Options;
 
 /// Point at which a write is acknowledged, and so the crashes that it survives.
@@ -37,14 +39,24 @@ pub enum Durability {
 /// Changes and conditions that take effect together, or not at all. At most 65,535 of both.
 #[derive(Clone, Debug, Default)]
 pub struct WriteBatch {
-    checks: Vec<Op>,
+    checks: Vec<Condition>,
     changes: Vec<Change>,
     /// `None`: that of the handle.
     durability: Option<Durability>,
 }
 
 #[derive(Clone, Debug)]
+struct Condition {
+    /// `None`: the key space of the handle that writes the batch.
+    target: Option<Arc<KeyTarget>>,
+    key: Bytes,
+    expect: Expect,
+}
+
+#[derive(Clone, Debug)]
 struct Change {
+    /// As in a [`Condition`].
+    target: Option<Arc<KeyTarget>>,
     key: Bytes,
     /// `None` deletes the key.
     value: Option<(Bytes, Lifetime)>,
@@ -80,7 +92,7 @@ impl WriteBatch {
     /// Sets a key. A batch that sets a key with the prefix [`RESERVED_PREFIX`](crate::key::RESERVED_PREFIX) is
     /// refused as a whole.
     pub fn put<K, V>(&mut self, key: impl AsKey<K>, value: impl IntoValue<V>) -> &mut Self {
-        self.change(key.as_key(), Some((value.into_value(), Lifetime::FOREVER)))
+        self.change(None, key.as_key(), Some((value.into_value(), Lifetime::FOREVER)))
     }
 
     /// Sets a key that expires after `time`, at most two seconds late. It never expires early, whatever the
@@ -104,22 +116,36 @@ impl WriteBatch {
         value: impl IntoValue<V>,
         time: Duration,
     ) -> &mut Self {
-        self.change(key.as_key(), Some((value.into_value(), Lifetime::For(time))))
+        self.change(None, key.as_key(), Some((value.into_value(), Lifetime::For(time))))
     }
 
     /// Deletes a key.
     pub fn delete<K>(&mut self, key: impl AsKey<K>) -> &mut Self {
-        self.change(key.as_key(), None)
+        self.change(None, key.as_key(), None)
     }
 
-    pub(super) fn change(&mut self, key: &[u8], value: Option<(Bytes, Lifetime)>) -> &mut Self {
-        self.changes.push(Change { key: Bytes::copy_from_slice(key), value });
+    pub(super) fn change(
+        &mut self,
+        target: Option<Arc<KeyTarget>>,
+        key: &[u8],
+        value: Option<(Bytes, Lifetime)>,
+    ) -> &mut Self {
+        self.changes.push(Change { target, key: Bytes::copy_from_slice(key), value });
         self
     }
 
     /// Adds a condition: the batch takes effect only if `expect` holds for the key just before the batch.
     pub fn check<K>(&mut self, key: impl AsKey<K>, expect: Expect) -> &mut Self {
-        self.checks.push(Op::Check { key: Bytes::copy_from_slice(key.as_key()), expect });
+        self.condition(None, key.as_key(), expect)
+    }
+
+    pub(super) fn condition(
+        &mut self,
+        target: Option<Arc<KeyTarget>>,
+        key: &[u8],
+        expect: Expect,
+    ) -> &mut Self {
+        self.checks.push(Condition { target, key: Bytes::copy_from_slice(key), expect });
         self
     }
 
@@ -142,36 +168,45 @@ impl WriteBatch {
 
     /// Returns the keys of the conditions, in order.
     pub(super) fn checked_keys(&self) -> Vec<Bytes> {
-        self.checks.iter().map(|check| check.key().clone()).collect()
+        self.checks.iter().map(|check| check.key.clone()).collect()
     }
 
-    /// Returns the conditions, then the changes. `now` returns the log time from which a time to live counts.
+    /// Returns true if an operation names a key space.
+    pub(super) fn has_targets(&self) -> bool {
+        self.checks.iter().any(|check| check.target.is_some())
+            || self.changes.iter().any(|change| change.target.is_some())
+    }
+
+    /// Returns the conditions, then the changes. `now` returns the log time from which a time to live counts, and
+    /// `scope_of` the scope of an operation's key.
     pub(super) fn into_ops(
         self,
         options: &Options,
         now: impl Fn() -> LogTime,
+        scope_of: impl Fn(Option<&KeyTarget>) -> Result<KeyScope, StoreError>,
     ) -> Result<Vec<Op>, StoreError> {
-        let change = |Change { key, value }| match value {
-            Some((value, lifetime)) => {
-                let value = StoredValue::expiring(&key, value, &options.compression, lifetime.expiry(&now));
-                Op::Put { key, value: OpValue::Full(value) }
-            }
-            None => Op::Delete { key },
-        };
-        let ops: Vec<Op> = self.checks.into_iter().chain(self.changes.into_iter().map(change)).collect();
-        if ops.is_empty() || ops.len() > usize::from(u16::MAX) {
+        let count = self.checks.len() + self.changes.len();
+        if count > usize::from(u16::MAX) {
             return Err(StoreError::Invalid(format!(
-                "a batch has {} operations; 1 to 65,535 are allowed",
-                ops.len()
+                "a batch has {count} operations; 1 to 65,535 are allowed"
             )));
         }
-        if let Some(op) = ops.iter().find(|op| op.key().is_empty() || op.key().len() > MAX_KEY) {
-            let len = op.key().len();
-            return Err(StoreError::Invalid(format!("a key has {len} bytes; 1 to {MAX_KEY} are allowed")));
+        let mut ops = Vec::with_capacity(count);
+        for Condition { target, key, expect } in self.checks {
+            let is_put = false;
+            ops.push(Op::Check { key: key_to_write(scope_of(target.as_deref())?, key, is_put)?, expect });
         }
-        let mut puts = ops.iter().filter(|op| matches!(op, Op::Put { .. }));
-        puts.try_for_each(|op| check_not_reserved(op.key()))
-            .map_err(|error| StoreError::Invalid(error.to_string()))?;
+        for Change { target, key, value } in self.changes {
+            let key = key_to_write(scope_of(target.as_deref())?, key, value.is_some())?;
+            ops.push(match value {
+                Some((value, lifetime)) => {
+                    let value =
+                        StoredValue::expiring(&key, value, &options.compression, lifetime.expiry(&now));
+                    Op::Put { key, value: OpValue::Full(value) }
+                }
+                None => Op::Delete { key },
+            });
+        }
         Ok(ops)
     }
 }

@@ -1,5 +1,6 @@
 //! Writes of an embedded database.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,9 +8,11 @@ use kv_vlog::{Expect, Expiry, Op};
 
 use super::Db;
 use super::batch::{DbBatch, Durability, Lifetime, WriteBatch};
+use super::target::{KeyTarget, foreign_handle};
 use crate::error::StoreError;
 use crate::input::{AsKey, IntoValue};
 use crate::key::Seq;
+use crate::key_space::KeyScope;
 use crate::read::iter::{Iter, IterOptions};
 use crate::read::values::{Found, ScanRange};
 use crate::store::{WriteOutcome, visible_after};
@@ -84,19 +87,37 @@ impl Db {
                 return Ok(WriteOutcome::Done { revision: self.current_revision() });
             }
             let durability = batch.requested_durability().unwrap_or(self.durability);
+            let _key_spaces =
+                (self.target.name.is_some() || batch.has_targets()).then(|| self.running.key_spaces.read());
             self.writer.write(self.prepare(batch)?, durability)
         })
     }
 
-    /// Returns the operations of a batch, when the log has space for them.
+    /// Returns the operations of a batch, when the log has space for them. If the batch has keys of a key space, the
+    /// caller holds `Running::key_spaces` until they are applied.
     pub(super) fn prepare(&self, batch: WriteBatch) -> Result<Vec<Op>, StoreError> {
-        let ops = batch.into_ops(self.store.options(), || self.writer.log_time_now())?;
+        let scope_of = |target: Option<&KeyTarget>| self.scope_to_write(target.unwrap_or(&self.target));
+        let ops = batch.into_ops(self.store.options(), || self.writer.log_time_now(), scope_of)?;
         // Fail before the append if the store is stopped, or if a condition cannot be evaluated. Otherwise the
         // next open would find the refused write in the log, and apply it.
         self.store.check()?;
         self.store.can_read(ops.iter().filter(|op| matches!(op, Op::Check { .. })).map(|op| &**op.key()))?;
         self.store.log().wait_below_unsynced(self.store.options().waiting_bytes_max)?;
         Ok(ops)
+    }
+
+    #[inline]
+    fn scope_to_write(&self, target: &KeyTarget) -> Result<KeyScope, StoreError> {
+        if target.store.as_ptr() != Arc::as_ptr(&self.store) {
+            return Err(foreign_handle());
+        }
+        let Some(name) = &target.name else { return Ok(self.unnamed_scope()) };
+        let number = self.store.key_spaces().number_of(name);
+        number.map(KeyScope::Named).ok_or_else(|| {
+            StoreError::Invalid(format!(
+                "the key space {name:?} was dropped; `Db::keyspace` creates it again"
+            ))
+        })
     }
 
     fn current_revision(&self) -> u64 {
@@ -165,7 +186,7 @@ impl Db {
         let current = if expect == Expect::Absent { None } else { self.find(key)? };
         let expires = current.map_or(Expiry::NEVER, |item| item.slot.expires());
         let mut batch = WriteBatch::new();
-        batch.check(key, expect).change(key, Some((value, Lifetime::Until(expires))));
+        batch.check(key, expect).change(None, key, Some((value, Lifetime::Until(expires))));
         Ok(batch)
     }
 
@@ -229,7 +250,7 @@ impl Db {
         Ok(deleted)
     }
 
-    /// Deletes all keys, and returns their number: see [`Db::delete_range`].
+    /// Deletes all keys, and returns their number: see [`Db::delete_range`]. Key spaces keep theirs.
     pub fn clear(&self) -> Result<u64, StoreError> {
         self.delete_range(ScanRange::default())
     }

@@ -6,7 +6,9 @@
 mod admin;
 mod batch;
 mod changes;
+mod key_spaces;
 mod reads;
+mod target;
 mod transaction;
 mod turns;
 mod updates;
@@ -14,19 +16,24 @@ mod write;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use batch::{DbBatch, Durability, WriteBatch};
+pub use key_spaces::KeySpace;
 use kv_manifest::names;
 use kv_vfs::{DirLock, LockError, RealVfs, SystemClock, ThreadExecutor, WorkerHandle};
+use parking_lot::RwLock;
+use target::KeyTarget;
 pub use transaction::DbTransaction;
 use turns::TransactionTurns;
 use write::{DbWriter, Reclaimer};
 
 use crate::error::StoreError;
 use crate::input::AsDirectory;
+use crate::key_space::KeyScope;
 use crate::options::Options;
+use crate::store::view::TreeView;
 use crate::store::{Environment, Store, StoreIdentity};
 
 /// Handle of an open embedded database. Clones are cheap, and share the database. Dropping the last one stops
@@ -49,6 +56,8 @@ pub struct Db {
     running: Arc<Running>,
     /// Durability of writes that name none.
     durability: Durability,
+    /// Key space of the handle.
+    target: Arc<KeyTarget>,
 }
 
 /// Workers and lock that end when the last handle is dropped.
@@ -58,8 +67,13 @@ struct Running {
     /// Advances log time when data has expired, so that compaction can remove it.
     reclaimer: Arc<dyn WorkerHandle>,
     turns: TransactionTurns,
-    /// Shared with snapshots and iterators.
-    lock: Arc<dyn DirLock>,
+    /// Held exclusively while key spaces are created or dropped, and shared by writes to key spaces. So no entry has
+    /// the number of a key space that was dropped before. Lock order: after `turns`, before the locks of `writer`.
+    key_spaces: RwLock<()>,
+    /// True from before the first key of a key space is written.
+    has_key_spaces: AtomicBool,
+    /// Shared with snapshots and iterators. `None` if a directory without a lock file was opened read-only.
+    lock: Option<Arc<dyn DirLock>>,
 }
 
 impl Db {
@@ -133,9 +147,12 @@ impl Db {
             writer: writer.clone(),
             reclaimer,
             turns: TransactionTurns::default(),
-            lock: lock.into(),
+            key_spaces: RwLock::new(()),
+            has_key_spaces: AtomicBool::new(store.key_spaces().highest() > 0),
+            lock: Some(lock.into()),
         };
-        Ok(Self { store, writer, running: Arc::new(running), durability: Durability::Sync })
+        let target = KeyTarget::new(&store, None);
+        Ok(Self { store, writer, target, running: Arc::new(running), durability: Durability::Sync })
     }
 
     /// Returns the underlying engine.
@@ -149,10 +166,28 @@ impl Db {
     /// [`StoreError::Closed`].
     pub fn close(self) -> Result<(), StoreError> {
         self.running.stop_reclaimer();
+        // Waits for a change of key spaces: no change-set may follow that of the close.
+        drop(self.running.key_spaces.read());
         let recorded = self.writer.record_clock_offsets();
         // The flush would otherwise wait for `Options::batch_delay`. If the log has failed, `close` reports it.
         let _ = self.store.log().wait_durable();
         self.store.close().and(recorded)
+    }
+
+    /// Returns the keys that this handle reads in `view`. Call it after the read point was chosen.
+    #[inline]
+    fn key_scope(&self, view: &TreeView) -> KeyScope {
+        match &self.target.name {
+            Some(name) => view.key_spaces.number_of(name).map_or(KeyScope::MISSING, KeyScope::Named),
+            None => self.unnamed_scope(),
+        }
+    }
+
+    /// Returns the scope of the keys outside of all key spaces. A view cannot tell it: its memtable may get keys of a
+    /// key space that was created later.
+    #[inline]
+    fn unnamed_scope(&self) -> KeyScope {
+        if self.running.has_key_spaces.load(Ordering::Acquire) { KeyScope::Unnamed } else { KeyScope::All }
     }
 
     /// Runs a call that needs the workers. Returns [`StoreError::Closed`] if they are stopped before it ends.
@@ -234,6 +269,9 @@ pub(crate) fn new_identity(environment: &Environment) -> StoreIdentity {
 
 impl std::fmt::Debug for Db {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Db").field("store", &self.store).finish_non_exhaustive()
+        f.debug_struct("Db")
+            .field("store", &self.store)
+            .field("key_space", &self.target.name)
+            .finish_non_exhaustive()
     }
 }

@@ -36,7 +36,7 @@ impl Db {
 
     fn get_part(&self, key: &[u8], range: Option<Range<u64>>) -> Result<Option<Found>, StoreError> {
         let (view, read_point) = self.current_read();
-        self.store.get_in(&view, key, read_point, range)
+        self.store.get_in(&view, &self.key_scope(&view).key_to_read(key), read_point, range)
     }
 
     /// Returns true if the key exists. Does not read its value.
@@ -47,14 +47,14 @@ impl Db {
     /// Returns the newest version of a key without its value.
     pub(super) fn find(&self, key: &[u8]) -> Result<Option<ScanItem>, StoreError> {
         let (view, read_point) = self.current_read();
-        self.store.find_in(&view, &Bytes::copy_from_slice(key), read_point)
+        self.store.find_in_scope(&view, self.key_scope(&view), key, read_point)
     }
 
     /// Returns the newest values of the keys, in the given order, all as of one read point. Several threads
     /// read values that are far apart on disk.
     pub fn multi_get<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Found>>, StoreError> {
         let (view, read_point) = self.current_read();
-        self.store.multi_get_in(&view, keys, read_point)
+        self.store.multi_get_in(&view, self.key_scope(&view), keys, read_point)
     }
 
     /// Returns the current keys and values of a range, in order. `.rev()` reverses the order. The values are
@@ -95,7 +95,7 @@ impl Db {
     /// Returns the current keys of a range, in order. [`Db::value`] reads their values.
     pub fn scan(&self, range: ScanRange) -> Result<Scan, StoreError> {
         let (view, read_point) = self.current_read();
-        let cursor = UserKeyCursor::new(&view, self.scope(), range, read_point, CacheUse::Fill);
+        let cursor = UserKeyCursor::new(&view, self.scope(&view), range, read_point, CacheUse::Fill);
         Scan::new(cursor, ScanOrder::Ascending)
     }
 
@@ -103,19 +103,25 @@ impl Db {
     #[must_use]
     pub fn iter(&self, options: IterOptions) -> Iter {
         let (view, read_point) = self.current_read();
-        Iter::new(&view, self.scope(), read_point, self.store.prefetcher.clone(), options)
+        Iter::new(&view, self.scope(&view), read_point, self.store.prefetcher.clone(), options)
     }
 
     /// Returns the approximate disk usage of a range.
     pub fn approximate_size(&self, range: &ScanRange) -> Result<RangeSize, StoreError> {
-        self.store.approximate_size(range)
+        let mut size = RangeSize::default();
+        for part in self.key_scope(&self.store.shared.tree.view()).stored_ranges(range.clone()) {
+            let RangeSize { table_bytes, value_bytes } = self.store.approximate_size(&part)?;
+            size.table_bytes += table_bytes;
+            size.value_bytes += value_bytes;
+        }
+        Ok(size)
     }
 
     /// Returns a snapshot of the current state.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         self.writer.expire_keys();
-        self.store.snapshot().with_scope(self.scope())
+        self.store.snapshot().with_scope(|view| self.scope(view))
     }
 
     /// Returns a snapshot of a past revision: the state directly after the write with this revision.
@@ -136,7 +142,7 @@ impl Db {
     /// [`StoreError::Compacted`] if the revision is no longer kept, [`StoreError::Invalid`] if it does not
     /// exist.
     pub fn snapshot_at(&self, revision: u64) -> Result<Snapshot, StoreError> {
-        Ok(self.store.snapshot_at(revision)?.with_scope(self.scope()))
+        Ok(self.store.snapshot_at(revision)?.with_scope(|view| self.scope(view)))
     }
 
     /// Returns the state and the read point for a read of the newest values.
@@ -152,7 +158,7 @@ impl Db {
         tree.current_read()
     }
 
-    fn scope(&self) -> ReadScope {
-        ReadScope { _lock: Some(self.running.lock.clone()) }
+    fn scope(&self, view: &TreeView) -> ReadScope {
+        ReadScope { keys: self.key_scope(view), _lock: self.running.lock.clone() }
     }
 }

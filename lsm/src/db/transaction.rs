@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,12 +27,16 @@ const SCAN_KEYS_MAX: usize = 1000;
 /// Reads see one state of the database, and the earlier writes of the transaction. These have the revision 0.
 #[derive(Debug)]
 pub struct DbTransaction<'a> {
-    db: &'a Db,
-    attempt: &'a mut TransactionAttempt,
+    /// One part for each key space that was used. Never empty.
+    parts: &'a mut Vec<TransactionPart>,
+    /// Position of the part that this value addresses.
+    current: usize,
 }
 
+/// Reads and writes in one key space.
 #[derive(Debug)]
-struct TransactionAttempt {
+struct TransactionPart {
+    key_space: Db,
     snapshot: Snapshot,
     /// State of each key that was read from the snapshot.
     reads: BTreeMap<Bytes, Expect>,
@@ -39,6 +44,18 @@ struct TransactionAttempt {
     ranges: Vec<ScanRange>,
     /// Last write of each key; `None`: deleted.
     writes: BTreeMap<Bytes, Option<(Bytes, Lifetime)>>,
+}
+
+impl TransactionPart {
+    fn new(key_space: &Db, snapshot: Snapshot) -> Self {
+        Self {
+            key_space: key_space.clone(),
+            snapshot,
+            reads: BTreeMap::new(),
+            ranges: Vec::new(),
+            writes: BTreeMap::new(),
+        }
+    }
 }
 
 impl Db {
@@ -84,17 +101,14 @@ impl Db {
         let mut refusals = 0;
         loop {
             let run = || {
-                let mut attempt = TransactionAttempt {
-                    snapshot: self.snapshot(),
-                    reads: BTreeMap::new(),
-                    ranges: Vec::new(),
-                    writes: BTreeMap::new(),
-                };
-                body(&mut DbTransaction { db: self, attempt: &mut attempt }).map(|result| (result, attempt))
+                let snapshot = self.snapshot();
+                let (seen, mut parts) = (snapshot.seq(), vec![TransactionPart::new(self, snapshot)]);
+                let result = body(&mut DbTransaction { parts: &mut parts, current: 0 })?;
+                Ok((result, parts, seen))
             };
             let commit = |ran: Result<_, StoreError>| -> Result<_, StoreError> {
-                let (result, attempt) = ran?;
-                Ok(self.commit_attempt(attempt)?.map(|revision| (result, revision)))
+                let (result, parts, seen) = ran?;
+                Ok(self.commit_parts(parts, seen)?.map(|revision| (result, revision)))
             };
             if let Some(committed) = self.running.turns.attempt(refusals, run, commit)? {
                 return Ok(committed);
@@ -104,25 +118,31 @@ impl Db {
     }
 
     /// Returns the revision of the first change; `None` if something that was read has changed.
-    fn commit_attempt(&self, attempt: TransactionAttempt) -> Result<Option<u64>, StoreError> {
-        let TransactionAttempt { snapshot, reads, ranges, writes } = attempt;
-        if writes.is_empty() {
+    /// `seen` is the revision of the state that was read.
+    fn commit_parts(&self, parts: Vec<TransactionPart>, seen: u64) -> Result<Option<u64>, StoreError> {
+        if parts.iter().all(|part| part.writes.is_empty()) {
             // All reads are from one state, so there is nothing to compare.
-            return Ok(Some(snapshot.seq()));
+            return Ok(Some(seen));
         }
-        let mut batch = WriteBatch::new();
-        for (key, expect) in reads {
-            batch.check(key, expect);
-        }
-        for (key, value) in writes {
-            batch.change(&key, value);
+        // If a key space was cleared meanwhile, conditions and ranges get its new number, and so notice that.
+        let _key_spaces = self.running.key_spaces.read();
+        let (mut batch, mut stored_ranges) = (WriteBatch::new(), Vec::new());
+        for TransactionPart { key_space, reads, ranges, writes, .. } in parts {
+            for (key, expect) in reads {
+                batch.condition(Some(key_space.target.clone()), &key, expect);
+            }
+            for (key, value) in writes {
+                batch.change(Some(key_space.target.clone()), &key, value);
+            }
+            let scope = key_space.key_scope(&self.store.shared.tree.view());
+            stored_ranges.extend(ranges.into_iter().flat_map(|range| scope.stored_ranges(range)));
         }
         let outcome = self.while_open(|| {
             let ops = self.prepare(batch)?;
-            if ranges.is_empty() {
+            if stored_ranges.is_empty() {
                 return self.writer.write(ops, self.durability).map(Some);
             }
-            self.writer.write_unless_set(ops, self.durability, &ranges, snapshot.seq())
+            self.writer.write_unless_set(ops, self.durability, &stored_ranges, seen)
         })?;
         Ok(match outcome {
             Some(WriteOutcome::Done { revision }) => Some(revision),
@@ -132,13 +152,31 @@ impl Db {
 }
 
 impl DbTransaction<'_> {
+    /// Returns the same transaction for the keys of a [`KeySpace`](crate::KeySpace); with the [`Db`] itself, for those
+    /// outside of key spaces.
+    ///
+    /// # Errors
+    /// [`StoreError::Invalid`] if the key space belongs to another database.
+    pub fn keyspace(&mut self, key_space: &Db) -> Result<DbTransaction<'_>, StoreError> {
+        let is_same = |part: &TransactionPart| {
+            Arc::ptr_eq(&part.key_space.store, &key_space.store)
+                && part.key_space.target.name == key_space.target.name
+        };
+        let current = self.parts.iter().position(is_same).unwrap_or(self.parts.len());
+        if current == self.parts.len() {
+            let snapshot = self.part().snapshot.keyspace(key_space)?;
+            self.parts.push(TransactionPart::new(key_space, snapshot));
+        }
+        Ok(DbTransaction { parts: self.parts, current })
+    }
+
     /// Returns the value of a key.
     pub fn get<K>(&mut self, key: impl AsKey<K>) -> Result<Option<Found>, StoreError> {
         let key = Bytes::copy_from_slice(key.as_key());
-        if let Some(written) = self.attempt.writes.get(&key) {
+        if let Some(written) = self.part().writes.get(&key) {
             return Ok(written.as_ref().map(|written| self.as_found(written)));
         }
-        let found = self.attempt.snapshot.get(&key, None)?;
+        let found = self.part().snapshot.get(&key, None)?;
         self.note_read(key, found.as_ref().map(|found| found.revision));
         Ok(found)
     }
@@ -179,7 +217,7 @@ impl DbTransaction<'_> {
             )));
         }
         let mut range = ScanRange::between(range);
-        let TransactionAttempt { snapshot, writes, .. } = &*self.attempt;
+        let TransactionPart { snapshot, writes, .. } = self.part();
         let is_written =
             |entry: &Result<(Bytes, Found), _>| matches!(entry, Ok((key, _)) if writes.contains_key(key));
         let stored = snapshot.range(range.clone()).filter(|entry| !is_written(entry)).take(limit);
@@ -195,11 +233,11 @@ impl DbTransaction<'_> {
             range = ScanRange::through(&range.from, last);
         }
         for (key, found) in &entries {
-            if !self.attempt.writes.contains_key(key) {
+            if !self.part().writes.contains_key(key) {
                 self.note_read(key.clone(), Some(found.revision));
             }
         }
-        self.attempt.ranges.push(range);
+        self.part_mut().ranges.push(range);
         Ok(entries)
     }
 
@@ -244,34 +282,44 @@ impl DbTransaction<'_> {
         self.change(key.as_key(), None);
     }
 
-    /// Forgets all writes so far.
+    /// Forgets all writes so far, in all key spaces.
     pub fn discard(&mut self) {
-        self.attempt.writes.clear();
+        self.parts.iter_mut().for_each(|part| part.writes.clear());
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "`current` is the position of a part, and none is removed")]
+    fn part(&self) -> &TransactionPart {
+        &self.parts[self.current]
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "as in `part`")]
+    fn part_mut(&mut self) -> &mut TransactionPart {
+        &mut self.parts[self.current]
     }
 
     fn change(&mut self, key: &[u8], value: Option<(Bytes, Lifetime)>) {
-        self.attempt.writes.insert(Bytes::copy_from_slice(key), value);
+        self.part_mut().writes.insert(Bytes::copy_from_slice(key), value);
     }
 
     /// Reads a key without its value. Returns `None` if it does not exist.
     fn lifetime(&mut self, key: &[u8]) -> Result<Option<Lifetime>, StoreError> {
         let key = Bytes::copy_from_slice(key);
-        if let Some(written) = self.attempt.writes.get(&key) {
+        if let Some(written) = self.part().writes.get(&key) {
             return Ok(written.as_ref().map(|(_, lifetime)| *lifetime));
         }
-        let item = self.attempt.snapshot.find(&key)?;
+        let item = self.part().snapshot.find(&key)?;
         self.note_read(key, item.as_ref().map(|item| item.revision));
         Ok(item.map(|item| Lifetime::Until(item.slot.expires())))
     }
 
     /// `revision` is `None` if the key does not exist.
     fn note_read(&mut self, key: Bytes, revision: Option<u64>) {
-        self.attempt.reads.insert(key, revision.map_or(Expect::Absent, Expect::Seq));
+        self.part_mut().reads.insert(key, revision.map_or(Expect::Absent, Expect::Seq));
     }
 
     /// Returns a write of this transaction as the result of a read.
     fn as_found(&self, (value, lifetime): &(Bytes, Lifetime)) -> Found {
-        let expires = lifetime.expiry(|| self.db.writer.log_time_now());
+        let expires = lifetime.expiry(|| self.part().key_space.writer.log_time_now());
         Found { value: value.clone(), revision: 0, value_bytes: value.len() as u64, expires }
     }
 }

@@ -16,6 +16,7 @@ use crate::error::StoreError;
 use crate::key::Seq;
 use crate::log_clock::LogClock;
 use crate::read::values::ScanRange;
+use crate::store::key_spaces::DroppedKeys;
 use crate::store::{Store, WriteOutcome};
 
 /// The term of all entries of an embedded database.
@@ -23,6 +24,9 @@ const TERM: u64 = 1;
 
 /// Time between two checks for expired data that is not being read, and between two checks of the clock offsets.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time between two checks whether the flush has ended for which the removal of dropped keys waits.
+const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time after which a read that waits for a write checks again whether it must wait.
 const APPLYING_WAIT: Duration = Duration::from_millis(1);
@@ -54,6 +58,7 @@ pub(super) struct DbWriter {
     waiting: Mutex<VecDeque<Waiting>>,
     /// Held by the thread that applies entries. Lock order: `applying`, then `waiting`.
     applying: Mutex<()>,
+    pub dropped_keys: Mutex<DroppedKeys>,
     /// True once the database is being closed. The [`Reclaimer`] then ends.
     pub stopping: AtomicBool,
 }
@@ -68,6 +73,7 @@ impl DbWriter {
             clock,
             waiting: Mutex::default(),
             applying: Mutex::new(()),
+            dropped_keys: Mutex::default(),
             stopping: AtomicBool::new(false),
         }
     }
@@ -248,7 +254,7 @@ impl DbWriter {
 }
 
 /// Appends a timestamp entry when a part of a table has expired, so that compaction can remove the expired
-/// versions. Also records the clock offsets.
+/// versions. Also records the clock offsets, and makes compaction remove the keys of dropped key spaces.
 pub(super) struct Reclaimer(pub Arc<DbWriter>);
 
 impl Worker for Reclaimer {
@@ -267,6 +273,8 @@ impl Worker for Reclaimer {
         if let Err(error) = writer.record_clock_offsets() {
             tracing::warn!(%error, "cannot record the clock offsets; after a restart, keys may expire early or late");
         }
-        Step::After(RECLAIM_INTERVAL)
+        let mut dropped_keys = writer.dropped_keys.lock();
+        dropped_keys.advance(&writer.store);
+        Step::After(if dropped_keys.waits_for_flush() { FLUSH_CHECK_INTERVAL } else { RECLAIM_INTERVAL })
     }
 }

@@ -12,6 +12,7 @@ use super::DirectoryCheck;
 use super::files::missing_change_sets;
 use crate::error::StoreError;
 use crate::key::{InternalValue, RESERVED_PREFIX, Seq, pointer};
+use crate::key_space;
 use crate::options::Options;
 use crate::read::scan::{ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
@@ -143,10 +144,15 @@ impl DirectoryCheck<'_> {
             tree.newest_read_point(),
             CacheUse::Peek,
         )? {
+            // These keys remain until a compaction removes them, but are no part of the contents.
+            if item.as_ref().is_ok_and(|item| key_space::is_dropped(&state.key_spaces, &item.key)) {
+                continue;
+            }
             let read = item.and_then(|item| {
                 let value = value(state, files, &item)?;
                 hash.add(&item.key, item.revision, &value);
-                let is_reserved = item.key.starts_with(RESERVED_PREFIX);
+                let is_reserved =
+                    item.key.starts_with(RESERVED_PREFIX) && key_space::number_in(&item.key).is_none();
                 Ok((value.len() as u64, matches!(item.slot, InternalValue::Pointer(..)), is_reserved))
             });
             match read {

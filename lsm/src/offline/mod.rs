@@ -257,7 +257,7 @@ pub struct CheckReport {
     /// XXH3 (128 bits, hexadecimal) over the encoded client sessions. It is equal on replicas that have applied the same
     /// entries. `None` if there never was a session, or if damage prevents the replay.
     pub sessions_hash: Option<String>,
-    /// Existing keys whose values could be read, without the reserved keys of the system.
+    /// Existing keys whose values could be read, those of key spaces included, without the reserved keys of the system.
     pub keys: u64,
     /// Length of their values, in bytes.
     pub value_bytes: u64,

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use crate::error::StoreError;
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::read::scan::{Scan, ScanOrder};
+use crate::key_space::KeyScope;
 use crate::read::values::{Found, ReadFor, ScanItem, ScanRange};
 use crate::store::Store;
 use crate::store::view::TreeView;
@@ -113,6 +114,18 @@ impl Store {
         Ok(found.map(|(revision, value)| ScanItem::new(key.clone(), revision, value, &view.pin)))
     }
 
+    /// [`Store::find_in`] for a key of this scope.
+    pub(crate) fn find_in_scope(
+        &self,
+        view: &TreeView,
+        scope: KeyScope,
+        key: &[u8],
+        read_point: ReadPoint,
+    ) -> Result<Option<ScanItem>, StoreError> {
+        let stored = scope.key_to_read(key).into_owned().into();
+        Ok(self.find_in(view, &stored, read_point)?.map(|item| item.in_scope(scope)))
+    }
+
     /// Returns the value of an item, or its bytes in `range`, cut at the end of the value.
     ///
     /// # Errors
@@ -127,7 +140,7 @@ impl Store {
     /// # Errors
     /// Damage or a failed read.
     pub fn verify_value(&self, item: &ScanItem, range: &Range<u64>) -> Result<(), StoreError> {
-        self.values.verify(&item.key, item.revision, &item.slot, range)
+        self.values.verify(&item.stored_key(), item.revision, &item.slot, range)
     }
 
     /// Returns the newest values of the keys, in the given order, all as of one read point.
@@ -136,12 +149,13 @@ impl Store {
     /// The first damage or failed read.
     pub fn multi_get<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Found>>, StoreError> {
         let (view, read_point) = self.shared.tree.current_read();
-        self.multi_get_in(&view, keys, read_point)
+        self.multi_get_in(&view, KeyScope::All, keys, read_point)
     }
 
     pub(crate) fn multi_get_in<K: AsRef<[u8]>>(
         &self,
         view: &TreeView,
+        scope: KeyScope,
         keys: &[K],
         read_point: ReadPoint,
     ) -> Result<Vec<Option<Found>>, StoreError> {
@@ -151,6 +165,7 @@ impl Store {
         let mut items: Vec<Option<ScanItem>> = keys.iter().map(|_| None).collect();
         let _counting = self.shared.counters.count_gets(keys.len() as u64);
         for (position, key) in sorted {
+            let key = &*scope.key_to_read(key);
             if let (Some(item), Some((revision, value))) =
                 (items.get_mut(position), view.get(key, read_point.seq)?)
                 && read_point.is_live(&value)

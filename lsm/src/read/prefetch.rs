@@ -161,7 +161,7 @@ impl PrefetchedValue {
     }
 
     fn read(&self, values: &ValueLoader) -> Result<Found, StoreError> {
-        let ScanItem { key, revision, slot: value, .. } = &self.item;
+        let (key, ScanItem { revision, slot: value, .. }) = (&self.item.stored_key(), &self.item);
         values.read_with(key, *revision, value, None, self.read_for, self.located.as_ref())
     }
 

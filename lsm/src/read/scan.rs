@@ -7,6 +7,7 @@ use super::values::{ScanItem, ScanRange, ScanStep};
 use crate::cursor::{BidirectionalCursor, BidirectionalMergeCursor};
 use crate::error::StoreError;
 use crate::key::{ReadPoint, Seq};
+use crate::key_space::{HEAD_BYTES, KeyScope, PREFIX, PREFIX_END};
 use crate::store::view::{Pin, PinOwner, TreeView};
 use crate::table::{CacheUse, LevelCursor};
 
@@ -110,6 +111,7 @@ pub(crate) struct UserKeyCursor {
     pin: Pin,
     merge: BidirectionalMergeCursor,
     read_point: ReadPoint,
+    /// Stored keys. Arguments and results have the keys of `scope`.
     range: ScanRange,
     /// Key whose remaining versions the forward steps skip: that of the last visible version, or that of
     /// [`UserKeyCursor::seek_after`]. Valid if `has_last_key` is true.
@@ -117,7 +119,7 @@ pub(crate) struct UserKeyCursor {
     has_last_key: bool,
     keys: KeyCopies,
     /// The last field: dropping the others may delete files, for which the directory must be locked.
-    _scope: ReadScope,
+    scope: ReadScope,
 }
 
 impl UserKeyCursor {
@@ -144,11 +146,11 @@ impl UserKeyCursor {
             pin: view.pin.registered_for(PinOwner::Iterator),
             merge: BidirectionalMergeCursor::new(cursors),
             read_point,
-            range,
+            range: scope.keys.stored_range(range),
             last_key: Vec::new(),
             has_last_key: false,
             keys: KeyCopies::default(),
-            _scope: scope,
+            scope,
         }
     }
 
@@ -161,12 +163,14 @@ impl UserKeyCursor {
     /// Moves before the first key of the range that is not less than `key`.
     pub(crate) fn seek(&mut self, key: &[u8]) -> Result<(), StoreError> {
         self.has_last_key = false;
+        let key = &*self.scope.keys.bound(key);
         Ok(self.merge.seek(key.max(&self.range.from), Seq::MAX)?)
     }
 
     /// Moves before the first key of the range that is greater than `key`.
     pub(crate) fn seek_after(&mut self, key: &Bytes) -> Result<(), StoreError> {
-        if *key < self.range.from {
+        let key = &*self.scope.keys.bound(key);
+        if *key < *self.range.from {
             return self.seek_first();
         }
         self.skip_remaining_versions(key);
@@ -184,6 +188,7 @@ impl UserKeyCursor {
 
     /// Moves after the last key of the range that is less than `key`.
     pub(crate) fn seek_before(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        let key = &*self.scope.keys.bound(key);
         if self.range.to.as_ref().is_some_and(|to| **to < *key) {
             return self.seek_last();
         }
@@ -217,13 +222,17 @@ impl UserKeyCursor {
             if self.range.to.as_ref().is_some_and(|to| key >= &**to) {
                 return Ok(ScanStep::End);
             }
+            if self.scope.keys.hides(key) {
+                self.merge.seek(PREFIX_END, Seq::MAX)?;
+                continue;
+            }
             let revision = self.merge.seq();
             let is_older_version = self.has_last_key && *self.last_key == *key;
             // Pause only between keys, and only after at least one key. Otherwise a scan that continues at
             // the returned key could pause there again, and never make progress.
             if *versions == 0 && !is_older_version {
                 if self.has_last_key || key_at_limit.as_ref().is_some_and(|at_limit| *at_limit != *key) {
-                    return Ok(ScanStep::Paused(Bytes::copy_from_slice(key)));
+                    return Ok(self.paused_at(key));
                 }
                 key_at_limit.get_or_insert_with(|| Bytes::copy_from_slice(key));
             }
@@ -237,10 +246,17 @@ impl UserKeyCursor {
             self.skip_remaining_versions(&key);
             self.merge.step()?;
             if self.read_point.is_live(&value) {
-                return Ok(ScanStep::Item(ScanItem::new(key, revision, value, &self.pin)));
+                return Ok(ScanStep::Item(
+                    ScanItem::new(key, revision, value, &self.pin).in_scope(self.scope.keys),
+                ));
             }
         }
         Ok(ScanStep::End)
+    }
+
+    fn paused_at(&self, stored: &[u8]) -> ScanStep {
+        let head_bytes = if matches!(self.scope.keys, KeyScope::Named(_)) { HEAD_BYTES } else { 0 };
+        ScanStep::Paused(Bytes::copy_from_slice(stored.get(head_bytes..).unwrap_or_default()))
     }
 
     /// Returns the previous existing key.
@@ -261,9 +277,13 @@ impl UserKeyCursor {
             if key < self.range.from {
                 return Ok(ScanStep::End);
             }
+            if self.scope.keys.hides(&key) {
+                self.merge.seek_before(PREFIX, Seq::MAX)?;
+                continue;
+            }
             // Pause only between keys, and only after at least one key, as in the other direction.
             if *versions == 0 && has_moved {
-                return Ok(ScanStep::Paused(key));
+                return Ok(self.paused_at(&key));
             }
             has_moved = true;
             // Backward, the versions of a key come oldest first, so the last visible one is the newest.
@@ -276,7 +296,9 @@ impl UserKeyCursor {
                 self.merge.step()?;
             }
             if let Some((revision, value)) = newest.filter(|(_, value)| self.read_point.is_live(value)) {
-                return Ok(ScanStep::Item(ScanItem::new(key, revision, value, &self.pin)));
+                return Ok(ScanStep::Item(
+                    ScanItem::new(key, revision, value, &self.pin).in_scope(self.scope.keys),
+                ));
             }
         }
         Ok(ScanStep::End)

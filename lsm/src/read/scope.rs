@@ -2,11 +2,40 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kv_vfs::DirLock;
+
+use super::values::ScanRange;
+use crate::key_space::{KeyScope, PREFIX, PREFIX_END, stored_key};
 
 /// Ties a snapshot or an iterator to its [`Db`](crate::Db). Readers of a [`Store`](crate::Store) have the default.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadScope {
+    pub keys: KeyScope,
     /// Keeps the directory locked. The next open would delete files that the reader still needs.
     pub _lock: Option<Arc<dyn DirLock>>,
+}
+
+impl KeyScope {
+    /// Returns the range of stored keys that contains those of `range`, and perhaps [hidden](KeyScope::hides) ones.
+    pub(crate) fn stored_range(self, range: ScanRange) -> ScanRange {
+        let Self::Named(number) = self else { return range };
+        let stored = |key: &[u8]| Bytes::from(stored_key(number, key));
+        let to = range.to.as_deref().map(stored).or_else(|| ScanRange::prefix(stored(b"")).to);
+        ScanRange { from: stored(&range.from), to }
+    }
+
+    /// Returns ranges that contain exactly the stored keys of `range`.
+    pub(crate) fn stored_ranges(self, range: ScanRange) -> Vec<ScanRange> {
+        if self != Self::Unnamed {
+            return vec![self.stored_range(range)];
+        }
+        let (start, end) = (Bytes::from_static(PREFIX), Bytes::from_static(PREFIX_END));
+        let before = ScanRange {
+            from: range.from.clone(),
+            to: Some(range.to.clone().map_or(start.clone(), |to| to.min(start))),
+        };
+        let after = ScanRange { from: range.from.max(end), to: range.to };
+        [before, after].into_iter().filter(|part| part.to.as_ref().is_none_or(|to| part.from < *to)).collect()
+    }
 }

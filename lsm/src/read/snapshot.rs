@@ -12,6 +12,7 @@ use super::values::{Found, ScanItem, ScanRange};
 use crate::error::StoreError;
 use crate::input::{AsKey, KeyBounds};
 use crate::key::{ReadPoint, Seq};
+use crate::key_space::KeyScope;
 use crate::store::Store;
 use crate::store::read_points::ReplacedState;
 use crate::store::view::TreeView;
@@ -21,7 +22,8 @@ use crate::table::CacheUse;
 /// [`Db`](crate::Db) stays locked, until the snapshot is dropped.
 pub struct Snapshot {
     read_point: ReadPoint,
-    /// Last state before a received Raft snapshot replaced the state of the store. Empty until that happens.
+    /// Last state before a received Raft snapshot replaced the state of the store, or before a key space was
+    /// dropped. Empty until that happens.
     replaced_state: Arc<ReplacedState>,
     store: Arc<Store>,
     scope: ReadScope,
@@ -47,9 +49,24 @@ impl Store {
 }
 
 impl Snapshot {
-    pub(crate) fn with_scope(mut self, scope: ReadScope) -> Self {
-        self.scope = scope;
+    /// Sets the scope. `scope` gets the state that the snapshot reads.
+    pub(crate) fn with_scope(mut self, scope: impl FnOnce(&TreeView) -> ReadScope) -> Self {
+        self.scope = scope(&self.view());
         self
+    }
+
+    /// Returns a snapshot of the same state, for other keys. `None` if it is no snapshot of `store`.
+    pub(crate) fn of_keys(
+        &self,
+        store: &Arc<Store>,
+        keys: impl FnOnce(&TreeView) -> KeyScope,
+    ) -> Option<Self> {
+        Arc::ptr_eq(store, &self.store).then(|| {
+            let scope = ReadScope { keys: keys(&self.view()), ..self.scope.clone() };
+            store.shared.tree.pin_again(self.read_point);
+            let (read_point, replaced_state) = (self.read_point, self.replaced_state.clone());
+            Self { read_point, replaced_state, store: store.clone(), scope }
+        })
     }
 
     /// Returns the highest sequence number that the snapshot sees.
@@ -70,7 +87,7 @@ impl Snapshot {
         key: impl AsKey<K>,
         range: Option<std::ops::Range<u64>>,
     ) -> Result<Option<Found>, StoreError> {
-        self.store.get_in(&self.view(), key.as_key(), self.read_point, range)
+        self.store.get_in(&self.view(), &self.scope.keys.key_to_read(key.as_key()), self.read_point, range)
     }
 
     /// Returns `length` bytes of a value from `offset` on, cut at the end of the value.
@@ -113,7 +130,10 @@ impl Snapshot {
     /// # Errors
     /// Damage or a failed read.
     pub fn find(&self, key: &Bytes) -> Result<Option<ScanItem>, StoreError> {
-        self.store.find_in(&self.view(), key, self.read_point)
+        match self.scope.keys {
+            KeyScope::All => self.store.find_in(&self.view(), key, self.read_point),
+            scope => self.store.find_in_scope(&self.view(), scope, key, self.read_point),
+        }
     }
 
     /// Returns the keys of a range as of the snapshot, in order.
@@ -143,11 +163,10 @@ impl Snapshot {
     /// # Errors
     /// The first damage or failed read.
     pub fn multi_get<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Found>>, StoreError> {
-        self.store.multi_get_in(&self.view(), keys, self.read_point)
+        self.store.multi_get_in(&self.view(), self.scope.keys, keys, self.read_point)
     }
 
-    /// Returns the state to read: the current one or, if a received Raft snapshot was installed since this
-    /// snapshot was taken, the last one before the install.
+    /// Returns the state to read: the current one or, if `replaced_state` is set, that one.
     fn view(&self) -> Arc<TreeView> {
         self.replaced_state.view(self.store.shared.tree.view())
     }

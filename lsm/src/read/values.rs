@@ -1,5 +1,6 @@
 //! Results of reads, and the loader of their values.
 
+use std::borrow::Cow;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,6 +15,7 @@ use crate::error::StoreError;
 use crate::gc::repairs::{Repairs, is_lost};
 use crate::input::{AsKey, KeyBounds};
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
+use crate::key_space::{HEAD_BYTES, KeyScope, stored_key};
 use crate::store::view::Pin;
 use crate::table::{CacheUse, cache_options};
 
@@ -90,13 +92,34 @@ pub struct ScanItem {
     pub slot: InternalValue,
     /// Keeps the segment file of the value from being deleted. `None` if the value is stored with its key.
     _pin: Option<Pin>,
+    /// Number of the key space whose head `key` lacks.
+    key_space: Option<u32>,
 }
 
 impl ScanItem {
     /// Makes an item from a version that was found in a view. `pin` is the pin of this view.
     pub(crate) fn new(key: Bytes, revision: Seq, value: InternalValue, pin: &Pin) -> Self {
         let pin = matches!(value, InternalValue::Pointer(..)).then(|| pin.clone());
-        Self { key, revision, slot: value, _pin: pin }
+        Self { key, revision, slot: value, _pin: pin, key_space: None }
+    }
+
+    /// Returns an item with a stored key as a reader with this scope sees it.
+    #[inline]
+    pub(crate) fn in_scope(mut self, scope: KeyScope) -> Self {
+        if let KeyScope::Named(number) = scope {
+            self.key = self.key.slice(HEAD_BYTES.min(self.key.len())..);
+            self.key_space = Some(number);
+        }
+        self
+    }
+
+    /// Returns the key that the record of the value has.
+    #[inline]
+    pub(crate) fn stored_key(&self) -> Cow<'_, [u8]> {
+        match self.key_space {
+            Some(number) => Cow::Owned(stored_key(number, &self.key)),
+            None => Cow::Borrowed(&self.key),
+        }
     }
 }
 
@@ -211,7 +234,7 @@ impl ValueLoader {
         range: Option<Range<u64>>,
         read_for: ReadFor,
     ) -> Result<Found, StoreError> {
-        self.read(&item.key, item.revision, &item.slot, range, read_for)
+        self.read(&item.stored_key(), item.revision, &item.slot, range, read_for)
     }
 
     /// [`ValueLoader::read`] of a value that [`ValueLoader::locate`] has found, if it has.

@@ -14,6 +14,7 @@
 //! `docs/runbook.md` describes the result for each kind of damage.
 
 mod found;
+mod key_spaces;
 mod log;
 mod lost;
 
@@ -39,6 +40,7 @@ use crate::store::{
 };
 use found::Inventory;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
+use key_spaces::FoundKeySpaces;
 use log::LogReading;
 use lost::{Lost, Scratch};
 
@@ -130,6 +132,7 @@ fn fill(
     // its place.
     let at = last.map(|at| if at.term == 0 { Position { term: term.max(1), ..at } } else { at });
     report.applied = at;
+    let mut key_spaces = FoundKeySpaces::begin(&inventory, store)?;
     let Some(at) = at else { return Ok(()) };
     let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
     let (inventory, values) = open_values(inventory, report);
@@ -139,7 +142,8 @@ fn fill(
         import.sessions = Sessions::forgotten_until(time);
     }
     let build = Build { values: &values, lost: &lost, report, at, time, progress, total_bytes };
-    build.run(&inventory, &scratch, &mut import)?;
+    build.run(&inventory, &scratch, &mut key_spaces, &mut import)?;
+    key_spaces.finish(store, report)?;
     // The new store begins without the membership of the old cluster.
     let membership = None;
     store.install(import, at, time, membership)?;
@@ -210,7 +214,13 @@ struct Build<'a> {
 }
 
 impl Build<'_> {
-    fn run(self, inventory: &Inventory, scratch: &Scratch, into: &mut StateImport) -> Result<(), StoreError> {
+    fn run(
+        self,
+        inventory: &Inventory,
+        scratch: &Scratch,
+        key_spaces: &mut FoundKeySpaces,
+        into: &mut StateImport,
+    ) -> Result<(), StoreError> {
         let tables = inventory.tables.iter().chain(&scratch.tables);
         let mut merge = MergeCursor::new(tables.map(|table| Box::new(table.cursor()) as Box<_>).collect());
         merge.seek_first()?;
@@ -218,7 +228,7 @@ impl Build<'_> {
         while merge.valid() {
             let (key, found) = self.newest(&mut merge)?;
             let Some((seq, copies)) = found else { continue };
-            if copies.iter().any(|copy| copy.is_deleted_or_expired(self.time)) {
+            if copies.iter().any(|copy| copy.is_deleted_or_expired(self.time)) || !key_spaces.admit(&key) {
                 continue;
             }
             match self.read(&key, seq, &copies) {

@@ -15,6 +15,7 @@ mod clock;
 mod deletion;
 pub(crate) mod entry;
 mod flush;
+pub(crate) mod key_spaces;
 mod log_checksum;
 mod manifest;
 mod open;

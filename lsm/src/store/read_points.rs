@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv_manifest::{Edit, ManifestState, TimeStep};
+use kv_manifest::{Edit, KeySpaces, ManifestState, TimeStep};
 use kv_vlog::{LogTime, seq_of};
 
 use super::view::TreeView;
@@ -23,6 +23,8 @@ pub(crate) struct SnapshotTracker {
     /// Read points that open snapshots pin, with the number of snapshots.
     open: BTreeMap<ReadPoint, usize>,
     pub history: History,
+    /// Flushes and compactions remove the keys of the key spaces that are dropped here.
+    pub removable: Option<Arc<KeySpaces>>,
 }
 
 impl SnapshotTracker {
@@ -45,10 +47,15 @@ impl SnapshotTracker {
 
     /// Notes that a received state as of `index` replaces `last`, the state that reads see.
     pub(crate) fn replaced(&mut self, last: Arc<TreeView>, index: u64, time: LogTime) {
-        self.replaced_state.set_last(last);
-        self.replaced_state = Arc::default();
+        self.detach_snapshots(last);
         self.history.replaced(index, time);
         self.visible = ReadPoint { seq: visible_after(index), time: self.history.time() };
+    }
+
+    /// Makes the open snapshots read `last` from now on, because later states may lack versions that they see.
+    pub(crate) fn detach_snapshots(&mut self, last: Arc<TreeView>) {
+        self.replaced_state.set_last(last);
+        self.replaced_state = Arc::default();
     }
 
     /// Pins the newest read point.
@@ -76,7 +83,7 @@ impl SnapshotTracker {
         Ok(self.pin_read_point(ReadPoint { seq, time: self.history.time_at(index) }))
     }
 
-    fn pin_read_point(&mut self, read_point: ReadPoint) -> (ReadPoint, Arc<ReplacedState>) {
+    pub(crate) fn pin_read_point(&mut self, read_point: ReadPoint) -> (ReadPoint, Arc<ReplacedState>) {
         *self.open.entry(read_point).or_default() += 1;
         (read_point, self.replaced_state.clone())
     }
@@ -113,7 +120,7 @@ impl SnapshotTracker {
             let time = self.history.time_at(floor);
             ReadPoint { seq: visible_after(floor), time }
         });
-        Horizon::new(self.open.keys().copied().collect(), now, oldest)
+        Horizon::new(self.open.keys().copied().collect(), now, oldest).without_dropped(self.removable.clone())
     }
 }
 
@@ -125,7 +132,7 @@ pub(crate) fn visible_after(index: u64) -> Seq {
 /// Last state before an install. All snapshots taken since the previous install share it.
 ///
 /// Flushes and compactions keep the versions that open snapshots see. An install drops them, so older
-/// snapshots continue with the last state before the install.
+/// snapshots continue with the last state before the install. The drop of a key space counts as an install.
 #[derive(Debug, Default)]
 pub(crate) struct ReplacedState {
     last: OnceLock<Arc<TreeView>>,

@@ -92,7 +92,7 @@ pub(crate) struct LsmTree {
     /// The last flushed entry.
     pub flushed: Mutex<Option<Position>>,
     /// Lock order: after `progress` and `flushed`.
-    read_points: Mutex<SnapshotTracker>,
+    pub(super) read_points: Mutex<SnapshotTracker>,
     /// Length of log after which the memtable is flushed.
     log_flush_bytes: AtomicU64,
 }
@@ -134,6 +134,7 @@ impl LsmTree {
                 tables: Arc::default(),
                 pin: Pin::default(),
                 expires: false,
+                key_spaces: state.key_spaces.clone(),
             })),
             disposal,
             progress: Mutex::new(progress),

@@ -11,11 +11,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_manifest::TableMeta;
+use kv_manifest::{KeySpaces, TableMeta};
 use kv_vlog::{LogTime, Position, Vlog};
 use parking_lot::Mutex;
 
@@ -32,17 +33,20 @@ pub(crate) struct Table {
     pub reader: Arc<TableReader>,
     /// All tombstones of the table were written at this monotonic time or later; `None`: unknown.
     pub tombstones_since: Option<Duration>,
+    /// True if keys of a dropped key space were found in the table, which a merge would remove.
+    pub has_dropped_keys: AtomicBool,
 }
 
 impl Table {
     pub(crate) fn new(meta: TableMeta, reader: Arc<TableReader>, tombstones_since: Option<Duration>) -> Self {
-        Self { meta, reader, tombstones_since }
+        Self { meta, reader, tombstones_since, has_dropped_keys: AtomicBool::new(false) }
     }
 
     /// Returns the same table in another level.
     pub(crate) fn at_level(&self, level: u8) -> Self {
         let meta = TableMeta { level, ..self.meta.clone() };
-        Self { meta, reader: self.reader.clone(), tombstones_since: self.tombstones_since }
+        let has_dropped_keys = self.has_dropped_keys.load(Ordering::Acquire).into();
+        Self { meta, reader: self.reader.clone(), tombstones_since: self.tombstones_since, has_dropped_keys }
     }
 
     /// Deletes the file after its last reader has ended. Call it only after the change-set that removes the
@@ -143,6 +147,8 @@ pub(crate) struct TreeView {
     pub pin: Pin,
     /// True if any value in the tables or frozen memtables has an expiry.
     pub expires: bool,
+    /// Invariant: no key of these key spaces was removed from `tables`.
+    pub key_spaces: Arc<KeySpaces>,
 }
 
 impl TreeView {

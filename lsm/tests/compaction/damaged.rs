@@ -195,7 +195,7 @@ fn only_a_write_that_depends_on_a_lost_key_is_refused() {
     let db = world.open(&options);
     assert!(db.get(b"other").unwrap().is_some() && db.get(&lost).is_err());
     db.put(&lost, "written anew").unwrap();
-    // The check can be decided again. It does not hold, which is no error.
+    // The check can be decided again. It does not hold.
     let evaluated = db.compare_and_set(&lost, Expect::Absent, "value");
     assert!(matches!(evaluated, Err(kv_lsm::StoreError::Refused { .. })), "{evaluated:?}");
 }

@@ -3,12 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use kv_lsm::{Batch, Bytes, Db, Entries, Expect, Options, ScanRange, StoreError, WriteBatch, WriteOutcome};
+use kv_lsm::{Batch, Db, Expect, Options, ScanRange, StoreError, WriteBatch, WriteOutcome};
 
-#[expect(clippy::unwrap_used, reason = "test helpers may panic")]
-fn keys(entries: Entries) -> Vec<Bytes> {
-    entries.map(|entry| entry.unwrap().0).collect()
-}
+use crate::world::keys;
 
 /// Catches: a borrowed key or value that must be `'static`.
 #[test]

@@ -4,11 +4,12 @@
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::time::Duration;
 
-use kv_lsm::{Db, Durability, Environment, Options};
-use kv_vfs::{Clock, ManualClock, MemVfs, SteppedExecutor, Survival};
+use kv_lsm::{Db, Durability, Options};
+use kv_vfs::{Clock, Survival};
+
+use crate::world::World;
 
 /// Environment variable with the directory of the child process, which runs the same test.
 const CHILD: &str = "KV_WRITTEN_DIR";
@@ -74,34 +75,28 @@ fn written_writes_survive_a_killed_process() {
     }
 }
 
-/// A database on a simulated disk, whose writes are acknowledged without a sync.
+/// A simulated database whose writes are acknowledged without a sync.
 struct Simulated {
     db: Db,
-    disk: MemVfs,
-    clock: Arc<ManualClock>,
-    executor: SteppedExecutor,
+    world: World,
 }
 
 impl Simulated {
-    fn on(disk: MemVfs, options: Options) -> Self {
-        let clock = Arc::new(ManualClock::default());
-        let executor = SteppedExecutor::new(clock.clone());
-        let (vfs, workers) = (Arc::new(disk.clone()), Arc::new(executor.clone()));
-        let environment = Environment { vfs, clock: clock.clone(), executor: workers };
-        let db = Db::open_in(&environment, "/db", options).unwrap().with_durability(Durability::Written);
-        Self { db, disk, clock, executor }
+    fn new(options: Options) -> Self {
+        let world = World::new();
+        Self { db: world.open(options).with_durability(Durability::Written), world }
     }
 
     /// Adds 1 to the counter, and runs the workers that are due.
     fn count(&self) {
         self.db.add("counter", 1).unwrap();
-        self.executor.run_until_idle();
+        self.world.executor.run_until_idle();
     }
 
     /// Returns the counter after a kill, and after a power loss.
     fn survivors(&self) -> [i64; 2] {
-        let after = |survival| Self::on(self.disk.crash_clone(&survival), Options::default());
-        [Survival::Everything, Survival::Synced].map(|survival| after(survival).db.add("counter", 0).unwrap())
+        let after = |survival| self.world.crashed(&survival).open(Options::default());
+        [Survival::Everything, Survival::Synced].map(|survival| after(survival).add("counter", 0).unwrap())
     }
 }
 
@@ -109,13 +104,13 @@ impl Simulated {
 #[test]
 fn the_sync_comes_after_the_batch_delay_or_when_it_is_awaited() {
     let delay = Duration::from_millis(20);
-    let simulated = Simulated::on(MemVfs::new(), Options { batch_delay: delay, ..Options::default() });
+    let simulated = Simulated::new(Options { batch_delay: delay, ..Options::default() });
     (0..5).for_each(|_| simulated.count());
     assert_eq!(simulated.survivors(), [5, 0]);
-    simulated.executor.advance(delay);
+    simulated.world.executor.advance(delay);
     assert_eq!(simulated.survivors(), [5, 5]);
 
-    let began = simulated.clock.monotonic();
+    let began = simulated.world.clock.monotonic();
     simulated.count();
     simulated.db.sync().unwrap();
     assert_eq!(simulated.survivors(), [6, 6]);
@@ -124,12 +119,12 @@ fn the_sync_comes_after_the_batch_delay_or_when_it_is_awaited() {
     assert_eq!(simulated.survivors(), [8, 8]);
     simulated.count();
     simulated.db.close().unwrap();
-    assert_eq!(simulated.clock.monotonic(), began);
+    assert_eq!(simulated.world.clock.monotonic(), began);
 }
 
 #[test]
 fn at_most_1024_groups_wait_for_a_sync() {
-    let simulated = Simulated::on(MemVfs::new(), without_timer());
+    let simulated = Simulated::new(without_timer());
     (0..1023).for_each(|_| simulated.count());
     // Without a step of the workers, which would begin the sync now.
     simulated.db.add("counter", 1).unwrap();

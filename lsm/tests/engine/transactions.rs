@@ -7,7 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use kv_lsm::{Batch, Bytes, Db, Environment, Expect, Found, Options, ScanRange, StoreError};
-use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, SystemClock, ThreadExecutor};
+use kv_vfs::{MemVfs, SteppedExecutor, SystemClock, ThreadExecutor};
+
+use crate::world::World;
 
 const THREADS: i64 = 8;
 const MINUTE: Duration = Duration::from_secs(60);
@@ -19,11 +21,8 @@ fn with_threads() -> Db {
 }
 
 fn stepped() -> (Db, SteppedExecutor) {
-    let clock = Arc::new(ManualClock::default());
-    let executor = SteppedExecutor::new(clock.clone());
-    let environment =
-        Environment { vfs: Arc::new(MemVfs::new()), clock, executor: Arc::new(executor.clone()) };
-    (Db::open_in(&environment, "/db", Options::default()).unwrap(), executor)
+    let world = World::new();
+    (world.open(Options::default()), world.executor)
 }
 
 fn number(found: Option<&Found>) -> i64 {

@@ -1,5 +1,5 @@
 //! Compares the database with a sorted map: runs random operations with many option sets. The operations are
-//! writes, conditional writes, reads, iterators, snapshots and checkpoints, with restarts and power losses
+//! writes, transactions, changes of other key spaces, reads, iterators, snapshots and checkpoints, with restarts and power losses
 //! between them.
 //!
 //! - `KV_MODEL_SEQUENCES`: number of sequences, each with one option set. Default: ten for each option set.

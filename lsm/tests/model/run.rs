@@ -70,7 +70,10 @@ struct Run {
     clock: Arc<ManualClock>,
     /// Executor that simulates background work; `None` with real threads.
     stepped: Option<SteppedExecutor>,
+    /// Handle of the keys that the model has.
     db: Option<Db>,
+    /// Key space of these keys; `None`: they are outside of key spaces.
+    key_space: Option<&'static str>,
     model: Model,
     snapshots: Vec<(Snapshot, Contents)>,
     walks: Vec<Walked>,
@@ -86,11 +89,13 @@ impl Run {
             clock: Arc::default(),
             stepped: None,
             db: None,
+            key_space: None,
             model: Model::new(State::default()),
             snapshots: Vec::new(),
             walks: Vec::new(),
             checkpoints: 0,
         };
+        run.key_space = run.dice.once_in(2).then_some("model");
         run.open();
         run
     }
@@ -114,12 +119,18 @@ impl Run {
 
     fn open(&mut self) {
         let environment = self.environment();
-        self.db = Some(Db::open_in(&environment, Path::new(DIR), self.options.clone()).unwrap());
+        self.db = Some(self.open_in(&environment, DIR));
+    }
+
+    fn open_in(&self, environment: &Environment, dir: &str) -> Db {
+        let db = Db::open_in(environment, dir, self.options.clone()).unwrap();
+        self.key_space.map_or_else(|| db.clone(), |name| Db::clone(&db.keyspace(name).unwrap()))
     }
 
     fn step(&mut self) {
         match self.dice.below(100) {
-            0..20 => self.put(),
+            0..16 => self.put(),
+            16..20 => self.change_other_key_space(),
             20..30 => self.delete(),
             30..40 => self.batch(),
             40..46 => self.conditional(),
@@ -211,6 +222,21 @@ impl Run {
         batch.put_with_ttl(key, value.clone(), time);
         // Log time is never ahead of the clock here, so the time to live counts from the clock.
         Expiry::after(self.seconds(), time)
+    }
+
+    /// Writes, clears or drops a key space that the model does not have. No read may notice that.
+    fn change_other_key_space(&mut self) {
+        let name = format!("other {}", self.dice.below(2));
+        let other = self.db().keyspace(&name).unwrap();
+        match self.dice.below(6) {
+            0 => other.clear().unwrap(),
+            1 => assert!(self.db().drop_keyspace(name).unwrap()),
+            _ => {
+                let mut batch = WriteBatch::new();
+                batch.put_in(&other, self.dice.key(), self.dice.value());
+                self.write(batch, |_, _| {});
+            }
+        }
     }
 
     fn put(&mut self) {
@@ -511,7 +537,7 @@ impl Run {
             clock: Arc::new(ManualClock::default()),
             executor: Arc::new(executor),
         };
-        let copy = Db::open_in(&environment, Path::new(&dir), self.options.clone()).unwrap();
+        let copy = self.open_in(&environment, &dir);
         assert_eq!(contents(&copy), expected);
         copy.put(b"only in the copy", "x").unwrap();
         copy.close().unwrap();

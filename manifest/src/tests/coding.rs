@@ -75,6 +75,7 @@ fn any_edit() -> impl Strategy<Value = Edit> {
         any_position().prop_map(Edit::PurgeFloor),
         any::<u64>().prop_map(Edit::NextFile),
         any::<u64>().prop_map(Edit::Epoch),
+        any::<(u32, Option<String>)>().prop_map(|(number, name)| Edit::KeySpace { number, name }),
         any::<(u64, u32)>().prop_map(|(index, time)| Edit::LogTime(TimeStep { index, time })),
         any::<Option<u64>>().prop_map(Edit::HistoryFloor),
         any::<Vec<u8>>().prop_map(Edit::Sessions),

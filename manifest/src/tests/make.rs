@@ -144,7 +144,14 @@ pub(crate) fn workload() -> Vec<(&'static str, Vec<Edit>)> {
             ],
         ),
         ("roll", vec![seal(2), open_segment(3, 6), Edit::ReplayFrom { segment: 3 }]),
-        ("purge", vec![Edit::PurgeFloor(position(1, 5))]),
+        (
+            "purge",
+            vec![
+                Edit::PurgeFloor(position(1, 5)),
+                Edit::KeySpace { number: 1, name: Some("users".into()) },
+                Edit::KeySpace { number: 2, name: None },
+            ],
+        ),
         (
             "compact L0->L1",
             vec![

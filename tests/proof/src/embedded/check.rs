@@ -1,12 +1,17 @@
 //! Reads the whole database.
 
-use kv_lsm::{Db, ScanRange, StoreError};
+use kv_lsm::{Bytes, Db, ScanRange, StoreError};
 
 use super::history::Contents;
-use super::script::KEYS;
+use super::script::{KEY_SPACE, KEYS};
 use crate::dice::key;
 
-/// Returns the contents of a database. Reads each key with a scan and with `get`, and checks that both are
+/// Returns the name that a key of the key space has in the [`Contents`].
+pub fn in_key_space(key: &[u8]) -> Bytes {
+    [KEY_SPACE.as_bytes(), b"/", key].concat().into()
+}
+
+/// Returns the contents of a database, with those of its key space. Reads each key with a scan and with `get`, and checks that both are
 /// equal.
 ///
 /// # Errors
@@ -15,6 +20,15 @@ use crate::dice::key;
 /// # Panics
 /// If the scan and `get` differ.
 pub fn contents(db: &Db) -> Result<Contents, StoreError> {
+    let mut found = contents_of_handle(db)?;
+    for name in db.keyspaces() {
+        let of_space = contents_of_handle(&*db.keyspace(name)?)?;
+        found.extend(of_space.into_iter().map(|(key, value)| (in_key_space(&key), value)));
+    }
+    Ok(found)
+}
+
+fn contents_of_handle(db: &Db) -> Result<Contents, StoreError> {
     let mut found = Contents::new();
     for item in db.scan(ScanRange::default())? {
         let item = item?;

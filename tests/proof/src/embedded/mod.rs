@@ -1,4 +1,4 @@
-//! The embedded database: batches, conditions, writes without a sync.
+//! The embedded database: batches, conditions, transactions, key spaces, writes without a sync.
 //!
 //! A [`history::History`] records the writes and acknowledgements. A crash must leave one of the states that
 //! it allows.
@@ -47,6 +47,9 @@ impl Subject for Embedded {
         "in compact_range",
         "in gc",
         "in transaction",
+        "in create key space",
+        "in clear key space",
+        "in drop key space",
         "in unsynced write",
         "torn tail",
         "Create table while recovering",

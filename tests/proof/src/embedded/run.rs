@@ -10,9 +10,9 @@ use kv_vfs::Vfs;
 use kv_vlog::Expect;
 
 use super::Embedded;
-use super::check::contents;
+use super::check::{contents, in_key_space};
 use super::history::History;
-use super::script::{Change, Step};
+use super::script::{Change, KEY_SPACE, Step};
 use crate::crash::Subject;
 use crate::dice::{Dice, key};
 use crate::world::TestProcess;
@@ -137,6 +137,35 @@ impl Driver<'_> {
                 // ones are durable.
                 self.process.known().acknowledge();
             }
+            Step::WriteBoth((key, value)) => {
+                self.process.set_stage("create key space");
+                let space = db.keyspace(KEY_SPACE)?;
+                self.process.set_stage("write");
+                let expect = space.get(key)?.map_or(Expect::Absent, |found| Expect::Seq(found.revision));
+                let mut batch = batch_of(&[(key.clone(), value.clone())]);
+                match value {
+                    Some(value) => batch.put_in(&space, key, value),
+                    None => batch.delete_in(&space, key),
+                };
+                self.process.known().begin(&[key.clone(), in_key_space(key)].map(|key| (key, value.clone())));
+                db.commit(batch.check_in(&space, key, expect))?;
+                self.process.known().acknowledge();
+            }
+            Step::Clear | Step::Drop => {
+                let is_clear = matches!(step, Step::Clear);
+                self.process.set_stage(if is_clear { "clear key space" } else { "drop key space" });
+                let (last, prefix) = (self.process.known().last().clone(), in_key_space(b""));
+                let deletes: Vec<Change> =
+                    last.into_keys().filter(|key| key.starts_with(&prefix)).map(|key| (key, None)).collect();
+                self.process.known().begin(&deletes);
+                if is_clear {
+                    db.keyspace(KEY_SPACE)?.clear()?;
+                } else {
+                    assert!(db.drop_keyspace(KEY_SPACE)?);
+                }
+                self.process.known().acknowledge();
+                self.process.set_stage("write");
+            }
             Step::Flush => {
                 self.process.set_stage("flush");
                 db.store().flush()?;
@@ -144,7 +173,9 @@ impl Driver<'_> {
             }
             Step::Compact(from, to) => {
                 self.process.set_stage("compact_range");
-                db.store().compact_range(&ScanRange { from: key(*from), to: Some(key(*to)) })?;
+                // The range from the first key on includes the key space.
+                let from = if *from == 0 { Bytes::new() } else { key(*from) };
+                db.compact_range(&ScanRange { from, to: Some(key(*to)) })?;
                 self.process.known().acknowledge();
             }
             Step::Collect => {

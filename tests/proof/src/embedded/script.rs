@@ -21,6 +21,13 @@ pub enum Step {
     Move(Bytes),
     /// Writes with a condition that does not hold. The write must be refused.
     FalseCondition(Change),
+    /// Writes a batch that makes the same change in the key space [`KEY_SPACE`] and outside of it. Its condition holds:
+    /// the key has its current version in the key space.
+    WriteBoth(Change),
+    /// Clears the key space.
+    Clear,
+    /// Drops the key space.
+    Drop,
     /// Flushes the memtables to tables.
     Flush,
     /// Compacts the keys between these two numbers down to the deepest level.
@@ -39,6 +46,9 @@ pub enum Step {
 
 /// Number of keys.
 pub const KEYS: u64 = 12;
+
+/// Name of the only key space.
+pub const KEY_SPACE: &str = "space";
 
 const STEPS: usize = 80;
 
@@ -59,7 +69,8 @@ impl Chooser {
     fn step(&mut self) -> Vec<Step> {
         let write = |change| Step::Write(vec![change], Durability::Sync);
         match self.0.below(16) {
-            0..6 => vec![write(self.change())],
+            0..4 => vec![write(self.change())],
+            4..6 => vec![Step::WriteBoth(self.change())],
             6 => vec![Step::Move(self.key())],
             7..9 => vec![Step::Write((0..4).map(|_| self.change()).collect(), Durability::Sync)],
             9 => vec![Step::Update(vec![self.change(), self.change()])],
@@ -106,6 +117,10 @@ pub fn script(seed: u64) -> Vec<Step> {
         steps.insert(at, Step::Collect);
         // The compaction removes old versions, so GC finds their values as garbage.
         steps.insert(at, Step::Compact(0, KEYS));
+    }
+    for (at, end) in [(STEPS * 7 / 8, Step::Drop), (STEPS / 2, Step::Clear)] {
+        let before = Step::Write(vec![chooser.change()], Durability::Batched);
+        steps.splice(at..at, [Step::WriteBoth(chooser.change()), before, end, Step::Compact(0, KEYS)]);
     }
     steps.insert(STEPS - 2, Step::Move(chooser.key()));
     steps.insert(STEPS - 1, Step::Checkpoint(2));

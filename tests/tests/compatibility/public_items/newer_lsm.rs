@@ -95,3 +95,16 @@ fn transaction(db: &Db, time: Duration) -> Result<(Option<Value>, bool, i64)> {
 fn with_durability(db: &Db) -> Db {
     db.with_durability(Durability::Written)
 }
+
+has_traits!(kv_lsm::KeySpace: Clone + Send + Sync + std::fmt::Debug + std::ops::Deref<Target = Db>);
+
+fn key_spaces(db: &Db, time: Duration) -> Result<(Vec<String>, bool, Snapshot)> {
+    let space: kv_lsm::KeySpace = db.keyspace("a")?.with_durability(Durability::Sync);
+    let batch = Batch::new().put_in(&space, "a", "1").put_with_ttl_in(&space, "a", "1", time);
+    let mut batch = WriteBatch::from(batch.delete_in(&space, "a").check_in(&space, "a", Expect::Absent));
+    batch.put_in(&space, "a", "1").put_with_ttl_in(&space, "a", "1", time);
+    batch.delete_in(&space, "a").check_in(&space, "a", Expect::Absent);
+    db.transaction(|t| t.keyspace(&space).map(drop))?;
+    space.clear()?;
+    Ok((db.keyspaces(), db.drop_keyspace(space.name())?, db.snapshot().keyspace(&space)?))
+}

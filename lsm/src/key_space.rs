@@ -1,0 +1,67 @@
+//! Stored form of the keys of key spaces: [`PREFIX`], the number of the key space (big-endian), and the key.
+
+use std::borrow::Cow;
+
+use kv_manifest::KeySpaces;
+
+/// Beginning of the stored keys of all key spaces.
+pub(crate) const PREFIX: &[u8] = b"\0kv/space/";
+/// First key after those with [`PREFIX`].
+pub(crate) const PREFIX_END: &[u8] = b"\0kv/space0";
+/// Bytes before the key in its stored form.
+pub(crate) const HEAD_BYTES: usize = PREFIX.len() + size_of::<u32>();
+
+/// Returns the stored form of a key of the key space with this number.
+pub(crate) fn stored_key(number: u32, key: &[u8]) -> Vec<u8> {
+    [PREFIX, &number.to_be_bytes(), key].concat()
+}
+
+/// Returns the number of the key space in a stored key.
+pub(crate) fn number_in(stored: &[u8]) -> Option<u32> {
+    stored.strip_prefix(PREFIX)?.first_chunk().copied().map(u32::from_be_bytes)
+}
+
+/// Returns true if a stored key belongs to a key space that was dropped or cleared.
+pub(crate) fn is_dropped(spaces: &KeySpaces, stored: &[u8]) -> bool {
+    number_in(stored).is_some_and(|number| spaces.is_dropped(number))
+}
+
+/// Keys that a reader or a writer addresses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum KeyScope {
+    /// All keys, as they are stored. Also the scope of a database that never had a key space: in the oldest
+    /// directories, keys of users may have [`PREFIX`].
+    #[default]
+    All,
+    /// The keys outside of all key spaces.
+    Unnamed,
+    /// The keys of the key space with this number.
+    Named(u32),
+}
+
+impl KeyScope {
+    /// Scope of a key space that does not exist. No key has its number.
+    pub(crate) const MISSING: Self = Self::Named(0);
+
+    /// Returns true if the scope leaves out this stored key, although it is between two keys of the scope.
+    #[inline]
+    pub(crate) fn hides(self, stored: &[u8]) -> bool {
+        self == Self::Unnamed && stored.starts_with(PREFIX)
+    }
+
+    /// Returns the stored key that a read of `key` looks for. For a hidden key, this is the empty one, which never
+    /// exists.
+    #[inline]
+    pub(crate) fn key_to_read(self, key: &[u8]) -> Cow<'_, [u8]> {
+        if self.hides(key) { Cow::Borrowed(&[]) } else { self.bound(key) }
+    }
+
+    /// Returns the position of `key` among the stored keys.
+    #[inline]
+    pub(crate) fn bound(self, key: &[u8]) -> Cow<'_, [u8]> {
+        match self {
+            Self::Named(number) => Cow::Owned(stored_key(number, key)),
+            Self::All | Self::Unnamed => Cow::Borrowed(key),
+        }
+    }
+}
