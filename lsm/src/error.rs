@@ -76,6 +76,9 @@ pub enum StoreError {
     /// time may have taken effect.
     #[error("the database is closed: drop its handles, then open it again")]
     Closed,
+    /// The call would change a database that [`Db::open_read_only`](crate::Db::open_read_only) has opened.
+    #[error("the database was opened read-only: to change it, open it with `Db::open`")]
+    ReadOnly,
 }
 
 impl StoreError {
@@ -104,6 +107,7 @@ impl StoreError {
             | StoreError::Poisoned { .. }
             | StoreError::Refused { .. }
             | StoreError::Closed
+            | StoreError::ReadOnly
             | StoreError::Io(_) => false,
         }
     }

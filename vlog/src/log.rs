@@ -71,45 +71,14 @@ impl Vlog {
         clock: Arc<dyn Clock>,
         executor: Arc<dyn Executor>,
         catalog: Arc<dyn SegmentCatalog>,
-        mut options: VlogOptions,
+        options: VlogOptions,
         recovered: Recovered,
     ) -> Result<Arc<Self>, VlogError> {
-        options.group_bytes_max = options.group_bytes_max.min(GROUP_BYTES_MAX);
-        let files = SegmentFiles::open(&vfs, &recovered, options.open_files_max)?;
-        let is_cut = |segment: &&SegmentDescriptor| recovered.summary_of(segment).is_some_and(|s| s.cut);
-        let cut = recovered.segments.iter().filter(is_cut).map(|s| s.identity.segment).collect();
-        let Recovered { end, sealed: cut_segment, mut index, segments, durable_end, .. } = recovered;
-        let new_segment = segments.iter().map(|segment| segment.identity.segment + 1).max().unwrap_or(1);
-        index.open(new_segment);
-        let next = index.next_index();
-        let file = catalog.next_file();
-        let shared = Arc::new(LogShared {
-            inner: Mutex::new(LogQueue {
-                tail: TailCache::new(options.tail_cache_bytes),
-                queue: VecDeque::new(),
-                open: PendingGroup::new(new_segment, u64::from(SEGMENT_HEADER_BYTES), next),
-                vote: end.vote,
-                committed_next: end.committed_next,
-                durable_next: next,
-                durable_end,
-                in_flight: VecDeque::new(),
-                unsynced_bytes: 0,
-                segment_bytes_max: file.segment_bytes_max(),
-                ends_segment: false,
-                next_segment: new_segment + 1,
-                poisoned: None,
-                closing: None,
-                throttled: Vec::new(),
-                index,
-            }),
-            files,
-            change_set: AtomicU64::new(end.change_set),
-            sync_micros: Histogram::default(),
-            group_bytes: Histogram::default(),
-            padding_bytes: AtomicU64::new(0),
-            recycler: options.pool.clone().unwrap_or_else(|| FileRecycler::new(vfs.clone())),
-            options,
-        });
+        let (segments, cut, cut_segment) =
+            (recovered.segments.clone(), cut_segments(&recovered), recovered.sealed.clone());
+        let shared = shared_state(&vfs, options, recovered)?;
+        let (file, new_segment) = (catalog.next_file(), shared.inner.lock().open.segment);
+        shared.set_segment_bytes_max(file.segment_bytes_max());
         let cut_at = cut_segment.as_ref().map(|last| (last.segment, last.summary.end));
         let writer =
             LogWriter::start(shared.clone(), vfs.clone(), clock, catalog, new_segment, &file, cut_segment)?;
@@ -127,6 +96,22 @@ impl Vlog {
         let writer = executor.spawn("vlog-writer", turns.worker());
         let syncer = executor.spawn("vlog-syncer", Box::new(Syncer(syncs.clone())));
         syncs.attach(SyncWorkers { writer: writer.clone(), syncer });
+        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned: Mutex::new(None) }))
+    }
+
+    /// Returns the recovered log for reads, as if it had been stopped. Writes nothing.
+    pub fn read_only(
+        vfs: Arc<dyn Vfs>,
+        clock: Arc<dyn Clock>,
+        executor: Arc<dyn Executor>,
+        options: VlogOptions,
+        recovered: Recovered,
+    ) -> Result<Arc<Self>, VlogError> {
+        let cut = cut_segments(&recovered);
+        let shared = shared_state(&vfs, options, recovered)?;
+        shared.inner.lock().closing = Some(Closing::Stop);
+        let (syncs, turns) = (Syncs::new(shared.clone(), clock), WriterTurns::ended());
+        let writer = executor.spawn("vlog-writer", turns.worker());
         Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned: Mutex::new(None) }))
     }
 
@@ -530,6 +515,53 @@ impl Drop for Vlog {
         self.shared.inner.lock().closing.get_or_insert(Closing::Stop);
         self.writer.wake();
     }
+}
+
+/// Returns the segments that recovery has ended, now or earlier.
+fn cut_segments(recovered: &Recovered) -> BTreeSet<u64> {
+    let is_cut = |segment: &&SegmentDescriptor| recovered.summary_of(segment).is_some_and(|s| s.cut);
+    recovered.segments.iter().filter(is_cut).map(|s| s.identity.segment).collect()
+}
+
+/// Returns the state of a recovered log, whose next entry begins a new segment. That has no file and no size yet.
+fn shared_state(
+    vfs: &Arc<dyn Vfs>,
+    mut options: VlogOptions,
+    recovered: Recovered,
+) -> Result<Arc<LogShared>, VlogError> {
+    options.group_bytes_max = options.group_bytes_max.min(GROUP_BYTES_MAX);
+    let files = SegmentFiles::open(vfs, &recovered, options.open_files_max)?;
+    let Recovered { end, mut index, segments, durable_end, .. } = recovered;
+    let new_segment = segments.iter().map(|segment| segment.identity.segment + 1).max().unwrap_or(1);
+    index.open(new_segment);
+    let next = index.next_index();
+    Ok(Arc::new(LogShared {
+        inner: Mutex::new(LogQueue {
+            tail: TailCache::new(options.tail_cache_bytes),
+            queue: VecDeque::new(),
+            open: PendingGroup::new(new_segment, u64::from(SEGMENT_HEADER_BYTES), next),
+            vote: end.vote,
+            committed_next: end.committed_next,
+            durable_next: next,
+            durable_end,
+            in_flight: VecDeque::new(),
+            unsynced_bytes: 0,
+            segment_bytes_max: 0,
+            ends_segment: false,
+            next_segment: new_segment + 1,
+            poisoned: None,
+            closing: None,
+            throttled: Vec::new(),
+            index,
+        }),
+        files,
+        change_set: AtomicU64::new(end.change_set),
+        sync_micros: Histogram::default(),
+        group_bytes: Histogram::default(),
+        padding_bytes: AtomicU64::new(0),
+        recycler: options.pool.clone().unwrap_or_else(|| FileRecycler::new(vfs.clone())),
+        options,
+    }))
 }
 
 /// Refuses entries that are larger than the format allows.

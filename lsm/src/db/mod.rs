@@ -79,12 +79,7 @@ struct Running {
 impl Db {
     /// Opens the database in `dir` on the real disk. Creates it if it does not exist.
     pub fn open(dir: impl AsDirectory, options: Options) -> Result<Self, StoreError> {
-        let environment = Environment {
-            vfs: Arc::new(RealVfs),
-            clock: Arc::new(SystemClock::default()),
-            executor: Arc::new(ThreadExecutor),
-        };
-        Self::open_in(&environment, dir, options)
+        Self::open_in(&real_environment(), dir, options)
     }
 
     /// Like [`Db::open`], with another file system, clock and executor.
@@ -103,20 +98,12 @@ impl Db {
             kv_vfs::create_dir(&*environment.vfs, dir)?;
         }
         check_no_foreign_files(environment, dir)?;
-        let holder = format!("pid {}", std::process::id());
-        let lock = match environment.vfs.lock(&dir.join(names::LOCK), &holder) {
-            Ok(lock) => lock,
-            Err(LockError::Held { holder }) => {
-                return Err(StoreError::Invalid(format!("{} is in use by {holder}", dir.display())));
-            }
-            Err(LockError::Io(error)) => return Err(error.into()),
-        };
+        let lock =
+            environment.vfs.lock(&dir.join(names::LOCK), &holder()).map_err(|error| in_use(dir, error))?;
         // No other node reads this log, so flushed entries need not be kept.
         let options = Options { log_kept_bytes: options.log_kept_bytes.or(Some(0)), ..options };
         let store = Store::open(environment, dir, options, Some(new_identity(environment)))?;
-        // The data of a cluster node has a membership, or a vote for a leader that was elected (committed). A
-        // repaired directory has no membership, and its vote is not committed.
-        if store.membership().is_some() || store.log().vote().is_some_and(|vote| vote.committed) {
+        if is_of_node(&store) {
             store.stop();
             return Err(StoreError::Invalid(format!(
                 "{} is the data directory of a node. The node would not start again after a write from here: start \
@@ -135,8 +122,61 @@ impl Db {
         if let Some(last) = store.log().state().last {
             store.log().set_committed(last.index + 1);
         }
+        let is_read_only = false;
+        Self::start(environment, store, Some(lock), is_read_only)
+    }
+
+    /// Opens the database in `dir` only for reads, and changes no file. It has the same contents as after
+    /// [`Db::open`], and keys expire as usual. Calls that would write fail with [`StoreError::ReadOnly`].
+    ///
+    /// Any number of processes can read a directory at the same time, but not while it is open for writing. A new
+    /// checkpoint has no lock file yet, so nothing keeps a writer from opening it.
+    ///
+    /// ```
+    /// use kv_lsm::{Db, Options, StoreError};
+    /// # let dir = tempfile::tempdir()?;
+    /// Db::open(&dir, Options::default())?.put("key", "value")?;
+    /// let db = Db::open_read_only(&dir, Options::default())?;
+    /// assert!(db.contains_key("key")? && matches!(db.delete("key"), Err(StoreError::ReadOnly)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn open_read_only(dir: impl AsDirectory, options: Options) -> Result<Self, StoreError> {
+        Self::open_read_only_in(&real_environment(), dir, options)
+    }
+
+    /// Like [`Db::open_read_only`], with another file system, clock and executor.
+    pub fn open_read_only_in(
+        environment: &Environment,
+        dir: impl AsDirectory,
+        options: Options,
+    ) -> Result<Self, StoreError> {
+        let (dir, is_read_only) = (dir.as_ref(), true);
+        let lock = environment
+            .vfs
+            .lock_shared(&dir.join(names::LOCK), &holder())
+            .map_err(|error| in_use(dir, error))?;
+        let store = Store::open_as(environment, dir, options, None, is_read_only)?;
+        let applied = match is_of_node(&store) {
+            true => Err(StoreError::Invalid(format!(
+                "{} is the data directory of a node, whose log may have entries that never take effect: start \
+                 `kvnode` on it",
+                dir.display()
+            ))),
+            false => store.take_uncommitted().iter().try_for_each(|entry| store.apply_in_memory(entry)),
+        };
+        applied.inspect_err(|_| store.stop())?;
+        Self::start(environment, store, lock, is_read_only)
+    }
+
+    /// Returns the first handle of a store that has applied its whole log.
+    fn start(
+        environment: &Environment,
+        store: Arc<Store>,
+        lock: Option<Box<dyn DirLock>>,
+        is_read_only: bool,
+    ) -> Result<Self, StoreError> {
         let Environment { executor, clock, .. } = environment.clone();
-        let writer = Arc::new(DbWriter::new(store.clone(), clock));
+        let writer = Arc::new(DbWriter::new(store.clone(), clock, is_read_only));
         if let Err(error) = writer.record_clock_offsets() {
             store.stop();
             return Err(error);
@@ -149,7 +189,7 @@ impl Db {
             turns: TransactionTurns::default(),
             key_spaces: RwLock::new(()),
             has_key_spaces: AtomicBool::new(store.key_spaces().highest() > 0),
-            lock: Some(lock.into()),
+            lock: lock.map(Arc::from),
         };
         let target = KeyTarget::new(&store, None);
         Ok(Self { store, writer, target, running: Arc::new(running), durability: Durability::Sync })
@@ -165,6 +205,9 @@ impl Db {
     /// must then replay the end of the log. Other handles can still read; their writes fail with
     /// [`StoreError::Closed`].
     pub fn close(self) -> Result<(), StoreError> {
+        if self.writer.is_read_only {
+            return Ok(());
+        }
         self.running.stop_reclaimer();
         // Waits for a change of key spaces: no change-set may follow that of the close.
         drop(self.running.key_spaces.read());
@@ -194,7 +237,7 @@ impl Db {
     fn while_open<T>(&self, call: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
         let is_closed = || self.writer.stopping.load(Ordering::Acquire);
         if is_closed() {
-            return Err(StoreError::Closed);
+            return Err(if self.writer.is_read_only { StoreError::ReadOnly } else { StoreError::Closed });
         }
         call().map_err(|error| match error {
             // The log and the store report a close as they report a failure.
@@ -235,6 +278,32 @@ impl Drop for Running {
         self.stop_reclaimer();
         self.store.stop();
     }
+}
+
+fn real_environment() -> Environment {
+    Environment {
+        vfs: Arc::new(RealVfs),
+        clock: Arc::new(SystemClock::default()),
+        executor: Arc::new(ThreadExecutor),
+    }
+}
+
+/// Returns the text with which a lock names this process.
+fn holder() -> String {
+    format!("pid {}", std::process::id())
+}
+
+fn in_use(dir: &Path, error: LockError) -> StoreError {
+    match error {
+        LockError::Held { holder } => StoreError::Invalid(format!("{} is in use by {holder}", dir.display())),
+        LockError::Io(error) => error.into(),
+    }
+}
+
+/// Returns true if the store has a membership, or a vote for a leader that was elected (committed). A repaired
+/// directory has no membership, and its vote is not committed.
+fn is_of_node(store: &Store) -> bool {
+    store.membership().is_some() || store.log().vote().is_some_and(|vote| vote.committed)
 }
 
 /// Refuses to create a database among files of the user. An existing database opens in any case.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kv_vfs::{Clock, Latch, Step, Worker};
-use kv_vlog::{Appended, LogTime, Op};
+use kv_vlog::{Appended, Entry, LogTime, Op, Payload, Position};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::batch::Durability;
@@ -61,10 +61,12 @@ pub(super) struct DbWriter {
     pub dropped_keys: Mutex<DroppedKeys>,
     /// True once the database is being closed. The [`Reclaimer`] then ends.
     pub stopping: AtomicBool,
+    /// True if there is no log to write to. Then `stopping` is true from the beginning.
+    pub is_read_only: bool,
 }
 
 impl DbWriter {
-    pub(super) fn new(store: Arc<Store>, clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(store: Arc<Store>, clock: Arc<dyn Clock>, is_read_only: bool) -> Self {
         Self {
             log_clock: Mutex::new(
                 LogClock::new(store.log_time()).with_offsets(store.clock_offsets(), clock.boot_id()),
@@ -74,7 +76,8 @@ impl DbWriter {
             waiting: Mutex::default(),
             applying: Mutex::new(()),
             dropped_keys: Mutex::default(),
-            stopping: AtomicBool::new(false),
+            stopping: AtomicBool::new(is_read_only),
+            is_read_only,
         }
     }
 
@@ -237,16 +240,23 @@ impl DbWriter {
     fn can_expire_keys(&self) -> bool {
         self.store.has_expiring_values()
             && self.store.expires_until(self.log_time_now())
-            && self.store.check().is_ok()
-            && self.store.log().check().is_ok()
-            && !self.store.is_stopped()
+            && (self.is_read_only
+                || self.store.check().is_ok() && self.store.log().check().is_ok() && !self.store.is_stopped())
     }
 
     /// Appends a timestamp entry, unless another thread has advanced log time meanwhile.
     fn write_log_time(&self, applying: &MutexGuard<'_, ()>) {
-        if self.can_expire_keys()
-            && let Err(error) = self.write_next(Vec::new(), self.log_time_now(), applying)
-        {
+        if !self.can_expire_keys() {
+            return;
+        }
+        let time = self.log_time_now();
+        let written = if self.is_read_only {
+            let at = Position { term: TERM, index: self.store.applied().map_or(1, |at| at.index + 1) };
+            self.store.apply_in_memory(&Entry { at, time, payload: Payload::Ops(Vec::new()) })
+        } else {
+            self.write_next(Vec::new(), time, applying).map(drop)
+        };
+        if let Err(error) = written {
             // Reads continue with the old log time. The next write returns the error.
             tracing::debug!(%error, "cannot append a timestamp entry; expired keys may stay visible longer");
         }

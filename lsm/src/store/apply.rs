@@ -23,6 +23,11 @@ impl Store {
         Ok(self.apply_as(entry, None)?.outcome())
     }
 
+    /// Applies the next entry to a read-only store. Its memtable is never flushed, so this does not wait.
+    pub(crate) fn apply_in_memory(&self, entry: &Entry) -> Result<(), StoreError> {
+        self.apply_next(&mut self.shared.applier.lock(), entry, None, None).map(drop)
+    }
+
     /// [`Store::apply`] with the whole result, which entries with sessions or sums need. `known`: how another replica has
     /// evaluated the entry, if this store [cannot](Store::can_evaluate).
     pub fn apply_as(&self, entry: &Entry, known: Option<Evaluation>) -> Result<EntryEffect, StoreError> {

@@ -65,6 +65,18 @@ impl Store {
         options: Options,
         new: Option<StoreIdentity>,
     ) -> Result<Arc<Self>, StoreError> {
+        let is_read_only = false;
+        Self::open_as(environment, dir, options, new, is_read_only)
+    }
+
+    /// [`Store::open`]. A read-only store changes no file: it is stopped from the beginning, and only answers reads.
+    pub(crate) fn open_as(
+        environment: &Environment,
+        dir: &Path,
+        options: Options,
+        new: Option<StoreIdentity>,
+        is_read_only: bool,
+    ) -> Result<Arc<Self>, StoreError> {
         options.validate().map_err(StoreError::Invalid)?;
         // All file operations go through two wrappers: one counts written bytes, the other deletes large files in
         // steps.
@@ -99,7 +111,8 @@ impl Store {
         let clock_record = ClockRecord::open(&**vfs, dir, &manifest)?;
         let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, options, &state)?;
         let manifest = Arc::new(SharedManifest::new(vfs.clone(), dir, tree.options.clone(), manifest));
-        let (recovered, pending) = recover(&tree, &mut applier, Some(&manifest), dir, &state)?;
+        let (recovered, pending) =
+            recover(&tree, &mut applier, (!is_read_only).then_some(&manifest), dir, &state)?;
         tree.add_recovered_padding(&mut applier, recovered.padding_bytes);
         // The log records the number of the newest durable change-set. If the manifest ends before that one, it
         // has lost its end.
@@ -108,15 +121,22 @@ impl Store {
         if let Some(torn) = &torn {
             tracing::info!("cut a write that was never acknowledged: {torn}");
         }
-        let pool = purge::open_pool(&tree, &manifest, &found)?;
-        // Write to the manifest before the log creates a segment: on a full disk, the open then fails here, and
-        // leaves no new segment.
-        manifest.make_durable(changed_options)?;
-        // Orphans are deleted only after `make_durable`: before it, a power loss could bring back an older
-        // manifest that names them. They hold no acknowledged data, because a file is recorded in the manifest
-        // before anything in it is acknowledged.
-        remove_orphans(&**vfs, dir, &found)?;
-        let log = start_log(environment, &tree, &manifest, &state, pool, recovered)?;
+        let log = if is_read_only {
+            let Environment { vfs, clock, executor } = environment.clone();
+            let options =
+                VlogOptions { open_files_max: tree.options.open_segments_max, ..VlogOptions::default() };
+            Vlog::read_only(vfs, clock, executor, options, recovered)?
+        } else {
+            let pool = purge::open_pool(&tree, &manifest, &found)?;
+            // Write to the manifest before the log creates a segment: on a full disk, the open then fails here, and
+            // leaves no new segment.
+            manifest.make_durable(changed_options)?;
+            // Orphans are deleted only after `make_durable`: before it, a power loss could bring back an older
+            // manifest that names them. They hold no acknowledged data, because a file is recorded in the manifest
+            // before anything in it is acknowledged.
+            remove_orphans(&**vfs, dir, &found)?;
+            start_log(environment, &tree, &manifest, &state, pool, recovered)?
+        };
         // All entries in tables are committed. The log may not know that: it records the commit index with its
         // next group, which a crash may have prevented.
         if let Some(flushed) = *tree.flushed.lock() {
@@ -143,8 +163,8 @@ impl Store {
             compactions_out_of_space: OutOfSpaceErrors::default(),
             changed_at_ns: 0.into(),
             idle_at: 0.into(),
-            stopping: false.into(),
-            poisoned: Mutex::default(),
+            stopping: is_read_only.into(),
+            poisoned: Mutex::new(is_read_only.then(|| StoreError::ReadOnly.to_string())),
         });
         shared.note_change();
         shared.update_write_pressure();

@@ -12,5 +12,6 @@ mod key_spaces;
 mod limits;
 mod offline;
 mod options_recorded;
+mod read_only;
 mod transactions;
 mod world;

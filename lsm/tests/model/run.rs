@@ -557,8 +557,17 @@ impl Run {
         }
         self.walks.clear();
         self.model.mark_durable();
+        self.check_read_only();
         self.open();
         self.check_all();
+    }
+
+    /// Compares the contents of the closed directory, opened only for reads.
+    fn check_read_only(&mut self) {
+        let db = Db::open_read_only_in(&self.environment(), DIR, self.options.clone()).unwrap();
+        let db = self.key_space.map_or_else(|| db.clone(), |name| Db::clone(&db.keyspace(name).unwrap()));
+        let found = contents(&db);
+        assert!(found == self.model.at(db.store().log_time()), "{:?}", found.keys());
     }
 
     fn lose_power(&mut self) {

@@ -441,6 +441,12 @@ impl WriterTurns {
         })
     }
 
+    /// Returns the turns of a log without a writer.
+    pub(crate) fn ended() -> Arc<Self> {
+        let writer = Mutex::new(SharedWriter { writer: None, worker_sleeps: false });
+        Arc::new(Self { writer, retry_delay: Duration::ZERO })
+    }
+
     /// Returns the worker that steps the writer.
     pub(crate) fn worker(self: &Arc<Self>) -> Box<dyn Worker> {
         Box::new(WriterWorker(self.clone()))

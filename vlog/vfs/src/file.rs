@@ -141,6 +141,11 @@ pub trait Vfs: Send + Sync + Debug + 'static {
         if self.exists(path)? { self.lock(path, holder).map(Some) } else { Ok(None) }
     }
 
+    /// [`Vfs::lock_to_read`] that other readers may hold at the same time, if the file system can do that.
+    fn lock_shared(&self, path: &Path, holder: &str) -> Result<Option<Box<dyn DirLock>>, LockError> {
+        self.lock_to_read(path, holder)
+    }
+
     /// Returns the disk space of the file system that holds `dir`.
     fn space(&self, dir: &Path) -> io::Result<Space>;
 

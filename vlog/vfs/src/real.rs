@@ -269,7 +269,12 @@ impl Vfs for RealVfs {
             }
             Err(e) => Err(e),
         };
-        lock_file(file.map_err(|e| in_context("open", path, e))?, path, Some(holder))
+        lock_file(
+            file.map_err(|e| in_context("open", path, e))?,
+            path,
+            FlockOperation::NonBlockingLockExclusive,
+            Some(holder),
+        )
     }
 
     fn lock_to_read(&self, path: &Path, holder: &str) -> Result<Option<Box<dyn DirLock>>, LockError> {
@@ -279,7 +284,15 @@ impl Vfs for RealVfs {
             opened => (opened, Some(holder)),
         };
         match file {
-            Ok(file) => lock_file(file, path, holder).map(Some),
+            Ok(file) => lock_file(file, path, FlockOperation::NonBlockingLockExclusive, holder).map(Some),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(in_context("open", path, error).into()),
+        }
+    }
+
+    fn lock_shared(&self, path: &Path, _holder: &str) -> Result<Option<Box<dyn DirLock>>, LockError> {
+        match fs::File::open(path) {
+            Ok(file) => lock_file(file, path, FlockOperation::NonBlockingLockShared, None).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(in_context("open", path, error).into()),
         }
@@ -331,9 +344,20 @@ fn journal_task(path: &Path) -> Option<String> {
 }
 
 /// Locks an open file, and writes the text `holder`, if given, into it.
-fn lock_file(mut file: fs::File, path: &Path, holder: Option<&str>) -> Result<Box<dyn DirLock>, LockError> {
-    match rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) {
+fn lock_file(
+    mut file: fs::File,
+    path: &Path,
+    how: FlockOperation,
+    holder: Option<&str>,
+) -> Result<Box<dyn DirLock>, LockError> {
+    match rustix::fs::flock(file.as_fd(), how) {
         Ok(()) => {}
+        // Readers do not write their names, so the file has that of an earlier holder.
+        Err(Errno::WOULDBLOCK)
+            if rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockShared).is_ok() =>
+        {
+            return Err(LockError::Held { holder: "a process that has opened it read-only".into() });
+        }
         Err(Errno::WOULDBLOCK) => {
             let mut text = String::new();
             let read = std::io::Read::take(&mut file, 4096).read_to_string(&mut text);

@@ -15,7 +15,7 @@ use super::history::History;
 use super::script::{Change, KEY_SPACE, Step};
 use crate::crash::Subject;
 use crate::dice::{Dice, key};
-use crate::world::TestProcess;
+use crate::world::{TestProcess, dir};
 
 /// Runs all steps on a disk, or those up to the first error.
 pub fn run(
@@ -55,10 +55,12 @@ fn close(db: Db, process: &TestProcess<History>) -> Result<(), StoreError> {
 /// Opens the database again without a power loss. All writes must be there, acknowledged or not.
 fn reopen(vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>) -> Result<Db, StoreError> {
     process.set_stage("open");
+    let read_only = contents(&Db::open_read_only_in(&process.environment(vfs), dir(), process.options())?)?;
     let db = Embedded.open(vfs, process)?;
     let found = contents(&db)?;
     let history = process.known();
     assert!(found == *history.last(), "{}", history.explain(&found));
+    assert!(read_only == found, "opened read-only: {}", history.explain(&read_only));
     drop(history);
     Ok(db)
 }

@@ -108,3 +108,8 @@ fn key_spaces(db: &Db, time: Duration) -> Result<(Vec<String>, bool, Snapshot)> 
     space.clear()?;
     Ok((db.keyspaces(), db.drop_keyspace(space.name())?, db.snapshot().keyspace(&space)?))
 }
+
+fn read_only(environment: &kv_lsm::Environment) -> Result<([Db; 2], StoreError)> {
+    let in_environment = Db::open_read_only_in(environment, "data", Options::default())?;
+    Ok(([Db::open_read_only("data", Options::default())?, in_environment], StoreError::ReadOnly))
+}
