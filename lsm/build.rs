@@ -30,6 +30,8 @@ fn probe_compiles() -> Option<bool> {
         .args(["-", "--edition=2024", "--crate-type=lib", "--emit=metadata", "--cap-lints=allow"])
         .args(["--target", &env::var("TARGET").ok()?, "--out-dir", &env::var("OUT_DIR").ok()?])
         .args(flags.split('\x1f').filter(|flag| !flag.is_empty()))
+        // A compiler that crashes must leave no report among the sources.
+        .env("RUSTC_ICE", "0")
         .stdin(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()

@@ -15,7 +15,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use forms::{Behind, Choose, Copied, Itself, KeyRules, Moved, PathRules, RangeRules, ValueRules};
+use forms::{Applied, Behind, Choose, Copied, Itself, KeyRules, Moved, PathRules, RangeRules, ValueRules};
 
 /// A key as an argument: `&str`, `&[u8]`, `[u8; N]`, and everything that dereferences to one of them, such as
 /// `String`, `Vec<u8>`, [`Bytes`] and `Cow<str>`, by value or by reference.
@@ -48,7 +48,7 @@ impl AsKey<Itself> for str {
 
 impl<Form, T: Deref<Target: AsKey<Form>>> AsKey<Behind<Form>> for T
 where
-    dyn KeyRules: Choose<T::Target, (), Unit = ()>,
+    Applied<dyn KeyRules>: Choose<T::Target, (), Unit = ()>,
 {
     fn as_key(&self) -> &[u8] {
         T::Target::as_key(self)
@@ -68,7 +68,7 @@ pub trait IntoValue<Form> {
 
 impl<Form, T: forms::Convert<Form>> IntoValue<Form> for T
 where
-    dyn ValueRules: Choose<T, Form, Unit = ()>,
+    Applied<dyn ValueRules>: Choose<T, Form, Unit = ()>,
 {
     fn into_value(self) -> Bytes {
         self.convert()
@@ -123,12 +123,12 @@ impl forms::Convert<Itself> for Cow<'_, [u8]> {
 /// [`ScanRange`](crate::ScanRange).
 pub trait KeyBounds<K>: RangeBounds<K> {}
 
-impl<K, R: RangeBounds<K>> KeyBounds<K> for R where dyn RangeRules<K>: Choose<R, K, Unit = ()> {}
+impl<K, R: RangeBounds<K>> KeyBounds<K> for R where Applied<dyn RangeRules<K>>: Choose<R, K, Unit = ()> {}
 
 /// A directory as an argument: everything that implements `AsRef<Path>`.
 pub trait AsDirectory: AsRef<Path> {}
 
-impl<T: AsRef<Path>> AsDirectory for T where dyn PathRules: Choose<T, (), Unit = ()> {}
+impl<T: AsRef<Path>> AsDirectory for T where Applied<dyn PathRules>: Choose<T, (), Unit = ()> {}
 
 /// Types and traits that programs never name.
 mod forms {
@@ -154,6 +154,12 @@ mod forms {
     pub trait Convert<Form> {
         fn convert(self) -> Bytes;
     }
+
+    /// The rules themselves, if the compiler can use them.
+    #[cfg(not(no_inference_from_rules))]
+    pub type Applied<Rules> = Rules;
+    #[cfg(no_inference_from_rules)]
+    pub type Applied<Rules> = std::marker::PhantomData<Rules>;
 
     /// See the head of this file.
     pub trait Choose<Argument: ?Sized, Result> {

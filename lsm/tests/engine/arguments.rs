@@ -9,7 +9,6 @@ use crate::world::keys;
 
 /// Catches: a borrowed key or value that must be `'static`.
 #[test]
-#[expect(clippy::needless_borrows_for_generic_args, reason = "references must be accepted, too")]
 fn text_and_bytes_are_keys_and_values() {
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path().to_str().unwrap(), Options::default()).unwrap();

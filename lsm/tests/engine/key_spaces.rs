@@ -1,5 +1,4 @@
 //! Key spaces, as their handles show them.
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::time::Duration;
 

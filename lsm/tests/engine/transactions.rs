@@ -4,10 +4,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv_lsm::{Batch, Bytes, Db, Environment, Expect, Found, Options, ScanRange, StoreError};
-use kv_vfs::{MemVfs, SteppedExecutor, SystemClock, ThreadExecutor};
+use kv_vfs::{
+    Executor, FaultVfs, Latch, MemVfs, OpKind, SteppedExecutor, SystemClock, ThreadExecutor, Worker,
+    WorkerHandle,
+};
 
 use crate::world::World;
 
@@ -74,23 +77,54 @@ fn transfers_keep_the_sum() {
     assert_eq!(db.range(..).map(|entry| number(Some(&entry.unwrap().1))).sum::<i64>(), 0);
 }
 
-/// Catches: a scan that overlooks a new key, whether that is applied already or still waits for its sync.
+/// Runs workers on threads, and opens a gate when the thread of the test begins to wait for one.
+#[derive(Debug)]
+struct OpensGate {
+    test: thread::ThreadId,
+    is_gate_closed: Arc<AtomicBool>,
+}
+
+impl Executor for OpensGate {
+    fn spawn(&self, name: &str, worker: Box<dyn Worker>) -> Arc<dyn WorkerHandle> {
+        ThreadExecutor.spawn(name, worker)
+    }
+
+    fn wait(&self, latch: &Latch) {
+        if thread::current().id() == self.test {
+            self.is_gate_closed.store(false, Ordering::SeqCst);
+        }
+        ThreadExecutor.wait(latch);
+    }
+}
+
+/// Catches: a scan that overlooks a new key which is in the log, but not applied yet.
 #[test]
-fn a_scan_excludes_new_keys_until_the_commit() {
-    let db = with_threads();
-    in_each_thread(|thread| {
-        for round in 0..100 {
-            // Each transaction adds a key of its own, but only to an empty range.
-            db.transaction(|t| {
-                if t.scan(ScanRange::prefix(format!("{round}/")), 10)?.is_empty() {
-                    t.put(format!("{round}/{thread}"), "");
-                }
-                Ok(())
-            })
-            .unwrap();
+fn a_scan_notices_a_new_key_that_waits_for_its_sync() {
+    let (vfs, is_gate_closed) = (FaultVfs::new(Arc::new(MemVfs::new())), Arc::new(AtomicBool::new(false)));
+    let (gate, is_sync_held) = (is_gate_closed.clone(), Arc::new(AtomicBool::new(false)));
+    let held = is_sync_held.clone();
+    vfs.observe(move |op, _| {
+        while op == OpKind::Sync && gate.load(Ordering::SeqCst) {
+            held.store(true, Ordering::SeqCst);
+            thread::yield_now();
         }
     });
-    assert_eq!(db.range(..).count(), 100);
+    let executor =
+        Arc::new(OpensGate { test: thread::current().id(), is_gate_closed: is_gate_closed.clone() });
+    let environment = Environment { vfs: Arc::new(vfs), clock: Arc::new(SystemClock::default()), executor };
+    let db = Db::open_in(&environment, "/db", Options::default()).unwrap();
+    is_gate_closed.store(true, Ordering::SeqCst);
+    let found = thread::scope(|scope| {
+        scope.spawn(|| db.put("queue/1", "").unwrap());
+        while !is_sync_held.load(Ordering::SeqCst) || db.store().log().state().last.is_none() {
+            thread::yield_now();
+        }
+        db.transaction(|t| {
+            t.put("other", "");
+            t.scan(ScanRange::prefix("queue/"), 10)
+        })
+    });
+    assert_eq!(found.unwrap().len(), 1);
 }
 
 /// Catches: a change of something that was read, which is overlooked; a repetition without need.
@@ -163,33 +197,19 @@ fn a_transaction_has_at_most_65535_reads_and_writes() {
     run(65_534).unwrap();
 }
 
-/// Catches: a slow transaction that fast ones refuse for ever.
+/// Catches: a transaction that others refuse for ever; a deadlock if it waits for another one during its turn.
 #[test]
-fn a_slow_transaction_gets_a_turn() {
-    let (db, is_done) = (with_threads(), AtomicBool::new(false));
-    let mut runs = 0;
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_done.load(Ordering::Acquire) {
-                db.add("counter", 1).unwrap();
-            }
-        });
-        let committed = db.transaction(|t| {
-            runs += 1;
-            let seen = t.add("counter", 0)?;
-            // Slow: lets the other thread commit first. With a turn, it cannot, so this wait needs a limit.
-            let began = std::time::Instant::now();
-            while number(db.get("counter")?.as_ref()) == seen
-                && (runs <= 3 || began.elapsed().as_millis() < 10)
-            {
-                thread::yield_now();
-            }
-            if runs > 20 { Err(StoreError::Invalid("starved".into())) } else { Ok(()) }
-        });
-        is_done.store(true, Ordering::Release);
-        committed.unwrap();
+fn others_wait_for_a_transaction_that_was_refused_three_times() {
+    let (db, mut runs) = (with_threads(), 0);
+    let waited = db.transaction(|t| {
+        runs += 1;
+        t.add("counter", 1)?;
+        let (key, began) = (if runs <= 3 { "counter" } else { "other" }, Instant::now());
+        thread::scope(|scope| scope.spawn(|| db.add(key, 1)).join().unwrap())?;
+        Ok(began.elapsed())
     });
-    assert!(runs >= 4, "{runs}");
+    assert!(waited.unwrap() >= Duration::from_millis(100));
+    assert_eq!((runs, db.add("counter", 0).unwrap()), (4, 4));
 }
 
 #[test]

@@ -146,7 +146,7 @@ fn child(dir: &Path) {
     // One line for each key: the turn of its last acknowledged write.
     let lines = std::io::stdin().lines();
     let acknowledged: Vec<u64> = lines.map(|line| line.unwrap().parse().unwrap()).collect();
-    let db = Db::open(&dir.join("data"), fire::options()).unwrap();
+    let db = Db::open(dir.join("data"), fire::options()).unwrap();
     let turns = Turns::new();
     let found = values(&db);
     // At most one write of each key was in progress.

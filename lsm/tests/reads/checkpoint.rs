@@ -152,7 +152,7 @@ fn files_that_cannot_be_linked_are_copied_only_on_request() {
 #[test]
 fn a_checkpoint_is_consistent_during_writes() {
     let base = tempfile::tempdir().unwrap();
-    let db = Db::open(&base.path().join("data"), small()).unwrap();
+    let db = Db::open(base.path().join("data"), small()).unwrap();
     let done = AtomicBool::new(false);
     let acknowledged = [AtomicU64::new(0), AtomicU64::new(0)];
     std::thread::scope(|scope| {

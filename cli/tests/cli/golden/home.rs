@@ -104,7 +104,7 @@ impl Home {
         };
         let options =
             Options { segment_bytes: 64 << 10..=64 << 10, recycled_bytes_max: 0, ..Options::default() };
-        let db = Db::open_in(&environment, &self.dir.path().join(name), options).unwrap();
+        let db = Db::open_in(&environment, self.dir.path().join(name), options).unwrap();
         db.gc_pause();
         let noise = |seed: u32| -> Vec<u8> {
             (0..6000u32).map(|n| ((n + seed).wrapping_mul(2_654_435_761) >> 13) as u8).collect()

@@ -195,6 +195,7 @@ impl Driver<'_> {
                 self.process.set_stage("checkpoint");
                 db.checkpoint(Path::new(&format!("/above/copy{number}")))?;
                 self.read_all_files()?;
+                db.verify()?;
                 self.process.known().acknowledge();
                 self.process.set_stage("write");
             }

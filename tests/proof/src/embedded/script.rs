@@ -34,7 +34,7 @@ pub enum Step {
     Compact(u64, u64),
     /// Runs garbage collection.
     Collect,
-    /// Creates a checkpoint in a directory with this number, and reads all files for a backup.
+    /// Creates a checkpoint in a directory with this number, reads all files for a backup, and verifies them.
     Checkpoint(u64),
     /// Advances the clock, and does background work.
     Advance(Duration),

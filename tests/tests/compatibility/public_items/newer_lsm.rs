@@ -13,7 +13,6 @@ use kv_lsm::{
 
 type Result<T> = std::result::Result<T, StoreError>;
 
-#[expect(clippy::needless_borrows_for_generic_args, reason = "programs of 9768bfed pass references")]
 fn inferred_arguments(text: String, mut list: Vec<u8>, shared: Arc<Vec<u8>>, dir: PathBuf) -> Result<()> {
     let db = Db::open("data".as_ref(), Options::default())?;
     db.checkpoint(text.as_ref())?;
@@ -56,8 +55,9 @@ fn batches(db: &Db, time: Duration) -> Result<(bool, Revision, Revision)> {
     Ok((batch.is_empty(), db.commit(batch.durability(Durability::Sync))?, db.commit(WriteBatch::new())?))
 }
 
-fn db_reads(db: &Db) -> Result<(bool, Entries, [Option<(Bytes, Value)>; 2])> {
-    Ok((db.contains_key("a")?, db.prefix("a"), [db.first()?, db.last()?]))
+fn db_reads(db: &Db) -> Result<(bool, Entries)> {
+    let _: [Option<(Bytes, Value)>; 2] = [db.first()?, db.last()?];
+    Ok((db.contains_key("a")?, db.prefix("a")))
 }
 
 fn snapshot_reads(snapshot: &Snapshot) -> Result<(bool, [Entries; 2], Option<Value>)> {
