@@ -7,8 +7,8 @@
 //!
 //! # Opening
 //!
-//! Only one process at a time can open a directory. If a setting is invalid, the error names it. The
-//! directory records the settings on which its structure depends, and cannot be opened with others.
+//! Only one process at a time can open a directory, unless all use [`Db::open_read_only`]. If a setting is invalid,
+//! the error names it. The directory records the settings on which its structure depends, and cannot be opened with others.
 //!
 //! ```
 //! use kv_lsm::{Db, Options};
@@ -19,7 +19,7 @@
 //! options.validate()?;
 //! let db = Db::open(&dir, options)?;
 //! assert!(Db::open(&dir, Options::default()).unwrap_err().to_string().contains("in use"));
-//! db.put(b"key", "value")?;
+//! db.put("key", "value")?;
 //! // Optional: saves the next open the replay of the log. Synced writes are safe without it.
 //! db.close()?;
 //!
@@ -30,29 +30,33 @@
 //!
 //! # Writing
 //!
-//! A write is durable when the call returns. A [`WriteBatch`] takes effect as a whole or not at all, may have
-//! conditions, and may be acknowledged before it is durable.
+//! Keys and values are text or bytes ([`AsKey`], [`IntoValue`]). A write is durable when the call returns, unless it
+//! has another [`Durability`]. A [`Batch`] takes effect as a whole or not at all, and may have conditions.
+//! [`Db::transaction`] derives them from its reads. A [`KeySpace`] keeps its keys apart from all others.
 //!
 //! ```
-//! use kv_lsm::{Db, Durability, Expect, Options, ScanRange, WriteBatch, WriteOutcome};
+//! use kv_lsm::{Batch, Db, Durability, Expect, Options, StoreError};
 //!
 //! # let dir = tempfile::tempdir()?;
 //! # let db = Db::open(dir.path(), Options::default())?;
-//! let revision = db.put(b"user/ann", "1")?;
-//! let mut batch = WriteBatch::default();
-//! batch.check(b"user/ann", Expect::Seq(revision)).check(b"user/bob", Expect::Absent);
-//! batch.put(b"user/ann", "2").put(b"user/bob", vec![7; 1 << 20]);
-//! assert!(matches!(db.write(batch.clone())?, WriteOutcome::Done { .. }));
-//! // The first write has changed the revision of `user/ann`, so its check fails now.
-//! assert!(matches!(db.write(batch)?, WriteOutcome::Refused { check: 0, .. }));
+//! let revision = db.put("user/ann", "1")?;
+//! let batch = Batch::new().check("user/ann", Expect::Revision(revision)).put("user/ann", "2").delete("user/bob");
+//! db.commit(batch.clone())?;
+//! // The first commit has changed the revision of `user/ann`, so its check fails now.
+//! assert!(matches!(db.commit(batch), Err(StoreError::Refused { .. })));
 //!
-//! for n in 0..1000u32 {
-//!     let mut batch = WriteBatch::default();
-//!     batch.put(format!("item/{n:04}").as_bytes(), "small").durability(Durability::Batched);
-//!     db.write(batch)?;
+//! db.transaction(|t| {
+//!     let number = t.add("next order", 1)?;
+//!     t.put(format!("order/{number}"), "ann");
+//!     Ok(())
+//! })?;
+//!
+//! let items = db.keyspace("items")?.with_durability(Durability::Batched);
+//! for number in 0..1000u32 {
+//!     items.put(number.to_be_bytes(), "small")?;
 //! }
 //! db.sync()?; // now these writes are durable, too
-//! assert_eq!(db.delete_range(ScanRange::prefix(b"item/"))?, 1000);
+//! items.clear()?;
 //! # db.close()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
@@ -67,19 +71,19 @@
 //!
 //! # let dir = tempfile::tempdir()?;
 //! # let db = Db::open(dir.path(), Options::default())?;
-//! db.put(b"user/ann", "2")?;
-//! db.put(b"user/bob", vec![7; 1 << 20])?;
-//! assert_eq!(db.get_range(b"user/bob", 10, 3)?.unwrap().value, vec![7; 3]);
+//! db.put("user/ann", "2")?;
+//! db.put("user/bob", vec![7; 1 << 20])?;
+//! assert_eq!(db.get_range("user/bob", 10, 3)?.unwrap().value, vec![7; 3]);
 //!
 //! // An iterator reads a value only when it is requested.
-//! let options = IterOptions { range: ScanRange::prefix(b"user/"), ..IterOptions::default() };
+//! let options = IterOptions { range: ScanRange::prefix("user/"), ..IterOptions::default() };
 //! let mut iter = db.iter(options);
 //! assert!(iter.seek_last()?);
 //! assert_eq!((iter.key(), iter.value_bytes()), (Some(&b"user/bob"[..]), Some(1 << 20)));
 //! assert!(iter.prev()? && !iter.prev()?);
 //!
-//! // A range is a standard iterator.
-//! let keys: Vec<_> = db.range("user/".."user0").rev().map(|entry| entry.unwrap().0).collect();
+//! // `range` and `prefix` return standard iterators.
+//! let keys: Vec<_> = db.prefix("user/").rev().map(|entry| entry.unwrap().0).collect();
 //! assert_eq!(keys, ["user/bob", "user/ann"]);
 //!
 //! // Reads values ahead with several threads, and puts nothing into the caches.
@@ -88,9 +92,9 @@
 //! assert_eq!(bytes, 1 + (1 << 20));
 //!
 //! let before = db.snapshot();
-//! db.delete_range(ScanRange::default())?;
+//! db.clear()?;
 //! assert_eq!(db.multi_get(&["user/ann", "user/bob"])?, [None, None]);
-//! assert_eq!(before.get(b"user/ann", None)?.unwrap().value, "2");
+//! assert_eq!(before.get("user/ann", None)?.unwrap().value, "2");
 //! # drop((iter, before));
 //! # db.close()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -109,7 +113,7 @@
 //! # let (dir, copy) = (base.path().join("data"), base.path().join("copy"));
 //! # let db = Db::open(&dir, Options::default())?;
 //! for round in 0..3u8 {
-//!     (0..50u8).try_for_each(|n| db.put(&[n], vec![round; 5000]).map(drop))?;
+//!     (0..50u8).try_for_each(|n| db.put([n], vec![round; 5000]).map(drop))?;
 //! }
 //! db.compact_range(&ScanRange::default())?; // finds the overwritten values ...
 //! db.gc_run()?; // ... and frees their disk space
@@ -119,7 +123,7 @@
 //! db.checkpoint(&copy)?;
 //! assert!(db.verify()?.tables >= 1);
 //! # db.close()?;
-//! assert_eq!(Db::open(&copy, Options::default())?.get(&[7])?.unwrap().value, vec![2; 5000]);
+//! assert_eq!(Db::open(&copy, Options::default())?.get([7])?.unwrap().value, vec![2; 5000]);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
@@ -183,6 +187,11 @@ pub use store::{
     WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
 };
 pub use table::CacheStats;
+
+/// Compiles the example of the README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
 
 #[doc(hidden)]
 pub use old_names::store::*;
