@@ -128,6 +128,23 @@ fn an_intact_directory_passes_all_checks_and_is_shown() {
     assert!(run_at(dir.path(), &format!("vlog inspect {segment}")).stdout(0).contains(r"k\x00"));
 }
 
+#[test]
+fn manifest_and_check_know_key_spaces() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(&dir, Options::default()).unwrap();
+    let users = db.keyspace("users").unwrap();
+    users.put("cleared", "").unwrap();
+    users.clear().unwrap();
+    users.put("ann", "").unwrap();
+    drop(users);
+    db.close().unwrap();
+    let manifest = json_at(dir.path(), "manifest inspect", 0);
+    assert_eq!(manifest["key_spaces"], json!([{ "name": "users", "number": 2 }]));
+    assert!(run_at(dir.path(), "manifest inspect").stdout(0).contains(r#"key space "users": number 2"#));
+    assert!(run_at(dir.path(), "manifest history").stdout(0).contains("drop key space 1"));
+    assert_eq!(json_at(dir.path(), "check", 0)["keys"], 1);
+}
+
 /// Catches: a `find` that names a refused put in the log, or the record of an older version.
 #[test]
 fn find_names_the_record_of_the_current_value() {
