@@ -1,5 +1,6 @@
-//! Finds out whether the compiler infers types as `lsm/src/input.rs` and `node/client/src/values.rs` describe. The language does not promise this.
-//! Without it, a borrowed `&str` could not be told from a literal as a value, and neither would compile.
+//! Finds out whether the compiler infers types as `lsm/src/input.rs` and `node/client/src/values.rs` describe.
+//! The language does not promise this. Without it, a borrowed `&str` could not be told from a literal as a value, and
+//! neither would compile.
 
 use std::env;
 use std::io::Write;

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use kv_manifest::KeySpaces;
 
+use crate::key::RESERVED_PREFIX;
+
 /// Beginning of the stored keys of all key spaces.
 pub(crate) const PREFIX: &[u8] = b"\0kv/space/";
 /// First key after those with [`PREFIX`].
@@ -19,6 +21,11 @@ pub(crate) fn stored_key(number: u32, key: &[u8]) -> Vec<u8> {
 /// Returns the number of the key space in a stored key.
 pub(crate) fn number_in(stored: &[u8]) -> Option<u32> {
     stored.strip_prefix(PREFIX)?.first_chunk().copied().map(u32::from_be_bytes)
+}
+
+/// Returns true for a stored key that a user has written, in a key space or outside of one.
+pub(crate) fn is_of_user(stored: &[u8]) -> bool {
+    !stored.starts_with(RESERVED_PREFIX) || number_in(stored).is_some()
 }
 
 /// Returns true if a stored key belongs to a key space that was dropped or cleared.

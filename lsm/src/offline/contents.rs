@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::DirectoryCheck;
 use super::files::missing_change_sets;
 use crate::error::StoreError;
-use crate::key::{InternalValue, RESERVED_PREFIX, Seq, pointer};
+use crate::key::{InternalValue, Seq, pointer};
 use crate::key_space;
 use crate::options::Options;
 use crate::read::scan::{ScanOrder, scan};
@@ -151,8 +151,7 @@ impl DirectoryCheck<'_> {
             let read = item.and_then(|item| {
                 let value = value(state, files, &item)?;
                 hash.add(&item.key, item.revision, &value);
-                let is_reserved =
-                    item.key.starts_with(RESERVED_PREFIX) && key_space::number_in(&item.key).is_none();
+                let is_reserved = !key_space::is_of_user(&item.key);
                 Ok((value.len() as u64, matches!(item.slot, InternalValue::Pointer(..)), is_reserved))
             });
             match read {

@@ -13,8 +13,8 @@ use bytes::Bytes;
 
 use crate::error::StoreError;
 use crate::key::{InternalValue, ReadPoint, Seq};
-use crate::read::scan::{Scan, ScanOrder};
 use crate::key_space::KeyScope;
+use crate::read::scan::{Scan, ScanOrder};
 use crate::read::values::{Found, ReadFor, ScanItem, ScanRange};
 use crate::store::Store;
 use crate::store::view::TreeView;

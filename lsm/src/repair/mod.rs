@@ -30,7 +30,8 @@ use crate::cursor::{Cursor, MergeCursor};
 use crate::db::new_identity;
 use crate::error::StoreError;
 use crate::gc::GcOptions;
-use crate::key::{InternalValue, RESERVED_PREFIX, Seq, pointer};
+use crate::key::{InternalValue, Seq, pointer};
+use crate::key_space::is_of_user;
 use crate::log_clock::ClockOffsets;
 use crate::offline::{CheckProgress, ContentHash};
 use crate::options::{Options, options_for_replacement};
@@ -238,7 +239,7 @@ impl Build<'_> {
                         self.report.doubtful_keys.add(&key, seq, why);
                     }
                     hash.add(&key, seq, &value);
-                    if !key.starts_with(RESERVED_PREFIX) {
+                    if is_of_user(&key) {
                         self.report.keys += 1;
                         self.report.value_bytes += value.len() as u64;
                     }

@@ -47,7 +47,7 @@ const NOT_SEARCHED: [&str; 9] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 31] = [
+const EXPLAINED: [(&str, &str); 32] = [
     // `TableWriter::abandon`, which only repair calls.
     ("lsm/src/table/writer.rs", "self.vfs.remove(&self.path)?"),
     // `TableReader::open_without_manifest`, which only repair calls. The second line also occurs in `open`,
@@ -87,6 +87,8 @@ const EXPLAINED: [(&str, &str); 31] = [
     // Reads what is known about versions that are lost because of damage, tested in
     // `lsm/tests/compaction/damaged.rs`.
     ("lsm/src/table/reader.rs", "read_exact_at(&mut stored, handle.offset)"),
+    // A wrapper of a file must have this method, but the verification of a table does not call it.
+    ("lsm/src/table/verify.rs", "self.file.len()"),
     // Operations of intentional bugs.
     ("lsm/src/gc/job.rs", "tree.vfs.remove(&self.path_of(victim.file))"),
     ("lsm/src/compaction/worker.rs", "vfs.remove(table.reader.path())"),
