@@ -220,7 +220,7 @@ fn add_takes_all_numbers_of_64_bits_and_nothing_else() {
     assert!(refusal("high", 1).contains("does not fit") && refusal("low", -1).contains("does not fit"));
     assert_eq!(db.add("low", i64::MAX).unwrap(), -1);
     assert_eq!(db.get("low").unwrap().unwrap().value, "-1");
-    for value in [&b""[..], b"1.5", b" 1", b"9223372036854775808", b"\xff"] {
+    for value in [&b""[..], b"1.5", b"1 2", b"9223372036854775808", b"\xff"] {
         db.put("text", value).unwrap();
         assert!(refusal("text", 1).contains(r#"key "text": its value is no decimal number"#));
         assert_eq!(db.get("text").unwrap().unwrap().value, value);
