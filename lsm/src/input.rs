@@ -3,7 +3,7 @@
 //! The parameter `Form` of these traits tells apart implementations that would overlap. The compiler infers it.
 //!
 //! Some arguments fit several implementations, or have no type of their own, such as `..` and `"data".as_ref()`. A bound
-//! `dyn Rules: Choose<Argument, Result>` decides these cases. It holds for all types, but the compiler prefers a
+//! `dyn Rules: Prefer<Argument, Result>` decides these cases. It holds for all types, but the compiler prefers a
 //! supertrait of `Rules` to the general implementation, and infers the open types from it. A compiler that does not
 //! (`build.rs` finds out) demands type annotations in these cases, and `&value` for a borrowed slice.
 
@@ -15,7 +15,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use forms::{Applied, Behind, Choose, Copied, Itself, KeyRules, Moved, PathRules, RangeRules, ValueRules};
+use forms::{Applied, Behind, Copied, Itself, KeyRules, Moved, PathRules, Prefer, RangeRules, ValueRules};
 
 /// A key as an argument: `&str`, `&[u8]`, `[u8; N]`, and everything that dereferences to one of them, such as
 /// `String`, `Vec<u8>`, [`Bytes`] and `Cow<str>`, by value or by reference.
@@ -48,7 +48,7 @@ impl AsKey<Itself> for str {
 
 impl<Form, T: Deref<Target: AsKey<Form>>> AsKey<Behind<Form>> for T
 where
-    Applied<dyn KeyRules>: Choose<T::Target, (), Unit = ()>,
+    Applied<dyn KeyRules>: Prefer<T::Target, (), Unit = ()>,
 {
     fn as_key(&self) -> &[u8] {
         T::Target::as_key(self)
@@ -66,54 +66,54 @@ pub trait IntoValue<Form> {
     fn into_value(self) -> Bytes;
 }
 
-impl<Form, T: forms::Convert<Form>> IntoValue<Form> for T
+impl<Form, T: forms::ToValue<Form>> IntoValue<Form> for T
 where
-    Applied<dyn ValueRules>: Choose<T, Form, Unit = ()>,
+    Applied<dyn ValueRules>: Prefer<T, Form, Unit = ()>,
 {
     fn into_value(self) -> Bytes {
         self.convert()
     }
 }
 
-impl<T: Into<Bytes>> forms::Convert<Moved> for T {
+impl<T: Into<Bytes>> forms::ToValue<Moved> for T {
     fn convert(self) -> Bytes {
         self.into()
     }
 }
 
-impl<Form, T: AsKey<Form>> forms::Convert<Copied<Form>> for &T {
+impl<Form, T: AsKey<Form>> forms::ToValue<Copied<Form>> for &T {
     fn convert(self) -> Bytes {
         Bytes::copy_from_slice(T::as_key(self))
     }
 }
 
 #[cfg(not(no_inference_from_rules))]
-impl forms::Convert<Copied<Itself>> for &str {
+impl forms::ToValue<Copied<Itself>> for &str {
     fn convert(self) -> Bytes {
         Bytes::copy_from_slice(self.as_bytes())
     }
 }
 
 #[cfg(not(no_inference_from_rules))]
-impl forms::Convert<Copied<Itself>> for &[u8] {
+impl forms::ToValue<Copied<Itself>> for &[u8] {
     fn convert(self) -> Bytes {
         Bytes::copy_from_slice(self)
     }
 }
 
-impl<const N: usize> forms::Convert<Itself> for [u8; N] {
+impl<const N: usize> forms::ToValue<Itself> for [u8; N] {
     fn convert(self) -> Bytes {
         Bytes::copy_from_slice(&self)
     }
 }
 
-impl forms::Convert<Itself> for Cow<'_, str> {
+impl forms::ToValue<Itself> for Cow<'_, str> {
     fn convert(self) -> Bytes {
         self.into_owned().into()
     }
 }
 
-impl forms::Convert<Itself> for Cow<'_, [u8]> {
+impl forms::ToValue<Itself> for Cow<'_, [u8]> {
     fn convert(self) -> Bytes {
         self.into_owned().into()
     }
@@ -123,12 +123,12 @@ impl forms::Convert<Itself> for Cow<'_, [u8]> {
 /// [`ScanRange`](crate::ScanRange).
 pub trait KeyBounds<K>: RangeBounds<K> {}
 
-impl<K, R: RangeBounds<K>> KeyBounds<K> for R where Applied<dyn RangeRules<K>>: Choose<R, K, Unit = ()> {}
+impl<K, R: RangeBounds<K>> KeyBounds<K> for R where Applied<dyn RangeRules<K>>: Prefer<R, K, Unit = ()> {}
 
 /// A directory as an argument: everything that implements `AsRef<Path>`.
 pub trait AsDirectory: AsRef<Path> {}
 
-impl<T: AsRef<Path>> AsDirectory for T where Applied<dyn PathRules>: Choose<T, (), Unit = ()> {}
+impl<T: AsRef<Path>> AsDirectory for T where Applied<dyn PathRules>: Prefer<T, (), Unit = ()> {}
 
 /// Types and traits that programs never name.
 mod forms {
@@ -151,7 +151,7 @@ mod forms {
     pub struct Copied<Form>(Form);
 
     /// One of the ways to make a value from a type.
-    pub trait Convert<Form> {
+    pub trait ToValue<Form> {
         fn convert(self) -> Bytes;
     }
 
@@ -162,36 +162,36 @@ mod forms {
     pub type Applied<Rules> = std::marker::PhantomData<Rules>;
 
     /// See the head of this file.
-    pub trait Choose<Argument: ?Sized, Result> {
+    pub trait Prefer<Argument: ?Sized, Result> {
         type Unit;
     }
 
-    impl<Rules: ?Sized, Argument: ?Sized, Result> Choose<Argument, Result> for Rules {
+    impl<Rules: ?Sized, Argument: ?Sized, Result> Prefer<Argument, Result> for Rules {
         type Unit = ();
     }
 
     /// `key.as_ref()` returns bytes.
-    pub trait KeyRules: Choose<[u8], (), Unit = ()> {}
+    pub trait KeyRules: Prefer<[u8], (), Unit = ()> {}
 
     /// `dir.as_ref()` returns a path.
-    pub trait PathRules: for<'a> Choose<&'a Path, (), Unit = ()> {}
+    pub trait PathRules: for<'a> Prefer<&'a Path, (), Unit = ()> {}
 
     /// Slices are copied. Their conversion into [`Bytes`] demands the lifetime `'static`.
     pub trait ValueRules:
-        for<'a> Choose<&'a str, Copied<Itself>, Unit = ()>
-        + for<'a> Choose<&'a [u8], Copied<Itself>, Unit = ()>
+        for<'a> Prefer<&'a str, Copied<Itself>, Unit = ()>
+        + for<'a> Prefer<&'a [u8], Copied<Itself>, Unit = ()>
     {
     }
 
     /// The keys of a range of references are these references. `..` has no keys, so any type will do.
     pub trait RangeRules<K>:
-        Choose<RangeFull, [u8; 0], Unit = ()>
-        + Choose<Range<K>, K, Unit = ()>
-        + Choose<RangeInclusive<K>, K, Unit = ()>
-        + Choose<RangeFrom<K>, K, Unit = ()>
-        + Choose<RangeTo<K>, K, Unit = ()>
-        + Choose<RangeToInclusive<K>, K, Unit = ()>
-        + Choose<(Bound<K>, Bound<K>), K, Unit = ()>
+        Prefer<RangeFull, [u8; 0], Unit = ()>
+        + Prefer<Range<K>, K, Unit = ()>
+        + Prefer<RangeInclusive<K>, K, Unit = ()>
+        + Prefer<RangeFrom<K>, K, Unit = ()>
+        + Prefer<RangeTo<K>, K, Unit = ()>
+        + Prefer<RangeToInclusive<K>, K, Unit = ()>
+        + Prefer<(Bound<K>, Bound<K>), K, Unit = ()>
     {
     }
 }
