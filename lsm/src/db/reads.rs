@@ -125,7 +125,8 @@ impl Db {
     }
 
     /// Returns a snapshot of a past revision: the state directly after the write with this revision.
-    /// [`Options::keep_versions`] and [`Options::keep_age`] determine which revisions are kept.
+    /// [`Options::keep_versions`](crate::Options::keep_versions) and [`keep_age`](crate::Options::keep_age) determine
+    /// which revisions are kept.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -11,6 +11,7 @@ mod iterators;
 mod model;
 mod options;
 mod run;
+mod watch;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{env, thread};

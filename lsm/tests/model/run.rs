@@ -15,6 +15,7 @@ use crate::dice::Dice;
 use crate::iterators::{self, Walked};
 use crate::model::{Contents, Model, State, in_range, is_equal};
 use crate::options;
+use crate::watch::Watch;
 
 const STEPS: u64 = 250;
 /// Directory of the database. The first open also creates its parent.
@@ -29,31 +30,6 @@ pub fn run(seed: u64) {
     run.reopen(End::Close);
     run.check_all();
     run.db().verify().unwrap();
-}
-
-/// Clock with a manual wall time. Its monotonic time also advances on its own, for real threads.
-#[derive(Debug)]
-struct Watch {
-    manual: Arc<ManualClock>,
-    system: SystemClock,
-}
-
-impl Clock for Watch {
-    fn unix_ms(&self) -> u64 {
-        self.manual.unix_ms()
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.manual.monotonic() + self.system.monotonic()
-    }
-
-    fn since_boot(&self) -> Duration {
-        self.manual.monotonic()
-    }
-
-    fn boot_id(&self) -> Option<u128> {
-        self.manual.boot_id()
-    }
 }
 
 /// End of a process, without a power loss.
