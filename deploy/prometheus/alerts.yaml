@@ -82,8 +82,18 @@ groups:
           summary: "Value GC of {{ $labels.instance }} is paused. Overwritten values keep their disk space."
           runbook_url: docs/runbook.md#kvnodegcpaused
 
+      # The node has repaired the damage, but its disk may be failing.
+      - alert: KvnodeRepaired
+        expr: sum without (of) (increase(kvnode_repairs_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired damaged data. Check its disk."
+          runbook_url: docs/runbook.md#kvnoderepaired
+
+      # Damage that other nodes can repair is gone before this alert fires.
       - alert: KvnodeDamaged
         expr: kvnode_problem{kind="damaged"} == 1
+        for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot read some of its data."

@@ -182,9 +182,9 @@ pub use read::snapshot::{Entries, Snapshot};
 pub use read::values::{Found, ScanItem, ScanRange, ScanStep, ValueCacheStats};
 pub use store::{
     COUNTER_BYTES_END, DiskSpace, EntryEffect, Environment, Evaluation, ExportRecord, ExportValue,
-    ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, ReadStats, SESSION_ID_BYTES, SegmentInfo,
-    StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, Sum, VerifiableFile, Verification,
-    WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
+    ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, RangeHash, ReadStats, SESSION_ID_BYTES,
+    SegmentInfo, StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, Sum, VerifiableFile,
+    Verification, WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
 };
 pub use table::CacheStats;
 

@@ -107,6 +107,22 @@ fn each_call_gets_an_answer_while_leaders_stop() {
     }
 }
 
+/// Catches: a wrong answer, or a node that stops, while files are damaged or repaired; damage that stays; a rebuild or a
+/// comparison that goes wrong under load.
+#[test]
+fn flipped_bits_are_repaired_under_load() {
+    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
+    let has_damage = |seed: u64| {
+        let output = simulate(&[&seed.to_string(), "--flip-bits"]);
+        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+        !String::from_utf8_lossy(&output.stdout).contains("damaged=0\n")
+    };
+    assert!(
+        seeds().take(count).map(has_damage).filter(|found| *found).count() > 0,
+        "no scrub has found damage"
+    );
+}
+
 /// A leader sends an entry to the followers before it has written the entry itself.
 ///
 /// Catches: a leader that is killed in between, resumes its term, and gives another entry the same term and

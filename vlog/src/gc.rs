@@ -100,7 +100,11 @@ impl ValueReader {
             let bytes_left = self.file.written().saturating_sub(at);
             // Never less than `len`, even if that is beyond the end: the read then returns an error that
             // names the file.
-            self.window = self.file.read(at, wanted.min(bytes_left).max(len as u64) as usize)?;
+            self.window = match self.file.read(at, wanted.min(bytes_left).max(len as u64) as usize) {
+                // The file may be unreadable only after these bytes.
+                Err(error) if error.is_lost() => self.file.read(at, len)?,
+                read => read?,
+            };
             self.window_at = at;
         }
         let start = (at - self.window_at) as usize;

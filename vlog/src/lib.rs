@@ -62,6 +62,7 @@ pub use options::{
     Callback, NextFile, OnFatal, OpenedSegment, SealedSegment, SegmentCatalog, SegmentDescriptor,
     SegmentKind, VlogOptions,
 };
+pub use read::lost::DamagedEntry;
 pub use read::recycler::{FileRecycler, RecyclableFile};
 pub use read::segment_files::{LocatedValue, SegmentFiles};
 pub use recover::{RecoverInput, Recovered, ReplayHandler, recover, scan_newest_change_set};

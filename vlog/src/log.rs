@@ -16,6 +16,7 @@ use crate::format::{
 };
 use crate::index::{Appended, EntryLocation, TailCache};
 use crate::options::{Callback, SegmentCatalog, SegmentDescriptor, VlogOptions};
+use crate::read::lost::LostEntries;
 use crate::read::recycler::FileRecycler;
 use crate::read::segment_files::SegmentFiles;
 use crate::recover::Recovered;
@@ -62,6 +63,7 @@ pub struct Vlog {
     pub(crate) cut: BTreeSet<u64>,
     /// Number and entry offsets of the cut segment that was scanned last.
     pub(crate) scanned: Mutex<Option<(u64, Arc<Vec<u32>>)>>,
+    pub(crate) lost: Mutex<LostEntries>,
 }
 
 impl Vlog {
@@ -96,7 +98,8 @@ impl Vlog {
         let writer = executor.spawn("vlog-writer", turns.worker());
         let syncer = executor.spawn("vlog-syncer", Box::new(Syncer(syncs.clone())));
         syncs.attach(SyncWorkers { writer: writer.clone(), syncer });
-        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned: Mutex::new(None) }))
+        let (scanned, lost) = (Mutex::default(), Mutex::default());
+        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned, lost }))
     }
 
     /// Returns the recovered log for reads, as if it had been stopped. Writes nothing.
@@ -112,7 +115,8 @@ impl Vlog {
         shared.inner.lock().closing = Some(Closing::Stop);
         let (syncs, turns) = (Syncs::new(shared.clone(), clock), WriterTurns::ended());
         let writer = executor.spawn("vlog-writer", turns.worker());
-        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned: Mutex::new(None) }))
+        let (scanned, lost) = (Mutex::default(), Mutex::default());
+        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned, lost }))
     }
 
     /// Appends entries with their values. Their indexes must continue those of the log. The entries can be

@@ -60,6 +60,13 @@ pub enum Cluster {
         #[command(flatten)]
         change: Change,
     },
+    /// Compare all keys and values of all nodes. Exit 3 if nodes differ.
+    Compare,
+    /// Replace all data of a running node by that of the leader. The node keeps its directory and its vote.
+    RebuildNode {
+        /// Number of the node.
+        id: u64,
+    },
     /// Set log time to the clock of the leader, however far that is ahead. Keys that have expired by that
     /// clock are then deleted, also those written since the leader was started.
     TrustClock,

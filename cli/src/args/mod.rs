@@ -74,7 +74,7 @@ pub struct Global {
 
     /// Deadline of one request, retries and a change of leader included: seconds, or a time such as 500ms or
     /// 5m. [default: 10s, and 1s more for each MiB of a value; import and export: 60s; flush, compact,
-    /// checkpoint, verify, vlog verify and vlog gc run: a week]
+    /// checkpoint, verify, scrub run, cluster compare, cluster rebuild-node, vlog verify and vlog gc run: a week]
     #[arg(
         long,
         global = true,

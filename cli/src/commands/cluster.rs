@@ -2,16 +2,23 @@
 
 use std::time::Duration;
 
-use kv_api::admin::{ClusterHealth, ClusterStatus, NodeStatus, Problem, Role};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use kv_api::admin::{
+    ClusterHealth, ClusterStatus, ContentsReport, DifferingRange, NodeStatus, Problem, Role,
+};
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_client::{Admin, Error};
 use serde::Serialize;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::args::{Change, Cluster};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
+use crate::keys;
 use crate::output::{Align, TextTable};
+use crate::views::count;
 
 /// Runs the command.
 ///
@@ -21,23 +28,65 @@ pub async fn run(command: &Cluster, context: &mut Context) -> Result<Exit, Failu
     match command {
         Cluster::Status => status(context).await,
         Cluster::Health => health(context).await,
+        Cluster::Compare => compare(context).await,
+        Cluster::RebuildNode { id } => rebuild_node(*id, context).await,
         Cluster::TrustClock => trust_clock(context).await,
         Cluster::TransferLeader { id, dry_run: false } => transfer_leader(*id, context).await,
         change => change_members(change, context).await,
     }
 }
 
+async fn compare(context: &mut Context) -> Result<Exit, Failure> {
+    let report = context.long_request(async |admin: Admin| admin.compare_contents().await).await??;
+    let ContentsReport { nodes, keys, ranges, differing, has_majority, differences } = &report;
+    let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+    let describe = |DifferingRange { from, to, nodes }: &DifferingRange| {
+        let from = if from.is_empty() { "the first key".into() } else { keys::format(from) };
+        let to = to.as_ref().map_or("the last key".into(), |to| format!("before {}", keys::format(to)));
+        format!("differs: node {} from {from} to {to}", list(nodes))
+    };
+    let mut lines: Vec<String> = differences.iter().map(describe).collect();
+    let result = if differing.is_empty() { "equal" } else { "not equal" };
+    lines.push(format!(
+        "nodes {}: {} in {}: {result}",
+        list(nodes),
+        count(*keys, "key"),
+        count(*ranges, "range")
+    ));
+    match has_majority {
+        true => {
+            lines.extend(differing.iter().map(|id| format!("    run: kvadmin cluster rebuild-node {id}")))
+        }
+        false => lines.push("no majority of the nodes has equal contents: see docs/runbook.md".into()),
+    }
+    let range = |DifferingRange { from, to, nodes }: &DifferingRange| json!({ "from": BASE64.encode(from), "to": to.as_ref().map(|to| BASE64.encode(to)), "nodes": nodes });
+    let document = json!({
+        "nodes": nodes,
+        "keys": keys,
+        "ranges": ranges,
+        "differing": differing,
+        "has_majority": has_majority,
+        "differences": differences.iter().map(range).collect::<Vec<_>>(),
+    });
+    context.out.result(&document, &lines.join("\n"))?;
+    Ok(if differing.is_empty() { Exit::Ok } else { Exit::Unhealthy })
+}
+
+async fn rebuild_node(id: u64, context: &mut Context) -> Result<Exit, Failure> {
+    context.long_request(async |admin: Admin| admin.rebuild_node(id).await).await??;
+    context.out.result(&json!({ "rebuilt": id }), &format!("node {id} has the data of the leader"))?;
+    Ok(Exit::Ok)
+}
+
 async fn trust_clock(context: &mut Context) -> Result<Exit, Failure> {
     context.client()?.admin().trust_clock().await?;
-    context
-        .out
-        .result(&serde_json::json!({ "trusted": true }), "the cluster has adopted the clock of its leader")?;
+    context.out.result(&json!({ "trusted": true }), "the cluster has adopted the clock of its leader")?;
     Ok(Exit::Ok)
 }
 
 async fn transfer_leader(id: u64, context: &mut Context) -> Result<Exit, Failure> {
     context.client()?.admin().transfer_leader(id).await?;
-    context.out.result(&serde_json::json!({ "leader_id": id }), &format!("node {id} leads"))?;
+    context.out.result(&json!({ "leader_id": id }), &format!("node {id} leads"))?;
     Ok(Exit::Ok)
 }
 
@@ -302,7 +351,11 @@ fn requested_change(command: &Cluster) -> Option<(MemberChange, Change)> {
         Cluster::TransferLeader { id, dry_run } => {
             (MemberChange::TransferLeader { id: *id }, Change { dry_run: *dry_run, wait: false })
         }
-        Cluster::Status | Cluster::Health | Cluster::TrustClock => return None,
+        Cluster::Compare
+        | Cluster::RebuildNode { .. }
+        | Cluster::Status
+        | Cluster::Health
+        | Cluster::TrustClock => return None,
     })
 }
 

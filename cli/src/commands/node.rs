@@ -111,7 +111,8 @@ pub async fn scrub(command: &args::Scrub, context: &mut Context) -> Result<Exit,
         return Ok(Exit::Ok);
     }
     message(
-        "the damage is not repaired: no other node has this data, or a scan still reads an older state. Try again",
+        "the damage is not repaired: no other node has sent this data, or a scan still reads an older state. See \
+         docs/runbook.md",
     );
     Ok(Exit::Corruption)
 }

@@ -272,6 +272,9 @@ impl JobTable {
     /// Cancels all requested manual compactions and repairs, and wakes their callers.
     pub(crate) fn cancel_manual(&mut self) {
         self.repairs.clear();
+        // A job that has failed stays in the table, so its repair is not dropped.
+        let running = self.running.iter().filter_map(|running| running.job.repair.as_ref());
+        running.for_each(|repair| repair.latch.open());
         self.manual_waiters.drain(..).for_each(|waiter| waiter.latch.open());
     }
 }

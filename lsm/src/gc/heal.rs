@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::job::GcJob;
 use super::repairs::{DamagedValue, is_lost};
 use super::usage::{Eligibility, eligibility};
 use crate::compaction::KeyRange;
 use crate::error::StoreError;
-use crate::key::{InternalValue, Seq};
+use crate::key::InternalValue;
 use crate::read::values::ScanRange;
 use crate::store::view::Table;
 use crate::store::{ExportRecord, ExportValue, Store};
@@ -20,15 +18,6 @@ impl Store {
     #[must_use]
     pub fn lost_values(&self) -> Vec<DamagedValue> {
         self.shared.gc_state.repairs.without_copy()
-    }
-
-    /// Returns this version of a key, if it is the newest one. Another replica uses it as a copy.
-    ///
-    /// # Errors
-    /// Damage; a failed read.
-    pub fn newest_version(&self, key: &Bytes, revision: Seq) -> Result<Option<ExportRecord>, StoreError> {
-        let export = self.export();
-        Ok(export.version_of(key)?.filter(|record| record.seq == revision))
     }
 
     /// Adds a copy of a damaged value. Reads return it from now on.
@@ -55,14 +44,8 @@ impl Store {
     /// # Errors
     /// A failed write.
     pub fn repair_files(&self) -> Result<usize, StoreError> {
-        let segments = self.shared.gc_state.repairs.segments();
-        let file_of = |segment: &u64| {
-            self.shared.manifest.with_state(|state| state.segments.get(segment).map(|segment| segment.file))
-        };
-        let mut files: BTreeSet<u64> = segments.iter().filter_map(file_of).collect();
-        files.extend(self.shared.gc_state.damaged_files());
         let mut repaired = 0;
-        for file in files {
+        for file in self.files_to_repair() {
             match self.repair_file(file) {
                 Ok(()) => {
                     tracing::info!(file, "a damaged file of values was written anew");
@@ -77,17 +60,48 @@ impl Store {
         Ok(repaired)
     }
 
+    /// Returns the files in which a read, a verification or value GC has found damage. Forgets the damage of files that
+    /// were deleted meanwhile.
+    fn files_to_repair(&self) -> BTreeSet<u64> {
+        let gc = &self.shared.gc_state;
+        let (segments, mut files) = (gc.repairs.segments(), gc.damaged_files());
+        let (dropped, deleted) = self.shared.manifest.with_state(|state| {
+            let deleted: BTreeSet<u64> =
+                files.extract_if(.., |file| state.owner_of(*file).is_none()).collect();
+            files.extend(segments.iter().filter_map(|segment| Some(state.segments.get(segment)?.file)));
+            let is_dropped = |segment: &u64| !state.segments.contains_key(segment);
+            (segments.into_iter().filter(is_dropped).collect::<Vec<_>>(), deleted)
+        });
+        gc.repairs.forget(dropped.into_iter());
+        gc.forget_damage(&deleted);
+        files
+    }
+
+    /// Returns true if one of these segments has the newest value of a key, which is listed as lost.
+    fn awaits_copy(&self, segments: &BTreeSet<u64>) -> Result<bool, StoreError> {
+        for lost in self.lost_values().iter().filter(|lost| segments.contains(&lost.segment())) {
+            if self.find(&lost.key)?.is_some_and(|newest| newest.revision == lost.revision) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     fn repair_file(&self, file: u64) -> Result<(), StoreError> {
+        let segments = self.shared.manifest.with_state(|state| {
+            state.segments_in(file).map(|segment| segment.segment).collect::<BTreeSet<u64>>()
+        });
+        // Otherwise a value that is lost for good would make each attempt copy the file, and read all tables.
+        if self.awaits_copy(&segments)? {
+            return Err(StoreError::Cancelled(format!("file {file} has a lost value without a copy")));
+        }
         let collect = || GcJob::begin(&self.shared, &[file]).and_then(Self::run_to_end).map(drop);
         let error = match collect() {
             Err(error) if is_lost(&error) => error,
             done => return done,
         };
-        let segments = self.shared.manifest.with_state(|state| {
-            state.segments_in(file).map(|segment| segment.segment).collect::<BTreeSet<u64>>()
-        });
         self.list_lost_values(&segments)?;
-        if self.lost_values().iter().any(|lost| segments.contains(&lost.segment())) {
+        if self.awaits_copy(&segments)? {
             return Err(error);
         }
         // All newest versions can be read, or have copies. Overwritten ones are damaged, which a compaction drops.
@@ -128,7 +142,7 @@ impl Store {
     /// # Errors
     /// Those of [`Store::flush`]; a failed write of the log.
     pub fn damaged_log_end(&self) -> Result<Option<u64>, StoreError> {
-        let damaged = self.shared.gc_state.damaged_files();
+        let damaged = self.files_to_repair();
         let standing = || -> Vec<Eligibility> {
             self.shared.manifest.with_state(|state| {
                 damaged.iter().filter_map(|file| Some(eligibility(state, state.owner_of(*file)?))).collect()
@@ -142,6 +156,7 @@ impl Store {
             self.shared.log.wait_durable()?;
         }
         self.flush()?;
+        self.advance_replay_position()?;
         let last_index = |standing| match standing {
             Eligibility::AboveFloor { last_index } => Some(last_index),
             _ => None,

@@ -18,14 +18,14 @@ use kv_vlog::{
     ValueSegmentWriter,
 };
 
+use super::references::LiveReferences;
 use super::repairs::ValueCopy;
 use super::state::{FileReservation, GcStats};
 use super::usage::{Eligibility, eligibility};
 use crate::error::StoreError;
 use crate::key::{InternalValue, ValuePointer};
 use crate::store::StoreInner;
-use crate::store::view::{Levels, Table};
-use crate::store::view::{ObsoleteFile, PendingDeletion, Pin, PinOwner};
+use crate::store::view::{Levels, ObsoleteFile, PendingDeletion, Pin, PinOwner};
 
 /// Maximum memory for keys while values are sorted by key. If there are more bytes of keys, only the
 /// beginning of each key is compared. That is safe, because the order only affects the speed of scans.
@@ -159,17 +159,20 @@ impl GcJob {
             let Some((number, victim)) = (0u32..).zip(&self.victims).find(|(_, victim)| holds(victim)) else {
                 continue;
             };
-            let at = victim.reader.offset_of(segment, from)?.ok_or_else(|| {
-                StoreError::Damaged(format!(
-                    "{}: a table points to offset {from} of segment {segment}, which is not in it",
-                    names::segment_name(victim.file)
-                ))
-            })?;
+            let copy = self.shared.gc_state.repairs.copy_at(segment, from);
+            let at = match victim.reader.offset_of(segment, from) {
+                // The remap is damaged. A copy needs no offset, only a number that no value of the file has.
+                Err(error) if error.is_lost() && copy.is_some() => u32::MAX - self.copies.len() as u32,
+                found => found?.ok_or_else(|| {
+                    StoreError::Damaged(format!(
+                        "{}: a table points to offset {from} of segment {segment}, which is not in it",
+                        names::segment_name(victim.file)
+                    ))
+                })?,
+            };
             let location = ValueLocation { victim: number, at };
             self.located_references.push(LocatedReference { segment, from, location });
-            if let Some(copy) = self.shared.gc_state.repairs.copy_at(segment, from) {
-                self.copies.insert(location, copy);
-            }
+            self.copies.extend(copy.map(|copy| (location, copy)));
         }
         let mut locations: Vec<ValueLocation> =
             self.located_references.iter().map(|reference| reference.location).collect();
@@ -534,69 +537,4 @@ fn edits(outcome: &Outcome, output: Option<&Output>) -> Vec<Edit> {
     }
     edits.extend(outcome.dropped.iter().map(|segment| Edit::DropSegment { segment: *segment }));
     edits
-}
-
-/// References in tables that point to the segments of a GC job.
-#[derive(Debug, Default)]
-struct LiveReferences {
-    /// Offsets by segment, ascending and without duplicates. Every segment of the job has an entry.
-    segments: BTreeMap<u64, Vec<u32>>,
-    /// Numbers of the searched tables. `segments` has all their references to the segments of the job.
-    tables: BTreeSet<u64>,
-}
-
-impl LiveReferences {
-    /// Finds all references in these tables that point to these segments. Needs 4 bytes of memory for each.
-    fn of(tables: &Levels, segments: &BTreeSet<u64>) -> Result<Self, StoreError> {
-        let mut found = Self::default();
-        found.segments.extend(segments.iter().map(|segment| (*segment, Vec::new())));
-        for table in tables.iter() {
-            found.tables.insert(table.meta.id);
-            for (segment, offsets) in found.references(table)? {
-                found.segments.entry(segment).or_default().extend(offsets);
-            }
-        }
-        for offsets in found.segments.values_mut() {
-            offsets.sort_unstable();
-            offsets.dedup();
-        }
-        Ok(found)
-    }
-
-    /// Returns the references of a table that point to the segments of the job.
-    fn references(&self, table: &Table) -> Result<Vec<(u64, Vec<u32>)>, StoreError> {
-        // Most tables have no such references. The manifest shows that without a read.
-        if !table.meta.refs.iter().any(|refs| self.segments.contains_key(&refs.segment)) {
-            return Ok(Vec::new());
-        }
-        // If the stored list of references is damaged, this computes it from the versions.
-        let refs = table
-            .reader
-            .refs_or_counted()?
-            .into_iter()
-            .filter(|refs| self.segments.contains_key(&refs.segment));
-        Ok(refs.map(|refs| (refs.segment, refs.offsets().collect())).collect())
-    }
-
-    /// Returns all references as pairs of segment and offset.
-    fn iter(&self) -> impl Iterator<Item = (u64, u32)> + '_ {
-        self.segments.iter().flat_map(|(segment, offsets)| offsets.iter().map(|offset| (*segment, *offset)))
-    }
-
-    /// Returns a reference of these tables that was not found before; `None` if there is none. Skips tables that
-    /// were searched before.
-    fn find_new(&mut self, tables: &Levels) -> Result<Option<(u64, u32)>, StoreError> {
-        let new: Vec<&Arc<Table>> =
-            tables.iter().filter(|table| !self.tables.contains(&table.meta.id)).collect();
-        for table in new {
-            for (segment, offsets) in self.references(table)? {
-                let known = self.segments.get(&segment).map(Vec::as_slice).unwrap_or_default();
-                if let Some(offset) = offsets.iter().find(|offset| known.binary_search(offset).is_err()) {
-                    return Ok(Some((segment, *offset)));
-                }
-            }
-            self.tables.insert(table.meta.id);
-        }
-        Ok(None)
-    }
 }

@@ -11,6 +11,7 @@ mod decide;
 mod disk_usage;
 mod heal;
 pub(crate) mod job;
+mod references;
 pub(crate) mod repairs;
 pub(crate) mod state;
 mod usage;

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_vfs::is_bad_sector;
-use kv_vlog::StoredValue;
+use kv_vlog::{StoredValue, Vlog};
 use parking_lot::Mutex;
 
 use crate::error::StoreError;
-use crate::key::{Seq, ValuePointer};
+use crate::key::{Seq, ValuePointer, pointer};
 
 /// Maximum number of listed values. Later reads find the others again.
 const DAMAGED_MAX: usize = 1_000;
@@ -104,6 +104,25 @@ impl Repairs {
         copy.decode().ok()
     }
 
+    /// Returns a value as it is stored, or its copy if it is damaged. Lists a damaged value that has no copy.
+    pub(crate) fn read_stored(
+        &self,
+        log: &Vlog,
+        key: &[u8],
+        revision: Seq,
+        at: &ValuePointer,
+    ) -> Result<StoredValue, StoreError> {
+        match log.read_stored_value(pointer(at), key, revision).map_err(StoreError::from) {
+            Err(error) if is_lost(&error) => {
+                let copy = self.copy_at(at.segment, at.offset).filter(|copy| copy.seq == revision);
+                copy.map(|copy| copy.value)
+                    .ok_or(error)
+                    .inspect_err(|error| self.list(key, revision, at, error))
+            }
+            read => read,
+        }
+    }
+
     pub(super) fn copy_at(&self, segment: u64, offset: u32) -> Option<ValueCopy> {
         self.0.lock().copies.get(&(segment, offset)).cloned()
     }
@@ -144,8 +163,9 @@ impl Repairs {
         may
     }
 
-    /// Returns the segments with copies.
+    /// Returns the segments with listed values or copies.
     pub(super) fn segments(&self) -> BTreeSet<u64> {
-        self.0.lock().copies.keys().map(|(segment, _)| *segment).collect()
+        let state = self.0.lock();
+        state.damaged.keys().chain(state.copies.keys()).map(|(segment, _)| *segment).collect()
     }
 }

@@ -12,6 +12,7 @@
 mod apply;
 mod checkpoint;
 mod clock;
+mod contents;
 mod deletion;
 pub(crate) mod entry;
 mod flush;
@@ -53,6 +54,7 @@ use crate::store::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallS
 use crate::store::tree::Applier;
 
 pub use checkpoint::{ExportedFile, FilesExport};
+pub use contents::RangeHash;
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};
 pub(crate) use manifest::{decode_membership, segment_input};
 pub use open::{Environment, StoreIdentity};

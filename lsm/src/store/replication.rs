@@ -19,13 +19,12 @@ use super::view::{Levels, Pin, PinOwner, Table, TreeView};
 use super::{Store, StoreInner, purge};
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
-use crate::key::{InternalValue, MAX_KEY, ReadPoint, Seq, ValuePointer, pointer};
-use crate::read::scan::{Scan, ScanOrder, scan};
-use crate::read::values::{ScanItem, ScanRange};
-use crate::table::{CacheUse, INLINE_BYTES_MAX, TableError, TableSummary, TableWriter};
+use crate::gc::repairs::Repairs;
+use crate::key::{InternalValue, MAX_KEY, Seq, ValuePointer};
+use crate::table::{INLINE_BYTES_MAX, TableError, TableSummary, TableWriter};
 
 /// Approximate size of a record besides its key and value, in bytes.
-const RECORD_BYTES: usize = 40;
+pub(super) const RECORD_BYTES: usize = 40;
 
 /// An existing key with its newest version and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,9 +65,10 @@ impl ExportRecord {
 /// It stays readable after the workers of the store have stopped, but it needs the files in the store's
 /// directory.
 pub struct StateExport {
-    view: Arc<TreeView>,
+    pub(super) view: Arc<TreeView>,
     _pin: Pin,
-    log: Arc<Vlog>,
+    pub(super) log: Arc<Vlog>,
+    pub(super) repairs: Arc<Repairs>,
     at: Option<Position>,
     time: LogTime,
     membership: Option<(Position, Bytes)>,
@@ -89,6 +89,7 @@ impl Store {
             _pin: view.pin.registered_for(PinOwner::Export),
             view,
             log: self.shared.log.clone(),
+            repairs: self.shared.gc_state.repairs.clone(),
             at: progress.applied,
             time: self.shared.tree.newest_read_point().time,
             membership: progress.membership,
@@ -137,61 +138,6 @@ impl StateExport {
     #[must_use]
     pub fn sessions(&self) -> Bytes {
         self.sessions.clone()
-    }
-
-    /// Returns the next page: existing keys after `after` in order, or from the first key on if it is `None`.
-    /// A page has about `bytes_max` bytes of records, but at least one record. It is empty if there are no
-    /// more keys.
-    pub fn page(&self, after: Option<&Bytes>, bytes_max: usize) -> Result<Vec<ExportRecord>, StoreError> {
-        // The smallest key after a key is this key plus a zero byte.
-        let from = after.map_or_else(Bytes::new, |key| [key, &b"\0"[..]].concat().into());
-        let (mut page, mut bytes) = (Vec::new(), 0usize);
-        for item in self.scan(ScanRange { from, to: None })? {
-            let item = item?;
-            if !page.is_empty() && bytes + item_bytes(&item) > bytes_max {
-                break;
-            }
-            let record = self.record(item)?;
-            bytes += record.bytes();
-            page.push(record);
-        }
-        Ok(page)
-    }
-
-    /// Returns the newest version of a key.
-    pub(crate) fn version_of(&self, key: &Bytes) -> Result<Option<ExportRecord>, StoreError> {
-        let range = ScanRange { from: key.clone(), to: Some([key, &b"\0"[..]].concat().into()) };
-        self.scan(range)?.next().transpose()?.map(|item| self.record(item)).transpose()
-    }
-
-    /// Returns the existing keys of a range, in order.
-    pub(crate) fn scan(&self, range: ScanRange) -> Result<Scan, StoreError> {
-        // The active memtable of the view can still grow. The read point hides newer versions.
-        let seq = self.at.map_or(0, |at| visible_after(at.index));
-        scan(&self.view, range, ScanOrder::Ascending, ReadPoint { seq, time: self.time }, CacheUse::Peek)
-    }
-
-    fn record(&self, item: ScanItem) -> Result<ExportRecord, StoreError> {
-        let ScanItem { key, revision: seq, slot: value, .. } = item;
-        let value = match value {
-            InternalValue::Inline(value, expires) => ExportValue::Inline(value, expires),
-            InternalValue::Pointer(at, _) => {
-                ExportValue::Stored(self.log.read_stored_value(pointer(&at), &key, seq)?)
-            }
-            // A scan returns no tombstones.
-            InternalValue::Tombstone => ExportValue::Inline(Bytes::new(), Expiry::NEVER),
-        };
-        Ok(ExportRecord { key, seq, value })
-    }
-}
-
-/// Returns the approximate size of the record of an item, without reading the value. The length in a pointer
-/// is that of the value record, so it includes header and key.
-fn item_bytes(item: &ScanItem) -> usize {
-    match &item.slot {
-        InternalValue::Pointer(at, _) => at.length as usize,
-        InternalValue::Inline(value, _) => RECORD_BYTES + item.key.len() + value.len(),
-        InternalValue::Tombstone => 0,
     }
 }
 

@@ -1,10 +1,11 @@
 //! Verification of files: all at once, or one by one while the store is in use.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use kv_manifest::ManifestState;
-use kv_vfs::Vfs;
+use kv_manifest::{Edit, ManifestState, names};
+use kv_vfs::{Vfs, is_bad_sector};
 use kv_vlog::{Verified, VlogError};
 
 use super::stats::Verification;
@@ -100,10 +101,12 @@ impl Store {
 
     /// Reads and checks every record of one segment.
     pub fn verify_segment(&self, segment: &kv_manifest::SegmentMeta) -> Result<Verified, StoreError> {
-        self.walk_segment(segment).inspect_err(|error| {
-            if let StoreError::Vlog(error) = error {
-                self.note_log_damage(error);
+        self.walk_segment(segment).inspect_err(|error| match error {
+            StoreError::Vlog(error) => self.note_log_damage(error),
+            StoreError::Io(why) if is_bad_sector(why) || why.kind() == ErrorKind::NotFound => {
+                self.shared.gc_state.note_damage(&names::segment_name(segment.file), &why.to_string());
             }
+            _ => {}
         })
     }
 
@@ -125,6 +128,22 @@ impl Store {
     #[must_use]
     pub fn damaged_values(&self) -> Option<String> {
         self.shared.gc_state.damages().into_iter().next()
+    }
+
+    /// Records that recovery need not read the segments before the first unflushed entry. A flush does that, too, but
+    /// an idle store has nothing to flush.
+    pub(crate) fn advance_replay_position(&self) -> Result<(), StoreError> {
+        let StoreInner { tree, manifest, log, .. } = &*self.shared;
+        // Without frozen memtables, no flush records another position meanwhile.
+        let (_applier, _file_set) = (self.shared.applier.lock(), self.shared.file_set_lock.lock());
+        self.shared.check()?;
+        let segment = log.replay_segment(self.flushed().map_or(0, |at| at.index + 1));
+        let is_later = manifest.with_state(|state| state.replay_from.is_none_or(|from| from < segment));
+        if !is_later || !tree.view().frozen.is_empty() {
+            return Ok(());
+        }
+        let committed = manifest.commit("repair", vec![Edit::ReplayFrom { segment }]);
+        committed.map(drop).inspect_err(|error| self.shared.poison(error))
     }
 
     fn walk_segment(&self, segment: &kv_manifest::SegmentMeta) -> Result<Verified, StoreError> {

@@ -32,7 +32,13 @@ impl TableReader {
         identity: &TableIdentity,
         bytes: u64,
     ) -> Result<Arc<Self>, TableError> {
-        let file = vfs.open_read(path, IoMode::Direct)?;
+        let file = match vfs.open_read(path, IoMode::Direct) {
+            // A reader keeps its file from being deleted, so another program has done that.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(TableError::corruption(path, 0, "the file is missing"));
+            }
+            opened => opened?,
+        };
         let file = TableFile::Alone(Arc::new(UnalignedReads { file, window: Mutex::default() }));
         Self::open_file(vfs, path.to_path_buf(), file, identity, bytes)
     }

@@ -40,8 +40,8 @@ fn copies_replace_damaged_values() {
     assert!(node.store.damaged_values().is_some());
 
     for value in &lost {
-        assert_eq!(replica.store.newest_version(&value.key, value.revision + 1).unwrap(), None);
-        let copy = replica.store.newest_version(&value.key, value.revision).unwrap().unwrap();
+        assert_eq!(replica.store.export().version(&value.key, value.revision + 1).unwrap(), None);
+        let copy = replica.store.export().version(&value.key, value.revision).unwrap().unwrap();
         let mut other = copy.clone();
         other.seq += 1;
         assert!(matches!(node.store.add_copy(value, other), Err(StoreError::Received(_))));
@@ -82,7 +82,7 @@ fn repair_tables(node: &Node, replica: &Node) -> u64 {
             planned => planned.unwrap(),
         };
         for (key, revision) in repair.without_value() {
-            let sent = replica.store.newest_version(&key, revision).unwrap().unwrap();
+            let sent = replica.store.export().version(&key, revision).unwrap().unwrap();
             repair.add_value(sent).unwrap();
         }
         node.store.repair_table(repair).unwrap();
@@ -238,7 +238,7 @@ fn damage_anywhere_in_the_segments_is_repaired() {
         damaged += damaged_segments(&node);
         for _ in 0..4 {
             for value in node.store.lost_values() {
-                let copy = replica.store.newest_version(&value.key, value.revision).unwrap().unwrap();
+                let copy = replica.store.export().version(&value.key, value.revision).unwrap().unwrap();
                 node.store.add_copy(&value, copy).unwrap();
             }
             if let Some(last) = node.store.damaged_log_end().unwrap() {
@@ -256,4 +256,59 @@ fn damage_anywhere_in_the_segments_is_repaired() {
         assert_eq!(world.open().unwrap().contents(), contents_after(220), "seed {seed}");
     }
     assert!(damaged > 20, "{damaged}");
+}
+
+/// Catches: a file of moved values that stays damaged, because the repair looks its lost values up in the damaged remap.
+#[test]
+fn file_with_a_damaged_remap_is_repaired() {
+    let (disk, world) = memory();
+    let (_, other_world) = memory();
+    let (node, replica) = (world.open().unwrap(), other_world.open().unwrap());
+    for node in [&node, &replica] {
+        node.write_entries_to(200);
+        node.store.compact_range(&ScanRange::default()).unwrap();
+    }
+    flush_and_purge(&node).unwrap();
+    collect_all(&node.store).unwrap();
+    let state = node.store.state();
+    let moved = state.owner_of(written_by_gc(&node.store).file).unwrap();
+    node.store.close().unwrap();
+    let footer = moved.sealed.as_ref().unwrap().end;
+    disk.corrupt(&dir().join(names::segment_name(moved.file)), footer + 8, 1).unwrap();
+    let node = world.open().unwrap();
+    assert_eq!((damaged_segments(&node), node.store.repair_files().unwrap()), (1, 0));
+    for lost in node.store.lost_values() {
+        let copy = replica.store.export().version(&lost.key, lost.revision).unwrap().unwrap();
+        node.store.add_copy(&lost, copy).unwrap();
+    }
+    assert_eq!((node.store.repair_files().unwrap(), damaged_segments(&node)), (1, 0));
+    assert_eq!(node.contents(), contents_after(200));
+}
+
+/// Catches: hashes that depend on how values are stored, or that miss a difference; a key that no range includes.
+#[test]
+fn hashes_of_ranges_depend_only_on_the_contents() {
+    let (world, other_world) = (memory().1, memory().1);
+    let (node, replica) = (world.open().unwrap(), other_world.open().unwrap());
+    for node in [&node, &replica] {
+        node.write_entries_to(200);
+    }
+    flush_and_purge(&node).unwrap();
+    collect_all(&node.store).unwrap();
+    let compare = || {
+        let (mut next, mut keys, mut differing) = (Some(bytes::Bytes::new()), 0, 0);
+        while let Some(from) = next {
+            let own =
+                node.store.export().hash_range(ScanRange { from: from.clone(), to: None }, 9_000).unwrap();
+            let range = ScanRange { from, to: own.to.clone() };
+            differing += u64::from(replica.store.export().hash_range(range, u64::MAX).unwrap() != own);
+            (next, keys) = (own.to, keys + own.keys);
+        }
+        assert_eq!(keys, node.contents().len() as u64);
+        differing
+    };
+    assert_eq!(compare(), 0);
+    node.write(&[(key(40), Some(value(1, 2_000)))]).unwrap();
+    replica.write(&[(key(40), Some(value(2, 2_000)))]).unwrap();
+    assert_eq!(compare(), 1);
 }

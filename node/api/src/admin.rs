@@ -353,6 +353,40 @@ pub trait Admin {
     /// files now, repairs what is damaged with copies from other nodes, and returns the result of this run. Nodes of the
     /// oldest supported version do not support it.
     async fn scrub(run: bool) -> Result<ScrubReport, KvError>;
+    /// Compares the contents of all members, range by range. This node must be the leader. Nodes of commit 9768bfed do
+    /// not support it.
+    async fn compare_contents() -> Result<ContentsReport, KvError>;
+    /// Replaces the contents of the running member `id` by those of this node, which must be the leader. Nodes of commit
+    /// 9768bfed do not support it.
+    async fn rebuild_node(id: u64) -> Result<(), KvError>;
+}
+
+/// Result of a comparison of the contents of all members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContentsReport {
+    /// Numbers of the compared nodes.
+    pub nodes: Vec<u64>,
+    /// Number of keys on the leader, including those of the cluster itself.
+    pub keys: u64,
+    /// Number of compared ranges of keys.
+    pub ranges: u64,
+    /// Nodes that differ from the majority in any range.
+    pub differing: Vec<u64>,
+    /// True if more than half of the nodes have equal contents.
+    pub has_majority: bool,
+    /// The first 100 ranges in which nodes differ.
+    pub differences: Vec<DifferingRange>,
+}
+
+/// Range of keys in which nodes differ.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DifferingRange {
+    /// First key.
+    pub from: Bytes,
+    /// End, exclusive; `None`: the range includes the last key.
+    pub to: Option<Bytes>,
+    /// Nodes that differ from the majority; all nodes if there is none.
+    pub nodes: Vec<u64>,
 }
 
 /// Result of the verification of stored files.

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use kv_api::{
     admin::{
         AdminRequest, AdminResponse, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus,
-        CompactReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, ScrubReport, SegmentStatus,
-        TablesReport, VerifyReport,
+        CompactReport, ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, ScrubReport,
+        SegmentStatus, TablesReport, VerifyReport,
     },
     members::{Member, MemberChange, MembersChange},
     stats::Stats,
@@ -97,7 +97,30 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn scrub(&self, run: bool) -> Result<ScrubReport, Error> {
-        self.call(|| AdminRequest::Scrub { run }, reply!(Scrub)).await
+        // A node that scrubs is silent for long. With `Repeat::Read`, the other nodes would begin, too.
+        let repeat = if run { Repeat::WriteOnce } else { Repeat::Read };
+        self.ask(&self.route(), repeat, || AdminRequest::Scrub { run }, reply!(Scrub)).await
+    }
+
+    /// Compares the contents of all members. Each of them reads all of its data, which takes long: see
+    /// [`Client::with_deadline`].
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Failed`] if a member does not answer.
+    pub async fn compare_contents(&self) -> Result<ContentsReport, Error> {
+        // The leader is silent for long. With `Repeat::Read`, its error would count as late, and cause a new attempt.
+        let request = || AdminRequest::CompareContents {};
+        self.ask(&Route::Leader, Repeat::WriteOnce, request, reply!(CompareContents)).await
+    }
+
+    /// Replaces the contents of a running member by those of the leader. Returns when the member has received all data,
+    /// which takes long: see [`Client::with_deadline`].
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Invalid`] with the reason if the cluster refuses.
+    pub async fn rebuild_node(&self, id: u64) -> Result<(), Error> {
+        self.ask(&Route::Leader, Repeat::WriteOnce, || AdminRequest::RebuildNode { id }, reply!(RebuildNode))
+            .await
     }
 
     /// Sets log time to the clock of the leader, however far ahead the clock is. Keys that have expired by

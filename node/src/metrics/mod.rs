@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt::{Display, Write as _};
 use std::ops::Range;
 
-use kv_api::admin::Problem;
+use kv_api::admin::{Problem, ScrubReport};
 use kv_api::stats::{Level, Stalls, Stats};
 use kv_api::transport::SlotStats;
 use kv_lsm::Store;
@@ -168,6 +168,16 @@ impl Metrics<'_> {
         self.gauge("kvnode_raft_last_log_index", "Index of the last entry in the log.", status.last_log);
         let help = "Index of the last entry that this node knows to be committed.";
         self.gauge("kvnode_raft_commit_index", help, status.committed);
+        let help = "Repairs of damaged data since start, by what was repaired.";
+        self.by_label("kvnode_repairs_total", help, "counter", "of", &raft.repair_counts());
+    }
+
+    /// Adds the results of scrubs.
+    pub fn scrubs(&mut self, scrubbed: &ScrubReport) {
+        self.counter("kvnode_scrub_files_total", "Files verified by scrubs since start.", scrubbed.files);
+        self.counter("kvnode_scrub_bytes_total", "Bytes verified by scrubs since start.", scrubbed.bytes);
+        let help = "Files in which scrubs have found damage since start.";
+        self.counter("kvnode_scrub_damaged_files_total", help, scrubbed.damaged);
     }
 
     /// Adds reachability and progress of the other members.

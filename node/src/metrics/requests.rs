@@ -87,10 +87,11 @@ replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
-    AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub);
+    AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
+    CompareContents RebuildNode);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
-    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions);
+    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

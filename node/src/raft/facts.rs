@@ -299,15 +299,12 @@ impl RaftNode {
 
     fn difference_problems(&self, difference: &Difference) -> Vec<Problem> {
         let Difference { index, differing, majority } = difference;
-        let addresses: BTreeMap<u64, String> = self.addresses().into_iter().collect();
         let problem = |id: &u64| {
-            let address = addresses.get(id).map_or("HOST:PORT", String::as_str);
             let has_majority = !majority.is_empty();
             let message = if has_majority {
                 format!(
-                    "node {id} has other data than nodes {}: the checksums of their logs differ at entry {index}. Stop \
-                     node {id}, keep a copy of its data directory, and empty the directory. Then run the command, and \
-                     start the node again",
+                    "node {id} has other data than nodes {}: the checksums of their logs differ at entry {index}. Make a \
+                     backup of node {id} if you may need its data",
                     enumerated(majority)
                 )
             } else {
@@ -318,7 +315,7 @@ impl RaftNode {
                     enumerated(differing)
                 )
             };
-            let command = has_majority.then(|| self.replace_command(*id, address));
+            let command = has_majority.then(|| self.rebuild_command(*id));
             Problem { node: Some(*id), kind: DIFFERS.into(), message, command }
         };
         differing.iter().map(problem).collect()

@@ -1,106 +1,231 @@
 //! Repairs damaged data with copies from other members.
 //!
-//! A read that meets damage waits for the repair, and then succeeds:
-//! - A damaged **value** is fetched, and returned from memory. Value GC writes its file anew later.
+//! A read that meets damage waits for a round of repairs, and then succeeds:
+//! - A damaged **value** or **log entry** is fetched, and returned from memory.
 //! - A damaged **table** is written anew at once. Other members list the versions that it has lost.
 //!
-//! Damaged entries of the log are purged. Followers that need them receive a snapshot.
+//! In the background, the log is purged beyond each damaged **segment**, and value GC writes its file anew.
 
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use kv_lsm::compaction::KeyRange;
-use kv_lsm::{Evaluation, ExportRecord, StoreError, TableDamage, VersionList};
+use kv_lsm::{DamagedValue, Evaluation, ExportRecord, Store, StoreError, TableDamage, VersionList};
+use kv_vlog::DamagedEntry;
+use openraft::RaftMetrics;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::node::RaftNode;
-use super::peer::wire::{VersionRange, WireRecord};
+use super::peer::wire::{VersionRange, WireEntry};
+use super::peer::{CallError, PeerConnection};
+use super::repairs::{Healing, REQUESTS_MAX, RoundRequest};
 use super::storage::Undecided;
+use super::types::{TypeConfig, to_vlog_entry};
 
 /// Maximum time in which a member must answer, while bytes move.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
-/// Time after a failed repair in which it is not tried again.
-const ATTEMPT_INTERVAL: Duration = Duration::from_secs(5);
+/// Time without an answer after which the next member is asked, too.
+const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(300);
+/// Time after a failed repair in which requests do not cause another attempt.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
+/// The same for rounds in the background.
+const BACKGROUND_ATTEMPT_INTERVAL: Duration = Duration::from_secs(60);
 /// Time between two rounds of questions to all members.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two repairs in the background.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum time that a purge waits for followers that lack the entries, and for its own end.
+const PURGE_WAIT_MAX: Duration = Duration::from_secs(3);
+/// Number of attempts of one round to repair a table, which compactions may replace meanwhile.
+const TABLE_ATTEMPTS: usize = 3;
 /// Maximum length of the keys and short values that a table has lost, in bytes.
 const LOST_BYTES_MAX: usize = 256 << 20;
 
-impl RaftNode {
-    /// Fetches the values that reads could not read, and repairs damaged tables. Reads at the same time wait for one
-    /// attempt.
-    pub async fn heal(&self) {
-        let mut failed = self.failed_repairs.lock().await;
-        failed.retain(|(failed_at, _)| failed_at.elapsed() < ATTEMPT_INTERVAL);
-        for value in self.store().lost_values() {
-            if failed.iter().any(|(_, known)| known.as_ref() == Some(&value)) {
+/// Reason why a repair has failed.
+enum Unrepaired {
+    /// The store has changed meanwhile, or a scan reads an older state.
+    Delayed(String),
+    Failed(String),
+}
+
+impl<T: Into<String>> From<T> for Unrepaired {
+    fn from(why: T) -> Self {
+        Self::Failed(why.into())
+    }
+}
+
+/// Times of the last failed repairs, of damage that the store still lists.
+#[derive(Default)]
+struct Failures {
+    values: Vec<(DamagedValue, Instant)>,
+    tables: BTreeMap<u64, Instant>,
+}
+
+/// One round of repairs.
+struct Round<'a> {
+    node: &'a RaftNode,
+    /// Members to ask, without those that were unreachable in this round. The connections are not those for votes,
+    /// which must not wait for long values.
+    members: Vec<(u64, PeerConnection)>,
+    /// Time after a failed repair in which it is not tried again.
+    attempt_interval: Duration,
+}
+
+impl Round<'_> {
+    async fn run(&mut self, failures: &mut Failures) -> Healing {
+        let is_alone = self.members.is_empty();
+        // Entries come first: the repair of a table waits until they are applied.
+        for entry in self.node.store().log().take_lost_entries() {
+            match self.fetch_entry(&entry).await {
+                Ok(()) => _ = self.node.healer.counts.entries.fetch_add(1, Relaxed),
+                Err(why) => tracing::debug!(why, index = entry.at.index, "no copy of a damaged entry"),
+            }
+        }
+        self.fetch_values(&mut failures.values).await;
+        let is_delayed = self.repair_tables(&mut failures.tables).await;
+        match (is_alone, is_delayed) {
+            (true, _) => Healing::Alone,
+            (false, true) => Healing::Delayed,
+            (false, false) => Healing::Done,
+        }
+    }
+
+    /// Returns the first answer of a member that has the data. Asks one after the other, but a member that hangs
+    /// delays the next one only briefly.
+    async fn ask<T, F>(&mut self, ask: impl Fn(PeerConnection) -> F) -> Option<T>
+    where
+        F: Future<Output = Result<Option<T>, CallError>>,
+    {
+        let (mut waiting, mut asked) = (self.members.clone().into_iter(), FuturesUnordered::new());
+        loop {
+            if let Some((id, connection)) = waiting.next() {
+                let answer = ask(connection);
+                asked.push(async move { (id, answer.await) });
+            }
+            let Ok(answered) = timeout(NEXT_MEMBER_AFTER, asked.next()).await else { continue };
+            match answered? {
+                (id, Ok(Some(found))) => {
+                    // The next question goes to this member first.
+                    self.members.sort_by_key(|(member, _)| *member != id);
+                    return Some(found);
+                }
+                (_, Ok(None)) => {}
+                (id, Err(error)) => {
+                    tracing::debug!(%error, id, "a member has sent no copy of damaged data");
+                    let is_unreachable = matches!(error, CallError::Unreachable(_));
+                    self.members.retain(|(member, _)| *member != id || !is_unreachable);
+                }
+            }
+        }
+    }
+
+    async fn fetch_entry(&mut self, damaged: &DamagedEntry) -> Result<(), String> {
+        let at = damaged.at.into();
+        let ask = |member: PeerConnection| async move {
+            let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
+                peer.entry(context, from, at).await
+            });
+            asking.await
+        };
+        let copy: WireEntry = self.ask(ask).await.ok_or("no other member has it")?;
+        // This verifies the values.
+        let copy = copy.into_raft().map_err(|error| error.to_string())?;
+        let copy = to_vlog_entry(copy).map_err(|error| error.to_string())?;
+        self.node.store().log().add_entry_copy(damaged, copy).map_err(|error| error.to_string())?;
+        tracing::warn!("a damaged log entry is replaced by a copy from another node: check the disk");
+        Ok(())
+    }
+
+    async fn fetch_values(&mut self, failed: &mut Vec<(DamagedValue, Instant)>) {
+        let before = std::mem::take(failed);
+        for value in self.node.store().lost_values() {
+            let failed_at = before.iter().find(|(known, _)| *known == value).map(|(_, at)| *at);
+            if let Some(at) = failed_at.filter(|at| at.elapsed() < self.attempt_interval) {
+                failed.push((value, at));
                 continue;
             }
             let added = match self.fetch_value(&value.key, value.revision).await {
-                Some(copy) => self.store().add_copy(&value, copy).map_err(|error| error.to_string()),
+                Some(copy) => self.node.store().add_copy(&value, copy).map_err(|error| error.to_string()),
                 None => Err("no other member has it".to_owned()),
             };
             match added {
                 Ok(()) => {
+                    self.node.healer.counts.values.fetch_add(1, Relaxed);
                     tracing::warn!("a damaged value is replaced by a copy from another node: check the disk");
                 }
                 Err(why) => {
-                    tracing::warn!(why, "no copy of a damaged value was added");
-                    failed.push((Instant::now(), Some(value)));
+                    if failed_at.is_none() {
+                        tracing::warn!(why, "no copy of a damaged value was added; trying again");
+                    }
+                    failed.push((value, Instant::now()));
                 }
             }
         }
-        let may_repair_tables = failed.iter().all(|(_, known)| known.is_some());
-        if may_repair_tables
-            && !self.store().damaged_tables().is_empty()
-            && let Err(why) = self.repair_tables().await
-        {
-            tracing::warn!(why, "a damaged table was not repaired; trying again");
-            failed.push((Instant::now(), None));
-        }
     }
 
-    /// Returns the members to ask for copies.
-    fn others(&self) -> impl Iterator<Item = u64> {
-        let own = self.id();
-        self.addresses().into_iter().map(|(id, _)| id).filter(move |id| *id != own)
-    }
-
-    /// Asks the other members for a value, one after the other.
-    async fn fetch_value(&self, key: &Bytes, revision: u64) -> Option<ExportRecord> {
-        for id in self.others() {
+    async fn fetch_value(&mut self, key: &Bytes, revision: u64) -> Option<ExportRecord> {
+        let ask = |member: PeerConnection| {
             let key = key.clone();
-            let asking = self
-                .control_connection(id)
-                .call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
+            async move {
+                let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
                     peer.value(context, from, key, revision).await
-                })
-                .await;
-            match asking.map(|found| found.map(WireRecord::unpack).transpose()) {
-                Ok(Ok(Some(record))) => return Some(record),
-                Ok(Ok(None)) => {}
-                Ok(Err(error)) => tracing::debug!(%error, id, "no copy of a damaged value"),
-                Err(error) => tracing::debug!(%error, id, "no copy of a damaged value"),
+                });
+                Ok(asking.await?.and_then(|found| found.unpack().ok()))
+            }
+        };
+        self.ask(ask).await
+    }
+
+    /// Repairs the damaged tables, those with the newest versions first. Returns true if a repair is delayed.
+    async fn repair_tables(&mut self, failed: &mut BTreeMap<u64, Instant>) -> bool {
+        let mut is_delayed = false;
+        for _ in 0..TABLE_ATTEMPTS {
+            let damaged: Vec<u64> =
+                self.node.store().damaged_tables().into_iter().map(|(id, _)| id).collect();
+            failed.retain(|table, _| damaged.contains(table));
+            let interval = self.attempt_interval;
+            if damaged.iter().all(|table| failed.get(table).is_some_and(|at| at.elapsed() < interval)) {
+                return false;
+            }
+            is_delayed = false;
+            let mut outcomes = Vec::new();
+            match self.node.in_store(Store::lost_versions).await {
+                Ok(damages) => {
+                    for damage in damages {
+                        outcomes.push((damage.table(), self.repair_table(damage).await));
+                    }
+                }
+                Err(Unrepaired::Delayed(why) | Unrepaired::Failed(why)) => {
+                    outcomes.extend(damaged.iter().map(|table| (*table, Err(why.as_str().into()))));
+                }
+            }
+            for (table, outcome) in outcomes {
+                match outcome {
+                    Ok(()) => {
+                        self.node.healer.counts.tables.fetch_add(1, Relaxed);
+                        tracing::warn!(table, "a damaged table was written anew: check the disk");
+                    }
+                    Err(Unrepaired::Delayed(why)) => {
+                        tracing::debug!(why, table, "the repair of a table is delayed");
+                        is_delayed = true;
+                    }
+                    Err(Unrepaired::Failed(why)) => {
+                        if failed.insert(table, Instant::now()).is_none() {
+                            tracing::warn!(why, table, "a damaged table was not repaired; trying again");
+                        }
+                    }
+                }
             }
         }
-        None
+        is_delayed
     }
 
-    /// Repairs all damaged tables, those with the newest versions first.
-    async fn repair_tables(&self) -> Result<(), String> {
-        let store = self.store().clone();
-        for damage in blocking(move || store.lost_versions()).await? {
-            let table = damage.table();
-            self.repair_table(damage).await?;
-            tracing::warn!(table, "a damaged table was written anew: check the disk");
-        }
-        Ok(())
-    }
-
-    async fn repair_table(&self, damage: TableDamage) -> Result<(), String> {
+    async fn repair_table(&mut self, damage: TableDamage) -> Result<(), Unrepaired> {
         let mut lists = Vec::new();
         let mut bytes_left = LOST_BYTES_MAX;
         for mut range in damage.key_ranges() {
@@ -111,7 +236,7 @@ impl RaftNode {
                     list.versions.iter().map(|version| version.key.len() + bytes(&version.value)).sum();
                 bytes_left = bytes_left
                     .checked_sub(list_bytes)
-                    .ok_or("too much of it is lost: replace the directory")?;
+                    .ok_or("too much of it is lost: see `kvadmin cluster rebuild-node`")?;
                 let next = list.versions.last().map(|last| [&*last.key, b"\0"].concat());
                 let is_complete = list.is_complete;
                 lists.push(list);
@@ -122,38 +247,69 @@ impl RaftNode {
             }
         }
         if let Some(at) = lists.iter().map(|list| list.at).max() {
-            self.wait_applied(at).await.map_err(|error| error.to_string())?;
+            self.node.wait_applied(at).await.map_err(|error| Unrepaired::Delayed(error.to_string()))?;
         }
-        let store = self.store().clone();
-        let mut repair = blocking(move || store.plan_repair(damage, &lists)).await?;
+        let mut repair = self.node.in_store(move |store| store.plan_repair(damage, &lists)).await?;
         for (key, revision) in repair.without_value() {
             let copy = self.fetch_value(&key, revision).await.ok_or("no other member has a lost value")?;
             repair.add_value(copy).map_err(|error| error.to_string())?;
         }
-        let store = self.store().clone();
-        blocking(move || store.repair_table(repair)).await
+        self.node.in_store(move |store| store.repair_table(repair)).await
     }
 
-    /// Asks the other members for their versions of the keys in a range, one after the other.
-    async fn list_versions(&self, range: &KeyRange) -> Option<VersionList> {
-        for id in self.others() {
-            let range = VersionRange {
-                first: Bytes::copy_from_slice(&range.smallest),
-                last: Bytes::copy_from_slice(&range.largest),
-                applied: self.store().applied().map_or(0, |at| at.index),
-            };
-            let asking = self
-                .control_connection(id)
-                .call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
+    async fn list_versions(&mut self, range: &KeyRange) -> Option<VersionList> {
+        let range = VersionRange {
+            first: Bytes::copy_from_slice(&range.smallest),
+            last: Bytes::copy_from_slice(&range.largest),
+            applied: self.node.store().applied().map_or(0, |at| at.index),
+        };
+        let ask = |member: PeerConnection| {
+            let range = range.clone();
+            async move {
+                let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
                     peer.versions(context, from, range).await
-                })
-                .await;
-            match asking {
-                Ok(page) => return Some(page.into()),
-                Err(error) => tracing::debug!(%error, id, "no list of lost versions"),
+                });
+                asking.await.map(|page| Some(page.into()))
+            }
+        };
+        self.ask(ask).await
+    }
+}
+
+impl RaftNode {
+    /// Fetches the values that reads could not read, and repairs damaged tables. Reads at the same time wait for one
+    /// attempt.
+    pub async fn heal(&self) -> Healing {
+        if self.others().next().is_none() { Healing::Alone } else { self.healer.round().await }
+    }
+
+    /// Returns the numbers of repairs since the start, each with the name of what was repaired.
+    pub(crate) fn repair_counts(&self) -> [(&'static str, u64); 4] {
+        self.healer.counts.by_name()
+    }
+
+    /// Runs a round of repairs for all waiting requests, and at intervals. Runs until aborted.
+    pub(super) async fn run_rounds(self, mut requests: mpsc::Receiver<RoundRequest>) {
+        let mut failures = Failures::default();
+        loop {
+            let mut waiting = Vec::new();
+            // The channel stays open, because this node has a sender.
+            _ = timeout(REPAIR_INTERVAL, requests.recv_many(&mut waiting, REQUESTS_MAX)).await;
+            let mut members: Vec<_> = self.others().map(|id| (id, self.separate_connection(id))).collect();
+            members.sort_by_key(|(id, _)| self.health().members().durable_next(*id).is_none());
+            let attempt_interval =
+                if waiting.is_empty() { BACKGROUND_ATTEMPT_INTERVAL } else { ATTEMPT_INTERVAL };
+            let healing = Round { node: &self, members, attempt_interval }.run(&mut failures).await;
+            for request in waiting {
+                _ = request.send(healing);
             }
         }
-        None
+    }
+
+    /// Returns the members to ask for copies.
+    pub(super) fn others(&self) -> impl Iterator<Item = u64> + use<> {
+        let own = self.id();
+        self.addresses().into_iter().map(|(id, _)| id).filter(move |id| *id != own)
     }
 
     /// Asks the other members about log entries with checks whose keys are damaged here. Runs until aborted.
@@ -192,38 +348,64 @@ impl RaftNode {
         }
     }
 
-    /// Repairs damage that reads, scrubs and value GC have found. Runs until aborted.
+    /// Writes the files anew in which reads, scrubs and value GC have found damage. Runs until aborted.
     pub(super) async fn repair_in_background(self) {
         loop {
             sleep(REPAIR_INTERVAL).await;
-            self.repair_once().await;
+            self.end_idle_comparison().await;
+            self.repair_segments().await;
         }
     }
 
     /// Repairs all damage that is known, as far as that is possible now.
-    pub(crate) async fn repair_once(&self) {
-        self.heal().await;
-        let store = self.store().clone();
-        let repairing = blocking(move || {
-            // The log that this names is purged before the next round.
-            let damaged_log = store.damaged_log_end()?;
-            store.repair_files()?;
-            Ok(damaged_log)
-        });
-        match repairing.await {
-            Ok(damaged_log) => {
-                if let Some(last) = damaged_log {
-                    self.purge_floor.raise(last + 1);
-                }
+    pub(crate) async fn repair_once(&self) -> Healing {
+        let healing = self.healer.round().await;
+        self.repair_segments().await;
+        healing
+    }
+
+    async fn repair_segments(&self) {
+        let _rewriting = self.healer.rewriting.lock().await;
+        let repairing = async {
+            if let Some(last) = self.in_store(Store::damaged_log_end).await? {
+                self.purge_early(last, None).await;
             }
-            Err(why) => tracing::warn!(why, "a damaged file was not repaired; trying again"),
+            self.in_store(Store::repair_files).await
+        };
+        match repairing.await {
+            Ok(files) => _ = self.healer.counts.segments.fetch_add(files as u64, Relaxed),
+            Err(Unrepaired::Delayed(why) | Unrepaired::Failed(why)) => {
+                tracing::warn!(why, "a damaged file was not repaired; trying again");
+            }
         }
     }
-}
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, String> {
-    let done = crate::tasks::run_blocking(work).await;
-    done.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())
+    /// Purges the log up to the entry `last`, which is in tables. A leader first waits briefly until all members
+    /// except `without` have it, because the others need a snapshot afterwards.
+    pub(super) async fn purge_early(&self, last: u64, without: Option<u64>) {
+        let wait = self.raft().wait(Some(PURGE_WAIT_MAX));
+        let all_have_it = |now: &RaftMetrics<TypeConfig>| {
+            let mut members = now.replication.iter().flatten().filter(|(id, _)| Some(**id) != without);
+            members.all(|(_, has)| has.as_ref().is_some_and(|has| has.index() >= last))
+        };
+        _ = wait.metrics(all_have_it, "all members have the entries").await;
+        self.purge_floor.raise(last + 1);
+        let until = Instant::now() + PURGE_WAIT_MAX;
+        let is_purged = || self.store().log().state().purged.is_some_and(|purged| purged.index >= last);
+        while !is_purged() && Instant::now() < until {
+            sleep(ASK_INTERVAL).await;
+        }
+    }
+
+    /// Runs work that waits for the disk on a separate thread.
+    async fn in_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, Unrepaired> {
+        let store = self.store().clone();
+        match crate::tasks::run_blocking(move || work(&store)).await.map_err(|panic| panic.to_string())? {
+            Err(StoreError::Cancelled(why)) => Err(Unrepaired::Delayed(why)),
+            done => done.map_err(|error| error.to_string().into()),
+        }
+    }
 }

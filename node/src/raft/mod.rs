@@ -26,6 +26,7 @@
 
 mod admission;
 mod bootstrap;
+mod contents;
 mod directories;
 mod facts;
 pub mod features;
@@ -39,6 +40,7 @@ mod membership;
 mod node;
 mod node_clock;
 pub mod peer;
+mod repairs;
 mod reports;
 mod restored;
 mod retention;
@@ -53,5 +55,6 @@ mod types;
 pub use directories::Observed;
 pub use members::MemberMetrics;
 pub use node::RaftNode;
+pub use repairs::Healing;
 pub use start::{Join, NodeConfig};
 pub use types::Command;

@@ -9,7 +9,7 @@ use kv_api::KvError;
 use kv_api::admin::{NodeStatus, Role};
 use kv_api::combining::Combiner;
 use kv_api::transport::Dialer;
-use kv_lsm::{DamagedValue, EntryEffect, Store};
+use kv_lsm::{EntryEffect, Store};
 use kv_vfs::planted_bug;
 use kv_vlog::{Op, Position};
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -27,6 +27,7 @@ use super::health::Health;
 use super::identity::{BootstrapId, BootstrapPhase, ClusterState, Stage, unnumbered_bootstrap};
 use super::node_clock::NodeClock;
 use super::peer::{Contacts, PeerConnection, Peers, ReportedBy, SnapshotReceiver};
+use super::repairs::{ContentsState, Healer};
 use super::restored::Comparison;
 use super::retention::{LeaderFirstEntry, PurgeFloor};
 use super::storage::{Outcomes, StateMachine};
@@ -79,8 +80,8 @@ pub struct RaftNode {
     pub(super) is_moved: Arc<AtomicBool>,
     /// Held while the cluster is bootstrapped.
     pub(super) bootstrap_lock: Arc<tokio::sync::Mutex<()>>,
-    /// Repairs that have failed, and when: of a value, or of tables (`None`). Locked during an attempt.
-    pub(super) failed_repairs: Arc<tokio::sync::Mutex<Vec<(Instant, Option<DamagedValue>)>>>,
+    pub(super) healer: Healer,
+    pub(super) contents: Arc<ContentsState>,
     /// Raised to purge damaged entries of the log.
     pub(super) purge_floor: PurgeFloor,
     /// Time of the last attempt to hand over because the disk was full. Locked during an attempt.

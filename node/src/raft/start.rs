@@ -23,6 +23,7 @@ use super::health::{Health, QuorumAge, heartbeat_timeout_ms, send_heartbeats};
 use super::node::{RaftNode, wait_for_recovery};
 use super::node_clock::NodeClock;
 use super::peer::{Contacts, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
+use super::repairs::Healer;
 use super::restored::Comparison;
 use super::retention::{LeaderFirstEntry, PurgeFloor, Retention};
 use super::storage::{LogStore, StateMachine};
@@ -131,7 +132,9 @@ impl RaftNode {
         let floor = PurgeFloor::of(&store);
         let leader_first_entry = LeaderFirstEntry::default();
         let receiving = SnapshotReceiver::default();
+        let (healer, round_requests) = Healer::new();
         let peers = Peers {
+            healer: healer.clone(),
             admission: admission.clone(),
             addresses: MemberAddresses::new(config.members.clone(), admission.clone()),
             dialer: config.dialer.clone(),
@@ -145,7 +148,7 @@ impl RaftNode {
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
         };
         let comparison = Comparison::new(&store);
-        let log = LogStore::new(store.clone());
+        let log = LogStore::new(store.clone()).with_healer(healer.clone());
         let pending_purge = log.pending_purge().clone();
         let (state_machine, undecided) = StateMachine::new(store.clone());
         let outcomes = state_machine.outcomes().clone();
@@ -191,7 +194,8 @@ impl RaftNode {
             comparison,
             is_moved: Arc::new(AtomicBool::new(config.is_moved)),
             bootstrap_lock: Arc::default(),
-            failed_repairs: Arc::default(),
+            healer,
+            contents: Arc::default(),
             purge_floor: floor.clone(),
             last_handover: Arc::default(),
             writing: Arc::default(),
@@ -207,6 +211,10 @@ impl RaftNode {
             if let Err(why) = node.check_settings(&config.members, config.join.is_some()) {
                 node.shutdown().await;
                 anyhow::bail!(why);
+            }
+            if let Err(damage) = node.check_can_apply().await {
+                node.shutdown().await;
+                return Err(damage);
             }
             node.resume_after_restart(Duration::from_millis(config.election_timeout_ms.end) + DRIFT).await?;
             if let Some(cluster) = config.join.clone() {
@@ -247,6 +255,7 @@ impl RaftNode {
             ),
             tasks::spawn_vital("the watch on features", on_fatal, node.clone().watch_features()),
             tasks::spawn_vital("the decision on checks", on_fatal, node.clone().decide_checks(undecided)),
+            tasks::spawn_vital("the fetch of copies", on_fatal, node.clone().run_rounds(round_requests)),
             tasks::spawn_vital("the repair of damage", on_fatal, node.clone().repair_in_background()),
         ];
         node.workers.lock().extend(workers.map(|worker| worker.abort_handle()));
@@ -259,6 +268,21 @@ impl RaftNode {
             }
         });
         Ok(node)
+    }
+
+    /// Returns the damage if recovery has left a committed entry to other members, and there are none.
+    async fn check_can_apply(&self) -> anyhow::Result<()> {
+        let next = self.store.applied().map_or(0, |at| at.index + 1);
+        if self.addresses().len() > 1 || next >= self.store.log().committed_next() {
+            return Ok(());
+        }
+        let store = self.store.clone();
+        let checking = tasks::run_blocking(move || {
+            let (bytes_max, with_values) = (0, false);
+            let entries = store.log().entries(next..next + 1, bytes_max, with_values)?;
+            entries.iter().try_for_each(|entry| store.can_evaluate(entry))
+        });
+        Ok(checking.await??)
     }
 
     /// Runs a task that joins the cluster, and stores its result.

@@ -23,6 +23,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder, StoredMembership};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
+use super::repairs::Healer;
 use super::types::{
     RaftEntry, RaftLogId, RaftVote, StoredRaftMembership, TypeConfig, decode_stored_membership,
     encode_stored_membership, from_vlog_entry, from_vlog_vote, log_id, position, to_vlog_entry, to_vlog_vote,
@@ -68,12 +69,18 @@ pub(crate) struct LogStore {
     pending_purge: PendingPurge,
     /// Commit index at the start. openraft may know a lower one: see [`LogStore::read_committed`].
     committed_at_start: u64,
+    healer: Healer,
 }
 
 impl LogStore {
     pub(crate) fn new(store: Arc<Store>) -> Self {
         let committed_at_start = store.log().committed_next();
-        Self { store, pending_purge: PendingPurge::default(), committed_at_start }
+        Self { store, pending_purge: PendingPurge::default(), committed_at_start, healer: Healer::new().0 }
+    }
+
+    /// Makes the log fetch damaged entries from other members.
+    pub(super) fn with_healer(self, healer: Healer) -> Self {
+        Self { healer, ..self }
     }
 
     /// Returns the purge that the store has still to do.
@@ -102,10 +109,8 @@ impl LogStore {
         let entries = match self.log().cached_entries(range.clone(), bytes_max, with_values) {
             Some(entries) => entries,
             None => {
-                let log = self.log().clone();
-                let reading = crate::tasks::run_blocking(move || log.entries(range, bytes_max, with_values));
-                let read = reading.await.map_err(io::Error::other)?;
-                read.inspect_err(|error| self.store.note_log_damage(error)).map_err(log_error)?
+                let reading = self.healer.read_entries(&self.store, range, bytes_max, with_values);
+                reading.await?.map_err(log_error)?
             }
         };
         entries.into_iter().map(from_vlog_entry).collect()
@@ -155,8 +160,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
             // was replaced by a new one, may still be reading. An error would stop the node as if its disk
             // had failed. After an empty answer, the old stream sends a heartbeat, and then ends.
             Err(_) if self.purged().is_some_and(|purged| start <= purged.index) => Ok(Vec::new()),
-            // A damaged entry whose effect is known: `healing.rs` purges it soon, and the follower then receives a
-            // snapshot. An empty answer is sent as a heartbeat.
+            // A damaged entry that no other member has sent, and whose effect is known: `healing.rs` purges it soon,
+            // and the follower then receives a snapshot. An empty answer is sent as a heartbeat.
             Err(error)
                 if error.kind() == io::ErrorKind::InvalidData
                     && self.store.applied().is_some_and(|applied| start <= applied.index) =>

@@ -221,6 +221,7 @@ impl HealthSource for NodeHealth {
             let help = "Expiry of the certificate of this node, as a Unix timestamp in seconds.";
             metrics.gauge("kvnode_certificate_expiry_timestamp_seconds", help, expiry);
         }
+        metrics.scrubs(&self.shared.scrub_counts());
         metrics.disk(&self.shared.disk);
         metrics.log(&self.shared.store);
         if let Some(stats) = self.shared.stats() {

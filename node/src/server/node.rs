@@ -143,7 +143,10 @@ impl RunningNode {
             Ok(raft) => raft,
             Err(error) => {
                 stop_store(store).await;
-                return Err(ExitError::refused(format!("cannot start Raft: {error}")));
+                return Err(match error.downcast_ref::<StoreError>() {
+                    Some(error) if error.is_damage() => to_failure(error),
+                    _ => ExitError::refused(format!("cannot start Raft: {error}")),
+                });
             }
         };
         let shared = Shared::new(raft, store, settings.limits.wire(), disk, settings.require_tokens);
@@ -404,7 +407,10 @@ pub(super) fn to_failure(error: &StoreError) -> ExitError {
     let is_from_newer_version = matches!(error, StoreError::Manifest(ManifestError::Newer { .. }))
         || matches!(error, StoreError::Vlog(VlogError::Unsupported { .. }));
     if error.is_damage() {
-        ExitError::damaged(format!("the data directory is damaged, nothing was changed: {error}"))
+        ExitError::damaged(format!(
+            "the data directory is damaged, nothing was changed: {error}; docs/runbook.md says how to replace or \
+             repair it"
+        ))
     } else if is_from_newer_version {
         ExitError::refused(error)
     } else {

@@ -383,6 +383,8 @@ methods! {
         Notices { } needs Read, Keys::None, "";
         KeptData { } needs Read, Keys::None, "";
         Scrub { } needs Admin, Keys::None, "";
+        CompareContents { } needs Admin, Keys::All, "all keys";
+        RebuildNode { } needs Admin, Keys::All, "all keys";
     }
 }
 
@@ -495,7 +497,14 @@ pub(super) async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, Kv
     if let Some(users) = cached() {
         return Ok(users);
     }
-    let users = Arc::new(shared.blocking(move |shared| Users::read(&shared.store, changes)).await?);
+    let read = || shared.blocking(move |shared| Users::read(&shared.store, changes));
+    let users = Arc::new(match read().await {
+        Err(KvError::Corrupt(_)) => {
+            shared.raft.heal().await;
+            read().await?
+        }
+        users => users?,
+    });
     *access.users.lock() = Some(users.clone());
     Ok(users)
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{
-    Admin, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport, GcRun,
-    GcStatus, KeptData, PinnedBackup, Problem, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
+    Admin, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport,
+    ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, ScrubReport, SegmentStatus,
+    TablesReport, VerifyReport,
 };
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::stats::Stats;
@@ -132,6 +133,14 @@ impl Admin for AdminService {
             true => scrub::run(self.0).await,
             false => self.0.blocking(|shared| Ok(shared.scrub_report())).await,
         }
+    }
+
+    async fn compare_contents(self, _: Context) -> Result<ContentsReport, KvError> {
+        self.0.raft.compare_contents().await
+    }
+
+    async fn rebuild_node(self, _: Context, id: u64) -> Result<(), KvError> {
+        self.0.raft.rebuild_member(id).await
     }
 
     async fn trust_clock(self, _: Context) -> Result<(), KvError> {

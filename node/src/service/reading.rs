@@ -12,6 +12,7 @@ use kv_api::transport::{ReplyMemory, StreamedValue};
 use kv_lsm::{ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, StoreError};
 
 use super::shared::{Shared, hidden, yield_processor};
+use crate::raft::Healing;
 
 /// Maximum length of a value that is read before its reply is sent. Longer values are read while they are
 /// sent.
@@ -36,6 +37,9 @@ const CHECK_BYTES: u64 = 4 << 20;
 /// Number of bytes after which a job that verifies a value yields the processor. To verify so many bytes
 /// takes some tens of microseconds.
 const TURN_BYTES: u64 = 256 << 10;
+
+/// Number of repairs for which one read waits: it may meet a damaged table, and then a damaged value.
+const REPAIR_ROUNDS_MAX: u32 = 3;
 
 /// Result of a read.
 enum Read<T> {
@@ -129,7 +133,7 @@ async fn within_memory<T: Send + 'static>(
     read: impl Fn(&Shared, &ReplyMemory) -> Result<Read<T>, StoreError> + Send + Sync + 'static,
 ) -> Result<T, KvError> {
     let (reply_memory, read) = (ReplyMemory::current(), Arc::new(read));
-    let mut has_healed = false;
+    let (mut rounds, mut healing) = (0, Healing::Done);
     loop {
         let (memory, read) = (reply_memory.clone(), read.clone());
         let done = match shared.blocking(move |shared| read(shared, &memory)).await {
@@ -145,9 +149,16 @@ async fn within_memory<T: Send + 'static>(
         };
         match done {
             // Another node may have what is damaged here.
-            Err(KvError::Corrupt(_)) if !has_healed => {
-                shared.raft.heal().await;
-                has_healed = true;
+            Err(KvError::Corrupt(_)) if rounds < REPAIR_ROUNDS_MAX && healing == Healing::Done => {
+                healing = shared.raft.heal().await;
+                rounds += 1;
+            }
+            // The client asks another node.
+            Err(KvError::Corrupt(why)) if healing == Healing::Delayed => {
+                return Err(KvError::Unavailable(format!("a repair waits for a scan: {why}")));
+            }
+            Err(KvError::Corrupt(why)) => {
+                return Err(KvError::Corrupt(format!("no other node has sent a copy: {why}")));
             }
             done => return done,
         }

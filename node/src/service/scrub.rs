@@ -1,23 +1,29 @@
 //! Reads all files from the disk again and again, to find damage before a read does, and repairs it.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::ScrubReport;
+use kv_lsm::table::TableError;
 use kv_lsm::{StoreError, VerifiableFile};
-use kv_vfs::Clock;
+use kv_vfs::{Clock, is_bad_sector};
 use tokio::time::{Instant, sleep};
 
 use super::maintenance::run_job;
 use super::shared::Shared;
+use crate::raft::Healing;
 
 /// Time between two checks for files whose turn has come.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Time in which a requested scrub tries to repair what it has found.
-const REPAIR_DEADLINE: Duration = Duration::from_secs(120);
-/// Time between two of these attempts. Meanwhile, the log is purged.
-const REPAIR_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of attempts without a repaired file after which a requested scrub ends. A file needs two: the first one lists
+/// its lost values.
+const ATTEMPTS_MIN: u32 = 3;
+/// Time without a repaired file in which it continues nevertheless, if there are other members: they may be busy.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Time between two attempts.
+const REPAIR_INTERVAL: Duration = Duration::from_millis(200);
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -66,22 +72,56 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<ScrubReport, KvError> {
             let verified = shared.store.verify_file(file);
             report.files += 1;
             report.bytes += verified.as_ref().copied().unwrap_or_default();
+            if let Err(error) = &verified
+                && !error.is_damage()
+                && !(is_unreadable(error) && matches!(file, VerifiableFile::Segment(_)))
+            {
+                // The store does not list this failure, but the file must not count as intact.
+                report.damages.push(error.to_string());
+            }
             report.damaged += u64::from(shared.note_verified(file, verified));
         }
         Ok(report)
     });
     let mut report = verified.await?;
-    let began = Instant::now();
-    while !shared.store.damages().is_empty() && began.elapsed() < REPAIR_DEADLINE {
-        shared.raft.repair_once().await;
-        sleep(REPAIR_INTERVAL).await;
-    }
+    repair(&shared).await;
     report.days = shared.scrubbed.lock().days;
-    report.damages = shared.store.damages();
+    report.damages.extend(shared.store.damages());
     Ok(report)
 }
 
+/// Repairs all known damage. Ends early if further attempts repair no more files.
+async fn repair(shared: &Shared) {
+    let repaired_files = || {
+        let counts = shared.raft.repair_counts().into_iter();
+        counts.filter(|(of, _)| ["table", "segment"].contains(of)).map(|(_, count)| count).sum::<u64>()
+    };
+    let (mut repaired, mut since, mut attempts) = (repaired_files(), Instant::now(), 0);
+    while !shared.store.damages().is_empty() {
+        let patience =
+            if shared.raft.repair_once().await == Healing::Alone { Duration::ZERO } else { PATIENCE };
+        attempts += 1;
+        if repaired_files() > repaired {
+            (repaired, since, attempts) = (repaired_files(), Instant::now(), 0);
+        } else if attempts >= ATTEMPTS_MIN && since.elapsed() >= patience {
+            return;
+        }
+        sleep(REPAIR_INTERVAL).await;
+    }
+}
+
+/// Returns true if the disk cannot read a file that the store needs, or the file is missing.
+fn is_unreadable(error: &StoreError) -> bool {
+    matches!(error, StoreError::Io(why) | StoreError::Table(TableError::Io(why)) if is_bad_sector(why) || why.kind() == ErrorKind::NotFound)
+}
+
 impl Shared {
+    /// Returns the numbers of files and bytes that scrubs have verified since the start of the node.
+    #[must_use]
+    pub fn scrub_counts(&self) -> ScrubReport {
+        self.scrubbed.lock().clone()
+    }
+
     /// Counts a verified file. Returns true if it is damaged.
     fn note_verified(&self, file: VerifiableFile, verified: Result<u64, StoreError>) -> bool {
         let mut scrubbed = self.scrubbed.lock();
@@ -91,15 +131,15 @@ impl Shared {
                 scrubbed.bytes += bytes;
                 false
             }
-            Err(error) if error.is_damage() => {
+            Err(error) if error.is_damage() || is_unreadable(&error) => {
                 tracing::warn!(%error, ?file, "a scrub has found damage");
                 scrubbed.files += 1;
                 scrubbed.damaged += 1;
                 true
             }
-            // Deleted meanwhile, or a failed read: the next scrub tries again.
+            // For example, too many open files. The next scrub tries again.
             Err(error) => {
-                tracing::debug!(%error, ?file, "a file was not verified");
+                tracing::warn!(%error, ?file, "a file was not verified");
                 false
             }
         }

@@ -27,6 +27,7 @@ pub mod dice;
 pub mod embedded;
 pub mod errors;
 pub mod full;
+pub mod healing;
 pub mod node;
 pub mod planted;
 pub mod scenarios;

@@ -15,6 +15,7 @@ use crate::corruption;
 use crate::crash::{Share, Subject, enumerate};
 use crate::embedded::Embedded;
 use crate::errors;
+use crate::healing;
 use crate::node::Node;
 use crate::scenarios::{self, Scenario};
 
@@ -61,6 +62,7 @@ pub const BUGS: &[&str] = &[
     "collected files removed too early",
     "a moved value left out of the remap",
     "codec of a moved value lost",
+    "lost deletes not repaired",
 ];
 
 /// Name that selects no bug.
@@ -74,9 +76,10 @@ const LIMIT: Duration = Duration::from_secs(600);
 type Proof = (&'static str, fn() -> bool);
 
 /// Tests that run with each bug, fastest first.
-const PROOFS: [Proof; 4] = [
+const PROOFS: [Proof; 5] = [
     // Only a few damages, so that the test is quick.
     ("corruption sweep", || corruption::sweep(corruption::Share { every: 401 }).failures.is_empty()),
+    ("crashes, repair of damage", || healing::crashes(1, 5) > 0),
     ("crashes, node", || survives_crashes(Node)),
     ("crashes, embedded", || survives_crashes(Embedded)),
     ("I/O errors", || {

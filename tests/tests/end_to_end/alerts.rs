@@ -276,7 +276,17 @@ fn disk(dir: &Path) -> Vec<Case> {
     node.kvadmin(["get", "long"]).expect_code(6);
     let now =
         read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_problem{kind=\"damaged\"") == 1.0);
-    cases.push(Case { alert: "KvnodeDamaged", nodes: vec![ALONE], minutes: 0, seen: vec![before, now] });
+    cases.push(Case {
+        alert: "KvnodeDamaged",
+        nodes: vec![ALONE],
+        minutes: 5,
+        seen: vec![before.clone(), now],
+    });
+    // Without the value, the file can be written anew.
+    node.kvadmin(["delete", "long"]).expect_code(0);
+    node.kvadmin(["scrub", "run"]).expect_code(0);
+    let now = read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_repairs_total") > 0.0);
+    cases.push(Case { alert: "KvnodeRepaired", nodes: vec![ALONE], minutes: 1, seen: vec![before, now] });
     node.terminate().expect_code(0);
     cases
 }
@@ -424,9 +434,11 @@ fn other_data(dir: &Path) -> Vec<Case> {
     let differs = format!("kvnode_problem{{kind=\"differs\",node=\"{differing}\"");
     let now = read_until(put, |now| IDS.map(|id| now.sum(id, &differs)).sum::<f64>() == 3.0);
     let health = kvadmin(&cluster.addresses[&1], ["cluster", "health"]).expect_code(3);
-    for text in ["node 2 has other data than nodes 1 and 3", "cluster replace-node 2 2"] {
+    for text in ["node 2 has other data than nodes 1 and 3", "cluster rebuild-node 2"] {
         assert!(health.contains(text), "{health}");
     }
+    kvadmin(&cluster.addresses[&1], ["cluster", "rebuild-node", "2"]).expect_code(0);
+    read_until(|| Samples::of_cluster(&cluster), Samples::are_healthy);
     vec![Case { alert: "KvnodeDiffers", nodes: IDS.collect(), minutes: 0, seen: vec![before, now] }]
 }
 

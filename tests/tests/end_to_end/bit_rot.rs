@@ -4,12 +4,15 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use futures::TryStreamExt as _;
 use futures::future::join_all;
-use kv_client::{CasOutcome, Client, Expect};
-use kv_tests::{Cluster, files, next_node, number_from_env, programs, seed};
+use kv_client::{CasOutcome, Client, Expect, Scan};
+use kv_tests::{
+    Cluster, IDS, Launch, Node, Signal, files, kvadmin, next_node, number_from_env, programs, seed,
+};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
@@ -27,18 +30,20 @@ type Expected = BTreeMap<String, Option<Vec<u8>>>;
 /// Reads a key from the next node. Panics if the answer is wrong.
 async fn check_key(client: &Client, expected: &Expected, number: u64) {
     let key = number.to_string();
-    let found = client.stale().get(&key).await.unwrap_or_else(|error| panic!("{key}: {error}"));
+    let found = client.stale().get(&key).await.map_err(|error| format!("{key}: {error}")).unwrap();
     let found = found.map(|found| found.bytes.to_vec());
     assert!(found.as_ref() == expected.get(&key).and_then(Option::as_ref), "{key}: another value");
 }
 
 /// Returns once all running nodes have applied all acknowledged writes.
 async fn wait_applied(cluster: &Cluster) {
-    for node in cluster.nodes.values() {
-        let status = async || node.client().admin().on(&node.listen).cluster_status().await.unwrap().nodes;
-        let committed = status().await.iter().map(|node| node.committed).max().unwrap();
-        while status().await.iter().any(|other| other.addr == node.listen && other.applied < committed) {}
-    }
+    let own_status = async |node: &Node| {
+        let all = node.client().admin().on(&node.listen).cluster_status().await.unwrap().nodes;
+        all.into_iter().find(|status| status.addr == node.listen).unwrap()
+    };
+    let statuses = async || join_all(cluster.nodes.values().map(own_status)).await;
+    let committed = statuses().await.iter().map(|status| status.committed).max().unwrap();
+    while statuses().await.iter().any(|status| status.applied < committed) {}
 }
 
 /// Reads all keys again and again, from each node in turn. Returns the number of reads.
@@ -81,7 +86,7 @@ async fn flipped_bits_are_repaired_before_clients_notice() {
         join_all(changes.iter().map(change)).await.into_iter().for_each(Result::unwrap);
         expected.extend(changes);
     }
-    let ill = next_node(cluster.leader().await);
+    let ill = rng.random_range(IDS);
     wait_applied(&cluster).await;
     block_in_place(|| cluster.nodes[&ill].kvadmin(["flush"])).expect_code(0);
 
@@ -109,6 +114,10 @@ async fn flipped_bits_are_repaired_before_clients_notice() {
     for number in 0..KEYS / 4 {
         check_key(&client, &expected, number).await;
     }
+    let scanned: Vec<_> = client.stale().scan(Scan::prefix("3")).try_collect().await.unwrap();
+    let scanned = scanned.iter().map(|item| (&*item.key, item.value.as_deref()));
+    let existing = expected.iter().filter(|(key, value)| key.starts_with('3') && value.is_some());
+    assert!(scanned.eq(existing.map(|(key, value)| (key.as_bytes(), value.as_deref()))), "another scan");
     let began = Instant::now();
     let scrubbed = block_in_place(|| cluster.nodes[&ill].kvadmin(["--timeout", "5m", "scrub", "run"]));
     eprintln!("{}", String::from_utf8_lossy(&scrubbed.stdout));
@@ -157,5 +166,198 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
     let asked = cluster.nodes[&ill].process.stderr().matches("another node must say").count();
     assert!(asked > 0, "the node could read all keys");
     block_in_place(|| cluster.nodes[&ill].kvadmin(["--timeout", "5m", "scrub", "run"])).expect_code(0);
+    cluster.terminate_as_equals().await;
+}
+
+/// Returns a value that does not compress.
+fn noise(number: u64, bytes: usize) -> Vec<u8> {
+    let mut value = vec![0; bytes];
+    StdRng::seed_from_u64(number).fill(&mut value[..]);
+    value
+}
+
+/// Flips a bit of this value in the segments of a data directory.
+fn damage_value(dir: &Path, value: &[u8]) {
+    let part = &value[500..532];
+    let find = |segment: PathBuf| {
+        let offset = files::read(&segment).windows(part.len()).position(|bytes| bytes == part)?;
+        Some((segment, offset as u64))
+    };
+    let (segment, offset) = files::segments(dir).into_iter().find_map(find).unwrap();
+    files::flip_bit(&segment, offset);
+}
+
+/// Flips a bit in the first block of each table of a data directory.
+fn damage_tables(dir: &Path) {
+    let tables = files::names(dir).into_iter().filter(|name| name.ends_with(".sst"));
+    tables.for_each(|name| files::flip_bit(&dir.join(name), 5));
+}
+
+fn repairs(node: &Node, of: &str) -> u64 {
+    let (page, name) = (node.http_get("/metrics").1, format!("kvnode_repairs_total{{of=\"{of}\"}} "));
+    page.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+}
+
+/// Returns a cluster whose nodes read everything from their disks, and have small files.
+fn without_caches(dir: &Path) -> Cluster {
+    Cluster::new(dir, &programs().kvnode)
+        .setting("engine.segment_bytes_min", "256KiB")
+        .setting("engine.segment_bytes_max", "256KiB")
+        .setting("engine.tail_cache_bytes", "64KiB")
+        .setting("engine.block_cache_bytes", 0)
+        .setting("engine.value_cache_bytes", 0)
+}
+
+/// Catches: a follower that cannot catch up because the leader's log is damaged; a snapshot that fails for ever on a
+/// damaged value or table of the leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_with_damage_sends_entries_and_snapshots() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = without_caches(dir.path()).start();
+    let client = cluster.client();
+    client.put("first", "value").await.unwrap();
+    wait_applied(&cluster).await;
+    let leader = cluster.leader().await;
+    let away = next_node(leader);
+    block_in_place(|| cluster.kill(away));
+    for number in 0..40 {
+        client.put(number.to_string(), noise(number, 20_000)).await.unwrap();
+    }
+    [3, 4, 20].iter().for_each(|number| damage_value(&cluster.data_dir(leader), &noise(*number, 20_000)));
+    block_in_place(|| cluster.launch(away));
+    wait_applied(&cluster).await;
+    assert_eq!(repairs(&cluster.nodes[&leader], "entry"), 3);
+
+    block_in_place(|| cluster.nodes[&leader].kvadmin(["flush"])).expect_code(0);
+    damage_value(&cluster.data_dir(leader), &noise(33, 20_000));
+    damage_tables(&cluster.data_dir(leader));
+    let rebuild = ["--timeout", "60", "cluster", "rebuild-node", &away.to_string()];
+    block_in_place(|| cluster.nodes[&leader].kvadmin(rebuild)).expect_code(0);
+    assert!(repairs(&cluster.nodes[&leader], "table") > 0 && repairs(&cluster.nodes[&leader], "value") > 0);
+    block_in_place(|| cluster.nodes[&leader].kvadmin(["scrub", "run"])).expect_code(0);
+    cluster.terminate_as_equals().await;
+}
+
+/// Catches: reads that wait for a frozen member, although another one has the value; a comparison that is
+/// repeated for ever, because its error comes late.
+#[tokio::test(flavor = "multi_thread")]
+async fn frozen_member_does_not_delay_copies() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = without_caches(dir.path()).start();
+    let client = cluster.client();
+    for number in 0..20 {
+        client.put(number.to_string(), noise(number, 20_000)).await.unwrap();
+    }
+    let leader = cluster.leader().await;
+    (0..3).for_each(|number| damage_value(&cluster.data_dir(leader), &noise(number, 20_000)));
+    // The member that is asked first.
+    let frozen = IDS.into_iter().find(|id| *id != leader).unwrap();
+    cluster.nodes[&frozen].process.signal(Signal::STOP);
+    let client = cluster.nodes[&leader].client().with_deadline(Duration::from_secs(4));
+    for number in 0..3 {
+        assert!(client.get(number.to_string()).await.unwrap().unwrap().bytes == noise(number, 20_000));
+    }
+    assert_eq!(repairs(&cluster.nodes[&leader], "value"), 3);
+    let others = IDS.filter(|id| *id != frozen).map(|id| cluster.addresses[&id].clone());
+    let compare = ["--timeout", "40", "cluster", "compare"];
+    let compared = block_in_place(|| kvadmin(&others.collect::<Vec<_>>().join(","), compare));
+    compared.fails_with_code(1, &[&format!("not compared: node {frozen}")]);
+}
+
+/// Catches: a single node that waits for copies which cannot come; damage that is still reported after the key was
+/// written again; a start that fails with another code than that for damage.
+#[test]
+fn single_node_reports_lost_keys_at_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, file) = (dir.path().join("data"), dir.path().join("value"));
+    let launch = || {
+        let launch = Launch::new(&data).setting("engine.value_cache_bytes", 0);
+        launch.setting("engine.segment_bytes_min", "256KiB").setting("engine.block_cache_bytes", 0)
+    };
+    let node = launch().start();
+    for (number, key) in (0..).zip(["lost", "intact"]) {
+        files::write(&file, &noise(number, 20_000));
+        node.kvadmin(["put", key, "--file", file.to_str().unwrap()]).expect_code(0);
+    }
+    damage_value(&data, &noise(0, 20_000));
+    node.kvadmin(["--timeout", "3", "get", "lost"])
+        .fails_with_code(6, &["no other node has sent a copy", ".seg"]);
+    assert!(node.kvadmin(["get", "intact"]).stdout == noise(1, 20_000));
+    assert!(node.kvadmin(["--timeout", "9", "scrub", "run"]).expect_code(6).contains("damaged: "));
+    node.kvadmin(["put", "lost", "again"]).expect_code(0);
+    node.kvadmin(["scrub", "run"]).expect_code(0);
+    node.kvadmin(["verify"]).expect_code(0);
+
+    // No other node can say whether this condition held.
+    node.kvadmin(["put", "--if-absent", "lost", "other"]).expect_code(1);
+    node.kvadmin(["put", "last", "value"]).expect_code(0);
+    node.kill();
+    damage_tables(&data);
+    launch().run().fails_with_code(6, &["is damaged", "runbook"]);
+}
+
+/// Catches: a difference that stays unnoticed; a wrong node that is named; a rebuild that copies from the node that
+/// differs, or that stops writes.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_differs_is_named_and_rebuilt_in_place() {
+    // Only builds with debug assertions have planted bugs.
+    if !cfg!(debug_assertions) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(dir.path(), &programs().kvnode);
+    let mut cluster = cluster.env(2, "KV_PLANTED_BUG", "node 2 stores deletes instead of puts").start();
+    let endpoints = cluster.addresses.values().cloned().collect::<Vec<_>>().join(",");
+    let run = |line: &str| block_in_place(|| kvadmin(&endpoints, line.split(' ')));
+    let lead = async |id| while cluster.client().admin().transfer_leader(id).await.is_err() {};
+    run("delete key").expect_code(0);
+    lead(1).await;
+    assert!(run("cluster compare").expect_code(0).contains(": equal"));
+    run("put key value").expect_code(0);
+    lead(2).await;
+    let compared = run("-o json cluster compare").json_with_code(3);
+    assert_eq!(compared["differing"], serde_json::json!([2]), "{compared}");
+    assert!(run("cluster health").expect_code(3).contains("run: kvadmin cluster rebuild-node 2"));
+    run("cluster rebuild-node 3").fails_with_code(1, &["differs from other nodes itself"]);
+    run("cluster rebuild-node 7").fails_with_code(1, &["there is no node 7"]);
+    run("cluster rebuild-node 2").expect_code(0);
+    run("cluster compare").expect_code(0);
+    while run("cluster health").code != Some(0) {}
+
+    let leader = cluster.leader().await;
+    block_in_place(|| cluster.kill(next_node(leader)));
+    let third = next_node(next_node(leader));
+    run(&format!("cluster rebuild-node {third}")).fails_with_code(1, &["no majority"]);
+    run("cluster compare").fails_with_code(1, &[&format!("node {}", next_node(leader))]);
+    cluster.terminate_as_equals().await;
+}
+
+/// Catches: a scrub that takes a deleted file for intact; a file that stays damaged because it ends early; damage that
+/// stays in the log of an idle node, which then does not start.
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_and_deleted_files_of_an_idle_node_are_repaired() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = without_caches(dir.path()).start();
+    let client = cluster.client();
+    for number in 0..50 {
+        client.put(number.to_string(), noise(number, 20_000)).await.unwrap();
+    }
+    wait_applied(&cluster).await;
+    let ill = next_node(cluster.leader().await);
+    let data_dir = cluster.data_dir(ill);
+    block_in_place(|| cluster.nodes[&ill].kvadmin(["flush"])).expect_code(0);
+    let segments = files::segments(&data_dir);
+    files::truncate(&segments[1], 50_000);
+    files::remove(&segments[2]);
+    damage_value(&data_dir, &noise(49, 20_000));
+    let tables = files::names(&data_dir).into_iter().filter(|name| name.ends_with(".sst"));
+    tables.for_each(|name| files::remove(&data_dir.join(name)));
+    let scrubbed =
+        block_in_place(|| cluster.nodes[&ill].kvadmin(["-o", "json", "scrub", "run"])).json_with_code(0);
+    assert_eq!(scrubbed["damaged"], 4, "{scrubbed}");
+    block_in_place(|| {
+        cluster.kill(ill);
+        cluster.launch(ill);
+    });
     cluster.terminate_as_equals().await;
 }

@@ -1,5 +1,6 @@
 //! Reads entries and values: the newest from memory, the others from segment files.
 
+pub(crate) mod lost;
 pub(crate) mod recycler;
 pub(crate) mod segment_file;
 pub(crate) mod segment_files;
@@ -12,8 +13,10 @@ use kv_vfs::without_waiting;
 
 use crate::entry::{Entry, Op, OpValue, Pointer};
 use crate::error::VlogError;
+use crate::format::record::entry_bytes;
 use crate::index::{CachedEntry, EntryLocation, LogIndex};
 use crate::log::Vlog;
+use crate::read::lost::DamagedEntry;
 use crate::read::segment_file::SegmentFile;
 use crate::read::segment_files::{LocatedValue, share_reads};
 use crate::scan::{Record, ScanEnd};
@@ -123,7 +126,12 @@ impl Vlog {
             EntryLocation::InSealed(segment, number) => (segment, self.sealed_offset(segment, number)?),
         };
         let file = self.file(segment)?;
-        let (entry, bytes) = file.read_entry(offset)?;
+        let (entry, bytes) = match file.read_entry(offset) {
+            Err(error) if error.is_lost() => {
+                return self.lost.lock().copy_or_list(index, (segment, offset)).map(Some).ok_or(error);
+            }
+            read => read?,
+        };
         if entry.at.index != index {
             let why = format!("misdirected read: entry {} where {index} should be", entry.at.index);
             return Err(file.corruption(u64::from(offset), why));
@@ -300,5 +308,34 @@ impl Vlog {
         };
         let (file, offset) = (format!("segment {}", pointer.segment), u64::from(pointer.offset));
         Err(VlogError::Corruption { file, offset, why: why.into() })
+    }
+}
+
+impl Vlog {
+    /// Returns the entries that reads could not read since the last call. Also frees the copies of purged entries.
+    #[must_use]
+    pub fn take_lost_entries(&self) -> Vec<DamagedEntry> {
+        let first = self.state().purged.map_or(0, |purged| purged.index + 1);
+        let listed = self.lost.lock().take_listed(first);
+        let damaged = |(location, index)| {
+            let at = self.term_starts(index, index).first().copied().filter(|at| at.index == index)?;
+            Some(DamagedEntry { at, location })
+        };
+        listed.into_iter().filter_map(damaged).collect()
+    }
+
+    /// Adds a copy of a damaged entry, whose values the caller has verified. Reads of the entry return it from now on.
+    /// The file stays as it is, so pointers to the values of the entry still lead to the damage.
+    ///
+    /// # Errors
+    /// [`VlogError::Refused`] if it is another entry, or lacks its values.
+    pub fn add_entry_copy(&self, damaged: &DamagedEntry, entry: Entry) -> Result<(), VlogError> {
+        let is_same = entry.at == damaged.at && entry.record_checksum().is_some();
+        let Some(bytes) = u32::try_from(entry_bytes(&entry)).ok().filter(|_| is_same) else {
+            return Err(VlogError::Refused { why: format!("{:?} is no copy of {:?}", entry.at, damaged.at) });
+        };
+        let (segment, offset) = damaged.location;
+        self.lost.lock().add(CachedEntry { entry, segment, offset, bytes });
+        Ok(())
     }
 }

@@ -258,6 +258,14 @@ impl Admin for Services {
         Ok(vec![log, KeptData { kept_for: "past revisions".into(), count: 100, bytes: None }])
     }
 
+    async fn compare_contents(self, _: Context) -> Result<kv_api::admin::ContentsReport, KvError> {
+        Err(KvError::Failed("there is one node".into()))
+    }
+
+    async fn rebuild_node(self, _: Context, _: u64) -> Result<(), KvError> {
+        Err(KvError::Invalid("there is one node".into()))
+    }
+
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
         let damages = if run { vec![] } else { vec!["00000007.seg, offset 4096: why".into()] };
         Ok(ScrubReport { node_id: 1, days: 14, files: 300, bytes: 5 << 20, damaged: 1, damages })

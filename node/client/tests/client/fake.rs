@@ -363,6 +363,14 @@ impl Admin for Fake {
         self.begin("kept_data", b"").await.map(|()| Vec::new())
     }
 
+    async fn compare_contents(self, _: Context) -> Result<kv_api::admin::ContentsReport, KvError> {
+        self.begin("compare_contents", b"").await.map(|()| Default::default())
+    }
+
+    async fn rebuild_node(self, _: Context, id: u64) -> Result<(), KvError> {
+        self.begin("rebuild_node", id.to_string().as_bytes()).await
+    }
+
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
         self.begin("scrub", run.to_string().as_bytes()).await.map(|()| ScrubReport::default())
     }

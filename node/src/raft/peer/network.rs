@@ -36,6 +36,7 @@ use crate::disk::DiskGuard;
 use crate::raft::admission::Admission;
 use crate::raft::health::QuorumAge;
 use crate::raft::identity::RaftMember;
+use crate::raft::repairs::Healer;
 use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;
 use crate::raft::types::{TypeConfig, encode_stored_membership, log_id, position};
@@ -47,6 +48,7 @@ const ENTRIES_DEADLINE: Duration = Duration::from_secs(10);
 /// Makes connections to the other members.
 #[derive(Clone)]
 pub(crate) struct Peers {
+    pub healer: Healer,
     pub admission: Admission,
     pub addresses: MemberAddresses,
     pub dialer: Arc<dyn Dialer>,
@@ -87,17 +89,17 @@ impl Peers {
 /// and another one for heartbeats. So heartbeats have their own connection, although both use the service
 /// [`ENTRIES`].
 pub(crate) struct PeerNetwork {
-    member: u64,
     control: PeerConnection,
     entries: PeerConnection,
     snapshots: TransferTarget,
-    transfers: SnapshotTransfers,
     leader: Leader,
 }
 
 /// State of this leader that each request to one follower needs.
 #[derive(Clone)]
 struct Leader {
+    member: u64,
+    transfers: SnapshotTransfers,
     floor: PurgeFloor,
     quorum_age: QuorumAge,
     contact: Contact,
@@ -108,13 +110,14 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 
     async fn new_client(&mut self, member: u64, _: &RaftMember) -> PeerNetwork {
         let leader = Leader {
+            member,
+            transfers: self.transfers.clone(),
             floor: self.floor.clone(),
             quorum_age: self.quorum_age.clone(),
             contact: self.contacts.of(member),
         };
         let target = self.target(member);
         PeerNetwork {
-            member,
             control: self.control(member),
             entries: PeerConnection::new(target.clone(), ENTRIES),
             snapshots: TransferTarget {
@@ -123,8 +126,8 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
                 bytes_per_second_max: self.snapshot_bytes_per_second_max,
                 disk: self.disk.clone(),
                 store: self.store.clone(),
+                healer: self.healer.clone(),
             },
-            transfers: self.transfers.clone(),
             leader,
         }
     }
@@ -217,7 +220,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return Err(local_error("there is nothing to send yet").into());
         };
         let (membership_at, blob) = encode_stored_membership(&meta.last_membership).map_err(local_error)?;
-        let _under_way = self.transfers.begin(self.member, at.index());
+        let _under_way = self.leader.transfers.begin(self.leader.member, at.index());
         let head = SnapshotHead {
             vote: to_wire_vote(&vote),
             at: position(&at).into(),
@@ -274,7 +277,7 @@ async fn append(
     leader: &Leader,
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-    let Leader { floor, quorum_age, contact } = leader;
+    let Leader { floor, quorum_age, contact, .. } = leader;
     let has_entries = !rpc.entries.is_empty();
     let request = AppendEntries {
         vote: to_wire_vote(&rpc.vote),
@@ -322,6 +325,9 @@ async fn append_in_stream(
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> (StreamAnswer, bool) {
     let previous = rpc.prev_log_id;
+    if !rpc.entries.is_empty() && leader.transfers.withholds_entries(leader.member) {
+        return (Err(unreachable("the follower is rebuilt: it gets a snapshot")), false);
+    }
     // Requests without entries are still sent: heartbeats must continue while the follower receives a
     // snapshot.
     if !rpc.entries.is_empty() && previous.map_or(0, |id| id.index() + 1) < leader.floor.next_kept() {

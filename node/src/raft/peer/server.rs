@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use super::network::Turns;
 use super::wire::{
-    Answer, AppendEntries, AppendEntriesReply, Declined, Peer, RequestVote, RequestVoteReply, SnapshotBegun,
-    SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage, VersionRange, WireEntry,
-    WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
+    Answer, AppendEntries, AppendEntriesReply, ComparisonStep, Declined, Peer, RequestVote, RequestVoteReply,
+    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage, VersionRange,
+    WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
 };
 use crate::raft::admission::Admission;
 use crate::raft::identity::{Envelope, MessageRefusal};
@@ -28,7 +28,7 @@ use crate::raft::node::RaftNode;
 use crate::raft::restored::has_other_committed;
 use crate::raft::storage::SnapshotData;
 use crate::raft::types::{
-    Command, RaftEntry, RaftVote, TypeConfig, decode_stored_membership, log_id, position,
+    Command, RaftEntry, RaftVote, TypeConfig, decode_stored_membership, from_vlog_entry, log_id, position,
 };
 
 /// Approximate length of a page of versions, in bytes.
@@ -343,7 +343,9 @@ impl Peer for PeerService {
     ) -> Answer<Option<WireRecord>> {
         let store = self.node.store().clone();
         let reading = async {
-            let read = crate::tasks::run_blocking(move || store.newest_version(&key, revision)).await;
+            // The upper 48 bits of a revision are the index of its entry.
+            self.node.wait_applied(revision >> 16).await.map_err(|error| error.to_string())?;
+            let read = crate::tasks::run_blocking(move || store.export().version(&key, revision)).await;
             let found = read.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
             Ok(found.map(WireRecord::from))
         };
@@ -372,6 +374,23 @@ impl Peer for PeerService {
             Ok(node.outcomes().of(index).map(|evaluation| evaluation.encode().into()))
         };
         self.answer(envelope, reading).await
+    }
+
+    async fn entry(self, _: Context, envelope: Envelope, at: WirePosition) -> Answer<Option<WireEntry>> {
+        let (log, at) = (self.node.store().log().clone(), Position::from(at));
+        let reading = async {
+            let (range, bytes_max, with_values) = (at.index..at.index.saturating_add(1), 0, true);
+            let read = crate::tasks::run_blocking(move || log.entries(range, bytes_max, with_values)).await;
+            let entries = read.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
+            let Some(entry) = entries.into_iter().find(|entry| entry.at == at) else { return Ok(None) };
+            let entry = from_vlog_entry(entry).map_err(|error| error.to_string())?;
+            WireEntry::from_raft(entry).map(Some).map_err(|error| error.to_string())
+        };
+        self.answer(envelope, reading).await
+    }
+
+    async fn compare(self, _: Context, envelope: Envelope, step: ComparisonStep) -> Answer<u64> {
+        self.answer(envelope, self.node.comparison_step(step)).await
     }
 
     async fn status(self, _: Context, envelope: Envelope) -> Answer<StatusReport> {
@@ -434,7 +453,11 @@ impl RaftNode {
         let meta = SnapshotMeta { last_log_id: Some(log_id(at)), last_membership };
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(Box::new(received), head.time) };
         let answer = self.raft().install_full_snapshot(vote, snapshot).await;
-        answer.map(|answer| answer.vote).map_err(|error| error.to_string())
+        let answer = answer.map_err(|error| error.to_string())?;
+        if answer.vote == vote {
+            self.forget_comparison();
+        }
+        Ok(answer.vote)
     }
 
     /// Returns an error while this node must not vote after a restart: it may have confirmed the lease of a leader

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::disk::{DiskGuard, Keeps};
+use crate::raft::repairs::Healer;
 
 use super::connection::{CallError, Contact, PeerConnection, SnapshotProgress};
 use super::wire::{SnapshotBegun, SnapshotHead, SnapshotPage, WireRecord, WireVote};
@@ -30,18 +31,41 @@ const RESUME_INTERVAL: Duration = Duration::from_secs(1);
 /// Snapshot transfers in progress: member, and last entry that its snapshot includes. The log after this
 /// entry is kept, so that a slow follower can continue there. Clones share the transfers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SnapshotTransfers(Arc<Mutex<BTreeMap<u64, u64>>>);
+pub(crate) struct SnapshotTransfers {
+    under_way: Arc<Mutex<BTreeMap<u64, u64>>>,
+    /// Member that gets no entries, so that it will need a snapshot.
+    withheld: Arc<Mutex<Option<u64>>>,
+}
 
 impl SnapshotTransfers {
     /// Returns the first entry that any of these followers needs after its snapshot.
     pub(crate) fn first_needed(&self) -> Option<u64> {
-        self.0.lock().values().min().map(|last| last + 1)
+        self.under_way.lock().values().min().map(|last| last + 1)
     }
 
     /// Records a transfer until the returned guard is dropped.
     pub(super) fn begin(&self, member: u64, last: u64) -> UnderWay {
-        self.0.lock().insert(member, last);
+        self.under_way.lock().insert(member, last);
         UnderWay { transfers: self.clone(), member }
+    }
+
+    /// Sends no entries to this member until the returned guard is dropped. For one member at a time.
+    pub(crate) fn withhold_entries(&self, member: u64) -> WithheldEntries {
+        *self.withheld.lock() = Some(member);
+        WithheldEntries(self.clone())
+    }
+
+    pub(super) fn withholds_entries(&self, member: u64) -> bool {
+        *self.withheld.lock() == Some(member)
+    }
+}
+
+/// Guard of [`SnapshotTransfers::withhold_entries`].
+pub(crate) struct WithheldEntries(SnapshotTransfers);
+
+impl Drop for WithheldEntries {
+    fn drop(&mut self) {
+        *self.0.withheld.lock() = None;
     }
 }
 
@@ -53,7 +77,7 @@ pub(super) struct UnderWay {
 
 impl Drop for UnderWay {
     fn drop(&mut self) {
-        self.transfers.0.lock().remove(&self.member);
+        self.transfers.under_way.lock().remove(&self.member);
     }
 }
 
@@ -67,6 +91,7 @@ pub(super) struct TransferTarget {
     /// Disk of this node. If it runs low, the transfer ends, because it keeps what is overwritten meanwhile.
     pub disk: DiskGuard,
     pub store: Arc<Store>,
+    pub healer: Healer,
 }
 
 /// Sends the snapshot, and returns the follower's vote. If that vote is already higher than the one in
@@ -96,7 +121,7 @@ pub(super) async fn send_snapshot(
     let mut next_page_at = started;
     let written_before = target.store.write_stats().user_bytes;
     // A failed read on this node also counts as `Declined`, so that `cluster health` shows the reason.
-    let mut records = read_page(export.clone(), None).await.map_err(CallError::Declined)?;
+    let mut records = read_page(target, &export, None).await.map_err(CallError::Declined)?;
     while let Some(last) = records.last() {
         let after = Some(last.key.clone());
         let page_bytes = records.iter().map(|record| record.bytes() as u64).sum::<u64>();
@@ -106,7 +131,7 @@ pub(super) async fn send_snapshot(
         let sent_records = std::mem::take(&mut records).into_iter().map(Into::into).collect();
         let request = SnapshotPage { transfer, number: sent_pages, records: sent_records };
         // Read the next page while this one is being sent.
-        let (sent, next) = tokio::join!(deliver(connection, request), read_page(export.clone(), after));
+        let (sent, next) = tokio::join!(deliver(connection, request), read_page(target, &export, after));
         sent?;
         target.contact.set_snapshot_progress(Some(SnapshotProgress {
             began: started,
@@ -216,13 +241,11 @@ async fn resume(
 
 /// Reads the records that follow the key `after`, up to the size of a page. `None`: the first records.
 async fn read_page(
-    export: Arc<StateExport>,
+    target: &TransferTarget,
+    export: &Arc<StateExport>,
     after: Option<bytes::Bytes>,
 ) -> Result<Vec<ExportRecord>, String> {
-    let reading = crate::tasks::run_blocking(move || export.page(after.as_ref(), PAGE_BYTES));
-    // The first error is a panic during the read, the second one an error of the store.
-    let read: Result<_, StoreError> = reading.await.map_err(|panic| panic.to_string())?;
-    read.map_err(|error| error.to_string())
+    target.healer.read_export(export, move |export| export.page(after.as_ref(), PAGE_BYTES)).await
 }
 
 /// Time without a new page after which a transfer is cancelled, because its leader must be down or replaced.

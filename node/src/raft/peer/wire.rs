@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::encoding;
-use kv_lsm::{ExportRecord, ExportValue, ListedVersion, VersionList};
+use kv_lsm::{ExportRecord, ExportValue};
 use kv_vlog::{Codec, Expect, Expiry, LogTime, Op, OpValue, Position, RangeCheck, StoredValue};
 use openraft::EntryPayload;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -14,6 +14,9 @@ use crate::raft::types::{
 
 #[cfg(test)]
 mod golden;
+mod repair;
+
+pub use repair::{ComparisonStep, VersionPage, VersionRange};
 
 /// New entries for a follower. A heartbeat contains none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,7 +153,7 @@ pub trait Peer {
     /// Receives the running checksum of the log up to the end of the snapshot. Nodes of commit 9768bfed do not support
     /// this call.
     async fn snapshot_checksum(envelope: Envelope, transfer: u64, checksum: u64) -> Answer<()>;
-    /// Returns this version of a key, if it is the newest one here. The sender cannot read its own copy. Nodes of commit
+    /// Returns this version of a key, if this node still has it. The sender cannot read its own copy. Nodes of commit
     /// 9768bfed do not support this call.
     async fn value(envelope: Envelope, key: Bytes, revision: u64) -> Answer<Option<WireRecord>>;
     /// Returns the newest version of each key in a range. The sender has lost some of them. Nodes of commit 9768bfed do
@@ -161,66 +164,11 @@ pub trait Peer {
     async fn outcome(envelope: Envelope, index: u64) -> Answer<Option<Bytes>>;
     /// Receives the client sessions as of the end of the snapshot. Nodes of commit 9768bfed do not support this call.
     async fn snapshot_sessions(envelope: Envelope, transfer: u64, sessions: Bytes) -> Answer<()>;
-}
-
-/// Range of keys of which a node has lost versions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionRange {
-    /// First key.
-    pub first: Bytes,
-    /// Last key.
-    pub last: Bytes,
-    /// Index of the last log entry that the sender has applied. The receiver must have applied it, too.
-    pub applied: u64,
-}
-
-/// Newest versions of the keys in a range, in order.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionPage {
-    at: u64,
-    is_complete: bool,
-    #[serde(deserialize_with = "versions")]
-    versions: Vec<WireVersion>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct WireVersion {
-    key: Bytes,
-    seq: u64,
-    value_bytes: u64,
-    expires: u32,
-    value: Option<Bytes>,
-}
-
-/// Deserialises the versions of a page, at most [`PARTS_MAX`].
-fn versions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<WireVersion>, D::Error> {
-    encoding::bounded(deserializer, PARTS_MAX, |_version| 1)
-}
-
-impl From<VersionList> for VersionPage {
-    fn from(VersionList { at, versions, is_complete }: VersionList) -> Self {
-        let pack = |ListedVersion { key, seq, value_bytes, expires, value }| WireVersion {
-            key,
-            seq,
-            value_bytes,
-            expires: Expiry::stored(expires),
-            value,
-        };
-        Self { at, is_complete, versions: versions.into_iter().map(pack).collect() }
-    }
-}
-
-impl From<VersionPage> for VersionList {
-    fn from(VersionPage { at, is_complete, versions }: VersionPage) -> Self {
-        let unpack = |WireVersion { key, seq, value_bytes, expires, value }| ListedVersion {
-            key,
-            seq,
-            value_bytes,
-            expires: Expiry::from_stored(expires),
-            value,
-        };
-        Self { at, versions: versions.into_iter().map(unpack).collect(), is_complete }
-    }
+    /// Returns this entry, if the log of this node has it. The sender cannot read its own copy. Nodes of commit 9768bfed
+    /// do not support this call.
+    async fn entry(envelope: Envelope, at: WirePosition) -> Answer<Option<WireEntry>>;
+    /// Does a step of a comparison of contents. Nodes of commit 9768bfed do not support this call.
+    async fn compare(envelope: Envelope, step: ComparisonStep) -> Answer<u64>;
 }
 
 /// Reason why a message of a peer is invalid.

@@ -53,7 +53,7 @@ pub struct Tally {
 }
 
 /// Returns the faults that an operation of this kind can have.
-fn faults(op: OpKind) -> Vec<(Fault, Times)> {
+pub(crate) fn faults(op: OpKind) -> Vec<(Fault, Times)> {
     let mut faults = vec![(Fault::Eio, Times::Once), (Fault::Eio, Times::Forever)];
     if op.mutates() {
         faults.extend([(Fault::Enospc, Times::Once), (Fault::Enospc, Times::Forever)]);

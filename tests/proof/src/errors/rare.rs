@@ -112,9 +112,10 @@ pub(super) fn verification(tally: &mut Tally) {
     });
 }
 
-/// Verifies all segments and reads the statistics. Returns the errors.
+/// Verifies all segments and tables, and reads the statistics. Returns the errors.
 fn verify(store: &Arc<Store>) -> Vec<StoreError> {
     let segments = store.state().segments;
     let damaged = segments.values().filter_map(|segment| store.verify_segment(segment).err());
-    damaged.chain(store.stats().err()).collect()
+    let tables = store.verify_tables().into_iter().filter_map(|(_, verified)| verified.err());
+    damaged.chain(tables).chain(store.stats().err()).collect()
 }

@@ -17,6 +17,7 @@ use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::world::{TestProcess, dir, shared};
 pub use check::contents;
+pub(crate) use check::explain;
 use model::Model;
 pub use model::{Contents, entry};
 pub use run::records_of;

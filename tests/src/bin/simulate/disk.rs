@@ -8,6 +8,8 @@ use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::mem::Survival;
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 
+use crate::rng::Rng;
+
 /// Number of a change that no run reaches.
 const NEVER: u64 = 1 << 60;
 /// More bytes than a run writes.
@@ -78,6 +80,18 @@ impl Disk {
     /// Leaves only `free` bytes free, as if another program filled the disk.
     pub fn fill(&self, free: u64) {
         self.disk.set_space(free);
+    }
+
+    /// Flips a bit in about half of the files whose paths contain one of these texts. Returns the number of files.
+    pub fn flip_bits(&self, rng: &Rng, kinds: &[&str]) -> usize {
+        let flip = |path: &PathBuf| {
+            // The unused rest of a segment has zeroes.
+            let used = self.disk.read_file(path).ok()?.iter().rposition(|byte| *byte != 0)? as u64;
+            self.disk.corrupt(path, rng.range(0..used + 1), 1 << rng.range(0..8)).ok()
+        };
+        let is_chosen =
+            |path: &&PathBuf| kinds.iter().any(|kind| path.to_string_lossy().contains(kind)) && rng.one_in(2);
+        self.disk.files().iter().filter(is_chosen).filter_map(flip).count()
     }
 
     /// Cancels faults that have not happened yet, and frees disk space.

@@ -11,12 +11,14 @@
 //! - `--first-member-misses-bootstrap`, `--late-member-misses-bootstrap` and `--bootstrap-twice`: see [`bootstrap`];
 //! - `--lose-first-bootstrap` and `--lose-new-member`: see [`bootstrap`];
 //! - `--count` and `--lose-answers`: see [`once`];
+//! - `--flip-bits`: see [`bit_rot`];
 //! - `--two-sites`: see [`sites`].
 //!
 //! Modules in reading order: [`machine`] (real time), [`clocks`] (what the machines take for it), [`net`], [`disk`],
 //! [`exec`] (engine workers), [`settings`], [`check`] and [`checksums`] (invariants), [`cluster`], [`workload`]
 //! (clients), [`history`] (check of the answers), [`faults`], [`operator`] (repairs after faults).
 
+mod bit_rot;
 mod bootstrap;
 mod check;
 mod checksums;
@@ -68,7 +70,7 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers] [--show]"
+             --lose-answers | --flip-bits] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -114,6 +116,8 @@ fn main() -> ExitCode {
         runtime.block_on(once::count(seed));
     } else if given("--lose-answers") {
         runtime.block_on(once::lose_answers(seed));
+    } else if given("--flip-bits") {
+        println!("damaged={}", runtime.block_on(bit_rot::flip_bits(seed)));
     } else if given("--two-sites") {
         runtime.block_on(sites::write_through_a_tunnel(seed));
     } else {

@@ -149,6 +149,7 @@ impl User {
         let read = self.client.get(key.to_owned()).await;
         let revision = read.as_ref().map(|found| found.as_ref().map(|found| found.revision));
         note!("user {} {begun:?} reads: {revision:?}", self.host);
+        assert!(!matches!(read, Err(Error::Corrupt(_))), "a client has met damage: {revision:?}");
         let found = read?;
         let found = found.as_ref().map(|found| (found.revision, &*found.bytes));
         self.history.lock().end_read(&begun, found, machine::now());

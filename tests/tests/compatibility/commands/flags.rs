@@ -87,6 +87,8 @@ const KVADMIN: &[&str] = &[
     "backup prune URL --keep 1",
     "restore URL --data-dir D --at BACKUP --node-id 1",
     "find KEY --data-dir D",
+    "cluster compare",
+    "cluster rebuild-node 2",
     "scrub status",
     "scrub run",
     "support-bundle --out F",

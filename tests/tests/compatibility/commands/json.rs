@@ -77,6 +77,7 @@ const SCRIPT: &[&str] = &[
     "backup verify {dir}/backups",
     "backup prune {dir}/backups --keep 1",
     "restore {dir}/backups --data-dir {dir}/restored",
+    "cluster compare",
     "scrub run",
     "scrub status",
     "support-bundle --out {dir}/support.json",

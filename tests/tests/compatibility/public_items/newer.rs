@@ -16,7 +16,7 @@ use std::fmt::{Debug, Display};
 use std::hash::Hash;
 
 use kv_api::KvError;
-use kv_api::admin::{Admin, KeptData, Problem, ScrubReport};
+use kv_api::admin::{Admin, ContentsReport, KeptData, Problem, ScrubReport};
 use kv_api::members::{BootstrapId, BootstrapPhase};
 use kv_api::transport::{ConnectionEnd, Welcome};
 use kv_lsm::compaction::{
@@ -161,4 +161,12 @@ impl kv_client::IntoBytes<kv_client::Owned> for UserId {
     fn into_bytes(self) -> bytes::Bytes {
         self.0.to_string().into()
     }
+}
+
+async fn client_compare_contents(this: &kv_client::Admin) -> Result<ContentsReport, kv_client::Error> {
+    this.compare_contents().await
+}
+
+async fn client_rebuild_node(this: &kv_client::Admin, id: u64) -> Result<(), kv_client::Error> {
+    this.rebuild_node(id).await
 }

@@ -36,6 +36,8 @@ fn requests() -> Vec<Sample> {
         request_of("notices", &AdminRequest::Notices {}),
         request_of("kept data", &AdminRequest::KeptData {}),
         request_of("scrub", &AdminRequest::Scrub { run: true }),
+        request_of("compare contents", &AdminRequest::CompareContents {}),
+        request_of("rebuild a node", &AdminRequest::RebuildNode { id: 300 }),
     ]
     .into_iter()
     .chain(member_changes())
@@ -106,6 +108,14 @@ fn replies() -> Vec<Sample> {
         damaged: 2,
         damages: vec!["why".into()],
     };
+    let compared = ContentsReport {
+        nodes: vec![1, 2, 3],
+        keys: 70_000,
+        ranges: 300,
+        differing: vec![2],
+        has_majority: true,
+        differences: vec![DifferingRange { from: "a".into(), to: Some("k".into()), nodes: vec![2] }],
+    };
     let kept = KeptData { kept_for: "log".into(), count: 300, bytes: Some(70_000) };
     // From 4,096 bytes on, the content is an attachment after the message.
     let part = BackupPart { bytes: vec![b'v'; 4096].into(), checksum: 70_000 };
@@ -141,6 +151,8 @@ fn replies() -> Vec<Sample> {
         reply_of("notices", &AdminResponse::Notices(Ok(vec![notice]))),
         reply_of("kept data", &AdminResponse::KeptData(Ok(vec![kept]))),
         reply_of("scrub", &AdminResponse::Scrub(Ok(scrubbed))),
+        reply_of("compare contents", &AdminResponse::CompareContents(Ok(compared))),
+        reply_of("rebuild a node", &AdminResponse::RebuildNode(Ok(()))),
     ]
 }
 

@@ -22,7 +22,7 @@ use super::{
     WirePayload, WirePosition, WireVote, pack_op,
 };
 use crate::raft::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
-use crate::raft::peer::wire::VersionRange;
+use crate::raft::peer::wire::{ComparisonStep, VersionRange};
 use crate::raft::peer::{CONTROL, ENTRIES, SNAPSHOTS};
 
 const BOOTSTRAP: BootstrapId = BootstrapId { cluster_id: [7; 16], number: 70_000 };
@@ -258,6 +258,8 @@ fn states() -> Vec<Sample> {
     };
     let listed = vec![version("b", Some("short".into())), version("c", None)];
     let versions = VersionList { at: 300, versions: listed, is_complete: true };
+    let compare_step =
+        |name: &str, step| request_of(&format!("compare, {name}"), &PeerRequest::Compare { envelope, step });
     vec![
         request_of("read index", &PeerRequest::ReadIndex { envelope }),
         request_of("status", &PeerRequest::Status { envelope }),
@@ -266,6 +268,12 @@ fn states() -> Vec<Sample> {
         request_of("value", &PeerRequest::Value { envelope, key: "k".into(), revision: 300 }),
         request_of("versions", &PeerRequest::Versions { envelope, range }),
         request_of("outcome", &PeerRequest::Outcome { envelope, index: 300 }),
+        request_of("entry", &PeerRequest::Entry { envelope, at: at(3, 300) }),
+        compare_step("pin", ComparisonStep::Pin { index: 300 }),
+        compare_step("hash", ComparisonStep::Hash { index: 300, from: "a".into(), to: Some("k".into()) }),
+        compare_step("end", ComparisonStep::End { differs: true, has_majority: false }),
+        reply_of("entry", &PeerResponse::Entry(answer(None))),
+        reply_of("compare", &PeerResponse::Compare(answer(70_000))),
         reply_of("read index", &PeerResponse::ReadIndex(answer(Ok(Some(at(3, 300)))))),
         reply_of("read index, empty log", &PeerResponse::ReadIndex(answer(Ok(None)))),
         reply_of("read index, not the leader", &PeerResponse::ReadIndex(answer(Err(not_leader)))),

@@ -1,0 +1,341 @@
+//! Compares the contents of all members on request, and rebuilds a member that differs.
+//!
+//! ```text
+//! compare   the leader pauses writes -> each member pins its state at the same entry -> writes continue
+//!           the leader hashes a range of keys -> the others hash the same range -> next range
+//!           a member that differs from the majority reports that as its problem
+//! rebuild   the leader withholds entries from the member -> commits one more -> purges its log up to it
+//!           -> the member receives a snapshot, which replaces its contents
+//! ```
+//! A member that is rebuilt looks like a slow one to Raft. It keeps its vote, and never loses an acknowledged entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use kv_api::KvError;
+use kv_api::admin::{ContentsReport, DifferingRange, Problem};
+use kv_lsm::{RangeHash, ScanRange, StateExport};
+use openraft::{RaftMetrics, ServerState};
+use tokio::time::{Instant, timeout};
+
+use super::members::command;
+use super::node::RaftNode;
+use super::peer::wire::ComparisonStep;
+use super::peer::{CallError, PeerConnection};
+use super::restored::DIFFERS;
+use super::types::TypeConfig;
+use crate::tasks::run_blocking;
+
+/// Part of the node that reports the result of the last comparison.
+const PART: &str = "contents";
+/// Approximate size of the keys and values of a range, in bytes.
+const RANGE_BYTES: u64 = 8 << 20;
+/// Maximum time for which writes wait while the members pin their states.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Time after which the members pin a newer state. A pinned state keeps the files of overwritten values.
+const PIN_INTERVAL: Duration = Duration::from_secs(30);
+/// Time after which a member releases its pinned state without a request.
+const PIN_MAX: Duration = Duration::from_secs(120);
+/// Maximum time in which a member must hash a range.
+const HASH_DEADLINE: Duration = Duration::from_secs(60);
+/// Maximum time in which a member must answer any other step.
+const STEP_DEADLINE: Duration = Duration::from_secs(10);
+/// Number of attempts for each range.
+const ATTEMPTS: usize = 3;
+/// Maximum number of differing ranges that a report lists.
+const LISTED_MAX: usize = 100;
+
+/// Returns the members whose hashes differ from that of the majority; all of them if there is no majority.
+fn differing(hashes: &BTreeMap<u64, u64>) -> Vec<u64> {
+    let has_majority = |hash: &u64| 2 * hashes.values().filter(|other| *other == hash).count() > hashes.len();
+    hashes.iter().filter(|(_, hash)| !has_majority(hash)).map(|(id, _)| *id).collect()
+}
+
+/// A comparison, as its leader runs it.
+struct Comparing<'a> {
+    node: &'a RaftNode,
+    others: Vec<(u64, PeerConnection)>,
+    /// Last entry of the pinned states, and the time at which they were pinned.
+    pinned: Option<(u64, Instant)>,
+}
+
+impl Comparing<'_> {
+    /// Makes all other members do a step. Returns their answers.
+    async fn step(
+        &self,
+        deadline: Duration,
+        step: impl Fn(u64) -> ComparisonStep,
+    ) -> Result<BTreeMap<u64, u64>, String> {
+        let ask = |(id, member): &(u64, PeerConnection)| {
+            let (id, member, step) = (*id, member.clone(), step(*id));
+            async move {
+                let asking = member.call(deadline, |peer, context, from| async move {
+                    peer.compare(context, from, step).await
+                });
+                match asking.await {
+                    Ok(answer) => Ok((id, answer)),
+                    Err(CallError::UnknownCall(_)) => {
+                        Err(format!("node {id} runs an older version of kvnode"))
+                    }
+                    Err(error) => Err(format!("node {id}: {error}")),
+                }
+            }
+        };
+        join_all(self.others.iter().map(ask)).await.into_iter().collect()
+    }
+
+    /// Makes all members pin the same state. Returns its last entry.
+    async fn pin(&self) -> Result<u64, String> {
+        let applied = || self.node.store().applied().map_or(0, |at| at.index);
+        // Members that are behind catch up before writes wait for them.
+        let index = applied();
+        self.step(STEP_DEADLINE, |_| ComparisonStep::Pin { index }).await?;
+        let pinning = async {
+            let _no_writes = self.node.writing.write().await;
+            let index = applied();
+            let own = self.node.comparison_step(ComparisonStep::Pin { index }).await?;
+            let others = self.step(STEP_DEADLINE, |_| ComparisonStep::Pin { index }).await?;
+            let are_equal = others.values().chain([&own]).all(|pinned| *pinned == index);
+            are_equal.then_some(index).ok_or_else(|| "the nodes have applied further entries".to_owned())
+        };
+        timeout(PAUSE_MAX, pinning).await.map_err(|_| "a node applies entries too slowly".to_owned())?
+    }
+
+    /// Compares the range that begins with `from`. Returns its hash on this node, and the members that differ.
+    async fn compare_range(&mut self, from: &Bytes) -> Result<(RangeHash, Vec<u64>), String> {
+        // After a failure, the next attempt pins a new state: a damaged table may have been replaced.
+        let (index, since) = match self.pinned.take().filter(|(_, since)| since.elapsed() < PIN_INTERVAL) {
+            Some(pinned) => pinned,
+            None => (self.pin().await?, Instant::now()),
+        };
+        let own = self.node.hash_range(index, ScanRange { from: from.clone(), to: None }, RANGE_BYTES).await;
+        let own = own.map_err(|why| format!("node {}: {why}", self.node.id()))?;
+        let step = |_| ComparisonStep::Hash { index, from: from.clone(), to: own.to.clone() };
+        let mut hashes = self.step(HASH_DEADLINE, step).await?;
+        hashes.insert(self.node.id(), own.hash);
+        self.pinned = Some((index, since));
+        Ok((own, differing(&hashes)))
+    }
+
+    async fn run(&mut self) -> Result<ContentsReport, String> {
+        let nodes = self.node.addresses().into_iter().map(|(id, _)| id).collect();
+        let mut report = ContentsReport { nodes, has_majority: true, ..ContentsReport::default() };
+        let (mut next, mut all_differing) = (Some(Bytes::new()), BTreeSet::new());
+        while let Some(from) = next {
+            let mut compared = self.compare_range(&from).await;
+            for _ in 1..ATTEMPTS {
+                if compared.is_err() {
+                    compared = self.compare_range(&from).await;
+                }
+            }
+            let (RangeHash { to, keys, .. }, nodes) = compared?;
+            report.keys += keys;
+            report.ranges += 1;
+            all_differing.extend(nodes.iter().copied());
+            if !nodes.is_empty() && report.differences.len() < LISTED_MAX {
+                report.differences.push(DifferingRange { from, to: to.clone(), nodes });
+            }
+            next = to;
+        }
+        report.has_majority = 2 * all_differing.len() < report.nodes.len();
+        report.differing = all_differing.into_iter().collect();
+        let end = |id| ComparisonStep::End {
+            differs: report.differing.contains(&id),
+            has_majority: report.has_majority,
+        };
+        self.node.comparison_step(end(self.node.id())).await?;
+        self.step(STEP_DEADLINE, end).await?;
+        Ok(report)
+    }
+}
+
+impl RaftNode {
+    /// Compares all keys, revisions, expiries and values of all members. Each member reads all of its data.
+    ///
+    /// # Errors
+    /// This node does not lead; another comparison or a rebuild runs; a member does not answer, or cannot read its data.
+    pub async fn compare_contents(&self) -> Result<ContentsReport, KvError> {
+        self.read_index().await?;
+        let _alone = self.contents.job.try_lock().map_err(|_| busy())?;
+        let others = self.others().map(|id| (id, self.separate_connection(id))).collect();
+        let compared = Comparing { node: self, others, pinned: None }.run().await;
+        compared.map_err(|why| {
+            KvError::Failed(format!("the contents were not compared: {why}; see `kvadmin cluster health`"))
+        })
+    }
+
+    /// Does one step of a comparison. Returns the last entry of the pinned state, or the hash.
+    pub(super) async fn comparison_step(&self, step: ComparisonStep) -> Result<u64, String> {
+        match step {
+            ComparisonStep::Pin { index } => {
+                self.wait_applied(index).await.map_err(|error| error.to_string())?;
+                let (store, contents) = (self.store().clone(), self.contents.clone());
+                let now = Instant::now();
+                let pin = move || {
+                    let state = store.export();
+                    let index = state.at().map_or(0, |at| at.index);
+                    let _older = contents.pinned.lock().replace((Arc::new(state), now));
+                    index
+                };
+                run_blocking(pin).await.map_err(|panic| panic.to_string())
+            }
+            ComparisonStep::Hash { index, from, to } => {
+                Ok(self.hash_range(index, ScanRange { from, to }, u64::MAX).await?.hash)
+            }
+            ComparisonStep::End { differs, has_majority } => {
+                self.release_state(Duration::ZERO).await;
+                self.set_problems(
+                    PART,
+                    differs.then(|| self.other_contents(has_majority)).into_iter().collect(),
+                );
+                Ok(0)
+            }
+        }
+    }
+
+    async fn hash_range(&self, index: u64, range: ScanRange, bytes_max: u64) -> Result<RangeHash, String> {
+        let is_wanted = |state: &Arc<StateExport>| state.at().map_or(0, |at| at.index) == index;
+        let state = self.contents.pinned.lock().as_ref().map(|(state, _)| state.clone());
+        let state = state.filter(is_wanted).ok_or("it has released the state to compare")?;
+        self.healer.read_export(&state, move |state| state.hash_range(range.clone(), bytes_max)).await
+    }
+
+    /// Releases the pinned state of a comparison whose leader has not ended it.
+    pub(super) async fn end_idle_comparison(&self) {
+        self.release_state(PIN_MAX).await;
+    }
+
+    async fn release_state(&self, age_min: Duration) {
+        let released = self.contents.pinned.lock().take_if(|(_, since)| since.elapsed() >= age_min);
+        if released.is_some() {
+            // This may delete files.
+            _ = run_blocking(move || drop(released)).await;
+        }
+    }
+
+    fn other_contents(&self, has_majority: bool) -> Problem {
+        let id = self.id();
+        let message = match has_majority {
+            true => format!("node {id} has other contents than the majority of the nodes"),
+            false => format!(
+                "node {id} has other contents than other nodes, and no majority agrees: see docs/runbook.md"
+            ),
+        };
+        let command = has_majority.then(|| self.rebuild_command(id));
+        Problem { node: Some(id), kind: DIFFERS.into(), message, command }
+    }
+
+    /// Forgets the result of the last comparison, because a snapshot has replaced the contents.
+    pub(super) fn forget_comparison(&self) {
+        self.set_problems(PART, Vec::new());
+    }
+
+    /// Returns the command that rebuilds a member.
+    pub(crate) fn rebuild_command(&self, id: u64) -> String {
+        command(
+            &format!("cluster rebuild-node {id}"),
+            self.addresses().into_iter().map(|(_, address)| address),
+        )
+    }
+
+    /// Replaces the contents of a running member by those of this leader. Returns when the member has installed them.
+    /// If this node is the member, it hands over its leadership, and names the new leader.
+    ///
+    /// # Errors
+    /// This node does not lead, or differs itself; the member does not answer; the others are no majority.
+    pub async fn rebuild_member(&self, id: u64) -> Result<(), KvError> {
+        self.read_index().await?;
+        let term = self.leading_term().ok_or_else(|| self.not_leading())?;
+        let job = self.contents.job.try_lock().map_err(|_| busy())?;
+        let sources = self.check_rebuild(id).await?;
+        if id == self.id() {
+            let mut refusal = self.not_leading();
+            for successor in sources {
+                match self.transfer_leader(successor).await {
+                    Ok(()) => return Err(self.not_leading()),
+                    Err(error) => refusal = error,
+                }
+            }
+            return Err(refusal);
+        }
+        if !sources.contains(&self.id()) {
+            return Err(KvError::Invalid(format!(
+                "node {}, the leader, differs from other nodes itself: rebuild it first",
+                self.id()
+            )));
+        }
+        let withheld = self.peers.transfers.withhold_entries(id);
+        self.write(Vec::new()).await?;
+        let store = self.store().clone();
+        let last = store.applied().map_or(0, |at| at.index);
+        let failed =
+            |why: &dyn std::fmt::Display| KvError::Failed(format!("node {id} was not rebuilt: {why}"));
+        let flushed = run_blocking(move || store.flush()).await.map_err(|panic| failed(&panic))?;
+        flushed.map_err(|error| failed(&error))?;
+        self.purge_early(last, Some(id)).await;
+        drop((withheld, job));
+        tracing::info!("node {id} is rebuilt from a snapshot");
+        // `None`: this node no longer leads, or the member was removed.
+        let has_installed = |now: &RaftMetrics<TypeConfig>| {
+            let leads = now.state == ServerState::Leader && now.current_term == term;
+            let has = now.replication.as_ref().filter(|_| leads)?.get(&id)?;
+            Some(has.as_ref().is_some_and(|has| has.index() >= last))
+        };
+        let wait = self.raft().wait(None);
+        let ended = wait.metrics(|now| has_installed(now) != Some(false), "a member is rebuilt").await;
+        match has_installed(&ended.map_err(|error| failed(&error))?) {
+            Some(_) => Ok(()),
+            None => Err(failed(&"the leader or the members have changed; run the command again")),
+        }
+    }
+
+    /// Checks that the member can be rebuilt now. Returns the other voters that answer, and are not known to differ.
+    async fn check_rebuild(&self, id: u64) -> Result<Vec<u64>, KvError> {
+        let answers = self.ask_all().await;
+        match answers.iter().find(|answer| answer.id == id).map(|answer| &answer.report) {
+            None => return Err(KvError::Invalid(format!("there is no node {id} in this cluster"))),
+            Some(Err(why)) => {
+                return Err(KvError::Invalid(format!(
+                    "node {id} does not answer ({why}): start it, or see `kvadmin cluster replace-node`"
+                )));
+            }
+            Some(Ok(_)) => {}
+        }
+        let reports = || answers.iter().filter_map(|answer| Some((answer.id, answer.report.as_ref().ok()?)));
+        let problems = || reports().flat_map(|(_, report)| &report.problems);
+        let differs = |id: &u64| problems().any(|found| found.node == Some(*id) && found.kind == DIFFERS);
+        let voters: Vec<u64> = self.raft().voter_ids().collect();
+        let mut sources: Vec<u64> = reports().map(|(id, _)| id).filter(|other| *other != id).collect();
+        sources.retain(|other| voters.contains(other));
+        if 2 * sources.len() <= voters.len() {
+            return Err(KvError::Invalid(format!(
+                "without node {id}, no majority of the voters answers, so writes would wait until it is rebuilt"
+            )));
+        }
+        sources.retain(|other| !differs(other));
+        if sources.is_empty() {
+            return Err(KvError::Invalid("all other nodes differ, too: see docs/runbook.md".into()));
+        }
+        Ok(sources)
+    }
+}
+
+fn busy() -> KvError {
+    KvError::Failed("another comparison or rebuild is running: try again when it has ended".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_outside_the_majority_differ() {
+        let of = |hashes: &[u64]| differing(&(1..).zip(hashes.iter().copied()).collect());
+        assert!(of(&[7]).is_empty() && of(&[7, 7, 7]).is_empty());
+        assert_eq!([of(&[8, 7, 7]), of(&[7, 8]), of(&[7, 8, 9])], [vec![1], vec![1, 2], vec![1, 2, 3]]);
+        assert_eq!([of(&[7, 7, 8, 8]), of(&[7, 8, 7, 9, 7])], [vec![1, 2, 3, 4], vec![2, 4]]);
+    }
+}

@@ -1,0 +1,81 @@
+//! Messages for the repair of tables, and for the comparison of contents.
+
+use bytes::Bytes;
+use kv_api::encoding;
+use kv_lsm::{ListedVersion, VersionList};
+use kv_vlog::Expiry;
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// Maximum number of versions in a page. The sender limits a page to 1 MiB, and counts at least 40 bytes for each.
+const VERSIONS_MAX: usize = 1 << 18;
+
+/// Range of keys of which a node has lost versions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionRange {
+    /// First key.
+    pub first: Bytes,
+    /// Last key.
+    pub last: Bytes,
+    /// Index of the last log entry that the sender has applied. The receiver must have applied it, too.
+    pub applied: u64,
+}
+
+/// Newest versions of the keys in a range, in order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionPage {
+    at: u64,
+    is_complete: bool,
+    #[serde(deserialize_with = "versions")]
+    versions: Vec<WireVersion>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct WireVersion {
+    key: Bytes,
+    seq: u64,
+    value_bytes: u64,
+    expires: u32,
+    value: Option<Bytes>,
+}
+
+/// Deserialises the versions of a page, at most [`VERSIONS_MAX`].
+fn versions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<WireVersion>, D::Error> {
+    encoding::bounded(deserializer, VERSIONS_MAX, |_version| 1)
+}
+
+impl From<VersionList> for VersionPage {
+    fn from(VersionList { at, versions, is_complete }: VersionList) -> Self {
+        let pack = |ListedVersion { key, seq, value_bytes, expires, value }| WireVersion {
+            key,
+            seq,
+            value_bytes,
+            expires: Expiry::stored(expires),
+            value,
+        };
+        Self { at, is_complete, versions: versions.into_iter().map(pack).collect() }
+    }
+}
+
+impl From<VersionPage> for VersionList {
+    fn from(VersionPage { at, is_complete, versions }: VersionPage) -> Self {
+        let unpack = |WireVersion { key, seq, value_bytes, expires, value }| ListedVersion {
+            key,
+            seq,
+            value_bytes,
+            expires: Expiry::from_stored(expires),
+            value,
+        };
+        Self { at, versions: versions.into_iter().map(unpack).collect(), is_complete }
+    }
+}
+
+/// Step of a comparison of the contents of all members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ComparisonStep {
+    /// Pins the newest state, once the entry `index` is applied. The answer is the last entry of this state.
+    Pin { index: u64 },
+    /// Hashes the keys from `from` to `to` (exclusive) of the pinned state, whose last entry must be `index`.
+    Hash { index: u64, from: Bytes, to: Option<Bytes> },
+    /// Releases the pinned state. `differs`: the receiver has other contents. `has_majority`: most members agree.
+    End { differs: bool, has_majority: bool },
+}

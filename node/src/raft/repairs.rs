@@ -1,0 +1,210 @@
+//! Requests for the repair of damage, from all parts of a node that read. `healing.rs` carries them out.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use kv_lsm::{StateExport, Store, StoreError};
+use kv_vlog::{Entry, VlogError};
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+/// Maximum number of queued requests. Further callers wait for a place.
+pub(super) const REQUESTS_MAX: usize = 1_024;
+/// Time in which another member must send a damaged entry that is not applied yet. After it, the node stops.
+const ENTRY_DEADLINE: Duration = Duration::from_secs(30);
+/// Time between two attempts to get such an entry.
+const ENTRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Maximum number of rounds for one read of an export. Each round gets the read past one damaged value.
+const EXPORT_ROUNDS_MAX: usize = 1_000;
+
+/// State of comparisons and rebuilds on this node: see `contents.rs`.
+#[derive(Debug, Default)]
+pub(super) struct ContentsState {
+    /// State that is being compared, and the time at which it was pinned.
+    pub pinned: parking_lot::Mutex<Option<(Arc<StateExport>, Instant)>>,
+    /// Held by a leader while it compares, or begins a rebuild.
+    pub job: Mutex<()>,
+}
+
+/// Result of a round of repairs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Healing {
+    /// The damage is repaired, as far as other members have sent the data.
+    Done,
+    /// The repair of a table waits until a scan has ended. Other members can answer meanwhile.
+    Delayed,
+    /// There is no other member to ask.
+    Alone,
+}
+
+/// Request for a round of repairs that begins after it.
+pub(super) type RoundRequest = oneshot::Sender<Healing>;
+
+/// Access to the repairs of a node. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Healer {
+    requests: mpsc::Sender<RoundRequest>,
+    pub(super) counts: Arc<RepairCounts>,
+    /// Held while files of values are written anew.
+    pub(super) rewriting: Arc<Mutex<()>>,
+}
+
+/// Numbers of repairs since the start of the node.
+#[derive(Debug, Default)]
+pub(super) struct RepairCounts {
+    pub values: AtomicU64,
+    pub entries: AtomicU64,
+    pub tables: AtomicU64,
+    pub segments: AtomicU64,
+}
+
+impl RepairCounts {
+    /// Returns each number with the name of what was repaired.
+    pub(super) fn by_name(&self) -> [(&'static str, u64); 4] {
+        let Self { values, entries, tables, segments } = self;
+        [("value", values), ("entry", entries), ("table", tables), ("segment", segments)]
+            .map(|(name, count)| (name, count.load(Ordering::Relaxed)))
+    }
+}
+
+impl Healer {
+    /// Returns the access, and the requests that it makes. Without the receiver, nothing is repaired.
+    pub(super) fn new() -> (Self, mpsc::Receiver<RoundRequest>) {
+        let (requests, received) = mpsc::channel(REQUESTS_MAX);
+        (Self { requests, counts: Arc::default(), rewriting: Arc::default() }, received)
+    }
+
+    /// Waits for a round of repairs, which covers all damage that reads have met before this call.
+    pub(super) async fn round(&self) -> Healing {
+        let (request, done) = oneshot::channel();
+        // If the request is dropped, the node is stopping.
+        _ = self.requests.send(request).await;
+        done.await.unwrap_or(Healing::Alone)
+    }
+
+    /// Runs `read` on a separate thread. Repeats it after a round of repairs as long as it meets other damage than
+    /// before. An export keeps its damaged tables, so only a new export gets past these.
+    pub(super) async fn read_export<T: Send + 'static>(
+        &self,
+        export: &Arc<StateExport>,
+        read: impl Fn(&StateExport) -> Result<T, StoreError> + Clone + Send + 'static,
+    ) -> Result<T, String> {
+        let mut last_error = String::new();
+        for _ in 0..EXPORT_ROUNDS_MAX {
+            let (export, read) = (export.clone(), read.clone());
+            match crate::tasks::run_blocking(move || read(&export))
+                .await
+                .map_err(|panic| panic.to_string())?
+            {
+                Ok(found) => return Ok(found),
+                Err(error) if error.to_string() == last_error => break,
+                Err(error) => last_error = error.to_string(),
+            }
+            self.round().await;
+        }
+        Err(last_error)
+    }
+
+    /// Reads entries from the disk as [`kv_vlog::Vlog::entries`] does, with copies in place of damaged ones. The outer
+    /// error is a panic of the read.
+    pub(super) async fn read_entries(
+        &self,
+        store: &Arc<Store>,
+        range: Range<u64>,
+        bytes_max: u64,
+        with_values: bool,
+    ) -> io::Result<Result<Vec<Entry>, VlogError>> {
+        let read = async |range: Range<u64>| {
+            let log = store.log().clone();
+            let read = crate::tasks::run_blocking(move || log.entries(range, bytes_max, with_values)).await;
+            read.map(|read| read.inspect_err(|error| store.note_log_damage(error))).map_err(io::Error::other)
+        };
+        match read(range.clone()).await? {
+            Err(error) if error.is_lost() => _ = timeout(ENTRY_DEADLINE, self.round()).await,
+            read => return Ok(read),
+        }
+        // One by one, because the memory for copies may not be enough for all damaged entries of the range. A follower
+        // gets one entry now, and the next request reads the others.
+        let mut entries = Vec::new();
+        for index in range.take(if with_values { 1 } else { usize::MAX }) {
+            // An applied entry can be purged instead.
+            let is_applied = store.applied().is_some_and(|applied| index <= applied.index);
+            let until = Instant::now() + if is_applied { Duration::ZERO } else { ENTRY_DEADLINE };
+            let mut found = read(index..index + 1).await?;
+            while found.as_ref().is_err_and(VlogError::is_lost) {
+                let healing = timeout(ENTRY_DEADLINE, self.round()).await;
+                found = read(index..index + 1).await?;
+                if found.is_err() {
+                    sleep(ENTRY_INTERVAL).await;
+                }
+                if healing == Ok(Healing::Alone) || Instant::now() >= until {
+                    break;
+                }
+            }
+            match found {
+                Ok(found) if found.is_empty() => break,
+                Ok(found) => entries.extend(found),
+                Err(error) => return Ok(Err(error)),
+            }
+        }
+        Ok(Ok(entries))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_lsm::{Environment, Options, StoreIdentity};
+    use kv_vfs::{SystemClock, ThreadExecutor};
+    use kv_vlog::{Compression, Op, OpValue, Payload, Position, StoredValue};
+
+    use super::*;
+    use crate::raft::storage_tests::disk_with_directory;
+
+    /// Catches: a node that stops because its disk has damaged an entry before it was applied.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn damaged_entry_that_is_not_applied_is_replaced_by_a_copy() {
+        let disk = disk_with_directory();
+        let (vfs, clock) = (Arc::new(disk.clone()), Arc::new(SystemClock::default()));
+        let environment = Environment { vfs, clock, executor: Arc::new(ThreadExecutor) };
+        let identity = StoreIdentity { cluster_id: [7; 16], node_id: 1, incarnation: 1 };
+        let options = Options { tail_cache_bytes: 0, ..Options::default() };
+        let store = Store::open(&environment, "/data".as_ref(), options, Some(identity)).unwrap();
+        let entry = |index: u64| {
+            let uncompressed = Compression { level: None, ..Compression::default() };
+            let value =
+                OpValue::Full(StoredValue::new(b"k", vec![index as u8 + 1; 5_000].into(), &uncompressed));
+            let payload = Payload::Ops(vec![Op::Put { key: "k".into(), value }]);
+            Entry { at: Position { term: 1, index }, time: 0, payload }
+        };
+        store.log().append((0..4).map(entry).collect(), Box::new(|_| {})).unwrap();
+        store.log().wait_durable().unwrap();
+        let expected = store.log().entries(0..4, u64::MAX, false).unwrap();
+        let segment =
+            disk.files().into_iter().find(|path| path.extension().is_some_and(|kind| kind == "seg"));
+        let (segment, bytes) = segment.map(|path| (path.clone(), disk.read_file(&path).unwrap())).unwrap();
+        for byte in [1, 3] {
+            let offset = bytes.windows(100).position(|part| part == [byte; 100]).unwrap();
+            disk.corrupt(&segment, offset as u64 + 50, 0xf0).unwrap();
+        }
+        let (alone, _) = Healer::new();
+        let alone = alone.read_entries(&store, 0..4, u64::MAX, false).await.unwrap();
+        assert!(alone.is_err_and(|error| error.is_lost()));
+
+        let ((healer, mut requests), log) = (Healer::new(), store.log().clone());
+        tokio::spawn(async move {
+            while let Some(request) = requests.recv().await {
+                for lost in log.take_lost_entries() {
+                    log.add_entry_copy(&lost, entry(lost.at.index + 1)).unwrap_err();
+                    log.add_entry_copy(&lost, entry(lost.at.index)).unwrap();
+                }
+                _ = request.send(Healing::Done);
+            }
+        });
+        assert_eq!(healer.read_entries(&store, 0..9, u64::MAX, false).await.unwrap().unwrap(), expected);
+        store.stop();
+    }
+}
