@@ -82,12 +82,14 @@ groups:
           summary: "Value GC of {{ $labels.instance }} is paused. Overwritten values keep their disk space."
           runbook_url: docs/runbook.md#kvnodegcpaused
 
-      # The node has repaired the damage, but its disk may be failing.
+      # The disk may be failing. Second part: a damaged manifest, or a file without live values, is no counted repair.
       - alert: KvnodeRepaired
-        expr: sum without (of) (increase(kvnode_repairs_total[1h])) > 0
+        expr: >-
+          sum without (of) (increase(kvnode_repairs_total[1h])) > 0
+          or increase(kvnode_scrub_damaged_files_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has repaired damaged data. Check its disk."
+          summary: "{{ $labels.instance }} has found or repaired damaged data. Check its disk."
           runbook_url: docs/runbook.md#kvnoderepaired
 
       # Damage that other nodes can repair is gone before this alert fires.

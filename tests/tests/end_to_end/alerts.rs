@@ -282,10 +282,12 @@ fn disk(dir: &Path) -> Vec<Case> {
         minutes: 5,
         seen: vec![before.clone(), now],
     });
-    // Without the value, the file can be written anew.
+    node.kvadmin(["scrub", "run"]).expect_code(6);
+    // Without the value, the file can be deleted or written anew.
     node.kvadmin(["delete", "long"]).expect_code(0);
     node.kvadmin(["scrub", "run"]).expect_code(0);
-    let now = read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_repairs_total") > 0.0);
+    let now =
+        read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_scrub_damaged_files_total") > 0.0);
     cases.push(Case { alert: "KvnodeRepaired", nodes: vec![ALONE], minutes: 1, seen: vec![before, now] });
     node.terminate().expect_code(0);
     cases
