@@ -300,6 +300,8 @@ pub trait Kv {
     async fn find_write(id: crate::once::WriteId) -> Result<Option<crate::once::OnceReply>, KvError>;
     /// Compares the conditions of a write without changes with the newest state. If they hold, returns its revision.
     async fn verify(write: crate::once::AtomicWrite) -> Result<WriteReply, KvError>;
+    /// Reads short values, also from disk. Answers the first requests, at least one, until the reply is full.
+    async fn get_many(request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError>;
 }
 
 impl Limits {

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, TryStreamExt as _};
 use kv_api::{
     Limits,
     kv::Revision,
@@ -15,25 +15,10 @@ use crate::{
     writes::put,
 };
 
-/// Maximum number of concurrent reads of one [`Client::multi_get`].
-const READS_MAX: usize = 32;
 /// Maximum number of keys that one batch deletes.
 const DELETES_MAX: u64 = 1000;
 
 impl Client {
-    /// Reads several values. Returns them in the order of the keys. Each is read separately, so they do not
-    /// belong to one snapshot.
-    ///
-    /// # Errors
-    /// The first error of a read; see [`Client::get`].
-    pub async fn multi_get<F, K: IntoBytes<F>>(
-        &self,
-        keys: impl IntoIterator<Item = K>,
-    ) -> Result<Vec<Option<Value>>, Error> {
-        let keys: Vec<_> = keys.into_iter().map(K::into_bytes).collect();
-        stream::iter(keys).map(|key| self.get(key)).buffered(READS_MAX).try_collect().await
-    }
-
     /// Returns true if the key exists. Reads no value.
     ///
     /// # Errors

@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_api::kv::{ByteRange, GetReply, GetRequest, KvRequest, KvResponse, Revision};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kv_api::{
+    kv::{ByteRange, GetReply, GetRequest, KvRequest, KvResponse, MultiGetRequest, Revision, ShortRead},
+    limits::MULTI_GET_MAX,
+};
 use tokio::time::Instant;
 
 use crate::{
@@ -11,9 +15,13 @@ use crate::{
     client::{NEWEST, WHOLE},
     endpoints::{Endpoint, Size},
     error::mismatch,
+    object::Header,
     retry::Repeat,
     short_calls::SMALL_BYTES,
 };
+
+/// Maximum number of concurrent requests of one [`Client::multi_get`].
+const REQUESTS_MAX: usize = 32;
 
 impl Client {
     /// Reads a value. Returns `None` if the key does not exist.
@@ -53,6 +61,76 @@ impl Client {
         revision: Revision,
     ) -> Result<Option<Value>, Error> {
         self.read(key.into_bytes(), WHOLE, Some(revision)).await
+    }
+
+    /// Reads several values. Returns them in the order of the keys. They do not belong to one snapshot.
+    ///
+    /// # Errors
+    /// The first error of a read; see [`Client::get`].
+    pub async fn multi_get<F, K: IntoBytes<F>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Option<Value>>, Error> {
+        let keys: Vec<_> = keys.into_iter().map(K::into_bytes).collect();
+        let groups: Vec<_> = keys.chunks(MULTI_GET_MAX).map(<[_]>::to_vec).collect();
+        let answers = stream::iter(groups)
+            .map(|keys| self.read_short(keys))
+            .buffered(REQUESTS_MAX)
+            .try_concat()
+            .await?;
+        let values = keys.into_iter().zip(answers).map(|(key, answer)| self.complete(key, answer));
+        stream::iter(values).buffered(REQUESTS_MAX).try_collect().await
+    }
+
+    /// Returns an answer for each key, with few requests.
+    async fn read_short(&self, keys: Vec<Bytes>) -> Result<Vec<ShortRead>, Error> {
+        let mut answers = Vec::with_capacity(keys.len());
+        while answers.len() < keys.len() {
+            let (mut request, mut bytes) = (MultiGetRequest::default(), 0);
+            for key in keys.iter().skip(answers.len()) {
+                bytes += key.len() as u64;
+                if bytes > SMALL_BYTES && !request.gets.is_empty() {
+                    break;
+                }
+                let (key, consistency) = (key.clone(), self.consistency);
+                request.gets.push(GetRequest { key, consistency, range: WHOLE, at_revision: NEWEST });
+            }
+            answers.extend(self.fetch_many(&request).await?);
+        }
+        Ok(answers)
+    }
+
+    /// Returns the answers to the first gets, at least one.
+    async fn fetch_many(&self, request: &MultiGetRequest) -> Result<Vec<ShortRead>, Error> {
+        let until = self.until();
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = self.inner.connect(&endpoint, Size::Bulk, until).await?;
+            request.gets.iter().try_for_each(|get| connection.limits.check_stored_key(&get.key))?;
+            // Nodes without sessions are older than this call.
+            if connection.sessions.is_none() {
+                return Ok(vec![ShortRead::NotRead; request.gets.len()]);
+            }
+            match connection.call(KvRequest::GetMany { request: request.clone() }, until).await? {
+                KvResponse::GetMany(Err(error)) => Err(error.into()),
+                KvResponse::GetMany(Ok(answers)) if (1..=request.gets.len()).contains(&answers.len()) => {
+                    Ok(answers)
+                }
+                _ => Err(mismatch(&connection.endpoint)),
+            }
+        };
+        self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await
+    }
+
+    /// Reads a value that was not read with others, or that may be the header of a value in parts.
+    async fn complete(&self, key: Bytes, answer: ShortRead) -> Result<Option<Value>, Error> {
+        match answer {
+            ShortRead::Missing => Ok(None),
+            ShortRead::Found(reply) if self.is_raw || matches!(Header::decode(&reply.value), Ok(None)) => {
+                // A copy, because a slice would keep all values of the reply in memory.
+                Ok(Some(self.value_of(GetReply { value: Bytes::copy_from_slice(&reply.value), ..reply })))
+            }
+            ShortRead::Found(_) | ShortRead::NotRead => self.get(key).await,
+        }
     }
 
     async fn read(
@@ -157,14 +235,12 @@ impl Client {
         };
         let found: Option<GetReply> =
             self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await?;
-        Ok(found.map(|reply| {
-            self.inner.value_sizes.learn(reply.value_bytes);
-            Value {
-                bytes: reply.value,
-                revision: reply.revision,
-                value_bytes: reply.value_bytes,
-                expires_at: reply.expires_at,
-            }
-        }))
+        Ok(found.map(|reply| self.value_of(reply)))
+    }
+
+    fn value_of(&self, reply: GetReply) -> Value {
+        let GetReply { value: bytes, revision, value_bytes, expires_at } = reply;
+        self.inner.value_sizes.learn(value_bytes);
+        Value { bytes, revision, value_bytes, expires_at }
     }
 }

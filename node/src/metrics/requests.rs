@@ -83,7 +83,8 @@ macro_rules! replies {
     };
 }
 
-replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify);
+replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
+    GetMany);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers

@@ -349,6 +349,7 @@ methods! {
         WriteOnce { request } needs Write, Keys::Atomic(&request.write), "all keys and ranges of the write";
         FindWrite { } needs Write, Keys::None, "";
         Verify { write } needs Read, Keys::Atomic(write), "all keys and ranges of the conditions";
+        GetMany { request } needs Read, Keys::Several(&request.gets), "all keys";
     }
 }
 

@@ -80,17 +80,28 @@ impl Kv for KvService {
     }
 
     async fn multi_get(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
-        let (shared, mut gets) = (self.0, request.gets);
-        gets.truncate(MULTI_GET_MAX);
-        check_keys(gets.iter().map(|get| &get.key))?;
-        gets.iter().try_for_each(|get| shared.limits.check_stored_key(&get.key))?;
-        for consistency in [Consistency::Linearizable, Consistency::Stale] {
-            if gets.iter().any(|get| get.consistency == consistency) {
-                barrier(&shared, consistency).await?;
-            }
-        }
-        Ok(reading::read_short(&shared, &gets))
+        let gets = admit_gets(&self.0, request).await?;
+        Ok(reading::read_short(&self.0, &gets))
     }
+
+    async fn get_many(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
+        let gets = admit_gets(&self.0, request).await?;
+        reading::read_many(&self.0, gets).await
+    }
+}
+
+/// Checks the gets of a request, and returns them once this node can answer them.
+async fn admit_gets(shared: &Shared, request: MultiGetRequest) -> Result<Vec<GetRequest>, KvError> {
+    let mut gets = request.gets;
+    gets.truncate(MULTI_GET_MAX);
+    check_keys(gets.iter().map(|get| &get.key))?;
+    gets.iter().try_for_each(|get| shared.limits.check_stored_key(&get.key))?;
+    for consistency in [Consistency::Linearizable, Consistency::Stale] {
+        if gets.iter().any(|get| get.consistency == consistency) {
+            barrier(shared, consistency).await?;
+        }
+    }
+    Ok(gets)
 }
 
 /// Returns the range that is still to be read. The cursor replaces the start of an ascending scan, and the

@@ -25,6 +25,8 @@ const SHORT_BYTES_MAX: u64 = 64 << 10;
 const COMMON_VALUE_BYTES_MAX: u64 = 16 << 10;
 /// Maximum length of a reply with several values.
 const COMMON_REPLY_BYTES_MAX: u64 = 256 << 10;
+/// Maximum length of the fields that follow a value in a reply with others.
+const ANSWER_BYTES_EXTRA: u64 = 40;
 /// Maximum number of versions that one page may scan, including versions of deleted keys. After them, the
 /// page is sent even if it is not full, so that a request stays short.
 const PAGE_VERSIONS_MAX: u64 = 250_000;
@@ -83,6 +85,33 @@ pub(super) fn read_short(shared: &Shared, requests: &[GetRequest]) -> Vec<ShortR
         }
     };
     requests.iter().map(read).collect()
+}
+
+/// Reads short values, also from disk, until the reply is full.
+pub(super) async fn read_many(
+    shared: &Arc<Shared>,
+    requests: Vec<GetRequest>,
+) -> Result<Vec<ShortRead>, KvError> {
+    let reply_bytes_max = COMMON_REPLY_BYTES_MAX.min(u64::from(shared.limits.page_bytes_max));
+    let read = move |shared: &Shared, reply_memory: &ReplyMemory| {
+        let mut bounds = Bounds { value_bytes_max: COMMON_VALUE_BYTES_MAX, ..Bounds::NONE };
+        let mut answers = Vec::with_capacity(requests.len());
+        for request in &requests {
+            answers.push(match read_value(shared, request, reply_memory, &bounds)? {
+                Read::Done(Some(found)) => {
+                    bounds.before += found.value.len() as u64 + ANSWER_BYTES_EXTRA;
+                    ShortRead::Found(found)
+                }
+                Read::Done(None) => ShortRead::Missing,
+                Read::Long(..) | Read::Refused(_) => ShortRead::NotRead,
+            });
+            if bounds.before >= reply_bytes_max {
+                break;
+            }
+        }
+        Ok(Read::Done(answers))
+    };
+    within_memory(shared, read).await
 }
 
 /// Returns the result of [`read_value`], or `None` if it would have to wait or failed.

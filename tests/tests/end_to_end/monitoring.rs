@@ -20,7 +20,7 @@ pub(crate) fn metrics(text: &str) -> BTreeSet<String> {
 
 /// Returns the value of a sample, which is named with its labels.
 #[track_caller]
-fn value(page: &str, sample: &str) -> f64 {
+pub(crate) fn value(page: &str, sample: &str) -> f64 {
     let found = page.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
     assert!(found.is_some(), "no {sample} in {page}");
     found.unwrap().parse().unwrap()

@@ -1,4 +1,4 @@
-//! Counters, times to live that stay, and transactions, on one real node.
+//! Counters, times to live that stay, transactions and reads of many keys, on one real node.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -238,4 +238,30 @@ fn client_outlives_the_runtimes_that_use_it() {
     let blocking = kv_client::blocking::Client::connect(&node.listen).unwrap();
     assert_eq!(blocking.add("n", 0), Ok(100));
     runtime().block_on(async move { drop(blocking) });
+}
+
+/// Catches: one request for each key; values that are mixed up where a reply is full, or a key or value is long.
+#[tokio::test(flavor = "multi_thread")]
+async fn many_keys_are_read_with_few_requests() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let key = |n: usize| format!("{n:width$}", width = if n % 300 < 3 { 40_000 } else { 4 });
+    let value = |n: usize| {
+        let bytes = [0, 40, 9_000, 16 << 10, (16 << 10) + 1][if n == 500 { 4 } else { n % 4 }];
+        (!n.is_multiple_of(7)).then(|| vec![u8::try_from(n % 251).unwrap(); bytes])
+    };
+    let puts = (0..1_000).filter_map(|n| Some(client.put(key(n), value(n)?)));
+    futures::future::try_join_all(puts).await.unwrap();
+    client.admin().flush().await.unwrap();
+    let found = client.multi_get((0..1_000).map(key)).await.unwrap();
+    let found: Vec<_> = found.into_iter().map(|found| Some(found?.bytes.to_vec())).collect();
+    assert!(found == (0..1_000).map(value).collect::<Vec<_>>());
+    let page = node.http_get("/metrics").1;
+    let requests = |method: &str| {
+        let labels = format!("service=\"kv\",method=\"{method}\",outcome=\"ok\"");
+        crate::monitoring::value(&page, &format!("kvnode_request_seconds_count{{{labels}}}"))
+    };
+    assert!(requests("get") <= 2.0 && requests("get_many") < 50.0, "{page}");
+    assert_eq!(client.multi_get([""; 0]).await, Ok(vec![]));
 }

@@ -78,6 +78,10 @@ impl Kv for Services {
         Ok(WriteReply::Done { revision: 0 })
     }
 
+    async fn get_many(self, context: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
+        self.multi_get(context, request).await
+    }
+
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {
         let mut state = self.0.lock().unwrap();
         state.check_right(Right::Read)?;
@@ -126,11 +130,11 @@ impl Kv for Services {
         Ok(vec![])
     }
 
-    /// Reads the whole range forwards, and returns its last keys in descending order.
     async fn multi_get(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
         Ok(request.gets.iter().map(|_| ShortRead::NotRead).collect())
     }
 
+    /// Reads the whole range forwards, and returns its last keys in descending order.
     async fn reverse(self, context: Context, request: PreviewRequest) -> Result<ScanPage, KvError> {
         let mut scan = request.scan;
         // In this direction, a cursor names the end of the next page, exclusive.

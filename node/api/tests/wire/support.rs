@@ -76,6 +76,10 @@ impl Kv for Echo {
         Ok(WriteReply::Done { revision: 0 })
     }
 
+    async fn get_many(self, context: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
+        self.multi_get(context, request).await
+    }
+
     async fn scan(self, _: Context, _: ScanRequest) -> Result<ScanPage, KvError> {
         Ok(ScanPage::default())
     }

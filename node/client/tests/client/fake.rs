@@ -161,6 +161,10 @@ impl Kv for Fake {
         self.begin("verify", b"").await.map(|()| WriteReply::Done { revision: 100 })
     }
 
+    async fn get_many(self, context: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
+        self.multi_get(context, request).await
+    }
+
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {
         let from = request.cursor.map_or(request.from, |cursor| cursor.from);
         self.begin("scan", &from).await?;

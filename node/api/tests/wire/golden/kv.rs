@@ -155,5 +155,7 @@ fn writes_with_sessions() -> Vec<Sample> {
         reply_of("find a write", &KvResponse::FindWrite(Ok(None))),
         request_of("verify", &KvRequest::Verify { write: only_conditions }),
         reply_of("verify", &KvResponse::Verify(Ok(WriteReply::Done { revision: 70_000 }))),
+        request_of("get_many", &KvRequest::GetMany { request: MultiGetRequest::default() }),
+        reply_of("get_many", &KvResponse::GetMany(Ok(vec![ShortRead::Missing, ShortRead::NotRead]))),
     ]
 }
