@@ -8,6 +8,7 @@
 //! (`build.rs` finds out) demands type annotations in these cases, and `&value` for a borrowed slice.
 
 use std::borrow::Cow;
+use std::ffi::OsStr;
 use std::ops::{
     Bound, Deref, Range, RangeBounds, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive,
 };
@@ -125,10 +126,43 @@ pub trait KeyBounds<K>: RangeBounds<K> {}
 
 impl<K, R: RangeBounds<K>> KeyBounds<K> for R where Applied<dyn RangeRules<K>>: Prefer<R, K, Unit = ()> {}
 
-/// A directory as an argument: everything that implements `AsRef<Path>`.
-pub trait AsDirectory: AsRef<Path> {}
+/// A directory as an argument: `&str`, `&Path`, and everything that dereferences to one of them, such as `String`,
+/// `PathBuf` and `Arc<PathBuf>`, by value or by reference.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is no directory",
+    note = "pass text or a path, for example `dir.as_ref()` or `dir.path()`"
+)]
+pub trait AsDirectory<Form> {
+    /// Returns the path.
+    fn as_directory(&self) -> &Path;
+}
 
-impl<T: AsRef<Path>> AsDirectory for T where Applied<dyn PathRules>: Prefer<T, (), Unit = ()> {}
+impl AsDirectory<Itself> for Path {
+    fn as_directory(&self) -> &Path {
+        self
+    }
+}
+
+impl AsDirectory<Itself> for str {
+    fn as_directory(&self) -> &Path {
+        self.as_ref()
+    }
+}
+
+impl AsDirectory<Itself> for OsStr {
+    fn as_directory(&self) -> &Path {
+        self.as_ref()
+    }
+}
+
+impl<Form, T: Deref<Target: AsDirectory<Form>>> AsDirectory<Behind<Form>> for T
+where
+    Applied<dyn PathRules>: Prefer<T::Target, (), Unit = ()>,
+{
+    fn as_directory(&self) -> &Path {
+        T::Target::as_directory(self)
+    }
+}
 
 /// Types and traits that programs never name.
 mod forms {
@@ -174,7 +208,7 @@ mod forms {
     pub trait KeyRules: Prefer<[u8], (), Unit = ()> {}
 
     /// `dir.as_ref()` returns a path.
-    pub trait PathRules: for<'a> Prefer<&'a Path, (), Unit = ()> {}
+    pub trait PathRules: Prefer<Path, (), Unit = ()> {}
 
     /// Slices are copied. Their conversion into [`Bytes`] demands the lifetime `'static`.
     pub trait ValueRules:

@@ -131,7 +131,7 @@ fn an_intact_directory_passes_all_checks_and_is_shown() {
 #[test]
 fn manifest_and_check_know_key_spaces() {
     let dir = tempfile::tempdir().unwrap();
-    let db = Db::open(&dir, Options::default()).unwrap();
+    let db = Db::open(dir.path(), Options::default()).unwrap();
     let users = db.keyspace("users").unwrap();
     users.put("cleared", "").unwrap();
     users.clear().unwrap();

@@ -58,8 +58,8 @@ impl Db {
     /// # db.close()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn checkpoint(&self, dir: impl AsDirectory) -> Result<(), StoreError> {
-        self.while_open(|| self.store.checkpoint(dir.as_ref()))
+    pub fn checkpoint<F>(&self, dir: impl AsDirectory<F>) -> Result<(), StoreError> {
+        self.while_open(|| self.store.checkpoint(dir.as_directory()))
     }
 
     /// Flushes the memtables, then compacts the tables of a range into one level. This removes all
@@ -69,7 +69,7 @@ impl Db {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+    /// # let db = kv_lsm::Db::open(&dir, kv_lsm::Options::default())?;
     /// use kv_lsm::ScanRange;
     ///
     /// (0..100u8).try_for_each(|n| db.put(&[n], vec![n; 2000]).map(drop))?;
@@ -109,7 +109,7 @@ impl Db {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+    /// # let db = kv_lsm::Db::open(&dir, kv_lsm::Options::default())?;
     /// db.put("key", vec![1; 100_000])?;
     /// db.flush()?;
     /// db.get("key")?;

@@ -78,17 +78,17 @@ struct Running {
 
 impl Db {
     /// Opens the database in `dir` on the real disk. Creates it if it does not exist.
-    pub fn open(dir: impl AsDirectory, options: Options) -> Result<Self, StoreError> {
+    pub fn open<F>(dir: impl AsDirectory<F>, options: Options) -> Result<Self, StoreError> {
         Self::open_in(&real_environment(), dir, options)
     }
 
     /// Like [`Db::open`], with another file system, clock and executor.
-    pub fn open_in(
+    pub fn open_in<F>(
         environment: &Environment,
-        dir: impl AsDirectory,
+        dir: impl AsDirectory<F>,
         options: Options,
     ) -> Result<Self, StoreError> {
-        Self::open_path(environment, dir.as_ref(), options)
+        Self::open_path(environment, dir.as_directory(), options)
     }
 
     fn open_path(environment: &Environment, dir: &Path, options: Options) -> Result<Self, StoreError> {
@@ -135,22 +135,22 @@ impl Db {
     /// ```
     /// use kv_lsm::{Db, Options, StoreError};
     /// # let dir = tempfile::tempdir()?;
-    /// Db::open(&dir, Options::default())?.put("key", "value")?;
-    /// let db = Db::open_read_only(&dir, Options::default())?;
+    /// Db::open(dir.path(), Options::default())?.put("key", "value")?;
+    /// let db = Db::open_read_only(dir.path(), Options::default())?;
     /// assert!(db.contains_key("key")? && matches!(db.delete("key"), Err(StoreError::ReadOnly)));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    pub fn open_read_only(dir: impl AsDirectory, options: Options) -> Result<Self, StoreError> {
+    pub fn open_read_only<F>(dir: impl AsDirectory<F>, options: Options) -> Result<Self, StoreError> {
         Self::open_read_only_in(&real_environment(), dir, options)
     }
 
     /// Like [`Db::open_read_only`], with another file system, clock and executor.
-    pub fn open_read_only_in(
+    pub fn open_read_only_in<F>(
         environment: &Environment,
-        dir: impl AsDirectory,
+        dir: impl AsDirectory<F>,
         options: Options,
     ) -> Result<Self, StoreError> {
-        let (dir, is_read_only) = (dir.as_ref(), true);
+        let (dir, is_read_only) = (dir.as_directory(), true);
         let lock = environment
             .vfs
             .lock_shared(&dir.join(names::LOCK), &holder())
@@ -260,7 +260,7 @@ impl Options {
     /// # Errors
     /// See [`Db::open`].
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Db, StoreError> {
-        Db::open(dir, self)
+        Db::open(dir.as_ref(), self)
     }
 }
 

@@ -32,7 +32,7 @@ fn text_and_bytes_are_keys_and_values() {
 #[test]
 fn ranges_and_prefixes_of_a_database_and_of_its_snapshot() {
     let dir = tempfile::tempdir().unwrap();
-    let db = Db::open(&dir, Options::default()).unwrap();
+    let db = Db::open(dir.path(), Options::default()).unwrap();
     assert_eq!((db.first().unwrap(), db.last().unwrap()), (None, None));
     db.commit(Batch::new().put("a", "1").put("b", "22").put("ba", "3").put("c", "4")).unwrap();
     let snapshot = db.snapshot();
@@ -54,7 +54,7 @@ fn ranges_and_prefixes_of_a_database_and_of_its_snapshot() {
 #[test]
 fn commit_returns_a_refusal_as_an_error() {
     let dir = tempfile::tempdir().unwrap();
-    let db = Db::open(&dir, Options::default()).unwrap();
+    let db = Db::open(dir.path(), Options::default()).unwrap();
     assert_eq!(db.commit(Batch::new()).unwrap(), 0);
     let revision = db.commit(WriteBatch::new().put("a", "1")).unwrap();
     let holds = Batch::new().check("a", Expect::Revision(revision));

@@ -313,7 +313,9 @@ fn the_directory_of_a_node_is_refused_and_left_usable() {
     drop(node);
     let refused = Db::open(dir.path(), small()).unwrap_err().to_string();
     assert!(refused.contains("data directory of a node") && refused.contains("kvnode"), "{refused}");
-    assert!(Db::open_read_only(&dir, small()).unwrap_err().to_string().contains("data directory of a node"));
+    assert!(
+        Db::open_read_only(dir.path(), small()).unwrap_err().to_string().contains("data directory of a node")
+    );
     let node = open();
     assert_eq!(node.log().vote(), Some(vote));
     node.close().unwrap();

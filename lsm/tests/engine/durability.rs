@@ -65,7 +65,7 @@ fn written_writes_survive_a_killed_process() {
             }
         }
         assert_eq!(child.wait().unwrap().signal(), Some(9));
-        let db = Db::open(&dir, options()).unwrap();
+        let db = Db::open(dir.path(), options()).unwrap();
         for (writer, acknowledged) in acknowledged.iter_mut().enumerate() {
             let found = db.add(writer.to_string(), 0).unwrap();
             // Each writer may have had one write under way.

@@ -19,13 +19,14 @@ fn each_reader_keeps_the_directory_locked() {
     ];
     let dir = tempfile::tempdir().unwrap();
     for (name, reader) in readers {
-        let db = Db::open(&dir, Options::default()).unwrap_or_else(|error| panic!("before {name}: {error}"));
+        let db =
+            Db::open(dir.path(), Options::default()).unwrap_or_else(|error| panic!("before {name}: {error}"));
         db.put("key", vec![1; 5000]).unwrap();
         let _reader = reader(&db);
         db.close().unwrap();
-        assert!(Db::open(&dir, Options::default()).is_err_and(|error| error.is_in_use()), "{name}");
+        assert!(Db::open(dir.path(), Options::default()).is_err_and(|error| error.is_in_use()), "{name}");
     }
-    Db::open(&dir, Options::default()).unwrap();
+    Db::open(dir.path(), Options::default()).unwrap();
 }
 
 /// Catches: a closed database that reports a failed write.
@@ -55,7 +56,7 @@ fn calls_after_close_say_that_the_database_is_closed() {
 #[test]
 fn writers_that_meet_a_close_are_told_so() {
     let dir = tempfile::tempdir().unwrap();
-    let db = Db::open(&dir, Options::default()).unwrap();
+    let db = Db::open(dir.path(), Options::default()).unwrap();
     std::thread::scope(|scope| {
         let write = || (0u64..).find_map(|number| db.put("key", number.to_be_bytes()).err());
         let writers = [(); 4].map(|()| scope.spawn(write));

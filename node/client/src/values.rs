@@ -37,7 +37,7 @@ pub enum Borrowed {}
 
 impl<Form, T: rules::Convert<Form>> IntoBytes<Form> for T
 where
-    dyn rules::Slices: rules::Choose<T, Form, Unit = ()>,
+    rules::Applied<dyn rules::Slices>: rules::Choose<T, Form, Unit = ()>,
 {
     fn into_bytes(self) -> Bytes {
         self.convert()
@@ -47,7 +47,10 @@ where
 /// A range of keys as an argument: `..`, `"a".."c"`, or any other [`RangeBounds`].
 pub trait ScanBounds<K>: RangeBounds<K> {}
 
-impl<K, R: RangeBounds<K>> ScanBounds<K> for R where dyn rules::Ranges: rules::Choose<R, K, Unit = ()> {}
+impl<K, R: RangeBounds<K>> ScanBounds<K> for R where
+    rules::Applied<dyn rules::Ranges>: rules::Choose<R, K, Unit = ()>
+{
+}
 
 /// Decides the form of arguments that have several, such as `&str`, or none, such as `..`.
 ///
@@ -56,6 +59,12 @@ impl<K, R: RangeBounds<K>> ScanBounds<K> for R where dyn rules::Ranges: rules::C
 /// borrowed slice, and `Scan::all()` for `..`.
 mod rules {
     use super::*;
+
+    /// The rules themselves, if the compiler can use them.
+    #[cfg(not(no_inference_from_rules))]
+    pub type Applied<Rules> = Rules;
+    #[cfg(no_inference_from_rules)]
+    pub type Applied<Rules> = std::marker::PhantomData<Rules>;
 
     pub trait Choose<Argument, Form> {
         type Unit;

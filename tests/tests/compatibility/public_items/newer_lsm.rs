@@ -17,6 +17,7 @@ fn inferred_arguments(text: String, mut list: Vec<u8>, shared: Arc<Vec<u8>>, dir
     let db = Db::open("data".as_ref(), Options::default())?;
     db.checkpoint(text.as_ref())?;
     db.checkpoint(&dir)?;
+    db.checkpoint(&Arc::new(dir))?;
     db.put("key".as_ref(), "value")?;
     db.put(&[7], Vec::new())?;
     db.get(text.as_ref())?;
@@ -31,8 +32,8 @@ fn inferred_arguments(text: String, mut list: Vec<u8>, shared: Arc<Vec<u8>>, dir
     Ok(())
 }
 
-fn generic_arguments<K, V, R: AsRef<[u8]>>(
-    dir: impl AsDirectory,
+fn generic_arguments<D, K, V, R: AsRef<[u8]>>(
+    dir: impl AsDirectory<D>,
     key: impl AsKey<K>,
     value: impl IntoValue<V>,
     range: impl KeyBounds<R>,

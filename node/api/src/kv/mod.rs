@@ -1,0 +1,44 @@
+//! The `Kv` service: reads and writes of keys, and their limits.
+
+mod messages;
+
+pub use messages::*;
+
+use crate::KvError;
+use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
+
+/// Reads and writes of keys.
+#[tarpc::service]
+pub trait Kv {
+    /// Reads one value; `None`: the key does not exist.
+    async fn get(request: GetRequest) -> Result<Option<GetReply>, KvError>;
+    /// Applies a write atomically. The call can be repeated safely only if each of its operations can.
+    async fn write(request: WriteRequest) -> Result<WriteReply, KvError>;
+    /// Reads a page of a range.
+    async fn scan(request: ScanRequest) -> Result<ScanPage, KvError>;
+    /// Reads a page of a range, with the first bytes of each value. Nodes of the oldest supported version do
+    /// not support it.
+    async fn preview(request: PreviewRequest) -> Result<ScanPage, KvError>;
+    /// Releases the snapshot of a scan ([`Cursor::snapshot`]) that the client does not read to its last page.
+    /// Nodes of the oldest supported version do not support it: they release the snapshot after a minute.
+    async fn release(snapshot: u64) -> Result<(), KvError>;
+    /// Returns the addresses of all nodes of the cluster, the leader first. A client needs them when the
+    /// nodes that it was configured with have been replaced. Nodes of the oldest supported version do not
+    /// support it.
+    async fn nodes() -> Result<Vec<String>, KvError>;
+    /// Reads a page of a range in descending order of the keys. Nodes of the oldest supported version do not
+    /// support it.
+    async fn reverse(request: PreviewRequest) -> Result<ScanPage, KvError>;
+    /// Reads short values that are in memory, and returns an answer to each request. Nodes of the oldest
+    /// supported version do not support it.
+    async fn multi_get(request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError>;
+    /// Applies a write atomically, unless an earlier attempt of it has arrived. This call and the following ones need a
+    /// node whose [`Welcome`](crate::transport::Welcome) has session ids.
+    async fn write_once(request: OnceRequest) -> Result<OnceReply, KvError>;
+    /// Returns the answer that another attempt of a write would get; `None` if no attempt is known. One may still arrive.
+    async fn find_write(id: WriteId) -> Result<Option<OnceReply>, KvError>;
+    /// Compares the conditions of a write without changes with the newest state. If they hold, returns its revision.
+    async fn verify(write: AtomicWrite) -> Result<WriteReply, KvError>;
+    /// Reads short values, also from disk. Answers the first requests, at least one, until the reply is full.
+    async fn get_many(request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError>;
+}
