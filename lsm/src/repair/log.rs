@@ -1,16 +1,19 @@
 //! Reads the log, even if parts of it are missing.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kv_manifest::{SegmentKind, SegmentMeta};
-use kv_vlog::{Entry, HardState, LogTime, Op, Position, Salvaged, SalvagedValueInfo};
+use kv_vlog::{Entry, HardState, LogTime, Op, Position, Salvaged, SalvagedValueInfo, with_seqs};
 
 use super::found::{FoundSegment, Inventory, RepairReport};
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
 use crate::error::StoreError;
-use crate::key::{InternalValue, ValuePointer};
-use crate::store::entry::{WriteOutcome, evaluate, versions};
+use crate::key::{InternalValue, Seq, ValuePointer};
+use crate::read::values::ScanRange;
+use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate, versions};
 use crate::store::sessions::{Sessions, session_of};
 use crate::table::TableReader;
 
@@ -48,6 +51,8 @@ pub(super) struct LogReading<'a> {
     pub time: LogTime,
     /// Client sessions after the restored entries.
     pub sessions: Sessions,
+    /// Keys of the entries whose conditions or sums depend on lost versions, with the revision of the change.
+    pub undecided: BTreeMap<Bytes, Seq>,
 }
 
 impl<'a> LogReading<'a> {
@@ -76,6 +81,7 @@ impl<'a> LogReading<'a> {
             term: flushed.map_or(0, |at| at.term),
             time: inventory.partial_state.times.last().map_or(0, |step| step.time),
             sessions: Sessions::decode(&inventory.partial_state.sessions).unwrap_or_default(),
+            undecided: BTreeMap::new(),
         }
     }
 
@@ -254,16 +260,47 @@ impl<'a> LogReading<'a> {
         let before = first_seq_of(entry.at.index).saturating_sub(1);
         let keys = FoundKeys { scratch: self.scratch, tables: self.tables, seq_max: before };
         let evaluation = evaluate(&keys, entry.at.index, ops, time)?;
+        let is_certain = self.lost.is_empty() || self.knows_what_is_read(&keys, ops)?;
         if let Some((id, number)) = session {
             self.sessions.record(id, number, time, &evaluation);
         }
-        if let WriteOutcome::Done { .. } = evaluation.outcome {
+        let is_done = matches!(evaluation.outcome, WriteOutcome::Done { .. });
+        for (seq, op) in with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change()) {
+            if !is_certain {
+                self.undecided.insert(op.key().clone(), seq);
+            } else if is_done {
+                self.undecided.remove(op.key());
+            }
+        }
+        if is_done {
             for version in versions(entry, &evaluation.sums) {
                 let (key, seq, value) = version?;
                 self.scratch.insert(key, seq, value)?;
             }
         }
         Ok(())
+    }
+
+    /// Returns true if the keys that these operations read are as they were when the entry was applied.
+    fn knows_what_is_read(&self, keys: &FoundKeys<'_>, ops: &[Op]) -> Result<bool, StoreError> {
+        for op in ops {
+            let (range, newest) = match op {
+                Op::Check { key, .. } | Op::Add { key, .. } => {
+                    let range = ScanRange { from: key.clone(), to: Some([key, &b"\0"[..]].concat().into()) };
+                    (range, keys.newest(key)?.map_or(0, |(seq, _)| seq))
+                }
+                Op::CheckRange(range) => (ScanRange { from: range.start(), to: range.end() }, 0),
+                Op::Put { .. } | Op::Delete { .. } | Op::Session { .. } => continue,
+            };
+            let next =
+                self.undecided.range::<Bytes, _>((Bound::Included(&range.from), Bound::Unbounded)).next();
+            if next.is_some_and(|(key, _)| range.to.as_ref().is_none_or(|end| key < end))
+                || self.lost.may_lack(&range, newest, self.complete_from)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Restores the versions of a flushed entry that lost tables may have held.

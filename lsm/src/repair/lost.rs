@@ -90,10 +90,21 @@ impl Lost {
         Some(&part.range.file)
     }
 
+    /// Returns true if a version in this range of keys, newer than `seq`, may be lost. The log is complete from entry
+    /// `complete_from` on.
+    pub(super) fn may_lack(&self, keys: &ScanRange, seq: Seq, complete_from: u64) -> bool {
+        self.0.iter().any(|part| {
+            !part.is_in_log(complete_from)
+                && *part.seqs.end() > seq
+                && part.range.to.as_ref().is_none_or(|last| keys.from <= *last)
+                && part.range.from.as_ref().zip(keys.to.as_ref()).is_none_or(|(first, end)| first < end)
+        })
+    }
+
     /// Removes the parts that the log has restored. The log is complete from entry `index` on.
     pub(super) fn remove_restored(&mut self, index: u64, report: &mut RepairReport) {
         self.0.retain(|part| {
-            let is_restored = *part.seqs.start() >= first_seq_of(index);
+            let is_restored = part.is_in_log(index);
             if is_restored {
                 report.notes.push(format!("{}: all that was lost of it is in the log", part.range.file));
             }
@@ -104,6 +115,10 @@ impl Lost {
 }
 
 impl LostPart {
+    fn is_in_log(&self, complete_from: u64) -> bool {
+        *self.seqs.start() >= first_seq_of(complete_from)
+    }
+
     fn has_key(&self, key: &[u8]) -> bool {
         self.range.from.as_ref().is_none_or(|from| **from <= *key)
             && self.range.to.as_ref().is_none_or(|to| *key <= **to)

@@ -9,7 +9,8 @@
 //!   acknowledged entries of that node. The revisions of the keys stay the same.
 //! - If the newest known version of a key cannot be read, the key is lost. No older version takes its place.
 //! - Log entries count if they are known to be committed, or if [`RepairOptions::whole_log`] is set.
-//! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful.
+//! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful. So are the keys
+//!   of a write whose conditions or sums depend on such a key.
 //!
 //! `docs/runbook.md` describes the result for each kind of damage.
 
@@ -18,6 +19,7 @@ mod key_spaces;
 mod log;
 mod lost;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -127,6 +129,7 @@ fn fill(
     let last = reading.run(&inventory, whole_log)?;
     let (complete_from, term, time) = (reading.complete_from, reading.term, reading.time);
     let had_sessions = !reading.sessions.encode(time).is_empty();
+    let undecided = reading.undecided;
     lost.remove_restored(complete_from, report);
     report.files += inventory.tables.len() as u64 + inventory.damaged.len() as u64;
     // If the last entry is only known from tables, its term is unknown. The highest term that was found takes
@@ -142,7 +145,7 @@ fn fill(
         // Writes may be lost, so no answer is valid any more.
         import.sessions = Sessions::forgotten_until(time);
     }
-    let build = Build { values: &values, lost: &lost, report, at, time, progress, total_bytes };
+    let build = Build { values: &values, lost: &lost, undecided, report, at, time, progress, total_bytes };
     build.run(&inventory, &scratch, &mut key_spaces, &mut import)?;
     key_spaces.finish(store, report)?;
     // The new store begins without the membership of the old cluster.
@@ -204,6 +207,8 @@ impl Inventory {
 struct Build<'a> {
     values: &'a SalvageReader,
     lost: &'a Lost,
+    /// See [`LogReading::undecided`]. Those keys that are not reported yet.
+    undecided: BTreeMap<Bytes, Seq>,
     report: &'a mut RepairReport,
     /// Last entry that the new store includes.
     at: Position,
@@ -216,7 +221,7 @@ struct Build<'a> {
 
 impl Build<'_> {
     fn run(
-        self,
+        mut self,
         inventory: &Inventory,
         scratch: &Scratch,
         key_spaces: &mut FoundKeySpaces,
@@ -228,13 +233,14 @@ impl Build<'_> {
         let mut hash = ContentHash::default();
         while merge.valid() {
             let (key, found) = self.newest(&mut merge)?;
+            let is_undecided = self.report_undecided(Some(&key));
             let Some((seq, copies)) = found else { continue };
             if copies.iter().any(|copy| copy.is_deleted_or_expired(self.time)) || !key_spaces.admit(&key) {
                 continue;
             }
             match self.read(&key, seq, &copies) {
                 Ok((value, stored)) => {
-                    if let Some(table) = self.lost.may_have_overwritten(&key, seq) {
+                    if let Some(table) = self.lost.may_have_overwritten(&key, seq).filter(|_| !is_undecided) {
                         let why = format!("{table} may have held a newer version, or its deletion");
                         self.report.doubtful_keys.add(&key, seq, why);
                     }
@@ -256,8 +262,23 @@ impl Build<'_> {
                 }
             }
         }
+        self.report_undecided(None);
         self.report.content_hash = hash.finish();
         Ok(())
+    }
+
+    /// Reports the undecided keys up to `last`, or all. Returns true if `last` is one of them.
+    fn report_undecided(&mut self, last: Option<&Bytes>) -> bool {
+        let mut has_last = false;
+        while let Some(next) = self.undecided.first_entry()
+            && last.is_none_or(|last| next.key() <= last)
+        {
+            let (key, seq) = next.remove_entry();
+            let why = "the conditions or the sum of this write depend on a lost version: the key may be wrong, or missing";
+            self.report.doubtful_keys.add(&key, seq, why);
+            has_last = last == Some(&key);
+        }
+        has_last
     }
 
     /// Returns the next key and its newest version up to entry `at`. The version may be in several sources;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use kv_lsm::repair::RepairOptions;
-use kv_lsm::{Db, Options};
+use kv_lsm::{Batch, Db, Expect, Options};
 use kv_manifest::names;
 use kv_vfs::RealVfs;
 use kv_vlog::{Compression, GroupHeader, Record, SegmentScanner};
@@ -147,4 +147,31 @@ fn a_value_that_looks_like_a_group_is_ignored() {
         // Only the key `probe` is left, because the group with the key `value` is torn.
         assert_eq!(open(dir.path()).unwrap(), 1, "owner {guess}");
     }
+}
+
+/// Catches: a sum or a condition that is evaluated without a lost table, and reported as right.
+#[test]
+fn writes_that_depend_on_a_lost_table_are_doubtful() {
+    let (home, (environment, _executor)) = (tempfile::tempdir().unwrap(), stepped());
+    let db = Db::open(home.path(), small()).unwrap();
+    db.commit(Batch::new().check("count", Expect::Absent).put("count", "1000")).unwrap();
+    db.flush().unwrap();
+    db.add("count", 1).unwrap();
+    let revision = db.get("count").unwrap().unwrap().revision;
+    db.commit(Batch::new().check("count", Expect::Revision(revision)).put("result", "1").put("set", "1"))
+        .unwrap();
+    db.add("result", 1).unwrap();
+    db.put("set", "again").unwrap();
+    db.add("unrelated", 1).unwrap();
+    let copy = tempfile::tempdir().unwrap();
+    for file in fs::read_dir(home.path()).unwrap().map(Result::unwrap) {
+        if file.path().extension().is_none_or(|extension| extension != "sst") {
+            fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+        }
+    }
+    let into = home.path().join("new");
+    let report =
+        kv_lsm::repair::repair(&environment, copy.path(), &into, RepairOptions::default(), &|_| {}).unwrap();
+    let doubtful: Vec<_> = report.doubtful_keys.listed.iter().map(|listed| &listed.key).collect();
+    assert_eq!(doubtful, ["count", "result"], "{report:?}");
 }

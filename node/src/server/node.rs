@@ -345,6 +345,14 @@ pub(super) async fn open_store(
         })?;
     let store = opened.map_err(|error| to_failure(&error))?;
     let node_id = store.state().identity.node_id;
+    if node_id == 0 {
+        return Err(ExitError::refused(format!(
+            "data directory {} belongs to no node, but to an embedded store. If `kvadmin repair` has made it, \
+             repair again with --node-id {}; else name another directory with --data-dir",
+            dir.path().display(),
+            settings.node_id
+        )));
+    }
     if node_id != settings.node_id {
         return Err(ExitError::refused(format!(
             "data directory {} belongs to node {node_id}, not to node {}: start it with --node-id {node_id}, \
