@@ -211,6 +211,16 @@ impl AtomicWrite {
         conditions.chain(self.changes.iter().map(KeyChange::payload_bytes)).sum()
     }
 
+    /// Returns true if the write has a range or an addition, or keeps a time to live.
+    #[must_use]
+    pub fn needs_session(&self) -> bool {
+        let is_new = |change: &KeyChange| {
+            matches!(change, KeyChange::Add { .. } | KeyChange::Put { ttl: PutTtl::Keep, .. })
+        };
+        self.changes.iter().any(is_new)
+            || self.conditions.iter().any(|condition| matches!(condition, Condition::Range { .. }))
+    }
+
     /// Returns the write as nodes without sessions understand it; `None` if it has a range or an addition. Such nodes
     /// cannot keep a time to live: they remove it.
     #[must_use]
@@ -258,6 +268,14 @@ impl Limits {
     pub fn check_atomic_write(&self, write: &AtomicWrite) -> Result<(), KvError> {
         check_max(Limit::BatchOps, self.batch_ops_max, write.ops_count())?;
         for condition in &write.conditions {
+            if matches!(condition, Condition::Range { .. })
+                && condition.payload_bytes() as u64 > u64::from(KEY_BYTES_MAX)
+            {
+                return Err(KvError::Invalid(format!(
+                    "start and end of a scan in a transaction may have at most {KEY_BYTES_MAX} bytes together; with a \
+                     limit, the last key that it has read is one of them"
+                )));
+            }
             check_max(Limit::Key, KEY_BYTES_MAX, condition.payload_bytes() as u64)?;
             if matches!(condition, Condition::Range { keys, .. } if *keys > RANGE_KEYS_MAX) {
                 return Err(KvError::Invalid(format!(

@@ -12,13 +12,16 @@
 //! # Ok::<(), kv_client::Error>(())
 //! ```
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, ops::Deref, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::BoxStream};
 use kv_api::kv::{Expect, Item, Revision, WriteReply};
 use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
 
-use crate::{Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, Scan, Ttl, Value};
+use crate::{
+    Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, Scan, Transaction, Ttl, Value,
+    transaction::Conflicts,
+};
 
 /// A client whose calls block until they are done. Cheap to clone. Panics if it is used by a thread that runs
 /// async code.
@@ -170,21 +173,61 @@ impl Client {
         self.wait(self.client.update(key, change))
     }
 
-    /// See [`Client::transaction`](crate::Client::transaction).
+    /// See [`Client::transaction`](crate::Client::transaction). `body` is no async closure here.
     ///
     /// # Errors
     /// The errors of the async call.
-    pub fn transaction<T, F: Future<Output = Result<T, Error>>>(
+    pub fn transaction<T>(
         &self,
-        body: impl FnMut(crate::Transaction) -> F,
+        mut body: impl FnMut(&BlockingTransaction<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.wait(self.client.transaction(body))
+        let mut conflicts = Conflicts::of_transaction(&self.client);
+        loop {
+            let transaction = BlockingTransaction { run: conflicts.begin(), client: self };
+            let result = body(&transaction);
+            if self.wait(conflicts.end(&transaction.run, result.as_ref().err()))? {
+                return result;
+            }
+        }
     }
 
     /// Reads keys in order; see [`Client::scan`](crate::Client::scan). The first error ends the iterator.
     pub fn scan(&self, scan: Scan) -> Items {
         // This needs no runtime: the first request starts when `Items::next` polls the stream.
         Items { items: self.client.scan(scan), runtime: Arc::clone(&self.runtime) }
+    }
+}
+
+/// One run of a [`Client::transaction`]. It has the writes of [`Transaction`], and reads that block.
+#[derive(Debug)]
+pub struct BlockingTransaction<'a> {
+    run: Transaction,
+    client: &'a Client,
+}
+
+impl BlockingTransaction<'_> {
+    /// See [`Transaction::get`].
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
+        self.client.wait(self.run.get(key))
+    }
+
+    /// See [`Transaction::scan`].
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn scan(&self, scan: Scan) -> Result<Vec<Item>, Error> {
+        self.client.wait(self.run.scan(scan))
+    }
+}
+
+impl Deref for BlockingTransaction<'_> {
+    type Target = Transaction;
+
+    fn deref(&self) -> &Transaction {
+        &self.run
     }
 }
 

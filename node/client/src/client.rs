@@ -32,7 +32,7 @@ pub(crate) const NEWEST: Option<Revision> = None;
 pub struct Client {
     pub(crate) inner: Arc<ClientInner>,
     /// `None`: the default, which depends on the length of the value.
-    deadline: Option<Duration>,
+    pub(crate) deadline: Option<Duration>,
     pub(crate) consistency: Consistency,
     /// If true, a read of a value that is stored in parts returns its header, not its content.
     pub(crate) is_raw: bool,

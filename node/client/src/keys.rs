@@ -144,7 +144,7 @@ impl Client {
         while let Some(found) = reader.get(key.clone()).await? {
             if matches!(Header::decode(&found.bytes), Ok(Some(_))) {
                 return Err(Error::Invalid(
-                    "a value that is stored in parts cannot have a time to live".into(),
+                    "a value that is stored in parts has no time to live, and cannot get one".into(),
                 ));
             }
             let write = replacement(&key, Some(&found), found.bytes.clone(), ttl);

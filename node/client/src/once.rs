@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use kv_api::{
-    KvError,
+    KvError, Limit,
     kv::{KvRequest, KvResponse, Revision, WriteReply, WriteRequest},
     limits::BATCH_OPS_MAX,
     once::{AtomicWrite, OnceReply, OnceRequest, WriteId},
@@ -90,6 +90,9 @@ impl ClientInner {
         // The session is an operation of the log entry, too.
         let ending = if write.ops_count() < u64::from(BATCH_OPS_MAX) {
             self.run(&Route::Leader, Repeat::WriteAgain, until, |endpoint| call.attempt(endpoint)).await?
+        } else if write.needs_session() {
+            let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
+            return Err(Error::TooLarge { limit: Limit::BatchOps, max, actual });
         } else {
             Ending::NoSession(format!("the batch has more than {} operations", BATCH_OPS_MAX - 1))
         };

@@ -12,7 +12,11 @@ use kv_api::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::{Client, Error, IntoBytes, Scan, Ttl, Value, writes::put};
+use crate::{
+    Client, Error, IntoBytes, Scan, Ttl, Value,
+    object::{Header, object_of_part},
+    writes::put,
+};
 
 /// Number of refusals after which a transaction asks for its turn.
 const REFUSALS_BEFORE_TURN: u32 = 2;
@@ -28,11 +32,14 @@ pub(crate) struct Conflicts<'a> {
     client: &'a Client,
     refusals: u32,
     turn: Option<u64>,
+    /// Time after which a refusal ends the call; `None`: never.
+    until: Option<Instant>,
 }
 
 impl<'a> Conflicts<'a> {
+    /// Refusals end the call only if the program has set a deadline.
     pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, refusals: 0, turn: None }
+        Self { client, refusals: 0, turn: None, until: client.deadline.map(|_| client.until()) }
     }
 
     /// Makes a write. If it is refused, returns `None` when it is time to read again.
@@ -51,7 +58,39 @@ impl<'a> Conflicts<'a> {
         if self.refusals == REFUSALS_BEFORE_TURN {
             self.turn = Some(jitter.next());
         }
+        // A slow call gets its turn even after the deadline.
+        if self.until.is_some_and(|until| Instant::now() >= until) && self.refusals > REFUSALS_BEFORE_TURN + 1
+        {
+            let last = format!("other writes have changed what was read, {} times", self.refusals);
+            return Err(Error::Deadline { may_have_happened: false, last });
+        }
         Ok(None)
+    }
+
+    /// Refusals end a transaction after the deadline of the client.
+    pub(crate) fn of_transaction(client: &'a Client) -> Self {
+        Self { until: Some(client.until()), ..Self::new(client) }
+    }
+
+    /// Begins a run of a transaction.
+    pub(crate) fn begin(&self) -> Transaction {
+        Transaction { client: self.client.linearizable(), log: Arc::default() }
+    }
+
+    /// Ends a run whose body has returned `error`, or none. Returns false if the body must run again.
+    pub(crate) async fn end(&mut self, run: &Transaction, error: Option<&Error>) -> Result<bool, Error> {
+        match error {
+            // A verification would only wait as long again.
+            Some(error) if error.is_unreachable() || matches!(error, Error::Deadline { .. }) => {
+                return Ok(true);
+            }
+            Some(_) => run.discard(),
+            None => {}
+        }
+        let write = run.finish().await?;
+        // One read cannot contradict itself.
+        let needs_nothing = write.changes.is_empty() && write.conditions.len() <= 1;
+        Ok(needs_nothing || self.submit(&write).await?.is_some())
     }
 }
 
@@ -82,31 +121,13 @@ impl Client {
         &self,
         mut body: impl FnMut(Transaction) -> F,
     ) -> Result<T, Error> {
-        let (mut conflicts, until) = (Conflicts::new(self), self.until());
+        let mut conflicts = Conflicts::of_transaction(self);
         loop {
-            let transaction = Transaction { client: self.linearizable(), log: Arc::default() };
-            let result = body(transaction.clone()).await;
-            match &result {
-                // A verification would only wait as long again.
-                Err(error) if error.is_unreachable() || matches!(error, Error::Deadline { .. }) => {
-                    return result;
-                }
-                Err(_) => transaction.discard(),
-                Ok(_) => {}
-            }
-            let write = transaction.finish().await?;
-            // One read cannot contradict itself.
-            let needs_nothing = write.changes.is_empty() && write.conditions.len() <= 1;
-            if needs_nothing || conflicts.submit(&write).await?.is_some() {
+            let run = conflicts.begin();
+            let result = body(run.clone()).await;
+            let error = result.as_ref().err();
+            if conflicts.end(&run, error).await? {
                 return result;
-            }
-            // A slow body gets its turn even after the deadline.
-            if Instant::now() >= until && conflicts.refusals > REFUSALS_BEFORE_TURN + 1 {
-                let last = format!(
-                    "other writes have changed what the transaction read, {} times",
-                    conflicts.refusals
-                );
-                return Err(Error::Deadline { may_have_happened: false, last });
             }
         }
     }
@@ -157,8 +178,8 @@ impl Transaction {
     /// or deleted.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), or if it is of a past
-    /// revision. Otherwise see [`Client::scan`].
+    /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), if it is of a past
+    /// revision, or if it meets a value that is stored in parts. Otherwise see [`Client::scan`].
     pub async fn scan(&self, mut scan: Scan) -> Result<Vec<Item>, Error> {
         if scan.is_past() {
             return Err(Error::Invalid("a transaction cannot read a past revision".into()));
@@ -171,9 +192,16 @@ impl Transaction {
         let wanted = limit.saturating_add(deletes as u64).min(u64::from(RANGE_KEYS_MAX) + 1);
         let mut stored: Vec<Item> = self.client.scan(scan.clone().limit(wanted)).try_collect().await?;
         if stored.len() as u64 > u64::from(RANGE_KEYS_MAX) {
-            let why =
-                format!("a scan in a transaction may read at most {RANGE_KEYS_MAX} keys: give it a limit");
-            return Err(Error::Invalid(why));
+            return Err(Error::Invalid(format!(
+                "a scan in a transaction may read at most {RANGE_KEYS_MAX} keys, including the {deletes} of its range \
+                 that the transaction has deleted: give it a lower limit"
+            )));
+        }
+        if let Some(key) = stored.iter().find_map(object_of) {
+            return Err(Error::Invalid(format!(
+                "the value of \"{}\" is stored in parts, so a transaction cannot scan it: scan other keys, or use `get`",
+                key.escape_ascii()
+            )));
         }
         // Keys beyond the limit do not matter.
         match stored.last().filter(|_| stored.len() as u64 == wanted) {
@@ -260,6 +288,12 @@ impl Accesses {
         let from_start = self.writes.range::<Bytes, _>((Bound::Included(&scan.from), Bound::Unbounded));
         from_start.take_while(|(key, _)| scan.to.as_ref().is_none_or(|to| *key < to))
     }
+}
+
+/// Returns the key of a value in parts, if the item is its header or one of its parts.
+fn object_of(item: &Item) -> Option<&[u8]> {
+    let is_header = item.value.as_ref().is_some_and(|value| matches!(Header::decode(value), Ok(Some(_))));
+    object_of_part(&item.key).or(is_header.then_some(&item.key))
 }
 
 /// Returns a key that the transaction has written, as the scan would return it.

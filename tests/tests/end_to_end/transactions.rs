@@ -265,3 +265,45 @@ async fn many_keys_are_read_with_few_requests() {
     assert!(requests("get") <= 2.0 && requests("get_many") < 50.0, "{page}");
     assert_eq!(client.multi_get([""; 0]).await, Ok(vec![]));
 }
+
+/// Catches: a transaction that moves the header of a value in parts; a time to live that is removed at the limit of a
+/// batch; an update that ignores its deadline.
+#[test]
+fn calls_that_cannot_be_done_fail_with_their_reason() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let blocking = kv_client::blocking::Client::connect([node.listen.as_str()]).unwrap();
+    let client = blocking.inner();
+    // Content that begins like a header is always stored in parts.
+    let content = futures::stream::iter([Ok::<_, Error>("KVPARTS of a value".into())]);
+    blocking.wait(client.put_stream("long", content)).unwrap();
+    for scan in [Scan::prefix("long").limit(1), Scan::prefix("long").keys_only()] {
+        let error = blocking.transaction(|t| t.scan(scan.clone())).unwrap_err();
+        assert!(error.to_string().contains("\"long\" is stored in parts"), "{error}");
+    }
+
+    let revision = blocking.put_with_ttl("kept", "old", HOUR).unwrap();
+    let batch = Batch::new().check("kept", Expect::Revision(revision)).put_keep_ttl("kept", "new");
+    let batch = (0..65_533).fold(batch, |batch, n| batch.delete(n.to_string()));
+    let refused = blocking.wait(client.commit(batch));
+    assert!(matches!(refused, Err(Error::TooLarge { max: 65_534, actual: 65_535, .. })), "{refused:?}");
+
+    let mut runs = 0;
+    let sum = blocking.transaction(|t| {
+        let found = t.get("n")?.map(|found| found.bytes);
+        runs += 1;
+        if runs == 1 {
+            blocking.add("n", 5)?;
+        }
+        t.put("copy", found.clone().unwrap_or_default());
+        Ok(found)
+    });
+    assert_eq!((sum, runs), (Ok(Some("5".into())), 2));
+
+    let disturb = |_: Option<&kv_client::Value>| {
+        std::thread::scope(|scope| scope.spawn(|| blocking.add("n", 1)).join()).unwrap().unwrap();
+        "0"
+    };
+    let late = blocking.wait(client.with_deadline(Duration::from_secs(1)).update("n", disturb));
+    assert!(matches!(late, Err(Error::Deadline { .. })), "{late:?}");
+}
