@@ -338,13 +338,13 @@ pub struct Restore {
     #[arg(long, value_name = "PREFIX", value_parser = key(), conflicts_with_all = ["data_dir", "node_id"])]
     pub prefix: Option<Key>,
     /// With --prefix: also replace keys that have another value in the cluster.
-    #[arg(long, requires = "prefix")]
+    #[arg(long, requires = "prefix", conflicts_with = "data_dir")]
     pub overwrite: bool,
     /// With --prefix: only show what would be written.
-    #[arg(long, requires = "prefix")]
+    #[arg(long, requires = "prefix", conflicts_with = "data_dir")]
     pub dry_run: bool,
     /// With --prefix: directory for a temporary copy of the whole backup. [default: $TMPDIR, or /tmp]
-    #[arg(long, value_name = "DIR", requires = "prefix")]
+    #[arg(long, value_name = "DIR", requires = "prefix", conflicts_with = "data_dir")]
     pub temp_dir: Option<PathBuf>,
     /// The backup to restore, as `backup list` shows it. Required if there are backups of several clusters.
     /// [default: the newest]

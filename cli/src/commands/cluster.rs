@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::node::failure_with_advice;
 use crate::args::{Change, Cluster};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -37,7 +38,10 @@ pub async fn run(command: &Cluster, context: &mut Context) -> Result<Exit, Failu
 }
 
 async fn compare(context: &mut Context) -> Result<Exit, Failure> {
-    let report = context.long_request(async |admin: Admin| admin.compare_contents().await).await??;
+    // With the short default deadline, so that the command fails soon if there is no leader.
+    context.client()?.admin().members().await?;
+    let compared = context.long_request(async |admin: Admin| admin.compare_contents().await).await?;
+    let report = compared.map_err(|error| failure_with_advice(error, "run the command again"))?;
     let ContentsReport { nodes, keys, ranges, differing, has_majority, differences } = &report;
     let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let describe = |DifferingRange { from, to, nodes }: &DifferingRange| {
@@ -73,7 +77,9 @@ async fn compare(context: &mut Context) -> Result<Exit, Failure> {
 }
 
 async fn rebuild_node(id: u64, context: &mut Context) -> Result<Exit, Failure> {
-    context.long_request(async |admin: Admin| admin.rebuild_node(id).await).await??;
+    let rebuilt = context.long_request(async |admin: Admin| admin.rebuild_node(id).await).await?;
+    let advice = "the rebuild may go on: see `kvadmin cluster status`";
+    rebuilt.map_err(|error| failure_with_advice(error, advice))?;
     context.out.result(&json!({ "rebuilt": id }), &format!("node {id} has the data of the leader"))?;
     Ok(Exit::Ok)
 }

@@ -97,9 +97,11 @@ pub async fn scrub(command: &args::Scrub, context: &mut Context) -> Result<Exit,
     let report = context.long_request(async |admin: Admin| admin.scrub(run).await).await??;
     let ScrubReport { node_id, days, files, bytes, damaged, damages } = &report;
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
+    lines.dedup();
+    let repaired = if *damaged > 0 && damages.is_empty() { ", all repaired" } else { "" };
     let since = if run { "" } else { " since its start" };
     lines.push(format!(
-        "node {node_id}: {}, {bytes} bytes verified{since}, {damaged} damaged",
+        "node {node_id}: {}, {bytes} bytes verified{since}, {damaged} damaged{repaired}",
         count(*files, "file")
     ));
     lines.push(match days {
@@ -111,8 +113,8 @@ pub async fn scrub(command: &args::Scrub, context: &mut Context) -> Result<Exit,
         return Ok(Exit::Ok);
     }
     message(
-        "the damage is not repaired: no other node has sent this data, or a scan still reads an older state. See \
-         docs/runbook.md",
+        "the damage is not repaired: no other node has sent this data, the disk is full, or a scan still reads an \
+         older state. The log of the node has the reason; see docs/runbook.md",
     );
     Ok(Exit::Corruption)
 }

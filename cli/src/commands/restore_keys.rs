@@ -51,6 +51,8 @@ struct Summary {
     different: u64,
     /// Their time to live has ended since the backup.
     expired: u64,
+    /// The backup has lost their values.
+    damaged: u64,
     /// Length of all values that were written, in bytes.
     bytes: u64,
 }
@@ -63,6 +65,7 @@ enum Done {
     Unchanged,
     Different,
     Expired,
+    Damaged,
 }
 
 /// Runs the command.
@@ -112,7 +115,7 @@ fn print(
     summary: Summary,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let Summary { written, replaced, unchanged, different, expired, bytes } = summary;
+    let Summary { written, replaced, unchanged, different, expired, damaged, bytes } = summary;
     let name = &catalogue.backup;
     if summary == Summary::default() {
         let why = format!("backup {name} has no key with the prefix '{}'", keys::format(prefix));
@@ -120,7 +123,7 @@ fn print(
     }
     let json = json!({
         "backup": name, "dry_run": args.dry_run, "written": written, "replaced": replaced, "unchanged": unchanged,
-        "different": different, "expired": expired, "bytes": bytes,
+        "different": different, "expired": expired, "damaged": damaged, "bytes": bytes,
     });
     let verb = if args.dry_run { "would write" } else { "wrote" };
     let text = format!(
@@ -130,21 +133,28 @@ fn print(
         count(bytes, "byte")
     );
     context.out.result(&json, &text)?;
-    if different == 0 {
-        return Ok(Exit::Ok);
+    if different > 0 {
+        let kept = count(different, "key");
+        message(&format!("{kept} kept: to replace them by the values of the backup, add --overwrite"));
     }
-    message(&format!(
-        "{} kept: to replace them by the values of the backup, add --overwrite",
-        count(different, "key")
-    ));
-    Ok(Exit::Error)
+    if damaged > 0 {
+        let lost = count(damaged, "key");
+        message(&format!("{lost} not restored, because backup {name} is damaged: try another one with --at"));
+        return Ok(Exit::Corruption);
+    }
+    Ok(if different == 0 { Exit::Ok } else { Exit::Error })
 }
 
 async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) -> Result<Summary, Failure> {
     let found = copier.keys(prefix).map(|found| async {
         let (key, bytes) = found?;
-        let (done, bytes) =
-            copier.copy(&key, bytes).await.map_err(|failure| failure.of(keys::format(&key)))?;
+        let (done, bytes) = match copier.copy(&key, bytes).await {
+            Err(_) if copier.is_damaged(&key).await => {
+                message(&format!("{}: the value is damaged in the backup", keys::format(&key)));
+                (Done::Damaged, bytes)
+            }
+            copied => copied.map_err(|failure| failure.of(keys::format(&key)))?,
+        };
         progress.advance(bytes);
         Ok::<_, Failure>((done, bytes))
     });
@@ -155,6 +165,7 @@ async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) 
             Done::Unchanged => (&mut sum.unchanged, 0),
             Done::Different => (&mut sum.different, 0),
             Done::Expired => (&mut sum.expired, 0),
+            Done::Damaged => (&mut sum.damaged, 0),
         };
         *counter += 1;
         sum.bytes += bytes;
@@ -256,6 +267,15 @@ impl Copier {
             }
         }
         Err(Failure::error("other clients change this key all the time"))
+    }
+
+    /// Returns true if the value of this key, or a part of it, is damaged in the backup.
+    async fn is_damaged(self: &Arc<Self>, key: &Bytes) -> bool {
+        let reading = async {
+            let Some(header) = header_of(&self.read(key.clone()).await?.value) else { return Ok(()) };
+            self.parts(key, header).try_for_each(async |_| Ok(())).await
+        };
+        reading.await.is_err_and(|failure| failure.exit == Exit::Corruption)
     }
 
     /// Reads a value of the backup.

@@ -17,14 +17,14 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kv_api::KvError;
 use kv_api::admin::{ContentsReport, DifferingRange, Problem};
-use kv_lsm::{RangeHash, ScanRange, StateExport};
+use kv_lsm::{DamagedValue, RangeHash, ScanRange, StateExport};
 use openraft::{RaftMetrics, ServerState};
 use tokio::time::{Instant, timeout};
 
 use super::members::command;
 use super::node::RaftNode;
 use super::peer::wire::ComparisonStep;
-use super::peer::{CallError, PeerConnection};
+use super::peer::{CallError, Contact, PeerConnection};
 use super::restored::DIFFERS;
 use super::types::TypeConfig;
 use crate::tasks::run_blocking;
@@ -43,6 +43,12 @@ const PIN_MAX: Duration = Duration::from_secs(120);
 const HASH_DEADLINE: Duration = Duration::from_secs(60);
 /// Maximum time in which a member must answer any other step.
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
+/// Maximum time for which writes wait if the other voters do not confirm them without the member that is rebuilt.
+const WITHHOLD_MAX: Duration = Duration::from_secs(2);
+/// Time between two checks whether the snapshot of a rebuild has failed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of such checks that find a failure, after which a rebuild reports it.
+const FAILED_CHECKS_MAX: u32 = 10;
 /// Number of attempts for each range.
 const ATTEMPTS: usize = 3;
 /// Maximum number of differing ranges that a report lists.
@@ -267,28 +273,67 @@ impl RaftNode {
                 self.id()
             )));
         }
+        self.check_transfer(id)
+            .await
+            .map_err(|why| not_rebuilt(id, format!("{why}; nothing was changed")))?;
         let withheld = self.peers.transfers.withhold_entries(id);
-        self.write(Vec::new()).await?;
+        let unconfirmed = "without it, no majority confirms writes; see `kvadmin cluster health`";
+        timeout(WITHHOLD_MAX, self.write(Vec::new())).await.map_err(|_| not_rebuilt(id, unconfirmed))??;
         let store = self.store().clone();
         let last = store.applied().map_or(0, |at| at.index);
-        let failed =
-            |why: &dyn std::fmt::Display| KvError::Failed(format!("node {id} was not rebuilt: {why}"));
-        let flushed = run_blocking(move || store.flush()).await.map_err(|panic| failed(&panic))?;
-        flushed.map_err(|error| failed(&error))?;
+        let flushed = run_blocking(move || store.flush()).await.map_err(|panic| not_rebuilt(id, panic))?;
+        flushed.map_err(|error| not_rebuilt(id, error))?;
         self.purge_early(last, Some(id)).await;
         drop((withheld, job));
         tracing::info!("node {id} is rebuilt from a snapshot");
+        self.wait_installed(id, term, last).await
+    }
+
+    /// Checks what can be known in advance: this node can read its data, and the member has space for it.
+    async fn check_transfer(&self, id: u64) -> Result<(), String> {
+        self.repair_once().await;
+        let store = self.store().clone();
+        let inspect = move || {
+            let is_current = |lost: &DamagedValue| matches!(store.find(&lost.key), Ok(Some(found)) if found.revision == lost.revision);
+            (store.lost_values().into_iter().find(is_current), store.export().bytes())
+        };
+        let (lost, bytes) = run_blocking(inspect).await.map_err(|panic| panic.to_string())?;
+        if let Some(lost) = lost {
+            return Err(format!(
+                "the leader has lost a value that no other node has sent: write or delete the key \"{}\"",
+                lost.key.escape_ascii()
+            ));
+        }
+        let member = self.separate_connection(id);
+        let asking = member.call(STEP_DEADLINE, |peer, context, from| async move {
+            peer.space_for_snapshot(context, from, bytes).await
+        });
+        asking.await.map_err(|error| error.to_string())
+    }
+
+    /// Waits until the member has the entry `last`, which this leader of `term` has purged.
+    async fn wait_installed(&self, id: u64, term: u64, last: u64) -> Result<(), KvError> {
         // `None`: this node no longer leads, or the member was removed.
         let has_installed = |now: &RaftMetrics<TypeConfig>| {
             let leads = now.state == ServerState::Leader && now.current_term == term;
             let has = now.replication.as_ref().filter(|_| leads)?.get(&id)?;
             Some(has.as_ref().is_some_and(|has| has.index() >= last))
         };
-        let wait = self.raft().wait(None);
-        let ended = wait.metrics(|now| has_installed(now) != Some(false), "a member is rebuilt").await;
-        match has_installed(&ended.map_err(|error| failed(&error))?) {
-            Some(_) => Ok(()),
-            None => Err(failed(&"the leader or the members have changed; run the command again")),
+        let (wait, contact, mut failed_checks) = (self.raft().wait(None), self.contacts().of(id), 0);
+        loop {
+            let ending = wait.metrics(|now| has_installed(now) != Some(false), "a member is rebuilt");
+            if let Ok(ended) = timeout(CHECK_INTERVAL, ending).await {
+                let changed = "the leader or the members have changed; run the command again";
+                let now = ended.map_err(|error| not_rebuilt(id, error))?;
+                return has_installed(&now).map(drop).ok_or_else(|| not_rebuilt(id, changed));
+            }
+            if let Some(why) = contact.refusal().filter(|_| contact.snapshot_progress().is_none()) {
+                failed_checks += 1;
+                if failed_checks == FAILED_CHECKS_MAX {
+                    let next = "The leader keeps trying; until then, the node gets no writes";
+                    return Err(not_rebuilt(id, format!("{why}. {next}")));
+                }
+            }
         }
     }
 
@@ -309,10 +354,13 @@ impl RaftNode {
         let differs = |id: &u64| problems().any(|found| found.node == Some(*id) && found.kind == DIFFERS);
         let voters: Vec<u64> = self.raft().voter_ids().collect();
         let mut sources: Vec<u64> = reports().map(|(id, _)| id).filter(|other| *other != id).collect();
-        sources.retain(|other| voters.contains(other));
+        // A voter that refuses entries, or receives a snapshot, confirms no write.
+        let confirms =
+            |contact: Contact| contact.refusal().is_none() && contact.snapshot_progress().is_none();
+        sources.retain(|other| voters.contains(other) && confirms(self.contacts().of(*other)));
         if 2 * sources.len() <= voters.len() {
             return Err(KvError::Invalid(format!(
-                "without node {id}, no majority of the voters answers, so writes would wait until it is rebuilt"
+                "without node {id}, no majority of the voters confirms writes, so these would wait until it is rebuilt"
             )));
         }
         sources.retain(|other| !differs(other));
@@ -321,6 +369,10 @@ impl RaftNode {
         }
         Ok(sources)
     }
+}
+
+fn not_rebuilt(id: u64, why: impl std::fmt::Display) -> KvError {
+    KvError::Failed(format!("node {id} was not rebuilt: {why}"))
 }
 
 fn busy() -> KvError {

@@ -11,6 +11,8 @@ use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
 use serde_json::Value;
 
+use crate::bit_rot::{damage_value, noise};
+
 /// Writes `count` keys with incompressible values.
 async fn fill(client: &Client, prefix: &str, count: usize, value_bytes: usize) {
     let mut rng = StdRng::seed_from_u64(seed());
@@ -177,4 +179,28 @@ async fn a_prefix_returns_to_the_running_cluster_with_its_long_values() {
     let expires_at = client.get("a/hour").await.unwrap().unwrap().expires_at.unwrap();
     assert!((now + 3000..now + 3620).contains(&expires_at), "{expires_at} at {now}");
     assert_eq!(restore(), [0, 3, 0]);
+}
+
+/// Catches: one damaged value that keeps the keys after it from being restored; a dry run that restores a directory.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_returns_without_its_damaged_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backups, new) = (dir.path().join("backups"), dir.path().join("new"));
+    files::make_dir(&backups, 0o755);
+    let node = Node::start(&dir.path().join("data"));
+    let client = node.client();
+    for number in 0..100 {
+        client.put(format!("a/{number}"), noise(number, 20_000)).await.unwrap();
+    }
+    client.admin().flush().await.unwrap();
+    damage_value(&node.dir, &noise(1, 20_000));
+    create(&node, &backups);
+    client.delete_prefix("a/").await.unwrap();
+    let backups = backups.to_str().unwrap();
+    let restored = node.kvadmin(["-o", "json", "restore", backups, "--prefix", "a/"]);
+    assert!(restored.stderr.contains("a/1: the value is damaged"), "{}", restored.stderr);
+    assert_eq!(restored.json_with_code(6)["damaged"], 1);
+    assert_eq!(client.count(kv_client::Scan::all()).await, Ok(99));
+    kvadmin(NO_NODE, ["restore", backups, "--dry-run", "--data-dir", new.to_str().unwrap()]).expect_code(2);
+    assert!(!new.exists());
 }

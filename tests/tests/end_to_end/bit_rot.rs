@@ -170,14 +170,14 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
 }
 
 /// Returns a value that does not compress.
-fn noise(number: u64, bytes: usize) -> Vec<u8> {
+pub(crate) fn noise(number: u64, bytes: usize) -> Vec<u8> {
     let mut value = vec![0; bytes];
     StdRng::seed_from_u64(number).fill(&mut value[..]);
     value
 }
 
 /// Flips a bit of this value in the segments of a data directory.
-fn damage_value(dir: &Path, value: &[u8]) {
+pub(crate) fn damage_value(dir: &Path, value: &[u8]) {
     let part = &value[500..532];
     let find = |segment: PathBuf| {
         let offset = files::read(&segment).windows(part.len()).position(|bytes| bytes == part)?;
@@ -360,4 +360,32 @@ async fn truncated_and_deleted_files_of_an_idle_node_are_repaired() {
         cluster.launch(ill);
     });
     cluster.terminate_as_equals().await;
+}
+
+/// Catches: a rebuild that cannot succeed and waits in silence; a second one that stops all writes.
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuild_that_fails_says_why_and_leaves_a_majority() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = without_caches(dir.path()).start();
+    let client = cluster.client();
+    for number in 0..20 {
+        client.put(number.to_string(), noise(number, 20_000)).await.unwrap();
+    }
+    wait_applied(&cluster).await;
+    for id in IDS {
+        block_in_place(|| cluster.nodes[&id].kvadmin(["flush"])).expect_code(0);
+    }
+    IDS.for_each(|id| damage_value(&cluster.data_dir(id), &noise(3, 20_000)));
+    let leader = cluster.leader().await;
+    let rebuild = |id: u64| {
+        let args = ["--timeout", "60", "cluster", "rebuild-node", &id.to_string()];
+        block_in_place(|| cluster.nodes[&leader].kvadmin(args))
+    };
+    let (first, second) = (next_node(leader), next_node(next_node(leader)));
+    rebuild(first).fails_with_code(1, &["no snapshot was installed", "keeps trying"]);
+    rebuild(second).fails_with_code(1, &["no majority"]);
+    rebuild(first).fails_with_code(1, &["has lost a value", "nothing was changed"]);
+    client.put("3", "new").await.unwrap();
+    wait_applied(&cluster).await;
+    block_in_place(|| drop(cluster));
 }

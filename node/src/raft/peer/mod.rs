@@ -15,7 +15,7 @@ use std::sync::Arc;
 use kv_api::transport::{ServeOptions, Service};
 use parking_lot::Mutex;
 
-pub(crate) use connection::{CallError, Contacts, PeerConnection};
+pub(crate) use connection::{CallError, Contact, Contacts, PeerConnection};
 pub(crate) use network::Peers;
 pub(crate) use snapshot::{SnapshotReceiver, SnapshotTransfers};
 pub use wire::{Peer, PeerRequest, PeerResponse, StatusReport, WireVote};

@@ -37,6 +37,8 @@ const SCRIPT: &[&str] = &[
     "vlog verify",
     "cluster status",
     "cluster transfer-leader 1",
+    // The checkpoint must have a segment with log entries.
+    "put key value",
     "checkpoint {dir}/copy",
     "manifest inspect --changes --data-dir {data}",
     "manifest history --data-dir {data}",
