@@ -187,7 +187,10 @@ async fn a_prefix_returns_without_its_damaged_values() {
     let dir = tempfile::tempdir().unwrap();
     let (backups, new) = (dir.path().join("backups"), dir.path().join("new"));
     files::make_dir(&backups, 0o755);
-    let node = Node::start(&dir.path().join("data"));
+    let node = Launch::new(&dir.path().join("data"))
+        .setting("engine.segment_bytes_min", "256KiB")
+        .setting("engine.segment_bytes_max", "256KiB")
+        .start();
     let client = node.client();
     for number in 0..100 {
         client.put(format!("a/{number}"), noise(number, 20_000)).await.unwrap();

@@ -223,7 +223,11 @@ async fn leader_with_damage_sends_entries_and_snapshots() {
     for number in 0..40 {
         client.put(number.to_string(), noise(number, 20_000)).await.unwrap();
     }
+    // A node that leads may have read the entries already, and wait for a connection to send them.
+    let lead = async |id| while client.admin().transfer_leader(id).await.is_err() {};
+    lead(next_node(away)).await;
     [3, 4, 20].iter().for_each(|number| damage_value(&cluster.data_dir(leader), &noise(*number, 20_000)));
+    lead(leader).await;
     block_in_place(|| cluster.launch(away));
     wait_applied(&cluster).await;
     assert_eq!(repairs(&cluster.nodes[&leader], "entry"), 3);
