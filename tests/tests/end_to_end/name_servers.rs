@@ -1,6 +1,7 @@
 //! Nodes that know each other by host names go on while no name server answers.
 //!
 //! The nodes run with their own `/etc/hosts` and `/etc/resolv.conf`. The test needs root for that; else it is skipped.
+//! `KV_WEATHER_S` sets for how many seconds the name server is silent.
 
 use std::net::UdpSocket;
 use std::path::Path;
@@ -8,7 +9,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kv_client::Client;
-use kv_tests::{Cluster, files, programs};
+use kv_tests::{Cluster, files, number_from_env, programs};
 use tokio::task::block_in_place;
 
 /// Address of a name server that never answers.
@@ -24,6 +25,17 @@ fn wrapper(dir: &Path, program: &Path) -> std::path::PathBuf {
     let command = format!("{}exec {program} \"$@\"", mounts.concat());
     files::write_script(&script, &format!("exec unshare --mount sh -c '{command}' sh \"$@\""));
     script
+}
+
+/// Makes calls for this time. Each must succeed soon.
+async fn write_and_read(client: &Client, time: Duration) {
+    let end = Instant::now() + time;
+    let client = client.with_deadline(NEW_LEADER_MAX);
+    for round in (0u64..).take_while(|_| Instant::now() < end) {
+        let key = (round % 100).to_string();
+        client.put(&key, round.to_string()).await.unwrap();
+        assert_eq!(client.get(&key).await.unwrap().unwrap().bytes, round.to_string());
+    }
 }
 
 /// Catches: a cluster that finds no leader after the loss of one machine, because its name server is silent, too.
@@ -49,14 +61,26 @@ async fn cluster_elects_a_leader_while_name_servers_are_silent() {
     files::write(&dir.path().join("hosts"), hosts.as_bytes());
     files::write(&dir.path().join("resolv.conf"), format!("nameserver {NAME_SERVER}\n").as_bytes());
     let mut cluster = cluster.start();
-    let client = Client::builder().endpoints(&addresses).retry_unknown_writes(true).build().unwrap();
+    let client = Client::builder().endpoints(&addresses).build().unwrap();
     client.put("before", "").await.unwrap();
     // From now on, only the name server could answer.
     files::write(&dir.path().join("hosts"), b"");
-    let status = client.admin().cluster_status().await.unwrap();
-    block_in_place(|| cluster.kill(status.leader_id.unwrap()));
-    let killed = Instant::now();
-    client.put("after", "").await.unwrap();
-    assert!(killed.elapsed() < NEW_LEADER_MAX, "a write took {:?}", killed.elapsed());
+    let half = Duration::from_secs(number_from_env("KV_WEATHER_S", 2)) / 2;
+    write_and_read(&client, half).await;
+    let leader = client.admin().cluster_status().await.unwrap().leader_id.unwrap();
+    block_in_place(|| cluster.kill(leader));
+    write_and_read(&client, half).await;
+
+    files::write(&dir.path().join("hosts"), hosts.as_bytes());
+    block_in_place(|| cluster.launch(leader));
+    // The comparison fails until the node has caught up.
+    let (begun, admin) = (Instant::now(), client.admin());
+    let compared = loop {
+        match admin.compare_contents().await {
+            Ok(compared) => break compared,
+            Err(error) => assert!(begun.elapsed() < Duration::from_secs(60), "{error}"),
+        }
+    };
+    assert!(compared.differing.is_empty(), "{compared:?}");
     block_in_place(|| drop(cluster));
 }
