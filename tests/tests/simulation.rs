@@ -216,7 +216,10 @@ fn new_node_joins_again_if_its_addition_was_lost() {
 /// Catches: an increment, a transfer or a job that is lost or done twice; an error that reaches a patient client.
 #[test]
 fn counters_accounts_and_queues_stay_exact_under_faults() {
-    for seed in seeds().take(if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 }) {
+    // With this seed, a node could stand for election while it loses its vote.
+    let awaited_candidate = 80;
+    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
+    for seed in seeds().take(count).chain([awaited_candidate]) {
         let output = simulate(&[&seed.to_string(), "--count"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
     }

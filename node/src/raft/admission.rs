@@ -303,6 +303,15 @@ impl Admission {
         matches!(own, Some(Directory::Is(number)) if *number != self.0.directory)
     }
 
+    /// Returns true if the cluster has yet to record the directory of this node. It is still a voter while the change
+    /// that takes its vote is in progress, but must not become a candidate.
+    pub(super) fn is_awaited(&self) -> bool {
+        let view = self.view();
+        matches!(view.credentials.cluster, ClusterState::Bootstrapped(_))
+            && view.directories.len() > 1
+            && view.directories.get(&self.0.node) == Some(&Directory::Awaited)
+    }
+
     /// Returns true if the membership records the directory of this node.
     pub(super) fn is_member(&self) -> bool {
         self.view().directories.get(&self.0.node) == Some(&Directory::Is(self.0.directory))

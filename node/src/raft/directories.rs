@@ -181,13 +181,13 @@ impl RaftNode {
         }
     }
 
-    /// Lets the node become a candidate, except while it must not vote after a restart, or runs with a copy of
-    /// its directory. Also reports problems with directories. Runs until aborted.
+    /// Lets the node become a candidate, except while it must not vote after a restart, or runs with a directory
+    /// that is not recorded. Also reports problems with directories. Runs until aborted.
     pub(super) async fn watch_directories(self) {
         let mut address_changes = AddressChanges::default();
         loop {
-            let may_be_candidate =
-                Instant::now() >= self.vote_blocked_until && !self.admission().runs_with_copy();
+            let is_unrecorded = self.admission().runs_with_copy() || self.admission().is_awaited();
+            let may_be_candidate = Instant::now() >= self.vote_blocked_until && !is_unrecorded;
             if may_be_candidate {
                 self.skip_terms_if_moved().await;
             }
