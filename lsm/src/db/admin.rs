@@ -69,7 +69,7 @@ impl Db {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// # let db = kv_lsm::Db::open(&dir, kv_lsm::Options::default())?;
+    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
     /// use kv_lsm::ScanRange;
     ///
     /// (0..100u8).try_for_each(|n| db.put(&[n], vec![n; 2000]).map(drop))?;
@@ -109,7 +109,7 @@ impl Db {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// # let db = kv_lsm::Db::open(&dir, kv_lsm::Options::default())?;
+    /// # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
     /// db.put("key", vec![1; 100_000])?;
     /// db.flush()?;
     /// db.get("key")?;
