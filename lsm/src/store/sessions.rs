@@ -78,13 +78,45 @@ struct Session {
     number: u64,
     /// Log time of the last write, but not before the session was issued.
     used: LogTime,
-    outcome: WriteOutcome,
-    sums: Box<[Sum]>,
+    answer: Answer,
+}
+
+/// An [`Evaluation`] in 16 bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Answer {
+    Nothing,
+    Done(Seq),
+    RefusedAbsent(u32),
+    Refused(u32, Seq),
+    WithSums(Box<Evaluation>),
+}
+
+impl From<Evaluation> for Answer {
+    fn from(evaluation: Evaluation) -> Self {
+        match evaluation.outcome {
+            _ if !evaluation.sums.is_empty() => Self::WithSums(Box::new(evaluation)),
+            WriteOutcome::Nothing => Self::Nothing,
+            WriteOutcome::Done { revision } => Self::Done(revision),
+            WriteOutcome::Refused { check, current: None } => Self::RefusedAbsent(check),
+            WriteOutcome::Refused { check, current: Some(current) } => Self::Refused(check, current),
+        }
+    }
 }
 
 impl Session {
+    fn evaluation(&self) -> Evaluation {
+        match self.answer {
+            Answer::Nothing => WriteOutcome::Nothing.into(),
+            Answer::Done(revision) => WriteOutcome::Done { revision }.into(),
+            Answer::RefusedAbsent(check) => WriteOutcome::Refused { check, current: None }.into(),
+            Answer::Refused(check, seq) => WriteOutcome::Refused { check, current: Some(seq) }.into(),
+            Answer::WithSums(ref evaluation) => (**evaluation).clone(),
+        }
+    }
+
     fn units(&self) -> usize {
-        1 + self.sums.len() / SUMS_PER_UNIT
+        let sums = if let Answer::WithSums(evaluation) = &self.answer { evaluation.sums.len() } else { 0 };
+        1 + sums / SUMS_PER_UNIT
     }
 }
 
@@ -118,7 +150,7 @@ impl Sessions {
         let is_known = |session: &&Session| session.used > floor;
         match self.by_id.get(&id).filter(is_known) {
             Some(last) if number == last.number && !planted_bug::is("repeated write applied again") => {
-                Some(EntryEffect::Repeated(Evaluation { outcome: last.outcome, sums: last.sums.to_vec() }))
+                Some(EntryEffect::Repeated(last.evaluation()))
             }
             Some(last) if number < last.number => Some(EntryEffect::Overtaken),
             Some(_) => None,
@@ -132,7 +164,7 @@ impl Sessions {
     pub(crate) fn record(&mut self, id: &[u8], number: u64, time: LogTime, answer: &Evaluation) {
         let Ok(id) = SessionId::try_from(id) else { return };
         let used = time.max(issued(&id));
-        let session = Session { number, used, outcome: answer.outcome, sums: answer.sums.as_slice().into() };
+        let session = Session { number, used, answer: answer.clone().into() };
         self.units += session.units();
         self.units -= self.by_id.insert(id, session).map_or(0, |replaced| replaced.units());
         (self.is_used, self.is_changed) = (true, true);
@@ -189,7 +221,7 @@ impl Sessions {
             out.put_slice(id);
             out.put_u64_le(session.number);
             out.put_u32_le(session.used);
-            put_answer(&mut out, session.outcome, &session.sums);
+            put_answer(&mut out, &session.evaluation());
         }
         out
     }
@@ -211,8 +243,7 @@ impl Sessions {
             let mut id = SessionId::default();
             bytes.try_copy_to_slice(&mut id).ok()?;
             let (number, used) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u32_le().ok()?);
-            let Evaluation { outcome, sums } = take_answer(&mut bytes)?;
-            let session = Session { number, used, outcome, sums: sums.into() };
+            let session = Session { number, used, answer: take_answer(&mut bytes)?.into() };
             sessions.units += session.units();
             if sessions.by_id.insert(id, session).is_some() {
                 return None;
@@ -231,8 +262,8 @@ mod kind {
     pub const NOTHING: u8 = 4;
 }
 
-fn put_answer(out: &mut Vec<u8>, outcome: WriteOutcome, sums: &[Sum]) {
-    match outcome {
+fn put_answer(out: &mut Vec<u8>, Evaluation { outcome, sums }: &Evaluation) {
+    match *outcome {
         WriteOutcome::Nothing => out.put_u8(kind::NOTHING),
         WriteOutcome::Done { revision } if sums.is_empty() => {
             out.put_u8(kind::DONE);
@@ -283,7 +314,7 @@ impl Evaluation {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        put_answer(&mut out, self.outcome, &self.sums);
+        put_answer(&mut out, self);
         out
     }
 

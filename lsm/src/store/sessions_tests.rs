@@ -104,3 +104,9 @@ fn all_answers_survive_the_encoding_and_other_bytes_are_refused() {
     assert_eq!(decodable.count(), answers.len(), "only a cut between two sessions");
     assert!(Sessions::decode(&[2]).unwrap_err().contains("newer version"));
 }
+
+/// Catches: a field that makes a full table larger than `docs/design.md` says.
+#[test]
+fn a_session_has_32_bytes_beside_its_id() {
+    assert_eq!(size_of::<Session>(), 32);
+}
