@@ -37,7 +37,8 @@ const SCRIPT: &[&str] = &[
     "vlog verify",
     "cluster status",
     "cluster transfer-leader 1",
-    // The checkpoint must have a segment with log entries.
+    // The checkpoint must have a complete segment with log entries, so these values fill more than one.
+    "bench --workload overwrite --value-size 3000 --ops 60 --keys 60",
     "put key value",
     "checkpoint {dir}/copy",
     "manifest inspect --changes --data-dir {data}",
@@ -85,6 +86,8 @@ const SCRIPT: &[&str] = &[
     "support-bundle --out {dir}/support.json",
     "cluster add-node 2 {mock} --learner",
     "cluster replace-node 2 3 {mock} --dry-run",
+    // Gives `cluster health` a notice to show.
+    "vlog gc pause",
 ];
 
 /// Further commands, with their exit codes.
