@@ -168,7 +168,7 @@ impl InternalValue {
     /// Returns true for a tombstone, or a value that has expired at this time.
     #[must_use]
     pub fn is_deleted_or_expired(&self, time: LogTime) -> bool {
-        *self == InternalValue::Tombstone || self.expires().is_past(time)
+        matches!(self, InternalValue::Tombstone) || self.expires().is_past(time)
     }
 }
 

@@ -334,11 +334,11 @@ pub(crate) fn parse_chunks(head: &[u8], value_bytes: u64) -> Result<Vec<Chunk>, 
 pub(crate) fn value_crc(key: &[u8], codec: Codec, value_bytes: u64, expires: Expiry, covered: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(key);
-    crc.update(&[codec as u8]);
-    crc.update(&value_bytes.to_le_bytes());
-    if let Some(time) = expires.time() {
-        crc.update(&time.to_le_bytes());
-    }
+    // One update for all fields: each call costs as much as several bytes.
+    let mut fields = [codec as u8; 13];
+    fields[1..9].copy_from_slice(&value_bytes.to_le_bytes());
+    fields[9..].copy_from_slice(&expires.stored().to_le_bytes());
+    crc.update(if expires == Expiry::NEVER { &fields[..9] } else { &fields });
     crc.update(covered);
     crc.finalize()
 }

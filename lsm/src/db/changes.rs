@@ -95,13 +95,18 @@ impl Db {
 
     /// Returns the operations of a batch, when the log has space for them. If the batch has keys of a key space, the
     /// caller holds `Running::key_spaces` until they are applied.
+    #[inline]
     pub(super) fn prepare(&self, batch: WriteBatch) -> Result<Vec<Op>, StoreError> {
         let scope_of = |target: Option<&KeyTarget>| self.scope_to_write(target.unwrap_or(&self.target));
         let ops = batch.into_ops(self.store.options(), || self.writer.log_time_now(), scope_of)?;
         // Fail before the append if the store is stopped, or if a condition cannot be evaluated. Otherwise the
         // next open would find the refused write in the log, and apply it.
         self.store.check()?;
-        self.store.can_read(ops.iter().filter(|op| matches!(op, Op::Check { .. })).map(|op| &**op.key()))?;
+        // The conditions come first.
+        let is_check = |op: &&Op| matches!(op, Op::Check { .. });
+        if ops.first().as_ref().is_some_and(is_check) {
+            self.store.can_read(ops.iter().take_while(is_check).map(|op| &**op.key()))?;
+        }
         self.store.log().wait_below_unsynced(self.store.options().waiting_bytes_max)?;
         Ok(ops)
     }

@@ -228,12 +228,18 @@ impl ValueLoader {
     }
 
     /// Returns the value of an item, or its bytes in `range`, cut at the end of the value.
+    #[inline]
     pub(crate) fn read_item(
         &self,
         item: &ScanItem,
         range: Option<Range<u64>>,
         read_for: ReadFor,
     ) -> Result<Found, StoreError> {
+        // Scans of short values take this way for each key.
+        if let (InternalValue::Inline(value, expires), None) = (&item.slot, &range) {
+            let (revision, value_bytes) = (item.revision, value.len() as u64);
+            return Ok(Found { value: value.clone(), revision, value_bytes, expires: *expires });
+        }
         self.read(&item.stored_key(), item.revision, &item.slot, range, read_for)
     }
 

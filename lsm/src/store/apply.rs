@@ -25,7 +25,7 @@ impl Store {
 
     /// Applies the next entry to a read-only store. Its memtable is never flushed, so this does not wait.
     pub(crate) fn apply_in_memory(&self, entry: &Entry) -> Result<(), StoreError> {
-        self.apply_next(&mut self.shared.applier.lock(), entry, None, None).map(drop)
+        self.apply_next(&mut self.shared.applier.lock(), entry, log_bytes(entry), None, None).map(drop)
     }
 
     /// [`Store::apply`] with the whole result, which entries with sessions or sums need. `known`: how another replica has
@@ -33,11 +33,12 @@ impl Store {
     pub fn apply_as(&self, entry: &Entry, known: Option<Evaluation>) -> Result<EntryEffect, StoreError> {
         let mut applier = self.shared.applier.lock();
         self.shared.check()?;
-        self.make_room_for_write(&mut applier, log_bytes(entry))?;
+        let bytes = log_bytes(entry);
+        self.make_room_for_write(&mut applier, bytes)?;
         let needs_checksum = self.shared.tree.needs_checksum(&applier, entry);
         let checksum = needs_checksum.then(|| self.shared.log.record_checksum(entry.at.index)).transpose();
         let checksum = checksum.map_err(StoreError::from).inspect_err(|error| self.shared.poison(error))?;
-        self.apply_next(&mut applier, entry, checksum, known)
+        self.apply_next(&mut applier, entry, bytes, checksum, known)
     }
 
     /// [`Store::apply`] without waiting. Returns `None`, and does nothing, if it would have to wait or read
@@ -66,20 +67,22 @@ impl Store {
         if self.shared.tree.is_memtable_full() {
             self.freeze(&mut applier);
         }
-        self.apply_next(&mut applier, entry, record_checksum, None).map(Some)
+        self.apply_next(&mut applier, entry, log_bytes(entry), record_checksum, None).map(Some)
     }
 
     /// Applies an entry. A failure stops the store permanently, because checks in later entries must not be
-    /// evaluated without this entry. The next open applies it from the log.
+    /// evaluated without this entry. The next open applies it from the log. `bytes`: see [`log_bytes`].
+    #[inline]
     fn apply_next(
         &self,
         applier: &mut Applier,
         entry: &Entry,
+        bytes: u64,
         record_checksum: Option<u32>,
         known: Option<Evaluation>,
     ) -> Result<EntryEffect, StoreError> {
         let padding_bytes = applier.take_padding(&self.shared.log);
-        self.shared.gc_state.usage_tracker.count_written(log_bytes(entry) + padding_bytes);
+        self.shared.gc_state.usage_tracker.count_written(bytes + padding_bytes);
         self.shared.counters.count_applied(entry);
         if !entry.payload.is_timestamp_only() {
             self.shared.note_change();

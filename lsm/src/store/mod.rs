@@ -216,7 +216,7 @@ impl Store {
     /// The last entry applied.
     #[must_use]
     pub fn applied(&self) -> Option<Position> {
-        self.shared.tree.progress().applied
+        self.shared.tree.applied()
     }
 
     /// The last flushed entry: all entries up to it are in tables.

@@ -230,6 +230,11 @@ impl LsmTree {
         self.progress.lock().clone()
     }
 
+    /// Returns the last entry applied.
+    pub(crate) fn applied(&self) -> Option<Position> {
+        self.progress.lock().applied
+    }
+
     /// Sets the current membership.
     pub(crate) fn set_membership(&self, _: &mut Applier, membership: (Position, Bytes)) {
         self.progress.lock().membership = Some(membership);

@@ -287,6 +287,12 @@ pub(crate) struct DialOptions {
 }
 
 impl<R: Rpc> SharedConnection<R> {
+    /// Returns the connection if it is open, and [`SharedConnection::get`] would return it.
+    pub(crate) fn get_if_open(&self, cluster: KnownCluster) -> Option<Arc<NodeConnection<R>>> {
+        let current = self.current.lock();
+        current.as_ref().filter(|attempt| is_usable(attempt, cluster))?.peek()?.as_ref().ok().cloned()
+    }
+
     /// Returns the connection. Opens it if there is none. `admit` can refuse the node because of its welcome,
     /// the first message of a node. Otherwise it returns what is known about the cluster.
     ///

@@ -268,7 +268,8 @@ impl Endpoints {
 
     /// Returns the number of endpoints, including learned ones.
     pub(crate) fn count(&self) -> usize {
-        self.configured.len() + self.others().len()
+        let nodes = self.nodes.0.lock();
+        self.configured.len() + nodes.addresses.iter().filter(|address| self.is_other(address)).count()
     }
 
     /// Returns an endpoint other than this one, for a question about it. Another call returns another one.
@@ -279,8 +280,11 @@ impl Endpoints {
 
     /// Returns the addresses of the cluster's nodes that are not configured.
     fn others(&self) -> Vec<String> {
-        let is_other = |address: &&String| self.configured.iter().all(|known| known.address != **address);
-        self.nodes.0.lock().addresses.iter().filter(is_other).cloned().collect()
+        self.nodes.0.lock().addresses.iter().filter(|address| self.is_other(address)).cloned().collect()
+    }
+
+    fn is_other(&self, address: &str) -> bool {
+        self.configured.iter().all(|known| known.address != address)
     }
 
     /// Returns the endpoint for the next attempt.

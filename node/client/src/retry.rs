@@ -2,6 +2,7 @@
 //! continue meanwhile, because they may still succeed.
 
 use std::{
+    borrow::Cow,
     collections::BTreeMap,
     future::{Future, poll_fn},
     pin::Pin,
@@ -119,7 +120,7 @@ where
             Some(Err(failure)) => failure,
             None => {
                 tracing::debug!(endpoint = endpoint.address, "silent node: another one is asked, too");
-                history.last = format!("{}: no answer", endpoint.address);
+                history.last = format!("{}: no answer", endpoint.address).into();
                 history.outcome_unknown |= repeat != Repeat::Read;
                 // The silent attempt may still wait for a connection. So it does not prove that there is a
                 // node at this address: only an earlier answer does.
@@ -191,7 +192,7 @@ struct RetryState<'a> {
     /// them all, because one of them may be the leader.
     failures: BTreeMap<String, String>,
     /// Result of the last attempt, for the final error.
-    last: String,
+    last: Cow<'static, str>,
 }
 
 impl<'a> RetryState<'a> {
@@ -236,7 +237,7 @@ impl<'a> RetryState<'a> {
                     // The next call must not wait for the same node. A leader that hangs, or is cut off from
                     // the other nodes, keeps its connections open.
                     self.endpoints.avoid(endpoint);
-                    self.last = format!("{}: no answer", endpoint.address);
+                    self.last = format!("{}: no answer", endpoint.address).into();
                 }
                 RetryAction::End(self.expired())
             }
@@ -254,7 +255,7 @@ impl<'a> RetryState<'a> {
             KvError::Unknown(why) => self.lost(endpoint, why),
             KvError::NotLeader { leader } => self.redirect(endpoint, leader),
             KvError::Busy { retry_after_ms } => {
-                self.last = format!("{}: {error}", endpoint.address);
+                self.last = format!("{}: {error}", endpoint.address).into();
                 RetryAction::BackOff { at_least: Duration::from_millis(u64::from(retry_after_ms)) }
             }
             KvError::Unavailable(_) => {
@@ -310,7 +311,7 @@ impl<'a> RetryState<'a> {
     /// Switches to the next endpoint. Pauses only after one attempt at each endpoint.
     fn go_on_elsewhere(&mut self, endpoint: &Arc<Endpoint>, why: String) -> RetryAction {
         self.failures.insert(endpoint.address.clone(), why.clone());
-        self.last = why;
+        self.last = why.into();
         endpoint.set_reached(false);
         self.endpoints.avoid(endpoint);
         self.misses += 1;
@@ -329,7 +330,7 @@ impl<'a> RetryState<'a> {
     }
 
     fn redirect(&mut self, endpoint: &Arc<Endpoint>, leader: Option<(u64, String)>) -> RetryAction {
-        self.last = format!("{}: {}", endpoint.address, KvError::NotLeader { leader: leader.clone() });
+        self.last = format!("{}: {}", endpoint.address, KvError::NotLeader { leader: leader.clone() }).into();
         match leader {
             Some((id, address)) if address != endpoint.address => {
                 if !self.endpoints.set_leader(endpoint, id, &address) {
@@ -367,7 +368,7 @@ impl<'a> RetryState<'a> {
 
     /// Records why the attempt failed, and returns a pause as the next step.
     fn later(&mut self, why: &str) -> RetryAction {
-        self.last = why.to_owned();
+        self.last = why.to_owned().into();
         self.redirects = 0;
         RetryAction::LATER
     }
@@ -380,7 +381,7 @@ impl<'a> RetryState<'a> {
     /// Returns the error of a call whose deadline has passed.
     fn expired(&self) -> Error {
         let other_failures = self.failures.values().filter(|why| **why != self.last);
-        let last = other_failures.fold(self.last.clone(), |last, why| format!("{last}; {why}"));
+        let last = other_failures.fold(self.last.to_string(), |last, why| format!("{last}; {why}"));
         // After an unknown outcome the error must say so, even if no node can be reached any more.
         if self.reached || self.outcome_unknown {
             return Error::Deadline { may_have_happened: self.outcome_unknown, last };

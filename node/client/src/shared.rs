@@ -89,7 +89,7 @@ impl ClientInner {
         if repeat != Repeat::Read && std::process::id() != self.process {
             return Err(Error::Invalid("this client was created before a fork: create a new one".into()));
         }
-        let replaced = |endpoint| self.wait_until_replaced(endpoint);
+        let replaced = |endpoint| Box::pin(self.wait_until_replaced(endpoint));
         retry::run(&self.endpoints, &self.jitter, route, repeat, until, attempt, replaced).await
     }
 
@@ -156,6 +156,22 @@ impl ClientInner {
         endpoint: &Endpoint,
         until: Instant,
     ) -> Result<Arc<NodeConnection<R>>, AttemptFailure> {
+        let known = *self.cluster.lock();
+        let connection = match connection.get_if_open(known) {
+            Some(connection) => connection,
+            // In a box, because it is rare, and each call would copy its state.
+            None => Box::pin(self.dial(connection, endpoint, until)).await?,
+        };
+        endpoint.record_connection(connection.node_id);
+        Ok(connection)
+    }
+
+    async fn dial<R: Rpc>(
+        &self,
+        connection: &SharedConnection<R>,
+        endpoint: &Endpoint,
+        until: Instant,
+    ) -> Result<Arc<NodeConnection<R>>, AttemptFailure> {
         let options = DialOptions {
             dialer: Arc::clone(&self.dialer),
             token: self.token.clone(),
@@ -174,11 +190,7 @@ impl ClientInner {
         let known = *self.cluster.lock();
         let connecting = connection.get(options, known, admit);
         match tokio::time::timeout_at(endpoint.connect_until(until), connecting).await {
-            Ok(Ok(connection)) => {
-                endpoint.record_connection(connection.node_id);
-                Ok(connection)
-            }
-            Ok(Err(failure)) => Err(AttemptFailure::Connect(failure)),
+            Ok(connected) => connected.map_err(AttemptFailure::Connect),
             Err(_) => Err(AttemptFailure::NotSent(format!("{}: no connection in time", endpoint.address))),
         }
     }

@@ -108,7 +108,8 @@ impl Admission {
 
     /// Returns the membership in force: the last one in the log, committed or not.
     pub(super) fn membership(&self) -> Arc<StoredRaftMembership> {
-        self.memberships().0
+        let metrics = self.0.metrics.get();
+        metrics.map(|metrics| metrics.borrow_watched().membership_config.clone()).unwrap_or_default()
     }
 
     /// Returns the membership in force, and the last committed one.

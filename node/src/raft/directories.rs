@@ -187,7 +187,7 @@ impl RaftNode {
         let mut address_changes = AddressChanges::default();
         loop {
             let is_unrecorded = self.admission().runs_with_copy() || self.admission().is_awaited();
-            let may_be_candidate = Instant::now() >= self.vote_blocked_until && !is_unrecorded;
+            let may_be_candidate = Instant::now() >= *self.vote_blocked_until.lock() && !is_unrecorded;
             if may_be_candidate {
                 self.skip_terms_if_moved().await;
             }

@@ -43,11 +43,22 @@ const READ_DEADLINE: Duration = Duration::from_secs(5);
 type ReadIndex = Result<Option<Position>, KvError>;
 
 /// Rounds of messages that return a read index. Concurrent reads share a round.
-type ReadIndexes = Arc<Combiner<(), ReadIndex>>;
+type ReadIndexes = Combiner<(), ReadIndex>;
 
 /// Raft member of this node. Clones share it.
 #[derive(Clone)]
-pub struct RaftNode {
+pub struct RaftNode(pub(super) Arc<RaftNodeInner>);
+
+impl std::ops::Deref for RaftNode {
+    type Target = RaftNodeInner;
+
+    fn deref(&self) -> &RaftNodeInner {
+        &self.0
+    }
+}
+
+/// State of a [`RaftNode`]. Each request clones its node, so all fields are behind one pointer.
+pub struct RaftNodeInner {
     pub(super) node_id: u64,
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) store: Arc<Store>,
@@ -69,17 +80,17 @@ pub struct RaftNode {
     /// Rounds that ask another node, which leads, for the read index.
     pub(super) read_indexes_of_leader: ReadIndexes,
     /// Background tasks, which the shutdown aborts.
-    pub(super) workers: Arc<Mutex<Vec<AbortHandle>>>,
+    pub(super) workers: Mutex<Vec<AbortHandle>>,
     /// True once this node has again applied all entries that it may have applied before the restart.
     pub(super) recovered: watch::Receiver<bool>,
-    /// Time until which this node must not vote after a restart.
-    pub(super) vote_blocked_until: Instant,
+    /// Time until which this node must not vote after a restart. Only the start changes it.
+    pub(super) vote_blocked_until: Mutex<Instant>,
     /// Comparison of the committed entries with those of leaders.
     pub(super) comparison: Comparison,
     /// True until this node has skipped the terms that a moved directory must not use again.
-    pub(super) is_moved: Arc<AtomicBool>,
+    pub(super) is_moved: AtomicBool,
     /// Held while the cluster is bootstrapped.
-    pub(super) bootstrap_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(super) bootstrap_lock: tokio::sync::Mutex<()>,
     pub(super) healer: Healer,
     pub(super) contents: Arc<ContentsState>,
     /// Raised to purge damaged entries of the log.

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::admission::Admission;
 use super::features::{Feature, Features};
 use super::health::{Health, QuorumAge, heartbeat_timeout_ms, send_heartbeats};
-use super::node::{RaftNode, wait_for_recovery};
+use super::node::{RaftNode, RaftNodeInner, wait_for_recovery};
 use super::node_clock::NodeClock;
 use super::peer::{Contacts, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
 use super::repairs::Healer;
@@ -175,7 +175,7 @@ impl RaftNode {
         time.record_offsets().await.map_err(anyhow::Error::msg)?;
         let (recovery_done, recovered) = watch::channel(false);
         let (join_result, joined) = watch::channel(None);
-        let mut node = Self {
+        let node = Self(Arc::new(RaftNodeInner {
             node_id: config.node_id,
             raft,
             store,
@@ -186,14 +186,14 @@ impl RaftNode {
             elections: Arc::default(),
             time,
             read_lease: read_lease(config),
-            read_indexes: Arc::new(Combiner::one_at_a_time()),
-            read_indexes_of_leader: Arc::new(Combiner::one_at_a_time()),
-            workers: Arc::default(),
+            read_indexes: Combiner::one_at_a_time(),
+            read_indexes_of_leader: Combiner::one_at_a_time(),
+            workers: Default::default(),
             recovered,
-            vote_blocked_until: Instant::now(),
+            vote_blocked_until: Instant::now().into(),
             comparison,
-            is_moved: Arc::new(AtomicBool::new(config.is_moved)),
-            bootstrap_lock: Arc::default(),
+            is_moved: AtomicBool::new(config.is_moved),
+            bootstrap_lock: Default::default(),
             healer,
             contents: Arc::default(),
             purge_floor: floor.clone(),
@@ -205,7 +205,7 @@ impl RaftNode {
             system_changes,
             outcomes,
             features,
-        };
+        }));
         // `is_initialized` is true if the log has an entry or a vote, so this is a restart.
         if node.raft.is_initialized().await? {
             if let Err(why) = node.check_settings(&config.members, config.join.is_some()) {
@@ -300,7 +300,7 @@ impl RaftNode {
 
     /// Continues after a restart. A sole voter starts an election at once. Any other node neither votes nor
     /// stands for election until every leader lease that it may have confirmed has expired.
-    async fn resume_after_restart(&mut self, lease: Duration) -> anyhow::Result<()> {
+    async fn resume_after_restart(&self, lease: Duration) -> anyhow::Result<()> {
         let voters: Vec<u64> = self.raft.voter_ids().collect();
         if voters == [self.node_id] {
             self.skip_terms_if_moved().await;
@@ -308,7 +308,7 @@ impl RaftNode {
             self.raft.trigger().elect(pre_vote).await?;
             return Ok(());
         }
-        self.vote_blocked_until = Instant::now() + lease;
+        *self.vote_blocked_until.lock() = Instant::now() + lease;
         // `watch_directories` allows elections again after this time.
         self.raft.runtime_config().elect(false);
         Ok(())

@@ -179,7 +179,7 @@ async fn within_memory<T: Send + 'static>(
         match done {
             // Another node may have what is damaged here.
             Err(KvError::Corrupt(_)) if rounds < REPAIR_ROUNDS_MAX && healing == Healing::Done => {
-                healing = shared.raft.heal().await;
+                healing = Box::pin(shared.raft.heal()).await;
                 rounds += 1;
             }
             // The client asks another node.

@@ -154,7 +154,7 @@ async fn propose(
     // Otherwise the write fails below, and names the leader.
     if has_sums || keeps_ttl || shared.raft.is_leader() {
         if has_sums || keeps_ttl || !write.conditions.is_empty() {
-            kept = read_ahead(&shared, &mut write).await?;
+            kept = Box::pin(read_ahead(&shared, &mut write)).await?;
         }
         admit(&shared, &write).await?;
     }
@@ -190,7 +190,7 @@ async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {
     };
     match admitting.await {
         Ok(()) => Ok(()),
-        Err(refused) => Err(shared.raft.leave_to_another_leader(refused).await),
+        Err(refused) => Err(Box::pin(shared.raft.leave_to_another_leader(refused)).await),
     }
 }
 

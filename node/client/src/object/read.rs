@@ -68,18 +68,32 @@ impl Client {
         range: Option<ByteRange>,
         at_revision: Option<Revision>,
     ) -> Result<Option<Value>, Error> {
+        match self.get_stored(key.clone(), range, at_revision).await? {
+            // In a box, because it is rare, and each read would copy its state.
+            Some(found) if found.value_bytes == HEADER_BYTES as u64 => {
+                Box::pin(self.join(key, range, at_revision, found)).await
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// Returns the content of the object if `found` is its header, and else `found`.
+    async fn join(
+        &self,
+        key: Bytes,
+        range: Option<ByteRange>,
+        at_revision: Option<Revision>,
+        mut found: Value,
+    ) -> Result<Option<Value>, Error> {
         let mut attempts = 1;
         loop {
-            let Some(found) = self.get_stored(key.clone(), range, at_revision).await? else {
-                return Ok(None);
-            };
             let Some(object) = Object::behind(self, &key, at_revision, &found).await? else {
                 return Ok(Some(found));
             };
             let value_bytes = object.bytes();
-            let range = range.unwrap_or(ByteRange { offset: 0, length: u64::MAX });
-            let from = range.offset.min(value_bytes);
-            let to = from.saturating_add(range.length).min(value_bytes);
+            let ByteRange { offset, length } = range.unwrap_or(ByteRange { offset: 0, length: u64::MAX });
+            let from = offset.min(value_bytes);
+            let to = from.saturating_add(length).min(value_bytes);
             let value_bytes_max = self.limits().await?.value_bytes_max;
             if to - from > u64::from(value_bytes_max) {
                 let why =
@@ -92,6 +106,10 @@ impl Client {
                 Err(Error::Failed(why)) if why == REPLACED && attempts < ATTEMPTS => attempts += 1,
                 Err(error) => return Err(error),
             }
+            let Some(newer) = self.get_stored(key.clone(), range, at_revision).await? else {
+                return Ok(None);
+            };
+            found = newer;
         }
     }
 

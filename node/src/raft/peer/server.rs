@@ -66,21 +66,24 @@ impl PeerService {
     }
 
     /// Processes a request if neither node refuses the other.
-    async fn answer<T>(
+    ///
+    /// The future of each request is as large as that of the largest handler, and is copied several times. So the work
+    /// is in a box.
+    fn answer<T>(
         &self,
         envelope: Envelope,
         work: impl Future<Output = Result<T, String>>,
-    ) -> Answer<T> {
-        self.answer_if(Admission::check_request, envelope, work).await
+    ) -> impl Future<Output = Answer<T>> {
+        self.answer_if(Admission::check_request, envelope, Box::pin(work))
     }
 
     /// Processes a request with which a leader sends a snapshot, if this node may follow the leader.
-    async fn answer_leader<T>(
+    fn answer_leader<T>(
         &self,
         envelope: Envelope,
         work: impl Future<Output = Result<T, String>>,
-    ) -> Answer<T> {
-        self.answer_if(Admission::check_leader, envelope, work).await
+    ) -> impl Future<Output = Answer<T>> {
+        self.answer_if(Admission::check_leader, envelope, Box::pin(work))
     }
 
     async fn answer_if<T>(
@@ -192,7 +195,7 @@ impl Peer for PeerService {
         let entries: Vec<WirePosition> =
             request.previous.into_iter().chain(request.entries.iter().map(WireEntry::at)).collect();
         let (vote, committed) = (request.vote, request.committed);
-        self.follow(envelope, vote, &entries, committed, self.append_in_turn(request)).await
+        self.follow(envelope, vote, &entries, committed, Box::pin(self.append_in_turn(request))).await
     }
 
     async fn vote(self, _: Context, envelope: Envelope, request: RequestVote) -> Answer<RequestVoteReply> {
@@ -201,7 +204,7 @@ impl Peer for PeerService {
             self.node.may_vote(request.leadership_transfer)?;
             voted(self.node.raft().vote(vote_request(request)).await)
         };
-        self.follow(envelope, vote, &[], None, voting).await
+        self.follow(envelope, vote, &[], None, Box::pin(voting)).await
     }
 
     async fn pre_vote(
@@ -215,7 +218,7 @@ impl Peer for PeerService {
             self.node.may_vote(request.leadership_transfer)?;
             voted(self.node.raft().pre_vote(vote_request(request)).await)
         };
-        self.follow(envelope, vote, &[], None, voting).await
+        self.follow(envelope, vote, &[], None, Box::pin(voting)).await
     }
 
     async fn begin_snapshot(
@@ -234,7 +237,7 @@ impl Peer for PeerService {
             let transfer = self.node.receiving().begin(self.node.store().clone(), head);
             transfer.await.map(SnapshotBegun::Transfer)
         };
-        self.follow(envelope, vote, &[at], Some(at), beginning).await
+        self.follow(envelope, vote, &[at], Some(at), Box::pin(beginning)).await
     }
 
     async fn snapshot_page(self, _: Context, envelope: Envelope, page: SnapshotPage) -> Answer<()> {
@@ -464,7 +467,7 @@ impl RaftNode {
     /// before. In a transfer, that leader, or a later one, has given up its lease before the election, so the node
     /// may vote at once.
     fn may_vote(&self, is_transfer: bool) -> Result<(), String> {
-        if !is_transfer && Instant::now() < self.vote_blocked_until {
+        if !is_transfer && Instant::now() < *self.vote_blocked_until.lock() {
             return Err("vote refused: this node restarted less than one election timeout ago".into());
         }
         Ok(())
