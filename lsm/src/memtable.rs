@@ -386,18 +386,25 @@ impl<'a> Borrow<dyn AsVersion + 'a> for Version {
 }
 
 impl Ord for Version {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (&self.key, &other.key) {
-            (Key::Short(a), Key::Short(b)) => words(a).cmp(words(b)).then_with(|| other.seq.cmp(&self.seq)),
+            (Key::Short(a), Key::Short(b)) => compare_short(a, b).then_with(|| other.seq.cmp(&self.seq)),
             _ => compare(self.version(), other.version()),
         }
     }
 }
 
-/// Returns the 24 bytes of a short key as three big-endian numbers, which have the same order. Three
-/// comparisons are faster than a call of `memcmp`.
-fn words(short: &[u8; SHORT_KEY_BYTES + 1]) -> impl Iterator<Item = u64> {
-    short.as_chunks().0.iter().map(|word| u64::from_be_bytes(*word))
+/// Compares short keys as three big-endian numbers, which have the same order. That is faster than a call of `memcmp`.
+#[inline]
+fn compare_short(a: &[u8; SHORT_KEY_BYTES + 1], b: &[u8; SHORT_KEY_BYTES + 1]) -> Ordering {
+    for (a, b) in a.as_chunks().0.iter().zip(b.as_chunks().0) {
+        let (a, b) = (u64::from_be_bytes(*a), u64::from_be_bytes(*b));
+        if a != b {
+            return if a < b { Ordering::Less } else { Ordering::Greater };
+        }
+    }
+    Ordering::Equal
 }
 
 impl PartialOrd for Version {
