@@ -9,6 +9,7 @@
 //!
 //! Only one process at a time can open a directory, unless all use [`Db::open_read_only`]. If a setting is invalid,
 //! the error names it. The directory records the settings on which its structure depends, and cannot be opened with others.
+//! The directory stays locked until all handles, key spaces, snapshots and iterators are dropped, even after [`Db::close`].
 //!
 //! ```
 //! use kv_lsm::{Db, Options};
@@ -61,10 +62,55 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! # Transactions
+//!
+//! The closure of a transaction can fail only with a [`StoreError`]. For an error of your own, return `Ok(Err(error))`.
+//! Call [`discard`](DbTransaction::discard) first: any `Ok` commits the writes.
+//!
+//! ```
+//! # let dir = tempfile::tempdir()?;
+//! # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+//! db.put("ann", "20")?; // a counter is a decimal number as text
+//! let paid = db.transaction(|t| {
+//!     if t.add("ann", -30)? < 0 {
+//!         t.discard();
+//!         return Ok(Err("not enough money"));
+//!     }
+//!     t.add("bob", 30)?;
+//!     Ok(Ok(()))
+//! })?;
+//! assert!(paid.is_err());
+//! assert_eq!(kv_lsm::parse_counter(&db.get("ann")?.unwrap().value), Some(20));
+//! # db.close()?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # Times to live
+//!
+//! A time to live also runs while the database is closed. [`Db::touch`] restarts it, [`Db::update`] keeps it, and
+//! [`Db::put`] removes it. If the key has expired, `update` creates a key that never expires. So use
+//! [`Db::update_with_ttl`] for sessions.
+//!
+//! ```
+//! # let dir = tempfile::tempdir()?;
+//! # let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default())?;
+//! let hour = std::time::Duration::from_secs(3600);
+//! db.put_with_ttl("session/7", "ann", hour)?;
+//! db.update_with_ttl("session/7", hour, |_old| "ann, 1 item")?;
+//! assert!(db.touch("session/7", hour)?.is_some()); // `None` if it has expired
+//!
+//! let expires = db.get("session/7")?.unwrap().expires.time().unwrap();
+//! let seconds_left = expires.saturating_sub(db.snapshot().time());
+//! assert!(seconds_left > 3000);
+//! # db.close()?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! # Reading
 //!
 //! A read returns the value of a key, a part of it, or the values of many keys. An iterator reads a range in
 //! both directions. Iterators and [`Snapshot`]s have a fixed state: they do not see later writes.
+//! [`Db::range`] takes a Rust range. [`Db::delete_range`] takes a [`ScanRange`], such as `ScanRange::between("a".."c")`.
 //!
 //! ```
 //! use kv_lsm::{Db, IterOptions, Options, ScanRange};
@@ -94,7 +140,7 @@
 //! let before = db.snapshot();
 //! db.clear()?;
 //! assert_eq!(db.multi_get(&["user/ann", "user/bob"])?, [None, None]);
-//! assert_eq!(before.get("user/ann", None)?.unwrap().value, "2");
+//! assert_eq!(before.get("user/ann", None)?.unwrap().value, "2"); // `None`: the whole value
 //! # drop((iter, before));
 //! # db.close()?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
