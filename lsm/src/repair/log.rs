@@ -350,9 +350,13 @@ impl<'a> LogReading<'a> {
         let next = self.next.unwrap_or(self.first_unflushed);
         // Last entry that must exist according to the manifest. Only the last log segment counts: entries of
         // an older one may have been truncated after it was sealed.
-        let known_end = inventory.state.as_ref().and_then(|state| {
-            let is_log = |segment: &&SegmentMeta| segment.kind == SegmentKind::Log && !segment.remapped;
-            state.segments.values().rfind(is_log)?.sealed.as_ref()?.last_index
+        let is_log = |segment: &&SegmentMeta| segment.kind == SegmentKind::Log && !segment.remapped;
+        let newest = inventory.state.as_ref().and_then(|state| state.segments.values().rfind(is_log));
+        let known_end = newest.and_then(|newest| newest.sealed.as_ref()?.last_index);
+        // Only its file shows which entries an open segment had.
+        self.is_cut_short |= newest.is_some_and(|newest| {
+            let mut found = inventory.segments.iter().filter_map(|found| found.known.as_ref());
+            newest.sealed.is_none() && !found.any(|known| known.segment == newest.segment)
         });
         let known_next = known_end.map_or(0, |last| last + 1).max(self.committed_next);
         if known_next > next.max(self.first_unflushed) {

@@ -175,3 +175,19 @@ fn writes_that_depend_on_a_lost_table_are_doubtful() {
     let doubtful: Vec<_> = report.doubtful_keys.listed.iter().map(|listed| &listed.key).collect();
     assert_eq!(doubtful, ["count", "result"], "{report:?}");
 }
+
+/// Catches: a report of a complete repair, although acknowledged writes are lost.
+#[test]
+fn entries_of_a_missing_newest_segment_are_reported_as_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let (environment, _executor) = stepped();
+    let db = Db::open_in(&environment, dir.path(), small()).unwrap();
+    db.put("in a table", "1").unwrap();
+    db.flush().unwrap();
+    let revision = db.put("only in the log", "2").unwrap();
+    drop(db);
+    fs::remove_file(dir.path().join(newest_segment(dir.path()).0)).unwrap();
+    let new = repaired(dir.path(), RepairOptions::default());
+    assert_eq!((new.contents.len(), new.report.is_complete()), (1, false));
+    assert_eq!(new.report.lost_entries, [(revision >> 16, u64::MAX)]);
+}
