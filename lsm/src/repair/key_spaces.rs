@@ -1,13 +1,13 @@
 //! Key spaces of a repaired directory. Only the manifest has their names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kv_manifest::{Edit, KeySpaces};
 
 use super::found::{Inventory, RepairReport};
-use crate::error::StoreError;
-use crate::key_space::number_in;
+use crate::error::{StoreError, quoted};
+use crate::key_space::{HEAD_BYTES, number_in};
 use crate::store::Store;
 
 /// Key spaces that the manifest names, and those of which only keys were found.
@@ -38,6 +38,11 @@ impl FoundKeySpaces {
 
     /// Gives a name to each key space that the old manifest lacks, so that its keys can be read.
     pub(super) fn finish(self, store: &Store, report: &mut RepairReport) -> Result<(), StoreError> {
+        if self.unknown.is_some() && self.known.iter().len() > 0 {
+            let note = "the manifest is incomplete: a key space that was cleared or dropped in the lost part has its \
+                        old keys again, as far as their files still exist";
+            report.notes.push(note.into());
+        }
         let mut edits = Vec::new();
         for number in self.unknown.into_iter().flatten() {
             let mut name = format!("recovered-{number}");
@@ -50,6 +55,21 @@ impl FoundKeySpaces {
             ));
             edits.push(Edit::KeySpace { number, name: Some(name) });
         }
-        if edits.is_empty() { Ok(()) } else { store.change_key_spaces("repair", edits) }
+        if !edits.is_empty() {
+            store.change_key_spaces("repair", edits)?;
+        }
+        name_key_spaces(&store.key_spaces(), report);
+        Ok(())
+    }
+}
+
+/// Adds the name of its key space to each reported key. The stored key has only the number, which no handle shows.
+fn name_key_spaces(spaces: &KeySpaces, report: &mut RepairReport) {
+    let names: BTreeMap<u32, &str> = spaces.iter().map(|(name, number)| (number, name)).collect();
+    for listed in report.lost_keys.listed.iter_mut().chain(&mut report.doubtful_keys.listed) {
+        if let Some(name) = number_in(&listed.key).and_then(|number| names.get(&number)) {
+            let key = quoted(listed.key.get(HEAD_BYTES..).unwrap_or_default());
+            listed.why = format!("{} (key {key} of the key space {name:?})", listed.why);
+        }
     }
 }

@@ -162,3 +162,34 @@ fn repair_names_key_spaces_whose_manifest_is_lost() {
     );
     assert_eq!(contents(&world, "/repaired"), ["recovered-1/k", "recovered-2/old", "recovered-3/new"]);
 }
+
+/// Catches: keys of a dropped key space that return without a word in the report.
+#[test]
+fn repair_warns_that_a_drop_may_be_lost_with_the_end_of_the_manifest() {
+    let world = World::new();
+    let db = world.open(small());
+    db.keyspace("dropped").unwrap().put("old", "").unwrap();
+    let manifest =
+        world.disk.files().into_iter().find(|file| file.to_string_lossy().contains("MANIFEST")).unwrap();
+    let before_drop = world.disk.read_file(&manifest).unwrap();
+    db.drop_keyspace("dropped").unwrap();
+    db.put("own", "").unwrap();
+    drop(db);
+    world.disk.write_file(&manifest, &before_drop).unwrap();
+    let (dir, into) = (Path::new(DIR), Path::new("/repaired"));
+    let report = repair(&world.environment(), dir, into, RepairOptions::default(), &|_| {}).unwrap();
+    assert_eq!(contents(&world, "/repaired"), ["dropped/old"]);
+    assert!(report.notes.iter().any(|note| note.contains("has its old keys again")), "{report:?}");
+}
+
+/// Catches: a lost key that the report shows only with the number of its key space.
+#[test]
+fn repair_names_the_key_space_of_a_lost_key() {
+    let world = closed_directory();
+    let is_segment =
+        |file: &&std::path::PathBuf| file.starts_with(DIR) && file.extension() == Some("seg".as_ref());
+    world.disk.files().iter().filter(is_segment).for_each(|file| world.disk.remove(file).unwrap());
+    let (dir, into) = (Path::new(DIR), Path::new("/repaired"));
+    let report = repair(&world.environment(), dir, into, RepairOptions::default(), &|_| {}).unwrap();
+    assert!(report.lost_keys.listed[0].why.contains(r#"key "k" of the key space "kept""#), "{report:?}");
+}
