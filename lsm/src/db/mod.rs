@@ -7,6 +7,7 @@ mod admin;
 mod batch;
 mod changes;
 mod key_spaces;
+mod own_writes;
 mod reads;
 mod target;
 mod transaction;
@@ -14,10 +15,10 @@ mod turns;
 mod updates;
 mod write;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use batch::{DbBatch, Durability, WriteBatch};
 pub use key_spaces::KeySpace;
@@ -35,6 +36,9 @@ use crate::key_space::KeyScope;
 use crate::options::Options;
 use crate::store::view::TreeView;
 use crate::store::{Environment, Store, StoreIdentity};
+
+/// Time after which a close that waits for a write checks again whether the disk is full.
+const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Handle of an open embedded database. Clones are cheap, and share the database. Dropping the last one stops
 /// the workers. The directory is unlocked when all snapshots and iterators are dropped, too.
@@ -79,7 +83,7 @@ struct Running {
 impl Db {
     /// Opens the database in `dir` on the real disk. Creates it if it does not exist.
     pub fn open<F>(dir: impl AsDirectory<F>, options: Options) -> Result<Self, StoreError> {
-        Self::open_in(&real_environment(), dir, options)
+        Self::open_path(&real_environment(), &absolute(dir.as_directory())?, options)
     }
 
     /// Like [`Db::open`], with another file system, clock and executor.
@@ -141,7 +145,7 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn open_read_only<F>(dir: impl AsDirectory<F>, options: Options) -> Result<Self, StoreError> {
-        Self::open_read_only_in(&real_environment(), dir, options)
+        Self::open_read_only_in(&real_environment(), absolute(dir.as_directory())?, options)
     }
 
     /// Like [`Db::open_read_only`], with another file system, clock and executor.
@@ -204,17 +208,34 @@ impl Db {
     /// Flushes the memtables, and stops. Optional: synced writes are safe without this call, but the next open
     /// must then replay the end of the log. Other handles can still read; their writes fail with
     /// [`StoreError::Closed`].
+    ///
+    /// # Errors
+    /// [`StoreError::NoRoom`] if the disk is full. The database is closed then, too, and the log keeps all writes.
     pub fn close(self) -> Result<(), StoreError> {
         if self.writer.is_read_only {
             return Ok(());
         }
         self.running.stop_reclaimer();
+        let waited = self.wait_for_stalled_write().inspect_err(|_| self.store.stop());
         // Waits for a change of key spaces: no change-set may follow that of the close.
         drop(self.running.key_spaces.read());
+        waited?;
         let recorded = self.writer.record_clock_offsets();
         // The flush would otherwise wait for `Options::batch_delay`. If the log has failed, `close` reports it.
         let _ = self.store.log().wait_durable();
         self.store.close().and(recorded)
+    }
+
+    /// Waits until no write is being applied. Fails if the disk has no space for a table meanwhile. A stalled write
+    /// would then block the flush of the close, and changes of key spaces, until the disk has free space.
+    fn wait_for_stalled_write(&self) -> Result<(), StoreError> {
+        let shared = &self.store.shared;
+        let errors = [&shared.flushes_out_of_space, &shared.compactions_out_of_space];
+        let errors = errors.map(|errors| (errors, errors.count()));
+        while shared.applier.try_lock_for(CLOSE_CHECK_INTERVAL).is_none() {
+            errors.iter().try_for_each(|(errors, before)| errors.check_since(*before))?;
+        }
+        Ok(())
     }
 
     /// Returns the keys that this handle reads in `view`. Call it after the read point was chosen.
@@ -235,6 +256,7 @@ impl Db {
 
     /// Runs a call that needs the workers. Returns [`StoreError::Closed`] if they are stopped before it ends.
     fn while_open<T>(&self, call: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        own_writes::note(&self.store);
         let is_closed = || self.writer.stopping.load(Ordering::Acquire);
         if is_closed() {
             return Err(if self.writer.is_read_only { StoreError::ReadOnly } else { StoreError::Closed });
@@ -288,6 +310,14 @@ fn real_environment() -> Environment {
     }
 }
 
+/// Returns a path that stays valid when the process changes its working directory.
+fn absolute(dir: &Path) -> Result<PathBuf, StoreError> {
+    if dir.as_os_str().is_empty() {
+        return Err(StoreError::Invalid("the path of the database is empty: name a directory".into()));
+    }
+    Ok(std::path::absolute(dir)?)
+}
+
 /// Returns the text with which a lock names this process.
 fn holder() -> String {
     format!("pid {}", std::process::id())
@@ -295,6 +325,11 @@ fn holder() -> String {
 
 fn in_use(dir: &Path, error: LockError) -> StoreError {
     match error {
+        LockError::Held { holder: found } if found == holder() => StoreError::Invalid(format!(
+            "{} is in use by {found}, the number of this process: drop all handles, key spaces, snapshots and iterators \
+             of the earlier open first",
+            dir.display()
+        )),
         LockError::Held { holder } => StoreError::Invalid(format!("{} is in use by {holder}", dir.display())),
         LockError::Io(error) => error.into(),
     }

@@ -11,16 +11,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_vlog::Expect;
 
-use super::Db;
 use super::batch::{Lifetime, WriteBatch};
+use super::target::key_to_write;
+use super::{Db, own_writes};
 use crate::error::{StoreError, quoted};
 use crate::input::{AsKey, IntoValue, KeyBounds};
+use crate::key_space::KeyScope;
 use crate::read::snapshot::Snapshot;
 use crate::read::values::{Found, ScanRange};
 use crate::store::WriteOutcome;
 
 /// Maximum number of keys of one scan. Other writes wait while the commit reads them again.
 const SCAN_KEYS_MAX: usize = 1000;
+
+/// Maximum number of refused attempts whose body has written through the database.
+const OWN_REFUSALS_MAX: u32 = 32;
 
 /// Reads and writes of one attempt of [`Db::transaction`].
 ///
@@ -64,7 +69,7 @@ impl Db {
     ///
     /// `body` should be short, and have no effects besides those on the transaction. If it fails, nothing is written.
     /// After three refusals, a transaction gets a turn in which no other transaction commits. Writes outside of
-    /// transactions never wait for it.
+    /// transactions never wait for it: it runs again for as long as they keep changing a key that it reads.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -85,7 +90,8 @@ impl Db {
     ///
     /// # Errors
     /// That of `body`, or of the write. [`StoreError::Invalid`] if the keys that were read and those that were
-    /// written are more than 65,535 together.
+    /// written are more than 65,535 together. Also after 32 refused attempts in which `body` wrote through a handle of
+    /// this database: such a write to a key that `body` reads would refuse it for ever.
     pub fn transaction<T>(
         &self,
         body: impl FnMut(&mut DbTransaction<'_>) -> Result<T, StoreError>,
@@ -98,13 +104,15 @@ impl Db {
         &self,
         mut body: impl FnMut(&mut DbTransaction<'_>) -> Result<T, StoreError>,
     ) -> Result<(T, u64), StoreError> {
-        let mut refusals = 0;
-        loop {
+        let (mut refusals, mut own_refusals) = (0, 0);
+        while own_refusals < OWN_REFUSALS_MAX {
             let run = || {
                 let snapshot = self.snapshot();
                 let (seen, mut parts) = (snapshot.seq(), vec![TransactionPart::new(self, snapshot)]);
-                let result = body(&mut DbTransaction { parts: &mut parts, current: 0 })?;
-                Ok((result, parts, seen))
+                let transaction = &mut DbTransaction { parts: &mut parts, current: 0 };
+                let (result, has_written) = own_writes::watch(&self.store, || body(transaction));
+                own_refusals += u32::from(has_written);
+                Ok((result?, parts, seen))
             };
             let commit = |ran: Result<_, StoreError>| -> Result<_, StoreError> {
                 let (result, parts, seen) = ran?;
@@ -115,6 +123,10 @@ impl Db {
             }
             refusals = refusals.saturating_add(1);
         }
+        Err(StoreError::Invalid(format!(
+            "a transaction or an update was refused {refusals} times, and its body writes through a handle of the \
+             database; make these writes a part of the transaction, or make them after it"
+        )))
     }
 
     /// Returns the revision of the first change; `None` if something that was read has changed.
@@ -128,13 +140,20 @@ impl Db {
         let _key_spaces = self.running.key_spaces.read();
         let (mut batch, mut stored_ranges) = (WriteBatch::new(), Vec::new());
         for TransactionPart { key_space, reads, ranges, writes, .. } in parts {
+            let scope = key_space.key_scope(&self.store.shared.tree.view());
             for (key, expect) in reads {
-                batch.condition(Some(key_space.target.clone()), &key, expect);
+                // The log takes no condition on a key that cannot exist, and an absent one needs none.
+                match expect {
+                    Expect::Absent if !can_exist(scope, &key) => {}
+                    Expect::Seq(_) if scope == KeyScope::MISSING => return Ok(None),
+                    _ => {
+                        batch.condition(Some(key_space.target.clone()), &key, expect);
+                    }
+                }
             }
             for (key, value) in writes {
                 batch.change(Some(key_space.target.clone()), &key, value);
             }
-            let scope = key_space.key_scope(&self.store.shared.tree.view());
             stored_ranges.extend(ranges.into_iter().flat_map(|range| scope.stored_ranges(range)));
         }
         let outcome = self.while_open(|| {
@@ -149,6 +168,12 @@ impl Db {
             _ => None,
         })
     }
+}
+
+/// Returns false for an empty, too long or hidden key, and for all keys of a dropped key space.
+fn can_exist(scope: KeyScope, key: &Bytes) -> bool {
+    let is_put = false;
+    scope != KeyScope::MISSING && key_to_write(scope, key.clone(), is_put).is_ok()
 }
 
 impl DbTransaction<'_> {

@@ -3,9 +3,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use kv_lsm::{Db, Environment, Options, ScanRange};
+use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError};
 use kv_vfs::{MemVfs, Reserve, ReserveVfs, Survival, SystemClock, ThreadExecutor, Vfs};
 
 const DIR: &str = "/data";
@@ -134,4 +136,42 @@ fn starts_that_fail_leave_no_file() {
         }
     }
     assert!(failed >= 3, "only {failed} starts failed");
+}
+
+/// Catches: a close that waits for a stalled write, or for a drop behind it, until the disk has free space.
+#[test]
+fn close_ends_writes_that_wait_for_disk_space() {
+    let disk = MemVfs::new();
+    let (clock, executor) = (Arc::new(SystemClock::default()), Arc::new(ThreadExecutor));
+    let environment = Environment { vfs: Arc::new(disk.clone()), clock, executor };
+    let options = Options { memtable_bytes_max: 16 << 10, ..Options::default() };
+    let db = Db::open_in(&environment, DIR, options).unwrap();
+    let space = db.keyspace("space").unwrap().with_durability(Durability::Batched);
+    db.put("preallocates the log", "").unwrap();
+    disk.set_space(0);
+    let written = AtomicU32::new(0);
+    thread::scope(|scope| {
+        let put =
+            |number| space.put(key(number), vec![1; 200]).map(|_| written.fetch_add(1, Ordering::SeqCst));
+        let writer = scope.spawn(move || (0..).find_map(|number| put(number).err()));
+        let mut seen = 0;
+        while seen == 0 || seen != written.load(Ordering::SeqCst) {
+            seen = written.load(Ordering::SeqCst);
+            thread::sleep(Duration::from_millis(500));
+        }
+        let dropper = scope.spawn(|| db.drop_keyspace("other"));
+        let (closer, began) = (scope.spawn(|| db.clone().close()), Instant::now());
+        while !closer.is_finished() && began.elapsed() < Duration::from_secs(20) {
+            thread::sleep(Duration::from_millis(10));
+        }
+        // Ends all threads, also if the test fails.
+        let has_closed = closer.is_finished();
+        disk.set_space(1 << 30);
+        assert!(has_closed && matches!(closer.join().unwrap(), Err(StoreError::NoRoom { .. })));
+        assert!(matches!(writer.join().unwrap(), Some(StoreError::Closed)));
+        assert!(matches!(dropper.join().unwrap(), Ok(false) | Err(StoreError::Closed)));
+    });
+    drop((db, space));
+    let db = Db::open_in(&environment, DIR, Options::default()).unwrap();
+    assert!(db.keyspace("space").unwrap().range(..).count() >= written.into_inner() as usize);
 }

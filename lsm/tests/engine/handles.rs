@@ -70,3 +70,38 @@ fn writers_that_meet_a_close_are_told_so() {
         }
     });
 }
+
+/// Catches: an error that sends the user to look for another process.
+#[test]
+fn a_lock_of_the_own_process_is_explained() {
+    let dir = tempfile::tempdir().unwrap();
+    let _snapshot = Db::open(dir.path(), Options::default()).unwrap().snapshot();
+    let error = Db::open(dir.path(), Options::default()).unwrap_err();
+    assert!(error.is_in_use() && error.to_string().contains("snapshots and iterators"), "{error}");
+}
+
+/// Catches: a database that looks for its files in the new working directory, and stops.
+#[test]
+fn a_relative_path_survives_a_change_of_the_working_directory() {
+    const CHILD: &str = "KV_TEST_CHANGES_DIRECTORY";
+    if std::env::var_os(CHILD).is_some() {
+        let db = Db::open("data", Options::default()).unwrap();
+        db.put("key", vec![1; 5000]).unwrap();
+        std::env::set_current_dir("data").unwrap();
+        db.close().unwrap();
+        let db = Db::open_read_only("../data", Options::default()).unwrap();
+        std::env::set_current_dir("..").unwrap();
+        db.verify().unwrap();
+        return;
+    }
+    // The working directory belongs to the process, so a child changes it.
+    let dir = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", "handles::a_relative_path_survives_a_change_of_the_working_directory"])
+        .env(CHILD, "1")
+        .current_dir(dir.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success() && dir.path().join("data").exists(), "{output:?}");
+    assert!(Db::open("", Options::default()).unwrap_err().to_string().contains("is empty"));
+}

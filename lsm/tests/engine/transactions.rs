@@ -258,3 +258,60 @@ fn updates_keep_the_time_to_live_unless_they_name_another() {
     assert_eq!(db.add("add", 1).unwrap(), 1, "an expired counter begins anew");
     assert_eq!(keys(), ["add", "put"]);
 }
+
+/// Catches: a transaction that runs for ever, and fills the disk with refused entries.
+#[test]
+fn a_body_that_changes_its_own_reads_through_the_database_fails() {
+    type Write = fn(&Db) -> Result<(), StoreError>;
+    let writes: [Write; 2] = [|db| db.put("key", "1").map(drop), |db| db.add("key", 1).map(drop)];
+    for write in writes {
+        let ((db, _), mut runs) = (stepped(), 0);
+        let result = db.transaction(|t| {
+            runs += 1;
+            assert!(runs < 40, "the transaction does not end");
+            t.get("key")?;
+            t.put("other", "");
+            write(&db)
+        });
+        assert!(matches!(&result, Err(StoreError::Invalid(why)) if why.contains("its body")), "{result:?}");
+        assert!(!db.contains_key("other").unwrap());
+    }
+}
+
+/// Catches: a limit of refusals that also ends a transaction which only meets other writers.
+#[test]
+fn a_transaction_outlasts_many_refusals_by_other_threads() {
+    let (db, (other, _), mut runs) = (with_threads(), stepped(), 0);
+    db.update("key", |_| {
+        runs += 1;
+        other.put("in another database", "").unwrap();
+        if runs < 100 {
+            thread::scope(|scope| scope.spawn(|| db.put("key", "other")).join().unwrap()).unwrap();
+        }
+        "updated"
+    })
+    .unwrap();
+    assert_eq!((runs, db.get("key").unwrap().unwrap().value), (100, "updated".into()));
+}
+
+/// Catches: a read that finds nothing, and makes the commit fail.
+#[test]
+fn a_transaction_may_read_keys_that_cannot_be_written() {
+    let (db, _) = stepped();
+    let [space, dropped] = ["space", "dropped"].map(|name| db.keyspace(name).unwrap());
+    dropped.put("key", "").unwrap();
+    let mut was_found = Vec::new();
+    db.transaction(|t| {
+        for key in [&b""[..], &vec![1; 65_537], b"\0kv/space/\0\0\0\x02key"] {
+            assert_eq!(t.get(key)?, None);
+        }
+        assert_eq!(t.keyspace(&space)?.get(vec![1; 65_523])?, None);
+        was_found.push(t.keyspace(&dropped)?.contains_key("key")?);
+        db.drop_keyspace("dropped")?;
+        t.put("written", "");
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!((was_found, db.contains_key("written").unwrap()), (vec![true, false], true));
+    assert!(dropped.add("key", 1).unwrap_err().to_string().contains("was dropped"));
+}
