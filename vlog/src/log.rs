@@ -173,10 +173,7 @@ impl Vlog {
         ops: Vec<Op>,
         latch: Arc<Latch>,
     ) -> Result<Appended, VlogError> {
-        let callback: Callback = Box::new(move |_| latch.open());
-        let (appended, _must_wake) =
-            self.append_without_wake(term, time, ops, Some(Awaited::Sync(callback)))?;
-        Ok(appended)
+        Ok(self.append_without_wake(term, time, ops, Some(Awaited::Sync(opening(latch))))?.0)
     }
 
     /// Like [`Vlog::append_for`], but `latch` opens when the entry is written, without a sync. The entry then
@@ -189,10 +186,7 @@ impl Vlog {
         ops: Vec<Op>,
         latch: Arc<Latch>,
     ) -> Result<Appended, VlogError> {
-        let callback: Callback = Box::new(move |_| latch.open());
-        let (appended, _must_wake) =
-            self.append_without_wake(term, time, ops, Some(Awaited::Write(callback)))?;
-        Ok(appended)
+        Ok(self.append_without_wake(term, time, ops, Some(Awaited::Write(opening(latch))))?.0)
     }
 
     /// [`Vlog::wait`] for the latch of [`Vlog::append_for_write`].
@@ -566,6 +560,10 @@ fn shared_state(
         recycler: options.pool.clone().unwrap_or_else(|| FileRecycler::new(vfs.clone())),
         options,
     }))
+}
+
+fn opening(latch: Arc<Latch>) -> Callback {
+    Box::new(move |_| latch.open())
 }
 
 /// Refuses entries that are larger than the format allows.

@@ -82,6 +82,9 @@ struct Running {
 
 impl Db {
     /// Opens the database in `dir` on the real disk. Creates it if it does not exist.
+    ///
+    /// # Errors
+    /// [`StoreError::Invalid`] if the directory is in use, or a setting is invalid. Damage; a failed read or write.
     pub fn open<F>(dir: impl AsDirectory<F>, options: Options) -> Result<Self, StoreError> {
         Self::open_path(&real_environment(), &absolute(dir.as_directory())?, options)
     }
@@ -207,12 +210,12 @@ impl Db {
 
     /// Flushes the memtables, and stops. Optional: synced writes are safe without this call, but the next open
     /// must then replay the end of the log. Other handles can still read; their writes fail with
-    /// [`StoreError::Closed`].
+    /// [`StoreError::Closed`]. They keep the directory locked.
     ///
     /// # Errors
     /// [`StoreError::NoRoom`] if the disk is full. The database is closed then, too, and the log keeps all writes.
     pub fn close(self) -> Result<(), StoreError> {
-        if self.writer.is_read_only {
+        if self.writer.is_closed.load(Ordering::Acquire) {
             return Ok(());
         }
         self.running.stop_reclaimer();
@@ -223,7 +226,9 @@ impl Db {
         let recorded = self.writer.record_clock_offsets();
         // The flush would otherwise wait for `Options::batch_delay`. If the log has failed, `close` reports it.
         let _ = self.store.log().wait_durable();
-        self.store.close().and(recorded)
+        self.store.close()?;
+        self.writer.is_closed.store(true, Ordering::Release);
+        recorded
     }
 
     /// Waits until no write is being applied. Fails if the disk has no space for a table meanwhile. A stalled write

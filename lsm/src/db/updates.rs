@@ -9,8 +9,9 @@ use crate::read::values::Found;
 
 impl Db {
     /// Replaces a value by the result of `change`, which gets the current value, or `None` if the key does not
-    /// exist. Calls `change` again if the key was written meanwhile. The key keeps its time to live. Returns the new
-    /// revision.
+    /// exist. Calls `change` again if the key was written meanwhile. Returns the new revision.
+    ///
+    /// The key keeps its time to live. If it has expired, the new key never expires: see [`Db::update_with_ttl`].
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -63,6 +63,8 @@ pub(super) struct DbWriter {
     pub stopping: AtomicBool,
     /// True if there is no log to write to. Then `stopping` is true from the beginning.
     pub is_read_only: bool,
+    /// True once the log takes no more entries, and nothing is flushed. Log time then advances in memory.
+    pub is_closed: AtomicBool,
 }
 
 impl DbWriter {
@@ -78,6 +80,7 @@ impl DbWriter {
             dropped_keys: Mutex::default(),
             stopping: AtomicBool::new(is_read_only),
             is_read_only,
+            is_closed: AtomicBool::new(is_read_only),
         }
     }
 
@@ -240,7 +243,7 @@ impl DbWriter {
     fn can_expire_keys(&self) -> bool {
         self.store.has_expiring_values()
             && self.store.expires_until(self.log_time_now())
-            && (self.is_read_only
+            && (self.is_closed.load(Ordering::Acquire) && self.waiting.lock().is_empty()
                 || self.store.check().is_ok() && self.store.log().check().is_ok() && !self.store.is_stopped())
     }
 
@@ -250,7 +253,7 @@ impl DbWriter {
             return;
         }
         let time = self.log_time_now();
-        let written = if self.is_read_only {
+        let written = if self.is_closed.load(Ordering::Acquire) {
             let at = Position { term: TERM, index: self.store.applied().map_or(1, |at| at.index + 1) };
             self.store.apply_in_memory(&Entry { at, time, payload: Payload::Ops(Vec::new()) })
         } else {

@@ -87,3 +87,15 @@ fn keys_expire_without_a_write() {
     world.executor.advance(Duration::from_secs(100));
     assert_eq!(db.get("long").unwrap(), None);
 }
+
+#[test]
+fn keys_expire_after_another_handle_has_closed_the_database() {
+    let world = World::new();
+    let db = world.open(Options::default());
+    db.put_with_ttl("short", "", Duration::from_secs(10)).unwrap();
+    db.clone().close().unwrap();
+    assert_eq!(keys(db.range(..)), ["short"]);
+    world.executor.advance(Duration::from_secs(20));
+    assert_eq!(db.get("short").unwrap(), None);
+    db.close().unwrap();
+}
