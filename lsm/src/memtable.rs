@@ -124,7 +124,9 @@ impl Memtable {
         }
         let replaced = self.map.write().insert(Version { key, seq }, value);
         // Updated after the map, so that a reader that sees the new `seq_max` also finds the version.
-        self.seq_min.fetch_min(seq, atomic::Ordering::Release);
+        if seq < self.seq_min.load(atomic::Ordering::Relaxed) {
+            self.seq_min.fetch_min(seq, atomic::Ordering::Release);
+        }
         self.seq_max.fetch_max(seq, atomic::Ordering::Release);
         self.bytes.fetch_add(added, atomic::Ordering::Relaxed);
         match replaced {

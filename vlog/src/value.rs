@@ -11,6 +11,7 @@
 //! To read a part of a chunked value, only the head and the chunks with that part are read and verified.
 
 use std::cell::RefCell;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -332,7 +333,9 @@ pub(crate) fn parse_chunks(head: &[u8], value_bytes: u64) -> Result<Vec<Chunk>, 
 /// Returns the checksum of a value. `covered` is the head of a chunked value, or the body of any other. The
 /// checksum covers the expiry only if there is one.
 pub(crate) fn value_crc(key: &[u8], codec: Codec, value_bytes: u64, expires: Expiry, covered: &[u8]) -> u32 {
-    let mut crc = crc32fast::Hasher::new();
+    // A new hasher would ask each time which instructions the processor has.
+    static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
+    let mut crc = EMPTY.clone();
     crc.update(key);
     // One update for all fields: each call costs as much as several bytes.
     let mut fields = [codec as u8; 13];

@@ -130,6 +130,10 @@ impl WriteBatch {
         key: &[u8],
         value: Option<(Bytes, Lifetime)>,
     ) -> &mut Self {
+        // Most batches have one change. This allocates faster than a first `push` does.
+        if self.changes.capacity() == 0 {
+            self.changes = Vec::with_capacity(1);
+        }
         self.changes.push(Change { target, key: Bytes::copy_from_slice(key), value });
         self
     }

@@ -111,7 +111,7 @@ impl Db {
         Ok(ops)
     }
 
-    #[inline]
+    #[inline(always)]
     fn scope_to_write(&self, target: &KeyTarget) -> Result<KeyScope, StoreError> {
         if target.store.as_ptr() != Arc::as_ptr(&self.store) {
             return Err(foreign_handle());

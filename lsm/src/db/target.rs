@@ -29,7 +29,7 @@ pub(super) fn foreign_handle() -> StoreError {
 }
 
 /// Returns the stored form of the key of a put, a delete or a check.
-#[inline]
+#[inline(always)]
 pub(super) fn key_to_write(scope: KeyScope, key: Bytes, is_put: bool) -> Result<Bytes, StoreError> {
     let bytes_max = if matches!(scope, KeyScope::Named(_)) { MAX_KEY - HEAD_BYTES } else { MAX_KEY };
     if !(1..=bytes_max).contains(&key.len()) {

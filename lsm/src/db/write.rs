@@ -201,13 +201,15 @@ impl DbWriter {
         _applying: &MutexGuard<'_, ()>,
     ) -> Result<WriteOutcome, StoreError> {
         let log = self.store.log();
-        let entry = {
+        let (entry, has_earlier) = {
             // With this lock, all earlier entries of `append` are in the queue when `apply_waiting` runs.
-            let _waiting = self.waiting.lock();
+            let waiting = self.waiting.lock();
             let callback = None;
-            log.append_next(TERM, time, ops, callback)?
+            (log.append_next(TERM, time, ops, callback)?, !waiting.is_empty())
         };
-        self.apply_waiting(entry.at.index);
+        if has_earlier {
+            self.apply_waiting(entry.at.index);
+        }
         let applied = self.store.apply(&entry);
         log.set_committed(entry.at.index + 1);
         applied

@@ -72,7 +72,7 @@ impl Store {
 
     /// Applies an entry. A failure stops the store permanently, because checks in later entries must not be
     /// evaluated without this entry. The next open applies it from the log. `bytes`: see [`log_bytes`].
-    #[inline]
+    #[inline(always)]
     fn apply_next(
         &self,
         applier: &mut Applier,

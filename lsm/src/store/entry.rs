@@ -252,7 +252,7 @@ pub(super) fn insert(memtable: &Memtable, entry: &Entry, sums: &[Sum]) -> Result
 
 /// Returns the approximate bytes of the entry in the log, with its large values: recovery would read them,
 /// too.
-#[inline]
+#[inline(always)]
 pub(super) fn log_bytes(entry: &Entry) -> u64 {
     // Headers take about 40 bytes for an operation, and 32 for an entry.
     let op_bytes = |op: &Op| match op {

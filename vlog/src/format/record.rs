@@ -531,6 +531,7 @@ impl Entry {
     }
 
     /// Returns the length of the record of an entry with these operations, in bytes.
+    #[inline]
     #[must_use]
     pub fn log_bytes_of(ops: &[Op]) -> u64 {
         u64::from(RECORD_HEADER_BYTES) + ops.iter().map(op_bytes).sum::<u64>()
