@@ -85,7 +85,9 @@ impl From<Error> for Failure {
                 "; read the key before you repeat the write"
             }
             Error::Deadline { .. } => "; ask `kvadmin cluster status`, or give more --timeout",
-            Error::TooLarge { limit: Limit::Value, .. } => "; `kvadmin import` stores longer files in parts",
+            Error::TooLarge { limit: Limit::Value, .. } => {
+                "; `kvadmin put` and `kvadmin import` store values of any length"
+            }
             Error::Compacted { .. } => {
                 " (what is kept: engine.keep_versions, engine.keep_age_ms of the node)"
             }

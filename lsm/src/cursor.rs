@@ -6,6 +6,7 @@ use std::collections::binary_heap::PeekMut;
 
 use crate::error::TableError;
 use crate::key::{InternalValue, Seq, compare};
+use crate::parts::PartPointers;
 use crate::table::Filter;
 
 #[doc(hidden)]
@@ -51,6 +52,11 @@ pub trait Cursor {
     /// Returns the value of the current version; a tombstone if the cursor has no position. An inline value is
     /// not copied, so it keeps its whole table block, or chunk of the memtable, in memory.
     fn slot(&self) -> InternalValue;
+
+    /// Returns the parts of the current version, if its value is joined. [`Cursor::slot`] then points to their list.
+    fn parts(&self) -> Option<&PartPointers> {
+        None
+    }
 
     /// Returns the gap at which the cursor is, if it is not at a version. `key` and `seq` then return the
     /// start of the gap. Only a [`GapCursor`](crate::table::GapCursor) returns gaps; other cursors return an
@@ -198,6 +204,10 @@ impl Cursor for MergeCursor {
         self.current().map_or(InternalValue::Tombstone, Cursor::slot)
     }
 
+    fn parts(&self) -> Option<&PartPointers> {
+        self.current().and_then(Cursor::parts)
+    }
+
     fn gap(&self) -> Option<&Gap> {
         self.current().and_then(Cursor::gap)
     }
@@ -325,6 +335,10 @@ impl BidirectionalMergeCursor {
 
     pub(crate) fn slot(&self) -> InternalValue {
         self.heap.peek().map_or(InternalValue::Tombstone, |source| source.cursor.slot())
+    }
+
+    pub(crate) fn parts(&self) -> Option<&PartPointers> {
+        self.heap.peek()?.cursor.parts()
     }
 }
 

@@ -90,7 +90,8 @@ pub enum InternalValue {
     Tombstone,
     /// The value.
     Inline(Bytes, Expiry),
-    /// Location of the value in a segment.
+    /// Location of the value in a segment. For a joined value, that of the list of its
+    /// [parts](crate::cursor::Cursor::parts).
     Pointer(ValuePointer, Expiry),
 }
 
@@ -126,9 +127,10 @@ impl InternalValue {
             Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. } | Op::Session { .. } => None,
             Op::Delete { .. } => Some(Self::Tombstone),
             Op::Put { value: OpValue::At { pointer, value_bytes, expires }, .. } => {
-                let (segment, offset, length) = (pointer.segment, pointer.offset, pointer.length);
-                let pointer = ValuePointer { segment, offset, length, value_bytes: *value_bytes };
-                Some(Self::Pointer(pointer, *expires))
+                Some(Self::Pointer(value_pointer(*pointer, *value_bytes), *expires))
+            }
+            Op::Put { value: OpValue::Parts { pointer, expires, list }, .. } => {
+                Some(Self::Pointer(value_pointer(*pointer, list.value_bytes()), *expires))
             }
             Op::Put { value: OpValue::Full(value), .. } => {
                 Some(Self::Inline(value.decode().map_err(StoreError::Damaged)?, value.expires))
@@ -241,6 +243,11 @@ impl Ord for dyn AsVersion + '_ {
     fn cmp(&self, other: &Self) -> Ordering {
         compare(self.version(), other.version())
     }
+}
+
+/// Converts a pointer of the log to a value of this uncompressed length.
+pub(crate) fn value_pointer(Pointer { segment, offset, length }: Pointer, value_bytes: u64) -> ValuePointer {
+    ValuePointer { segment, offset, length, value_bytes }
 }
 
 /// Converts a pointer to the type that the log uses.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use kv_manifest::KeySpaces;
+use kv_vlog::{PART_PREFIX, PART_PREFIX_END};
 
 use crate::key::RESERVED_PREFIX;
 
@@ -33,14 +34,19 @@ pub(crate) fn is_dropped(spaces: &KeySpaces, stored: &[u8]) -> bool {
     number_in(stored).is_some_and(|number| spaces.is_dropped(number))
 }
 
+/// Prefix of hidden keys, and the first key after them.
+type HiddenRange = (&'static [u8], &'static [u8]);
+
 /// Keys that a reader or a writer addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum KeyScope {
-    /// All keys, as they are stored. Also the scope of a database that never had a key space: in the oldest
-    /// directories, keys of users may have [`PREFIX`].
+    /// All keys, as they are stored.
     #[default]
     All,
-    /// The keys outside of all key spaces.
+    /// All keys but those of uploads. The scope of a database that never had a key space: in the oldest directories,
+    /// keys of users may have [`PREFIX`].
+    WithoutUploads,
+    /// The keys outside of all key spaces and uploads.
     Unnamed,
     /// The keys of the key space with this number.
     Named(u32),
@@ -53,7 +59,26 @@ impl KeyScope {
     /// Returns true if the scope leaves out this stored key, although it is between two keys of the scope.
     #[inline]
     pub(crate) fn hides(self, stored: &[u8]) -> bool {
-        self == Self::Unnamed && stored.starts_with(PREFIX)
+        self.hidden_range(stored).is_some()
+    }
+
+    /// Returns the range of hidden keys that has this stored key.
+    #[inline]
+    pub(crate) fn hidden_range(self, stored: &[u8]) -> Option<HiddenRange> {
+        // Most keys need only this comparison.
+        if stored.first() != RESERVED_PREFIX.first() {
+            return None;
+        }
+        self.hidden_ranges().iter().copied().find(|(prefix, _)| stored.starts_with(prefix))
+    }
+
+    /// Returns the ranges that the scope hides, in order.
+    pub(crate) fn hidden_ranges(self) -> &'static [HiddenRange] {
+        match self {
+            Self::All | Self::Named(_) => &[],
+            Self::WithoutUploads => &[(PART_PREFIX, PART_PREFIX_END)],
+            Self::Unnamed => &[(PART_PREFIX, PART_PREFIX_END), (PREFIX, PREFIX_END)],
+        }
     }
 
     /// Returns the stored key that a read of `key` looks for. For a hidden key, this is the empty one, which never
@@ -68,7 +93,7 @@ impl KeyScope {
     pub(crate) fn bound(self, key: &[u8]) -> Cow<'_, [u8]> {
         match self {
             Self::Named(number) => Cow::Owned(stored_key(number, key)),
-            Self::All | Self::Unnamed => Cow::Borrowed(key),
+            Self::All | Self::WithoutUploads | Self::Unnamed => Cow::Borrowed(key),
         }
     }
 }

@@ -186,6 +186,7 @@ pub mod memtable;
 pub mod offline;
 mod old_names;
 mod options;
+mod parts;
 mod read;
 pub mod repair;
 mod store;
@@ -221,16 +222,18 @@ pub use kv_manifest::{KeySpaces, ManifestError, ManifestState, SegmentMeta, Segm
 pub use kv_vlog::{Compression, Expect, Expiry, LogTime, OnFatal, Position, Verified, VlogError};
 pub use log_clock::{ClockOffsets, LogClock};
 pub use options::Options;
+pub use parts::{PartPointer, PartPointers};
 pub use read::RangeSize;
 pub use read::iter::{Bookmark, Iter, IterOptions};
 pub use read::scan::{Scan, ScanOrder};
 pub use read::snapshot::{Entries, Snapshot};
-pub use read::values::{Found, ScanItem, ScanRange, ScanStep, ValueCacheStats};
+pub use read::value_cache::ValueCacheStats;
+pub use read::values::{Found, ScanItem, ScanRange, ScanStep};
 pub use store::{
-    COUNTER_BYTES_END, DiskSpace, EntryEffect, Environment, Evaluation, ExportRecord, ExportValue,
-    ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, RangeHash, ReadStats, SESSION_ID_BYTES,
-    SegmentInfo, StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, Sum, VerifiableFile,
-    Verification, WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
+    COUNTER_BYTES_END, DiskSpace, EntryEffect, Environment, Evaluation, ExportPosition, ExportRecord,
+    ExportValue, ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, RangeHash, ReadStats,
+    SESSION_ID_BYTES, SegmentInfo, StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, Sum,
+    VerifiableFile, Verification, WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
 };
 pub use table::CacheStats;
 

@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::error::TableError;
 use crate::key::{AsVersion, InternalValue, Seq, compare};
+use crate::parts::{PartPointers, StoredVersion};
 
 /// Length in bytes of a chunk of memory into which keys and values of many entries are copied. So most
 /// entries need no allocation of their own. A scan is faster, too: it increments one reference count for many
@@ -34,6 +35,8 @@ pub struct Memtable {
     /// of the tree are next to each other in memory. Readers hold the lock only while they copy a few
     /// entries.
     map: RwLock<Tree>,
+    /// Parts of the joined versions, by sequence number. They are added before their versions.
+    parts: RwLock<BTreeMap<Seq, PartPointers>>,
     /// Current chunk for copies of keys and values.
     copies: Mutex<Copies>,
     /// Number of entries, readable without the lock.
@@ -69,6 +72,7 @@ impl Default for Memtable {
     fn default() -> Self {
         Self {
             map: RwLock::default(),
+            parts: RwLock::default(),
             copies: Mutex::default(),
             entries: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
@@ -112,6 +116,21 @@ impl Memtable {
         self.insert_copied(key, seq, InternalValue::Inline(value, expires));
     }
 
+    /// Adds the parts of the pointer with this sequence number, which must be inserted next.
+    pub(crate) fn insert_parts(&self, seq: Seq, parts: PartPointers) {
+        self.bytes.fetch_add(parts.memory_bytes(), atomic::Ordering::Relaxed);
+        self.parts.write().insert(seq, parts);
+    }
+
+    #[inline]
+    fn parts_of(&self, seq: Seq, value: &InternalValue) -> Option<PartPointers> {
+        matches!(value, InternalValue::Pointer(..)).then(|| self.parts.read().get(&seq).cloned()).flatten()
+    }
+
+    fn copied(&self, (version, value): (&Version, &InternalValue)) -> Copied {
+        (version.clone(), value.clone(), self.parts_of(version.seq, value))
+    }
+
     fn copy_key(&self, key: &[u8]) -> Key {
         Key::short(key).unwrap_or_else(|| Key::Long(self.copies.lock().copy(key)))
     }
@@ -145,6 +164,13 @@ impl Memtable {
         let map = self.map.read();
         let (found, value) = versions_from(&map, key, seq).next()?;
         (*found.key == *key).then(|| (found.seq, value.clone()))
+    }
+
+    /// [`Memtable::get`] with the parts of the version.
+    #[inline]
+    pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Option<StoredVersion> {
+        let (seq, value) = self.get(key, seq)?;
+        Some(StoredVersion { seq, parts: self.parts_of(seq, &value), value })
     }
 
     /// Returns the approximate memory that the entries use, in bytes.
@@ -210,6 +236,9 @@ fn entry_bytes(key_len: usize, value: &InternalValue) -> usize {
 const FORWARD: bool = false;
 const BACKWARD: bool = true;
 
+/// A version that a cursor has copied.
+type Copied = (Version, InternalValue, Option<PartPointers>);
+
 /// Cursor over the versions of a [`Memtable`], which it keeps in memory.
 ///
 /// The cursor copies a batch of entries at a time under the lock. While it moves in one direction, each batch
@@ -218,7 +247,7 @@ const BACKWARD: bool = true;
 pub struct MemtableCursor {
     memtable: Arc<Memtable>,
     /// Copied versions, in the direction in which the cursor moves.
-    batch: Vec<(Version, InternalValue)>,
+    batch: Vec<Copied>,
     /// Position of the cursor in the batch.
     at: usize,
     /// Length of the next batch.
@@ -232,15 +261,14 @@ impl MemtableCursor {
     fn fill(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
         self.begin(FORWARD);
         let map = self.memtable.map.read();
-        self.batch.extend(range_in(&map).take(self.fetch).map(|(key, value)| (key.clone(), value.clone())));
+        self.batch.extend(range_in(&map).take(self.fetch).map(|entry| self.memtable.copied(entry)));
     }
 
     /// Copies the last versions of the range that `range_in` returns, in backward order.
     fn fill_back(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
         self.begin(BACKWARD);
         let map = self.memtable.map.read();
-        self.batch
-            .extend(range_in(&map).rev().take(self.fetch).map(|(key, value)| (key.clone(), value.clone())));
+        self.batch.extend(range_in(&map).rev().take(self.fetch).map(|entry| self.memtable.copied(entry)));
     }
 
     fn begin(&mut self, backward: bool) {
@@ -249,7 +277,7 @@ impl MemtableCursor {
         self.backward = backward;
     }
 
-    fn current(&self) -> Option<&(Version, InternalValue)> {
+    fn current(&self) -> Option<&Copied> {
         self.batch.get(self.at)
     }
 
@@ -258,7 +286,7 @@ impl MemtableCursor {
             self.at += 1;
             return;
         }
-        let Some((current, _)) = self.current() else { return };
+        let Some((current, ..)) = self.current() else { return };
         let current = Bound::Excluded(current.clone());
         self.fetch = if self.backward == backward { (self.fetch * 2).min(BATCH_MAX) } else { 1 };
         if backward {
@@ -292,15 +320,19 @@ impl Cursor for MemtableCursor {
     }
 
     fn key(&self) -> &[u8] {
-        self.current().map_or(&[], |(key, _)| &key.key)
+        self.current().map_or(&[], |(key, ..)| &key.key)
     }
 
     fn seq(&self) -> Seq {
-        self.current().map_or(0, |(key, _)| key.seq)
+        self.current().map_or(0, |(key, ..)| key.seq)
     }
 
     fn slot(&self) -> InternalValue {
-        self.current().map_or(InternalValue::Tombstone, |(_, value)| value.clone())
+        self.current().map_or(InternalValue::Tombstone, |(_, value, _)| value.clone())
+    }
+
+    fn parts(&self) -> Option<&PartPointers> {
+        self.current()?.2.as_ref()
     }
 }
 

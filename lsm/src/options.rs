@@ -54,6 +54,9 @@ pub struct Options {
     /// Minimum length in bytes of values that stay in the segments; tables only contain a pointer to them.
     /// Shorter values are stored in tables. Default 1 KiB.
     pub separate_bytes_min: u64,
+    /// Length in bytes of the parts in which [`Db::put_from`](crate::Db::put_from) stores a value; at most 512 MiB.
+    /// Default 8 MiB.
+    pub part_bytes: u64,
     /// Compression of values. Default: zstd level 1 for 512 bytes and more, if it saves space.
     pub compression: Compression,
     /// Value GC. Default: automatic, for files with at least a quarter of garbage.
@@ -175,6 +178,7 @@ impl Default for Options {
             on_fatal: Arc::new(|_| {}),
             accept_level_options: false,
             separate_bytes_min: 1 << 10,
+            part_bytes: 8 * MIB,
             compression: Compression::default(),
             gc: GcOptions::default(),
             keep_versions: 0,
@@ -235,6 +239,7 @@ impl Options {
             ("waiting_bytes_max", self.waiting_bytes_max),
             ("compactions_max", self.compactions_max as u64),
             ("l0_tables_max", self.l0_tables_max as u64),
+            ("part_bytes", self.part_bytes),
             ("base_bytes", self.base_bytes),
             ("freed_bytes_max", self.freed_bytes_max),
             ("group_bytes_max", u64::from(self.group_bytes_max)),
@@ -279,6 +284,7 @@ impl Options {
         let bounds = [
             ("memtables_waiting_max", self.memtables_waiting_max, 64),
             ("read_threads", self.read_threads, 256),
+            ("part_bytes", usize::try_from(self.part_bytes).unwrap_or(usize::MAX), 512 << 20),
             ("block_bytes", self.block_bytes, BLOCK_BYTES_MAX),
             ("partition_bytes", self.partition_bytes, BLOCK_BYTES_MAX),
         ];

@@ -5,6 +5,9 @@
 //! requests), [`http`] and [`metrics`] (monitoring), [`tls`] (certificates), [`process`] (limits, signals and exit
 //! codes).
 
+// The compiler follows the futures of a request through all layers to prove that they are `Send`.
+#![recursion_limit = "256"]
+
 pub mod config;
 pub mod datadir;
 pub mod disk;

@@ -225,6 +225,16 @@ fn counters_accounts_and_queues_stay_exact_under_faults() {
     }
 }
 
+/// Catches: a join that happens twice, or without a part; parts that stay on the disk without a value.
+#[test]
+fn joined_values_stay_whole_under_faults() {
+    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
+    for seed in seeds().take(count) {
+        let output = simulate(&[&seed.to_string(), "--upload"]);
+        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
 /// Catches: a session that a restart, a flush or a snapshot forgets. In builds with debug assertions, the second part
 /// makes these mistakes on purpose.
 #[test]

@@ -1,9 +1,12 @@
 //! Log entries in memory, with their positions, operations and values.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::format::KEY_BYTES_MAX;
-use crate::value::{Expiry, LogTime, StoredValue};
+use crate::parts::PartList;
+use crate::value::{Codec, Expiry, LogTime, StoredValue};
 
 /// Position of an entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -168,6 +171,15 @@ pub enum OpValue {
         /// Expiry of the value.
         expires: Expiry,
     },
+    /// A join as it is applied: the location of a list of parts, and the list.
+    Parts {
+        /// Location of the record with the list.
+        pointer: Pointer,
+        /// Expiry of the value.
+        expires: Expiry,
+        /// The list.
+        list: Arc<PartList>,
+    },
 }
 
 /// A value record that is read on its own, without a log entry.
@@ -223,7 +235,16 @@ impl Op {
     /// Returns true if the effect of the operation depends on stored keys.
     #[must_use]
     pub fn reads_keys(&self) -> bool {
-        matches!(self, Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. })
+        matches!(self, Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. }) || self.is_join()
+    }
+
+    /// Returns true if the operation makes parts the value of its key.
+    #[must_use]
+    pub fn is_join(&self) -> bool {
+        match self {
+            Op::Put { value: OpValue::Full(value), .. } => value.codec == Codec::Parts,
+            other => matches!(other, Op::Put { value: OpValue::Parts { .. }, .. }),
+        }
     }
 }
 

@@ -391,6 +391,13 @@ impl TailCache {
         }
     }
 
+    /// Removes the entries below `next`, which must be durable.
+    pub(crate) fn remove_before(&mut self, next: u64) {
+        while self.entries.front().is_some_and(|front| front.entry.at.index < next) {
+            self.pop_front();
+        }
+    }
+
     fn pop_front(&mut self) {
         if let Some(removed) = self.entries.pop_front() {
             self.bytes -= removed.bytes as usize;

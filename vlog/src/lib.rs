@@ -37,6 +37,7 @@ mod index;
 mod log;
 mod old_names;
 mod options;
+mod parts;
 mod read;
 mod recover;
 mod salvage;
@@ -62,6 +63,7 @@ pub use options::{
     Callback, NextFile, OnFatal, OpenedSegment, SealedSegment, SegmentCatalog, SegmentDescriptor,
     SegmentKind, VlogOptions,
 };
+pub use parts::{PART_PREFIX, PART_PREFIX_END, PARTS_MAX, PartKey, PartList, PartName, PartSource, UploadId};
 pub use read::lost::DamagedEntry;
 pub use read::recycler::{FileRecycler, RecyclableFile};
 pub use read::segment_files::{LocatedValue, SegmentFiles};

@@ -125,7 +125,7 @@ impl Vlog {
     ///
     /// The log does not limit how much is queued. Callers can limit it with [`Vlog::wait_below_unsynced`].
     pub fn append(&self, entries: Vec<Entry>, callback: Callback) -> Result<(), VlogError> {
-        entries.iter().try_for_each(check_size)?;
+        entries.iter().try_for_each(|entry| check_size(entry).map(drop))?;
         let mut inner = self.shared.inner.lock();
         inner.check()?;
         for entry in entries {
@@ -136,7 +136,8 @@ impl Vlog {
                 "entry {} appended, but the next index is {next}",
                 entry.at.index
             );
-            inner.append(entry, self.shared.options.group_bytes_max);
+            let bytes = entry_bytes(&entry);
+            inner.append(entry, bytes, self.shared.options.group_bytes_max);
         }
         inner.open.callbacks.push(callback);
         inner.open.awaited = true;
@@ -221,12 +222,12 @@ impl Vlog {
         awaited: Option<Awaited>,
     ) -> Result<(Appended, bool), VlogError> {
         let mut entry = Entry { at: Position { term, index: 0 }, time, payload: Payload::Ops(ops) };
-        check_size(&entry)?;
+        let bytes = check_size(&entry)?;
         let mut inner = self.shared.inner.lock();
         inner.check()?;
         entry.at.index = inner.index.last().map_or(1, |last| last.index + 1);
         let begins_group = inner.open.records.is_empty();
-        let cached = inner.append(entry, self.shared.options.group_bytes_max);
+        let cached = inner.append(entry, bytes, self.shared.options.group_bytes_max);
         // The first entry of a group starts the writer's batch delay. Later entries wake the writer only if a
         // group must be written without this delay: because a caller waits for it, because it is large, or
         // because it is queued, and so takes no more records.
@@ -303,6 +304,13 @@ impl Vlog {
     pub fn set_committed(&self, next: u64) {
         let mut inner = self.shared.inner.lock();
         inner.committed_next = inner.committed_next.max(next);
+    }
+
+    /// Frees the memory of the durable entries below `next`. They are then read from the disk.
+    pub fn uncache(&self, next: u64) {
+        let mut inner = self.shared.inner.lock();
+        let next = next.min(inner.durable_next);
+        inner.tail.remove_before(next);
     }
 
     /// Purges the entries up to and including `at`. If `at` is beyond the last entry, the next entry follows
@@ -566,8 +574,8 @@ fn opening(latch: Arc<Latch>) -> Callback {
     Box::new(move |_| latch.open())
 }
 
-/// Refuses entries that are larger than the format allows.
-fn check_size(entry: &Entry) -> Result<(), VlogError> {
+/// Refuses entries that are larger than the format allows. Returns the length of the others in bytes.
+fn check_size(entry: &Entry) -> Result<u64, VlogError> {
     let (bytes, ops) = (entry_bytes(entry), entry.payload.ops().len());
     if round_up(u64::from(GROUP_HEADER_BYTES) + bytes) > u64::from(GROUP_BYTES_MAX) {
         let why = format!("an entry of {bytes} bytes; a group holds {GROUP_BYTES_MAX}");
@@ -578,7 +586,7 @@ fn check_size(entry: &Entry) -> Result<(), VlogError> {
             why: format!("an entry of {ops} operations; it holds {}", u16::MAX),
         });
     }
-    Ok(())
+    Ok(bytes)
 }
 
 impl std::fmt::Debug for Vlog {

@@ -2,7 +2,8 @@
 //! checksum is computed once, before the value is written for the first time. Replication and GC copy it with the value.
 //!
 //! ```text
-//! raw, zstd:  body
+//! raw, zstd, parts:
+//!             body
 //!             value CRC = crc(key, codec, uncompressed length, expiry, body)
 //! chunked:    head = [count u32][chunk bytes u32]([stored length u32 | zstd bit][crc u32])*
 //!             body = the chunks, each raw or zstd
@@ -16,6 +17,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kv_vfs::planted_bug;
+
+use crate::parts::PartList;
 
 /// Uncompressed length of a chunk; longer values are stored in chunks of this many bytes.
 pub const CHUNK_BYTES: usize = 256 << 10;
@@ -36,6 +39,8 @@ pub enum Codec {
     Zstd = 1,
     /// A chunk table, then the chunks. Each chunk is raw or zstd.
     Chunked = 2,
+    /// A [`PartList`]: other records have the bytes of the value.
+    Parts = 3,
 }
 
 /// A codec that this program does not know.
@@ -51,6 +56,7 @@ impl TryFrom<u8> for Codec {
             0 => Ok(Codec::Raw),
             1 => Ok(Codec::Zstd),
             2 => Ok(Codec::Chunked),
+            3 => Ok(Codec::Parts),
             other => Err(UnknownCodec(other)),
         }
     }
@@ -145,6 +151,16 @@ pub struct StoredValue {
     pub body: Bytes,
 }
 
+impl PartList {
+    /// Returns the value of the put that joins the parts.
+    #[must_use]
+    pub fn to_stored(&self, key: &[u8], expires: Expiry) -> StoredValue {
+        let (codec, value_bytes, body) = (Codec::Parts, self.value_bytes(), Bytes::from(self.encode()));
+        let crc = value_crc(key, codec, value_bytes, expires, &body);
+        StoredValue { codec, crc, value_bytes, expires, head: Bytes::new(), body }
+    }
+}
+
 impl StoredValue {
     /// Encodes a value: compresses it if that saves space, and computes the checksums.
     #[must_use]
@@ -187,7 +203,7 @@ impl StoredValue {
     ) -> Result<Self, String> {
         let codec = Codec::try_from(codec).map_err(|e| e.to_string())?;
         let head_len = match codec {
-            Codec::Raw | Codec::Zstd => 0,
+            Codec::Raw | Codec::Zstd | Codec::Parts => 0,
             Codec::Chunked => chunk_head_len(&stored).ok_or("chunk table is cut short")?,
         };
         let mut body = stored;
@@ -213,6 +229,14 @@ impl StoredValue {
         if head_bytes != Some(self.head.len()) {
             return Err("the chunk table has another length than it says".into());
         }
+        if self.codec == Codec::Parts {
+            let is_whole = PartList::decode(&self.body)?.value_bytes() == self.value_bytes;
+            return if is_whole {
+                Ok(())
+            } else {
+                Err("the parts have another length than the value".into())
+            };
+        }
         if self.codec != Codec::Chunked && self.value_bytes > CHUNK_BYTES as u64 {
             return Err("a value of this length should be in chunks".into());
         }
@@ -231,6 +255,7 @@ impl StoredValue {
     pub fn decode(&self) -> Result<Bytes, String> {
         match self.codec {
             Codec::Raw => Ok(self.body.clone()),
+            Codec::Parts => Err("the record lists the parts of a value, and does not have its bytes".into()),
             Codec::Zstd => decompress(&self.body, self.value_bytes).map(Bytes::from),
             Codec::Chunked => {
                 let chunks = self.chunks()?;
@@ -244,6 +269,12 @@ impl StoredValue {
                 Ok(out.freeze())
             }
         }
+    }
+
+    /// Returns the names of the parts; `None` if the record has the value itself, or was not verified and is damaged.
+    #[must_use]
+    pub fn part_list(&self) -> Option<PartList> {
+        (self.codec == Codec::Parts).then(|| PartList::decode(&self.body).ok()).flatten()
     }
 
     fn chunks(&self) -> Result<Vec<Chunk>, String> {

@@ -103,6 +103,9 @@ pub struct Compact {
     /// End, exclusive.
     #[arg(long, value_name = "KEY", value_parser = key())]
     pub to: Option<Key>,
+    /// Also delete all unfinished uploads, those of earlier versions included. Running ones fail.
+    #[arg(long)]
+    pub unfinished_uploads: bool,
 }
 
 /// Options of `checkpoint`.

@@ -76,18 +76,17 @@ pub struct Put {
     /// The key.
     #[arg(value_parser = key())]
     pub key: Key,
-    /// The value, used unchanged. `-`: read it from standard input.
+    /// The value, used unchanged. `-`: read it from standard input, whatever its length.
     #[arg(group = "source", allow_hyphen_values = true)]
     pub value: Option<OsString>,
-    /// Read the value from a file of any length. One that is too long for one value is stored in parts.
+    /// Read the value from a file of any length. After an interruption, the same command continues.
     #[arg(long, group = "source", value_name = "FILE")]
     pub file: Option<PathBuf>,
     /// Delete the key automatically after this time (time to live): 30s, 5m, 2h, 7d. From 1 second to 50
-    /// years of 365 days. Not for a file that is stored in parts.
+    /// years of 365 days.
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub ttl: Option<Duration>,
-    /// Write only if there is no such key. Otherwise change nothing, and exit 1. Not for a file
-    /// that is stored in parts.
+    /// Write only if there is no such key. Otherwise change nothing, and exit 1.
     #[arg(long)]
     pub if_absent: bool,
 }
@@ -111,7 +110,7 @@ fn summand(text: &str) -> Result<i64, String> {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("time").required(true))]
 pub struct Touch {
-    /// The key. Its value is written again.
+    /// The key. A short value is written again.
     #[arg(value_parser = key())]
     pub key: Key,
     /// Delete the key after this time from now: 30s, 5m, 2h, 7d.
@@ -182,7 +181,7 @@ pub struct Scan {
     /// Show only the keys.
     #[arg(long)]
     pub keys_only: bool,
-    /// Also list the parts of long values as keys of their own, as they are stored.
+    /// Also list the keys under which earlier versions have stored parts of long values.
     #[arg(long)]
     pub parts: bool,
     /// List the keys in descending order.
@@ -194,6 +193,20 @@ pub struct Scan {
     /// List the keys at this past revision, if the node keeps it.
     #[arg(long, value_name = "N")]
     pub revision: Option<u64>,
+}
+
+/// List unfinished uploads.
+#[derive(Debug, Args)]
+pub struct Uploads {
+    /// Only uploads of keys with this prefix.
+    #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true, value_parser = key())]
+    pub prefix: Key,
+    /// Only uploads that have stored nothing for this time: 30s, 5m, 2h.
+    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    pub idle: Option<Duration>,
+    /// Delete their parts. A running upload fails, and its key keeps the old value.
+    #[arg(long)]
+    pub abort: bool,
 }
 
 /// Store a directory tree.

@@ -18,7 +18,9 @@ pub use cluster::{
 };
 pub use files::{Find, Gc, HistoryFilter, InspectFilter, Manifest, Recover, Repair, Sst, Vlog};
 use keys::positive_duration;
-pub use keys::{Add, Bench, DataDir, Delete, Export, Get, Import, Key, Put, Scan, Touch, Workload, literal};
+pub use keys::{
+    Add, Bench, DataDir, Delete, Export, Get, Import, Key, Put, Scan, Touch, Uploads, Workload, literal,
+};
 pub use lenient::asks_for_json;
 
 /// Reads, writes and inspects a kvnode store.
@@ -149,6 +151,8 @@ pub enum Command {
     /// List keys in order.
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
+    /// List or abort the uploads of long values that are not finished.
+    Uploads(Uploads),
     /// Store the files of a directory tree, with their paths as keys.
     Import(Import),
     /// Write keys to a directory tree, with their names as paths.
@@ -169,6 +173,9 @@ pub enum Command {
     /// Flush the memtables of a node to disk.
     Flush,
     /// Compact the tables of a node, all or those of a key range.
+    ///
+    /// Earlier versions store a long value under several keys. This command first makes each such value one key, with a
+    /// new revision, in the whole cluster.
     Compact(Compact),
     /// Create a copy of a node's data in a new directory on the node's machine.
     Checkpoint(Checkpoint),

@@ -7,7 +7,6 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_client::object::upload_of_part;
 use kv_client::{Item, Scan};
 use serde::Serialize;
 
@@ -59,9 +58,7 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     }
     let progress = Arc::new(ProgressLine::start(context.progress(), "export", Unit::Bytes, None));
     let budget = Budget::new(usize::from(args.concurrency), BYTES_MAX);
-    // If a value is stored in parts, a raw client returns only its header. The downloader joins the parts
-    // itself.
-    let downloader = Downloader { client: client.raw(), budget, progress: Arc::clone(&progress) };
+    let downloader = Downloader { client, budget, progress: Arc::clone(&progress) };
 
     let started = Instant::now();
     let mut summary = Summary::default();
@@ -138,7 +135,7 @@ impl Export {
     /// keys cannot be listed.
     async fn run(&self, summary: &mut Summary) -> Result<(), Failure> {
         let concurrency = self.downloader.budget.requests_max();
-        let mut keys = std::pin::pin!(self.downloader.client.walk(Scan::prefix(&self.prefix).keys_only()));
+        let mut keys = std::pin::pin!(self.downloader.client.list(Scan::prefix(&self.prefix).keys_only()));
         let mut has_more = true;
         let mut under_way = FuturesUnordered::new();
         let mut layout = Layout::default();
@@ -162,10 +159,6 @@ impl Export {
     /// not exported.
     async fn prepare_file(&self, item: &Item, layout: &mut Layout, summary: &mut Summary) -> Option<PathBuf> {
         let name = item.key.strip_prefix(&self.prefix[..])?;
-        // The key of a part of a long value. The export of the value itself joins its parts.
-        if upload_of_part(name).is_some() {
-            return None;
-        }
         let relative = match tree::relative_path(name) {
             Ok(relative) => relative,
             Err(why) => {

@@ -3,13 +3,15 @@
 //! Order of the search: log entries that are not in tables yet (newer than all tables) -> tables -> record of
 //! the value in a segment.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_lsm::StoreError;
+use kv_lsm::cursor::Cursor as _;
 use kv_lsm::key::InternalValue;
 use kv_lsm::offline::{segment_input, table_identity, unflushed_key};
 use kv_lsm::table::TableReader;
+use kv_lsm::{PartPointers, StoreError};
 use kv_manifest::names;
 use kv_vlog::{
     Codec, Expiry, Op, OpValue, Record, SegmentDescriptor, SegmentScanner, StoredValue, read_moves, with_seqs,
@@ -22,6 +24,7 @@ use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::Base64;
 use crate::progress::message;
+use crate::views::count;
 use crate::{keys, views};
 
 /// Runs the command.
@@ -37,7 +40,7 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
         message("note: ignores a later write to this key, which is not known to be committed");
     }
     let version = match unflushed.version {
-        Some((seq, found)) => Some(Version::new(seq, found, None)),
+        Some((seq, found)) => Some(Version { parts: unflushed.parts, ..Version::new(seq, found, None) }),
         None => tables.newest(key).map_err(failure)?,
     };
     let no_such_key = |why: &str| {
@@ -63,6 +66,8 @@ struct Version {
     table: Option<u64>,
     value: Value,
     expires: Expiry,
+    /// Parts of a joined value. `value` is then the location of their list.
+    parts: Option<PartPointers>,
 }
 
 impl Version {
@@ -73,7 +78,7 @@ impl Version {
             InternalValue::Inline(value, _) => Value::Short(value),
             InternalValue::Pointer(at, _) => Value::At { segment: at.segment, offset: at.offset },
         };
-        Self { seq, table, value, expires }
+        Self { seq, table, value, expires, parts: None }
     }
 }
 
@@ -112,7 +117,10 @@ impl Tables {
             let seq_max = u64::MAX;
             let Some((seq, found)) = table.get(key, seq_max)? else { continue };
             if newest.as_ref().is_none_or(|newest| newest.seq < seq) {
-                newest = Some(Version::new(seq, found, Some(table.identity().table_id)));
+                let mut cursor = table.cursor();
+                cursor.seek(key, seq)?;
+                let parts = cursor.parts().cloned();
+                newest = Some(Version { parts, ..Version::new(seq, found, Some(table.identity().table_id)) });
             }
         }
         Ok(newest)
@@ -214,6 +222,7 @@ pub fn codec_name(codec: Codec) -> &'static str {
         Codec::Raw => "raw",
         Codec::Zstd => "zstd",
         Codec::Chunked => "chunked",
+        Codec::Parts => "parts",
     }
 }
 
@@ -229,6 +238,9 @@ fn show(
     };
     let table_file = version.table.map(names::table_name);
     let codec = stored.map(|stored| codec_name(stored.value.codec));
+    let parts: Vec<_> = version.parts.iter().flat_map(PartPointers::iter).map(|part| part.pointer).collect();
+    let in_parts: u64 = parts.iter().map(|at| u64::from(at.length)).sum();
+    let stored_bytes = stored.map(|stored| stored.value.stored_bytes() as u64 + in_parts);
     if context.out.is_json() {
         context.out.json(&json!({
             "key": Base64(key),
@@ -239,7 +251,8 @@ fn show(
             "file": stored.map(|stored| &stored.file).or(table_file.as_ref()),
             "offset": stored.map(|stored| stored.offset),
             "value_bytes": value_bytes,
-            "stored_bytes": stored.map(|stored| stored.value.stored_bytes()),
+            "stored_bytes": stored_bytes,
+            "parts": version.parts.as_ref().map(|_| parts.len()),
             "codec": codec,
             "expires_at": version.expires.time(),
         }))?;
@@ -250,6 +263,15 @@ fn show(
         _ => "the log (not in a table yet)".to_owned(),
     };
     let (place, length) = match stored {
+        Some(Stored { segment, file, offset, .. }) if !parts.is_empty() => {
+            let segments: BTreeSet<u64> = parts.iter().map(|at| at.segment).collect();
+            let (parts, segments) =
+                (count(parts.len() as u64, "part"), count(segments.len() as u64, "segment"));
+            (
+                format!("{parts} in {segments}; their list: segment {segment}, file {file}, offset {offset}"),
+                format!("{value_bytes} bytes, stored as {}", stored_bytes.unwrap_or_default()),
+            )
+        }
         Some(Stored { segment, file, offset, value }) => (
             format!("segment {segment}, file {file}, offset {offset}"),
             format!("{value_bytes} bytes, stored as {} ({})", value.stored_bytes(), codec_name(value.codec)),

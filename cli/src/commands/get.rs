@@ -1,20 +1,19 @@
 //! `get`: read a value.
 
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_client::object::{Object, REPLACED};
-use kv_client::{Client, Value};
+use kv_client::{Client, Error, Value};
 use serde::Serialize;
 
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Base64;
 use crate::progress::message;
+use crate::tree::download::{ATTEMPTS, is_replaced, write_all};
 use crate::{args, keys, local, views};
 
 #[derive(Serialize)]
@@ -33,8 +32,8 @@ struct Found<'a> {
 /// Maximum length of a value that is printed as JSON.
 const JSON_BYTES_MAX: u64 = 64 << 20;
 
-/// Maximum number of attempts to write a value to a file while other clients replace the value.
-const ATTEMPTS: u32 = 5;
+/// Length of a value up to which a stream needs only one request.
+const ONE_REQUEST_BYTES: u64 = 4 << 20;
 
 /// Runs the command.
 ///
@@ -47,7 +46,7 @@ pub async fn run(mut args: args::Get, context: &mut Context) -> Result<Exit, Fai
         match get(&args, context).await {
             // Another client has replaced the value during the read. The output file is not visible yet, so
             // the command can start again.
-            Err(failure) if args.out.is_some() && failure.to_string().ends_with(REPLACED) => {}
+            Err(failure) if args.out.is_some() && is_replaced(&failure) => {}
             done => return done,
         }
     }
@@ -58,16 +57,8 @@ pub async fn run(mut args: args::Get, context: &mut Context) -> Result<Exit, Fai
 async fn get(args: &args::Get, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     let key = Bytes::from(args.key.0.clone());
-    let Some(mut value) = read(&client, key.clone(), args).await? else {
+    let Some((mut value, content)) = read(&client, key.clone(), args).await? else {
         return Err(Failure::new(Exit::NotFound, format!("no such key: {}", keys::format(&key))));
-    };
-    // If the content is stored in parts, `value` is only the header of the object.
-    let object = Object::behind(&client, &key, args.revision, &value).await?;
-    let range = object.as_ref().map(|object| range(args, object.bytes()));
-    value.value_bytes = object.as_ref().map_or(value.value_bytes, Object::bytes);
-    let content = match (&object, range) {
-        (Some(object), Some(range)) => object.read(range).map_err(Failure::from).boxed(),
-        _ => stream::iter([Ok(std::mem::take(&mut value.bytes))]).boxed(),
     };
     let to_stdout = args.out.is_none();
     if let Some(path) = &args.out {
@@ -93,13 +84,7 @@ async fn get(args: &args::Get, context: &mut Context) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// Returns the requested range, cut at the end of the value.
-fn range(args: &args::Get, value_bytes: u64) -> Range<u64> {
-    let from = args.offset.unwrap_or(0).min(value_bytes);
-    from..from.saturating_add(args.length.unwrap_or(u64::MAX)).min(value_bytes)
-}
-
-type Content = BoxStream<'static, Result<Bytes, Failure>>;
+type Content = BoxStream<'static, Result<Bytes, Error>>;
 
 async fn collect(mut content: Content) -> Result<Bytes, Failure> {
     let mut all = BytesMut::new();
@@ -153,33 +138,33 @@ fn is_rest_of_character(byte: u8) -> bool {
     byte & 0xc0 == 0x80
 }
 
-async fn read(client: &Client, key: Bytes, args: &args::Get) -> Result<Option<Value>, Failure> {
-    // For an object that is stored in parts, this returns only the header: `get` joins the parts piece by
-    // piece.
-    let client = client.raw();
-    // The server cuts a range at the value's end.
+/// Returns a value without its bytes, and those that were asked for.
+async fn read(client: &Client, key: Bytes, args: &args::Get) -> Result<Option<(Value, Content)>, Error> {
     let (offset, length) = (args.offset.unwrap_or(0), args.length.unwrap_or(u64::MAX));
-    let is_whole = args.offset.is_none() && args.length.is_none();
-    Ok(match args.revision {
-        None if is_whole => client.get(key).await?,
-        None => client.get_range(key, offset, length).await?,
-        Some(revision) if is_whole => client.get_at(key, revision).await?,
-        Some(revision) => client.get_range_at(key, revision, offset, length).await?,
-    })
+    let range = offset..offset.saturating_add(length);
+    let found = match args.revision {
+        None => client.get_stream_range(key.clone(), range).await?,
+        Some(revision) => client.get_stream_at(key.clone(), revision, range).await?,
+    };
+    let Some(found) = found else { return Ok(None) };
+    let wanted = length.min(found.value_bytes.saturating_sub(offset));
+    // What is printed cannot be taken back if the value is replaced meanwhile. One request prevents that.
+    let one_request = ONE_REQUEST_BYTES + 1..=client.limits().await?.value_bytes_max.into();
+    if args.out.is_none() && args.revision.is_none() && one_request.contains(&wanted) {
+        let found = client.get_range(key, offset, length).await?;
+        return Ok(found.map(|value| (value.clone(), stream::iter([Ok(value.bytes)]).boxed())));
+    }
+    let (revision, value_bytes, expires_at) = (found.revision, found.value_bytes, found.expires_at);
+    Ok(Some((Value { bytes: Bytes::new(), revision, value_bytes, expires_at }, found.boxed())))
 }
 
-async fn save(path: PathBuf, mut content: Content) -> Result<(), Failure> {
+async fn save(path: PathBuf, content: Content) -> Result<(), Failure> {
     // For users who only want to know whether, or how fast, a value can be read.
     if path == Path::new("/dev/null") {
-        return content.try_for_each(async |_| Ok(())).await;
+        return Ok(content.try_for_each(async |_| Ok(())).await?);
     }
     let sink = Arc::new(local::blocking(move || local::AtomicFile::following_links(&path)).await?);
-    let mut offset = 0;
-    while let Some(piece) = content.try_next().await? {
-        let (sink, at) = (Arc::clone(&sink), offset);
-        offset += piece.len() as u64;
-        local::blocking(move || sink.write(&piece, at)).await?;
-    }
+    write_all(&sink, content).await?;
     let end = move || {
         sink.sync()?;
         sink.commit()

@@ -71,7 +71,8 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
         count_ahead(root.clone(), &progress);
     }
     let budget = Budget::new(usize::from(args.concurrency), BYTES_MAX);
-    let uploader = Uploader { client, limits, budget, has_no_old_parts, progress: Arc::clone(&progress) };
+    let part_bytes = kv_client::PutOptions::PART_BYTES.min(limits.value_bytes_max.into());
+    let uploader = Uploader { client, part_bytes, budget, has_no_old_parts, progress: Arc::clone(&progress) };
 
     let started = Instant::now();
     let mut summary = Summary::default();

@@ -440,7 +440,7 @@ impl<'a> OpRow<'a> {
         let row = |value| Self::new(offset, op_kind(op), op.key(), value);
         match op {
             Op::Put { value: OpValue::Full(value), .. } => row(Some(value)),
-            Op::Put { value: OpValue::At { expires, .. }, .. } => {
+            Op::Put { value: OpValue::At { expires, .. } | OpValue::Parts { expires, .. }, .. } => {
                 Self { expires_at: expires.time(), ..row(None) }
             }
             Op::Check { expect: Expect::Seq(seq), .. } => Self { expected_seq: Some(*seq), ..row(None) },
@@ -579,15 +579,15 @@ fn dump(
     let value = loop {
         // The inner `Err` is the end of the scan.
         let Ok(found) = scanner.next_group().map_err(failure)? else {
-            let what =
-                format!("no value begins at offset {offset}; `vlog inspect` lists those that are there");
-            return Err(Failure::new(Exit::NotFound, what));
+            let why = format!("no value begins at offset {offset}; `vlog inspect` lists all values");
+            return Err(Failure::new(Exit::NotFound, why));
         };
         if let Some(value) = found.records.iter().find_map(|(_, _, record)| value_at(record, offset)) {
             break value;
         }
     };
-    let bytes = value.decode().map_err(|why| Failure::new(Exit::Corruption, why))?;
+    let exit = if value.part_list().is_some() { Exit::Error } else { Exit::Corruption };
+    let bytes = value.decode().map_err(|why| Failure::new(exit, why))?;
     match file {
         None => context.out.bytes(&bytes)?,
         Some(file) => AtomicFile::write_whole(file, &bytes)?,

@@ -20,6 +20,7 @@ mod restore_keys;
 mod scan;
 mod sst;
 mod stats;
+mod uploads;
 mod users;
 mod vlog;
 mod vlog_gc;
@@ -55,6 +56,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Add(args) => put::add(&args, context).await,
         Command::Touch(args) => put::touch(&args, context).await,
         Command::Scan(args) => scan::run(args, context).await,
+        Command::Uploads(args) => uploads::run(&args, context).await,
         Command::Import(args) => import::run(args, context).await,
         Command::Export(args) => export::run(args, context).await,
         Command::Bench(args) => bench::run(args, context).await,

@@ -49,17 +49,18 @@ pub async fn compact(args: args::Compact, context: &mut Context) -> Result<Exit,
     let bytes = |key: Option<Key>| key.map(|key| key.0);
     let prefix = bytes(args.prefix).unwrap_or_default();
     let range = Range::prefix(&prefix).within(bytes(args.from), bytes(args.to));
-    let Some((from, to)) = range.bounds() else {
+    let Some(((from, to), keys)) = range.clone().bounds().zip(range.scan()) else {
         return Err(Failure::new(
             Exit::Usage,
             "this range is empty: --from is not before --to, or outside --prefix",
         ));
     };
+    let exit = super::uploads::convert_objects(keys, args.unfinished_uploads, context).await?;
     let compact = async |admin: Admin| admin.compact(from.into(), to.map(Into::into)).await;
     let done = context.long_request(compact).await?;
     let report = done.map_err(|error| failure_with_advice(error, REPEAT))?;
     context.out.result(&report, &compacted(&report))?;
-    Ok(Exit::Ok)
+    Ok(exit)
 }
 
 fn compacted(report: &CompactReport) -> String {

@@ -1,26 +1,21 @@
 //! Commands that change keys: `put`, `add`, `touch` and `delete`.
 
-use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_client::object::{Header, ObjectKey};
-use kv_client::{Batch, Client, Expect, Limits, Scan, Ttl, WriteOutcome};
+use kv_client::{Error, Expect, PutOptions, Scan, Ttl};
 use serde::Serialize;
 
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::local::{self, Input};
+use crate::local::{self, PIECE_BYTES, Source};
 use crate::progress::{ProgressLine, Unit, message};
-use crate::tree::upload::Uploader;
-use crate::tree::{BYTES_MAX, Budget};
+use crate::tree::upload::upload_failure;
 use crate::views::count;
 use crate::{args, keys};
-
-/// Maximum number of parts of a file that are sent at the same time.
-const REQUESTS_MAX: usize = 4;
 
 #[derive(Serialize)]
 struct PutResult {
@@ -33,70 +28,84 @@ struct PutResult {
 /// The value cannot be read or written.
 pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
-    if let Some(file) = args.file.as_deref().filter(|file| *file != Path::new("-"))
-        && let Some(revision) = put_in_parts(&client, file, &args, context).await?
-    {
-        return print(revision, context);
-    }
-    let key = Bytes::from(args.key.0);
-    // The value `-` and the file `-` stand for standard input. `rest`: the remaining input, if the whole
-    // input is too long for one value.
-    let (value, rest) = match (args.value, args.file) {
-        (Some(value), _) if value != "-" => {
+    // Sends the first request with the short default deadline, so that a wrong address fails soon.
+    client.limits().await?;
+    let (key, file) = (Bytes::from(args.key.0), args.file.filter(|file| file != Path::new("-")));
+    let source = file.as_ref().map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
+    // The value `-` and the file `-` stand for standard input.
+    let (content, length) = match args.value.filter(|value| value != "-") {
+        Some(value) => {
             // Other programs, such as curl, read a file for the value `@FILE`.
             if let Some(path) = value.to_str().and_then(|value| value.strip_prefix('@'))
                 && local::is_file(Path::new(path))
             {
                 message(&format!("this stores the text '@{path}'; to store the file, use --file '{path}'"));
             }
-            (args::literal(value), None)
+            whole(args::literal(value))
         }
-        (_, file) => read(&client, file.as_deref().filter(|file| *file != Path::new("-"))).await?,
+        None => local::blocking(move || open(file.as_deref()))
+            .await
+            .map_err(|error| Failure::from(error).of(&source))?,
     };
-    if let Some(rest) = rest {
-        if args.ttl.is_some() || args.if_absent {
-            return Err(needs_one_value(&client.limits().await?, "standard input"));
-        }
-        let content = stream::once(std::future::ready(Ok(Bytes::from(value)))).chain(local::pieces(rest));
-        let stored = context.patient_client()?.put_stream(key.clone(), content).await;
-        let revision = stored.map_err(|error| {
-            let key = keys::format(&key);
-            Failure::from(error).and(&format!(
-                "; if parts were stored, they remain: the same command continues, or `kvadmin delete '{key}'` \
-                 deletes them with the key"
-            ))
-        })?;
-        return print(revision, context);
-    }
-    if matches!(Header::decode(&value), Ok(Some(_))) {
-        return Err(Failure::error(
-            "the value is the header of a file in parts: copy that file with get and put",
-        ));
-    }
-    let mut batch = Batch::new();
+    let mut options = PutOptions::new().ttl(args.ttl.map_or(Ttl::Never, Ttl::After));
     if args.if_absent {
-        batch = batch.check(key.clone(), Expect::Absent);
+        options = options.expect(Expect::Absent);
     }
-    match args.ttl {
-        Some(time) => batch.push_put_with_ttl(key.clone(), value, time),
-        None => batch.push_put(key.clone(), value),
+    if let Some(length) = length {
+        options = options.length(length);
     }
-    let revision = match client.write(batch).await? {
-        WriteOutcome::Done { revision } => revision,
-        WriteOutcome::Refused { current, .. } => {
-            let revision = current.map_or_else(String::new, |current| format!(" (revision {current})"));
-            let key = keys::format(&key);
-            return Err(Failure::error(format!("the key exists{revision}: {key}; nothing was changed")));
-        }
-    };
-    // The value is stored, so nothing after this makes the command fail.
-    if let Err(failure) = delete_old_parts(&key, context).await {
+    let is_long = length.is_none_or(|length| length > PIECE_BYTES);
+    let client = if is_long { context.patient_client()? } else { client };
+    if is_long
+        && let Ok(uploads) = client.uploads(Scan::range(key.to_vec()..[&key[..], b"\0"].concat())).await
+        && let Some(last) = uploads.last().filter(|last| last.parts > 0)
+    {
         message(&format!(
-            "the value is stored, but parts of an earlier value may remain until the next put of this key: \
-             {failure}"
+            "an unfinished upload has {} bytes: it is continued once it has been idle for 10 s",
+            last.bytes
         ));
     }
-    print(revision, context)
+    let progress = is_long.then(|| ProgressLine::start(context.progress(), "put", Unit::Bytes, length));
+    let content =
+        content.inspect_ok(|piece| progress.iter().for_each(|line| line.advance(piece.len() as u64)));
+    let stored = client.put_stream_with(key.clone(), content, options).await;
+    drop(progress);
+    match stored {
+        Ok(revision) => print(revision, context),
+        Err(Error::Refused { current, .. }) => {
+            let revision = current.map_or_else(String::new, |current| format!(" (revision {current})"));
+            Err(Failure::error(format!(
+                "the key exists{revision}: {}; nothing was changed",
+                keys::format(&key)
+            )))
+        }
+        Err(error) if is_long => Err(upload_failure(error, length).of(source)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The pieces of a value, and its length if that is known.
+type Content = (BoxStream<'static, std::io::Result<Bytes>>, Option<u64>);
+
+fn whole(value: Vec<u8>) -> Content {
+    let length = value.len() as u64;
+    (stream::iter([Ok(value.into())]).boxed(), Some(length))
+}
+
+/// Opens a file or a pipe; `None`: standard input.
+fn open(file: Option<&Path>) -> std::io::Result<Content> {
+    if let Some((path, length)) = file.map(local::regular_file).transpose()?
+        && length > PIECE_BYTES
+    {
+        let source = Arc::new(Source::open(&path)?);
+        return Ok((source.pieces().boxed(), Some(source.length())));
+    }
+    let mut input = local::open_input(file)?;
+    let start = local::read_start(&mut input, PIECE_BYTES)?;
+    if start.len() as u64 <= PIECE_BYTES {
+        return Ok(whole(start));
+    }
+    Ok((stream::iter([Ok(start.into())]).chain(local::pieces(input)).boxed(), None))
 }
 
 /// Runs `add`.
@@ -120,64 +129,9 @@ pub async fn touch(args: &args::Touch, context: &mut Context) -> Result<Exit, Fa
     }
 }
 
-/// Deletes the parts of the previous value, if it was stored in parts.
-async fn delete_old_parts(key: &Bytes, context: &Context) -> Result<(), Failure> {
-    let client = context.repeating_client()?;
-    let object = ObjectKey { client: &client, limits: &client.limits().await?, key };
-    let all_uploads = |_| true;
-    Ok(object.delete_parts(all_uploads).await?)
-}
-
 fn print(revision: u64, context: &mut Context) -> Result<Exit, Failure> {
     context.out.result(&PutResult { revision }, &revision.to_string())?;
     Ok(Exit::Ok)
-}
-
-/// Stores a file in parts if it is too long for one value, and returns its revision. Returns `None`, and
-/// stores nothing, if the file fits into one value.
-async fn put_in_parts(
-    client: &Client,
-    file: &Path,
-    args: &args::Put,
-    context: &Context,
-) -> Result<Option<u64>, Failure> {
-    let limits = client.limits().await?;
-    let path = file.to_owned();
-    let found = local::blocking(move || local::regular_file(&path)).await;
-    let (path, bytes) = found.map_err(|error| Failure::from(error).of(file.display()))?;
-    if bytes <= u64::from(limits.value_bytes_max) {
-        return Ok(None);
-    }
-    if args.ttl.is_some() || args.if_absent {
-        return Err(needs_one_value(&limits, file.display()));
-    }
-    let progress = Arc::new(ProgressLine::start(context.progress(), "put", Unit::Bytes, Some(bytes)));
-    let client = context.patient_client()?;
-    let budget = Budget::new(REQUESTS_MAX, BYTES_MAX);
-    let uploader = Uploader { client, limits, budget, has_no_old_parts: false, progress };
-    let key = Bytes::from(args.key.0.clone());
-    let stored = uploader.store(path, key).await.map_err(|failure| failure.of(file.display()))?;
-    Ok(Some(stored.revision))
-}
-
-fn needs_one_value(limits: &Limits, source: impl Display) -> Failure {
-    let bytes_max = limits.value_bytes_max;
-    Failure::error(format!("{source}: --ttl and --if-absent work only for values of up to {bytes_max} bytes"))
-}
-
-/// Reads a file, a pipe or standard input, up to one byte more than the limit for values. If the input is
-/// longer than the limit, also returns the rest.
-async fn read(client: &Client, path: Option<&Path>) -> Result<(Vec<u8>, Option<Input>), Failure> {
-    let bytes_max = u64::from(client.limits().await?.value_bytes_max);
-    let source = path.map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
-    let path = path.map(Path::to_owned);
-    let read = local::blocking(move || {
-        let mut input = local::open_input(path.as_deref())?;
-        let start = local::read_start(&mut input, bytes_max)?;
-        let is_longer = start.len() as u64 > bytes_max;
-        Ok((start, is_longer.then_some(input)))
-    });
-    read.await.map_err(|error| Failure::from(error).of(source))
 }
 
 #[derive(Serialize)]

@@ -3,13 +3,14 @@
 //! Backup -> temporary data directory -> keys that the cluster lacks. Each key is compared first, so the command can be
 //! repeated after an interruption.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_client::object::{Header, ObjectKey, object_of_part, part_key};
-use kv_client::{Batch, Client, Error, Expect, Limits, WriteOutcome};
+use kv_client::object::{HEADER_BYTES, Header, REPLACED, object_of_part, part_key};
+use kv_client::{Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot};
 use kv_vfs::RealVfs;
@@ -25,7 +26,7 @@ use crate::exit::{Exit, Failure};
 use crate::local::UnfinishedDirectory;
 use crate::offline::{environment, failure};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
-use crate::tree::{BYTES_MAX, Budget};
+use crate::tree::{BYTES_MAX, Budget, STREAM_BYTES};
 use crate::views::count;
 use crate::{keys, offline};
 
@@ -33,8 +34,8 @@ use crate::{keys, offline};
 const PARALLEL: usize = 16;
 /// Maximum number of keys that were found and wait for their turn.
 const KEYS_AHEAD: usize = 256;
-/// Memory that [`Client::put_stream`] uses at most, in bytes.
-const STREAM_BYTES: u64 = 32 << 20;
+/// Number of bytes that are read from the backup at a time.
+const PIECE_BYTES: u64 = 4 << 20;
 /// Maximum number of attempts for a key that other clients change at the same time.
 const ATTEMPTS: u32 = 10;
 
@@ -77,7 +78,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let target = Target::open(&args.target.url)?;
     let catalogue = chosen(&target, args.at.as_deref()).await?;
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
-    let limits = context.client()?.limits().await?;
+    context.client()?.limits().await?;
     let dir = args.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
     let dir = dir.join(format!("kvadmin-restore-{:016x}", rand::random::<u64>()));
     offline::require_outside(&dir)?;
@@ -92,7 +93,6 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let at_flush = store.clock_offsets().map_or(i64::MAX, |offsets| offsets.wall_offset_ms / 1000);
     let copier = Arc::new(Copier {
         client: context.patient_client()?,
-        limits,
         contents: store.snapshot(),
         clock_ahead: at_creation.min(at_flush),
         overwrite: args.overwrite,
@@ -148,7 +148,7 @@ fn print(
 async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) -> Result<Summary, Failure> {
     let found = copier.keys(prefix).map(|found| async {
         let (key, bytes) = found?;
-        let (done, bytes) = match copier.copy(&key, bytes).await {
+        let (done, bytes) = match copier.copy(&key).await {
             Err(_) if copier.is_damaged(&key).await => {
                 message(&format!("{}: the value is damaged in the backup", keys::format(&key)));
                 (Done::Damaged, bytes)
@@ -177,7 +177,6 @@ async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) 
 /// Copies keys from a backup to the cluster.
 struct Copier {
     client: Client,
-    limits: Limits,
     /// The contents of the backup.
     contents: Snapshot,
     /// Time by which the clock was ahead of log time when the backup was created, in seconds.
@@ -217,102 +216,111 @@ impl Copier {
     }
 
     /// Copies a key, and returns the length of its value.
-    async fn copy(self: &Arc<Self>, key: &Bytes, bytes: u64) -> Result<(Done, u64), Failure> {
-        let share = self.budget.take(bytes).await;
-        let found = self.read(key.clone()).await?;
-        let lifetime = found.expires.time().map(|expires| lifetime(expires, self.clock_ahead, now()));
-        if lifetime == Some(None) {
-            return Ok((Done::Expired, 0));
-        }
-        let header = header_of(&found.value);
-        let _share = match header {
-            None => share,
-            Some(_) => {
-                drop(share);
-                self.budget.take(STREAM_BYTES).await
-            }
+    async fn copy(self: &Arc<Self>, key: &Bytes) -> Result<(Done, u64), Failure> {
+        let (head, bytes) = self.head(key).await?;
+        let ttl = match head.expires.time().map(|expires| lifetime(expires, self.clock_ahead, now())) {
+            Some(None) => return Ok((Done::Expired, 0)),
+            left => left.flatten().map_or(Ttl::Never, Ttl::After),
         };
-        let bytes = header.map_or(found.value_bytes, |header| header.plan.total_bytes);
+        let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
         for _ in 0..ATTEMPTS {
-            let current = self.client.raw().get(key.clone()).await?;
-            let done = match &current {
-                None => Done::Written,
-                Some(current) if is_same(&current.bytes, &found.value) => {
-                    return Ok((Done::Unchanged, bytes));
+            let (done, expect) = match self.client.get_stream(key.clone()).await? {
+                None => (Done::Written, Expect::Absent),
+                Some(current) => {
+                    let expect = Expect::Revision(current.revision);
+                    match Self::is_same(current, self.content(key, &head), bytes).await? {
+                        None => continue,
+                        Some(true) => return Ok((Done::Unchanged, bytes)),
+                        Some(false) if self.overwrite => (Done::Replaced, expect),
+                        Some(false) => return Ok((Done::Different, bytes)),
+                    }
                 }
-                Some(_) if self.overwrite => Done::Replaced,
-                Some(_) => return Ok((Done::Different, bytes)),
             };
             if self.dry_run {
                 return Ok((done, bytes));
             }
-            if let Some(header) = header {
-                self.client.put_stream(key.clone(), self.parts(key, header)).await?;
-                return Ok((done, bytes));
+            let mut options = PutOptions::new().ttl(ttl).length(bytes);
+            // A cluster with older nodes has no conditions for objects.
+            if header_of(&head).is_none() || self.client.can_join_parts(key.clone()).await? {
+                options = options.expect(expect);
             }
-            let has_parts = current.as_ref().is_some_and(|current| header_of(&current.bytes).is_some());
-            let expect = current.map_or(Expect::Absent, |current| Expect::Revision(current.revision));
-            match self.put(key, expect, &found.value, lifetime.flatten()).await {
-                Ok(true) => {
-                    if has_parts {
-                        let all_uploads = |_| true;
-                        let object = ObjectKey { client: &self.client, limits: &self.limits, key };
-                        object.delete_parts(all_uploads).await?;
-                    }
-                    return Ok((done, bytes));
-                }
+            match self.client.put_stream_with(key.clone(), self.content(key, &head), options).await {
+                Ok(_) => return Ok((done, bytes)),
                 // Another client has changed the key, or the outcome is unknown: compare again.
-                Ok(false) | Err(Error::Unknown(_)) => {}
+                Err(Error::Refused { .. } | Error::Unknown(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
         Err(Failure::error("other clients change this key all the time"))
     }
 
+    /// Compares a value with content of this length. Returns `None` if the value is replaced meanwhile.
+    async fn is_same(
+        mut value: ValueStream,
+        content: impl Stream<Item = Result<Bytes, Failure>>,
+        bytes: u64,
+    ) -> Result<Option<bool>, Failure> {
+        if value.value_bytes != bytes {
+            return Ok(Some(false));
+        }
+        let (mut content, mut received) = (std::pin::pin!(content), Bytes::new());
+        while let Some(mut piece) = content.try_next().await? {
+            while !piece.is_empty() {
+                if received.is_empty() {
+                    received = match value.next().await {
+                        Some(Ok(next)) => next,
+                        Some(Err(Error::Failed(why))) if why == REPLACED => return Ok(None),
+                        Some(Err(Error::Corrupt(_))) | None => return Ok(Some(false)),
+                        Some(Err(error)) => return Err(error.into()),
+                    };
+                }
+                let length = piece.len().min(received.len());
+                if piece.split_to(length) != received.split_to(length) {
+                    return Ok(Some(false));
+                }
+            }
+        }
+        Ok(Some(true))
+    }
+
     /// Returns true if the value of this key, or a part of it, is damaged in the backup.
     async fn is_damaged(self: &Arc<Self>, key: &Bytes) -> bool {
-        let reading = async {
-            let Some(header) = header_of(&self.read(key.clone()).await?.value) else { return Ok(()) };
-            self.parts(key, header).try_for_each(async |_| Ok(())).await
-        };
+        let reading =
+            async { self.content(key, &self.head(key).await?.0).try_for_each(async |_| Ok(())).await };
         reading.await.is_err_and(|failure| failure.exit == Exit::Corruption)
     }
 
+    /// Returns the first bytes of a key's value in the backup, and the length of its content.
+    async fn head(self: &Arc<Self>, key: &Bytes) -> Result<(Found, u64), Failure> {
+        let head = self.read(key.clone(), Some(0..HEADER_BYTES as u64)).await?;
+        let bytes = header_of(&head).map_or(head.value_bytes, |header| header.plan.total_bytes);
+        Ok((head, bytes))
+    }
+
     /// Reads a value of the backup.
-    async fn read(self: &Arc<Self>, key: Bytes) -> Result<Found, Failure> {
+    async fn read(self: &Arc<Self>, key: Bytes, range: Option<Range<u64>>) -> Result<Found, Failure> {
         let copier = self.clone();
-        let read = tokio::task::spawn_blocking(move || copier.contents.get(&key, None)).await;
+        let read = tokio::task::spawn_blocking(move || copier.contents.get(&key, range)).await;
         let found = read.map_err(|error| Failure::error(error.to_string()))?.map_err(failure)?;
         found.ok_or_else(|| Failure::new(Exit::Corruption, "the backup lacks a part of the value"))
     }
 
-    /// Returns the content of a value that is stored in parts.
-    fn parts(
+    /// Returns the content of a key in the backup, piece by piece.
+    fn content(
         self: &Arc<Self>,
         key: &Bytes,
-        header: Header,
+        head: &Found,
     ) -> impl Stream<Item = Result<Bytes, Failure>> + Send + use<> {
-        let (copier, key) = (self.clone(), key.clone());
-        stream::iter(0..header.plan.parts).then(move |number| {
-            let (copier, part) = (copier.clone(), part_key(&key, header.upload, number));
-            async move { Ok(copier.read(part.into()).await?.value) }
+        let (copier, key, header) = (self.clone(), key.clone(), header_of(head));
+        let pieces = header.map_or(head.value_bytes.div_ceil(PIECE_BYTES), |header| header.plan.parts.into());
+        stream::iter(0..pieces).then(move |number| {
+            let (key, range) = match header {
+                Some(header) => (part_key(&key, header.upload, number as u32).into(), None),
+                None => (key.clone(), Some(number * PIECE_BYTES..(number + 1) * PIECE_BYTES)),
+            };
+            let copier = copier.clone();
+            async move { Ok(copier.read(key, range).await?.value) }
         })
-    }
-
-    /// Sets a key if `expect` holds. Returns false if it does not.
-    async fn put(
-        &self,
-        key: &Bytes,
-        expect: Expect,
-        value: &Bytes,
-        lifetime: Option<Duration>,
-    ) -> Result<bool, Error> {
-        let batch = Batch::new().check(key.clone(), expect);
-        let batch = match lifetime {
-            None => batch.put(key.clone(), value.clone()),
-            Some(lifetime) => batch.put_with_ttl(key.clone(), value.clone(), lifetime),
-        };
-        Ok(matches!(self.client.write(batch).await?, WriteOutcome::Done { .. }))
     }
 }
 
@@ -327,15 +335,9 @@ fn lifetime(expires: LogTime, clock_ahead: i64, now: u64) -> Option<Duration> {
     end.checked_sub(now).filter(|left| *left > 0).map(Duration::from_secs)
 }
 
-/// Returns the header if the value is stored in parts.
-fn header_of(value: &[u8]) -> Option<Header> {
-    Header::decode(value).ok().flatten()
-}
-
-/// Returns true if two values are equal, or if the headers of two values in parts describe the same content.
-fn is_same(a: &[u8], b: &[u8]) -> bool {
-    let content = |value| header_of(value).map(|header| (header.plan.total_bytes, header.content_crc));
-    a == b || content(a).is_some_and(|a| Some(a) == content(b))
+/// Returns the header if the value is an object.
+fn header_of(head: &Found) -> Option<Header> {
+    Header::decode(&head.value).ok().flatten().filter(|_| head.value_bytes == HEADER_BYTES as u64)
 }
 
 #[cfg(test)]

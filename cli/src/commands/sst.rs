@@ -220,6 +220,9 @@ fn version_json(cursor: &TableCursor) -> Value {
             let at = json!({ "segment": at.segment, "offset": at.offset, "length": at.length });
             fields.insert("pointer".into(), at);
         }
+        if let Some(parts) = cursor.parts() {
+            fields.insert("parts".into(), parts.list().parts.len().into());
+        }
         if let Some(time) = value.expires().time() {
             fields.insert("expires_at".into(), time.into());
         }
@@ -236,7 +239,9 @@ fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Re
         let value = cursor.slot();
         let place = match &value {
             InternalValue::Pointer(at, _) => {
-                format!("segment {}, offset {}, {} bytes", at.segment, at.offset, at.length)
+                let list = cursor.parts().map(|parts| views::count(parts.list().parts.len() as u64, "part"));
+                let list = list.map(|parts| format!("list of {parts}: ")).unwrap_or_default();
+                format!("{list}segment {}, offset {}, {} bytes", at.segment, at.offset, at.length)
             }
             InternalValue::Inline(..) | InternalValue::Tombstone => String::new(),
         };

@@ -10,10 +10,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use futures::{Stream, stream};
+use futures::{Stream, StreamExt as _, stream};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 
@@ -154,7 +155,7 @@ pub fn regular_file(path: &Path) -> io::Result<(PathBuf, u64)> {
 }
 
 /// Number of bytes that are read from an input at a time.
-const PIECE_BYTES: u64 = 1 << 20;
+pub const PIECE_BYTES: u64 = 1 << 20;
 
 /// A file, pipe or standard input that is read from start to end.
 pub type Input = Box<dyn Read + Send>;
@@ -257,11 +258,24 @@ impl Source {
         self.length
     }
 
+    /// Returns the content piece by piece. Ends with an error if the file has changed since it was opened.
+    pub fn pieces(self: &Arc<Self>) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+        let source = Arc::clone(self);
+        stream::iter((0..self.length.max(1)).step_by(PIECE_BYTES as usize)).then(move |offset| {
+            let source = Arc::clone(&source);
+            blocking(move || {
+                let length = PIECE_BYTES.min(source.length - offset);
+                let piece = source.read(offset, length as usize)?;
+                if offset + length == source.length {
+                    source.check_unchanged()?;
+                }
+                Ok(piece.into())
+            })
+        })
+    }
+
     /// Reads exactly these bytes.
-    ///
-    /// # Errors
-    /// The file cannot be read, or has become shorter.
-    pub fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         if let Some(content) = &self.content {
             let from = usize::try_from(offset).unwrap_or(usize::MAX);
             return content.get(from..from.saturating_add(length)).map(<[u8]>::to_vec).ok_or_else(changed);

@@ -114,6 +114,9 @@ pub struct Share<'a> {
 /// Maximum number of bytes of values in flight, for import and export.
 pub const BYTES_MAX: u32 = 64 << 20;
 
+/// Memory that one stream of a value uses at most, in bytes.
+pub const STREAM_BYTES: u64 = 32 << 20;
+
 impl Budget {
     /// Creates a budget. A `requests_max` of 0 counts as 1.
     pub fn new(requests_max: usize, bytes_max: u32) -> Self {

@@ -1,4 +1,4 @@
-//! Finds the files of a directory tree, and stores each as a value or in parts: see [`kv_client::object`].
+//! Finds the files of a directory tree, and stores each as a value.
 
 use std::ffi::OsString;
 use std::io;
@@ -7,18 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_client::object::{ObjectKey, Plan, StoredPart, needs_parts, part_key, upload_prefix};
-use kv_client::{Batch, Client, Limits};
+use futures::TryStreamExt as _;
+use kv_client::object::needs_parts;
+use kv_client::{Client, Error, PutOptions};
 
-use super::Budget;
-use crate::exit::{Exit, Failure};
-use crate::keys;
-use crate::local::{self, FileKind, Source};
+use super::{Budget, STREAM_BYTES};
+use crate::exit::Failure;
+use crate::local::{self, FileKind, PIECE_BYTES, Source};
 use crate::progress::ProgressLine;
-
-/// Maximum number of attempts for a file that another import writes at the same time.
-const ATTEMPTS: u32 = 3;
 
 /// Result for a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,155 +23,57 @@ pub struct Stored {
     pub bytes: u64,
     /// True if the file is stored in parts.
     pub in_parts: bool,
-    /// Revision of the key.
-    pub revision: u64,
 }
 
 /// Stores files, several at a time.
 pub struct Uploader {
     /// Client of the target cluster. It repeats unconditional writes with unknown outcome.
     pub client: Client,
-    /// Limits of the cluster.
-    pub limits: Limits,
+    /// Length in bytes from which on a value has parts.
+    pub part_bytes: u64,
     /// Limit of requests in flight.
     pub budget: Budget,
-    /// True if no key had the prefix when the import began. Then there are no old parts to delete.
+    /// True if no key had the prefix when the import began. Then there are no objects whose parts must be deleted.
     pub has_no_old_parts: bool,
     /// Counts the bytes stored.
     pub progress: Arc<ProgressLine>,
 }
 
 impl Uploader {
-    /// Stores a file under a key, and deletes the parts of the previous file.
+    /// Stores a file under a key.
     ///
     /// # Errors
-    /// The file cannot be read, changes meanwhile, or is too long; or the cluster refuses the write.
+    /// The file cannot be read, or changes meanwhile; or the cluster refuses the write.
     pub async fn store(&self, path: PathBuf, key: Bytes) -> Result<Stored, Failure> {
         let source = Arc::new(local::blocking(move || Source::open(&path)).await?);
-        let bytes = source.length();
-        let fits = bytes <= u64::from(self.limits.value_bytes_max);
-        let plain = if fits { self.store_plain(&source, &key).await? } else { None };
-        let (revision, in_parts) = match plain {
-            Some(revision) => (revision, false),
-            None => (self.store_in_parts(&source, &key).await?, true),
-        };
-        Ok(Stored { bytes, in_parts, revision })
-    }
-
-    /// Stores a file as one value, and returns the revision. Returns `None` if the content begins like a header:
-    /// then it must be stored in parts.
-    async fn store_plain(&self, source: &Arc<Source>, key: &Bytes) -> Result<Option<u64>, Failure> {
-        let bytes = source.length();
-        let share = self.budget.take(bytes).await;
-        let is_whole_file = true;
-        let value = read(source, 0, bytes, is_whole_file).await?;
-        if needs_parts(&value) {
-            return Ok(None);
-        }
-        let object = self.object(key);
-        let all_uploads = |_| true;
-        let old = if self.has_no_old_parts { Vec::new() } else { object.parts(all_uploads).await? };
-        // Always `Some`: the batch has no condition that could fail.
-        let revision = object.replace(Batch::new().put(key.clone(), value), old).await?;
-        drop(share);
-        self.progress.advance(bytes);
-        Ok(revision)
-    }
-
-    /// Stores the parts, then the header, and returns its revision. Readers see the old file until the header is
-    /// written.
-    async fn store_in_parts(&self, source: &Arc<Source>, key: &Bytes) -> Result<u64, Failure> {
-        let plan = self.plan(source.length(), key)?;
-        for _ in 0..ATTEMPTS {
-            let upload = rand::random();
-            match self.store_upload(source, key, plan, upload).await {
-                Ok(Some(revision)) => return Ok(revision),
-                Ok(None) => {}
-                Err(failure) => {
-                    // The parts of this upload are useless: delete them, unless no node answers.
-                    let no_parts_remain = failure.exit != Exit::Unreachable
-                        && self.object(key).delete_parts(|other| other == upload).await.is_ok();
-                    if no_parts_remain {
-                        return Err(failure);
-                    }
-                    let prefix = keys::format(&upload_prefix(key, upload));
-                    return Err(failure.and(&format!(
-                        "; if parts were stored, they remain: store the file again, or delete them with \
-                         `kvadmin delete --prefix '{prefix}' --yes`"
-                    )));
-                }
+        let (bytes, in_parts) = (source.length(), source.length() >= self.part_bytes);
+        let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
+        let content = source.pieces().inspect_ok(|piece| self.progress.advance(piece.len() as u64));
+        if self.has_no_old_parts && !in_parts && bytes <= PIECE_BYTES {
+            // Saves the request that looks for old parts.
+            let value = Box::pin(source.pieces()).try_next().await?.unwrap_or_default();
+            if !needs_parts(&value) {
+                self.client.put(key, value).await?;
+                self.progress.advance(bytes);
+                return Ok(Stored { bytes, in_parts });
             }
         }
-        Err(Failure::error("another import writes the same file at the same time; try again later"))
-    }
-
-    fn object<'a>(&'a self, key: &'a Bytes) -> ObjectKey<'a> {
-        ObjectKey { client: &self.client, limits: &self.limits, key }
-    }
-
-    /// Chooses the number and the length of the parts.
-    fn plan(&self, total_bytes: u64, key: &Bytes) -> Result<Plan, Failure> {
-        let (parts_max, value_bytes_max) = (self.object(key).parts_max(), self.limits.value_bytes_max);
-        Plan::new(total_bytes, value_bytes_max, parts_max).ok_or_else(|| {
-            Failure::error(format!(
-                "{total_bytes} bytes are too many: more than {parts_max} parts of {value_bytes_max} bytes; \
-                 raise the limit for values in the configuration of the nodes"
-            ))
-        })
-    }
-
-    /// Stores the parts and the header. Returns the revision of the header; `None` if a part was deleted before
-    /// the header was written.
-    async fn store_upload(
-        &self,
-        source: &Arc<Source>,
-        key: &Bytes,
-        plan: Plan,
-        upload: u64,
-    ) -> Result<Option<u64>, Failure> {
-        let stored: Vec<StoredPart> = stream::iter(0..plan.parts)
-            .map(|number| self.store_part(source, plan.part(number), part_key(key, upload, number)))
-            .buffered(self.budget.requests_max())
-            .try_collect()
-            .await?;
-        // All parts have been read. If the file has changed meanwhile, they do not belong together.
-        let source = Arc::clone(source);
-        local::blocking(move || source.check_unchanged()).await?;
-        Ok(self.object(key).commit(upload, plan, stored).await?)
-    }
-
-    async fn store_part(
-        &self,
-        source: &Arc<Source>,
-        (offset, length): (u64, u32),
-        key: Vec<u8>,
-    ) -> Result<StoredPart, Failure> {
-        let (key, bytes) = (Bytes::from(key), u64::from(length));
-        let share = self.budget.take(bytes).await;
-        // `store_upload` checks the file after the last part.
-        let is_whole_file = false;
-        let value = read(source, offset, bytes, is_whole_file).await?;
-        let crc = crc32fast::hash(&value);
-        let revision = self.client.put(key.clone(), value).await?;
-        drop(share);
-        self.progress.advance(bytes);
-        Ok(StoredPart { key, revision, crc, bytes })
+        match self.client.put_stream_with(key, content, PutOptions::new().length(bytes)).await {
+            Ok(_) => Ok(Stored { bytes, in_parts }),
+            Err(error) => Err(upload_failure(error, Some(bytes))),
+        }
     }
 }
 
-/// Reads a piece of a file. If the piece is the whole file, also checks that the file has not changed since
-/// it was opened.
-async fn read(source: &Arc<Source>, offset: u64, bytes: u64, is_whole_file: bool) -> Result<Bytes, Failure> {
-    let source = Arc::clone(source);
-    let length = usize::try_from(bytes).map_err(|_| Failure::error("too long for this machine"))?;
-    let content = local::blocking(move || {
-        let content = source.read(offset, length)?;
-        if is_whole_file {
-            source.check_unchanged()?;
-        }
-        Ok(content)
-    });
-    Ok(content.await?.into())
+/// Explains why content of this length was not stored.
+pub fn upload_failure(error: Error, length: Option<u64>) -> Failure {
+    let says_enough = matches!(error, Error::Denied(_) | Error::Invalid(_) | Error::TooLarge { .. })
+        || matches!(&error, Error::Failed(why) if why.contains("upload"));
+    let failure = if let Error::Content(why) = error { Failure::error(why) } else { error.into() };
+    if says_enough || length.is_some_and(|length| length < PutOptions::PART_BYTES) {
+        return failure;
+    }
+    failure.and("; if parts were stored, the same command continues with them; see `kvadmin uploads`")
 }
 
 /// Entry of the directory tree. Paths are relative to its root.

@@ -95,9 +95,9 @@ fn a_tree_comes_back_byte_for_byte() {
     ] {
         write(&dirs.from, name, &content(bytes, 1));
     }
-    // The value of a file in parts is a header, which begins with `KVPARTS`. Other files that begin like one
-    // are also stored in parts, even if they are short.
-    write(&dirs.from, b"magic", b"KVPARTS1 is how a header begins");
+    // The fake cannot join parts, so a long file is an object, whose header begins with `KVPARTS`. So is a file that
+    // looks like a header.
+    write(&dirs.from, b"magic", b"KVPARTS1 is how a header of 40 bytes is.");
     write(&dirs.from, b"magic2", &[b"KVPARTS2".to_vec(), content(1500, 5)].concat());
     std::fs::create_dir(dirs.from.join("nothing")).unwrap();
     std::os::unix::fs::symlink("limit", dirs.from.join("link")).unwrap();
@@ -159,7 +159,8 @@ fn values_are_read_in_pieces() {
     let (node, dirs) = (Node::start(kv_api::Limits::default()), dirs());
     let value = content((20 << 20) + 5, 3);
     write(&dirs.from, b"big", &value);
-    assert_eq!(import(&node, &dirs.from, "").json(0)["files_in_parts"], json!(0));
+    assert_eq!(import(&node, &dirs.from, "").json(0)["files_in_parts"], json!(1));
+    assert_eq!(node.keys(), ["big"], "a node that cannot join parts gets one value, if it accepts it");
     export(&node, &dirs.to, &[]).json(0);
     assert!(files(&dirs.to)[&b"big"[..]] == value);
 }
@@ -239,8 +240,9 @@ fn two_imports_of_one_file_do_not_mix() {
     // When part 4, the last one, is written, another import deletes all parts.
     let (trigger, key) = (b"\x000000000004", Bytes::from_static(b"f\0part\0"));
     node.state().meddler = Some(Meddler { trigger, key, value: None });
+    assert!(import(&node, &dirs.from, "").stderr.contains("another writer stores the same key"));
+    assert!(node.state().meddler.is_none() && node.value("f").is_none());
     import(&node, &dirs.from, "").json(0);
-    assert!(node.state().meddler.is_none());
     assert_eq!(parts(&node, "f").len(), 5);
     export(&node, &dirs.to, &[]).json(0);
     assert!(files(&dirs.to) == files(&dirs.from));
@@ -249,7 +251,7 @@ fn two_imports_of_one_file_do_not_mix() {
 #[test]
 fn a_damaged_file_is_named_and_the_others_are_written() {
     let (node, dirs) = (Node::start(small_limits()), dirs());
-    for name in ["checksum", "header", "missing", "short"] {
+    for name in ["checksum", "missing", "short"] {
         write(&dirs.from, name.as_bytes(), &content(2500, 1));
     }
     write(&dirs.from, b"whole", &content(2500, 2));
@@ -259,15 +261,16 @@ fn a_damaged_file_is_named_and_the_others_are_written() {
     node.state().map.remove(&missing);
     node.put(short, content(999, 1));
     node.put(checksum, content(1000, 9));
-    node.put("d/header", format!("KVPARTS1{}", "x".repeat(32)));
     let run = export(&node, &dirs.to, &["--prefix", "d/"]);
-    for message in
-        ["d/missing: part 1 ", "d/short: part 1 ", "d/checksum: its parts", "d/header: begins like"]
-    {
+    for message in [
+        "d/missing: damaged data: part 1 ",
+        "d/short: damaged data: part 1 ",
+        "d/checksum: damaged data: its parts",
+    ] {
         assert!(run.stderr.contains(message), "{}", run.stderr);
     }
     let summary = run.json(6);
-    assert_eq!((&summary["files"], &summary["damaged"]), (&json!(1), &json!(4)));
+    assert_eq!((&summary["files"], &summary["damaged"]), (&json!(1), &json!(3)));
     assert_eq!(files(&dirs.to).keys().collect::<Vec<_>>(), [&b"whole"[..]]);
 }
 
@@ -328,7 +331,7 @@ fn what_cannot_be_imported_is_named_and_the_rest_is_imported() {
     let too_long = vec!["k".repeat(250); 4].join("/");
     write(&dirs.from, too_long.as_bytes(), b"the key is too long");
     let run = import(&node, &dirs.from, "");
-    assert!(run.stderr.contains("bytes are too many"), "{}", run.stderr);
+    assert!(run.stderr.contains("use a shorter key"), "{}", run.stderr);
     assert!(run.stderr.contains("key too large"), "{}", run.stderr);
     let summary = run.json(1);
     assert_eq!((&summary["files"], &summary["failed"]), (&json!(2), &json!(2)));

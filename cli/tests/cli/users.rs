@@ -96,8 +96,7 @@ fn a_missing_right_is_reported_once() {
     assert!(!target.exists());
 }
 
-/// Catches: parts of a refused file that remain without a message, or a message whose command does not delete
-/// them.
+/// Catches: parts of a refused object that no command deletes.
 #[test]
 fn parts_of_a_refused_file_can_be_deleted() {
     let mut node = Node::start(small_limits());
@@ -107,14 +106,15 @@ fn parts_of_a_refused_file_can_be_deleted() {
     node.put("key", "old");
     node.state().allowed_writes_max = Some(1);
     node.state().denies_reads = true;
-    let error = kvadmin(&node, ["put", "key", "--file", file.to_str().unwrap()]).failure(5);
+    kvadmin(&node, ["put", "key", "--file", file.to_str().unwrap()]).failure(5);
     assert!(node.keys().len() > 1, "the old value, and the parts of the first request");
 
     // The restart drops writes that the node has not read yet. Otherwise it would now allow them.
     node.restart(Duration::ZERO);
     node.state().allowed_writes_max = None;
-    let (_, command) = error.split_once("`kvadmin ").unwrap();
-    let command = command.split_once('`').unwrap().0.replace('\'', "");
-    assert!(kvadmin(&node, command.split(' ')).stdout(0).starts_with("deleted "));
+    node.state().denies_reads = false;
+    assert!(kvadmin(&node, ["compact"]).stderr.contains("--unfinished-uploads deletes them"));
+    assert!(node.keys().len() > 1);
+    kvadmin(&node, ["compact", "--unfinished-uploads"]).stdout(0);
     assert_eq!(node.keys(), ["key"]);
 }

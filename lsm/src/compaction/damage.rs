@@ -11,6 +11,7 @@ use super::input::{KeyRange, RangeSet};
 use crate::cursor::{Cursor, Gap, Position};
 use crate::key::{InternalValue, Seq, ValuePointer, compare};
 use crate::memtable::Memtable;
+use crate::parts::PartPointers;
 use crate::store::view::Table;
 use crate::table::{Filter, GapCursor, TableError};
 
@@ -163,6 +164,10 @@ impl Cursor for WithoutGaps {
 
     fn slot(&self) -> InternalValue {
         self.cursor.slot()
+    }
+
+    fn parts(&self) -> Option<&PartPointers> {
+        self.cursor.parts()
     }
 }
 

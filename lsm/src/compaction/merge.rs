@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_manifest::{KeySpaces, TableMeta};
-use kv_vfs::Vfs;
-use kv_vlog::LogTime;
+use kv_vfs::{Vfs, planted_bug};
+use kv_vlog::{LogTime, UploadId};
 
 use super::damage::TableRepair;
 use super::input::RangeSet;
@@ -91,10 +91,11 @@ impl Subcompaction {
         next_identity: NextTableIdentity,
         rewrite_pointer: RewritePointer,
     ) -> Result<Self, TableError> {
-        // Pointers of lost versions. The outputs record them, so that GC keeps the values.
+        // Pointers of lost versions. The outputs record them, so that GC keeps the values. They are not
+        // rewritten, because they may be those of parts.
         let mut missing_refs = Vec::new();
         for table in &job.inputs {
-            missing_refs.extend(table.missing_refs()?.iter().map(&rewrite_pointer));
+            missing_refs.extend(table.missing_refs()?);
         }
         let sources = job.inputs.iter().map(|table| Box::new(GapCursor::new(table.clone())) as Source);
         Self::from_sources(
@@ -121,7 +122,7 @@ impl Subcompaction {
         next_identity: NextTableIdentity,
         rewrite_pointer: RewritePointer,
     ) -> Result<Self, TableError> {
-        let missing_refs = repair.lost_pointers.iter().map(&rewrite_pointer).collect();
+        let missing_refs = repair.lost_pointers.clone();
         Self::from_sources(
             repair.sources(),
             missing_refs,
@@ -184,14 +185,22 @@ impl Subcompaction {
                 continue;
             }
             let older_may_be_in_gap = self.outputs.may_be_missing(key);
-            if let Some(value) = self.filter.keep_beside_gap(key, seq, &value, older_may_be_in_gap) {
-                let value = match value {
-                    InternalValue::Pointer(pointer, expires) => {
-                        &InternalValue::Pointer((self.rewrite_pointer)(pointer), *expires)
-                    }
-                    other => other,
-                };
-                self.outputs.add(self.cursor.source_rank(), key, seq, value)?;
+            let is_part = UploadId::of_key(key).is_some() && !planted_bug::is("pointer of a part rewritten");
+            match (self.filter.keep_beside_gap(key, seq, &value, older_may_be_in_gap), &value) {
+                (Some(kept), _) => {
+                    let kept = match kept {
+                        // A join in a memtable may have the pointer of a part: see `parts.rs`.
+                        InternalValue::Pointer(pointer, expires) if !is_part => {
+                            &InternalValue::Pointer((self.rewrite_pointer)(pointer), *expires)
+                        }
+                        other => other,
+                    };
+                    self.outputs.add(self.cursor.source_rank(), key, seq, kept, self.cursor.parts())?;
+                }
+                (None, InternalValue::Pointer(pointer, _)) if is_part => {
+                    self.outputs.outputs.dropped_part_bytes += u64::from(pointer.length);
+                }
+                (None, _) => {}
             }
             self.cursor.next()?;
         }

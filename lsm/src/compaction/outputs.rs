@@ -7,6 +7,7 @@ use kv_manifest::names;
 use kv_vfs::Vfs;
 
 use crate::key::{InternalValue, Seq, ValuePointer, compare};
+use crate::parts::PartPointers;
 use crate::table::{Gap, TableError, TableIdentity, TableOptions, TableSummary, TableWriter, next_position};
 
 /// Returns the identity of the next output, with a new file number.
@@ -19,6 +20,8 @@ pub struct OutputTables {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
     tables: Vec<TableSummary>,
+    /// Bytes of the parts whose keys the merge has dropped. Most of them live on in joined values.
+    pub(super) dropped_part_bytes: u64,
 }
 
 impl OutputTables {
@@ -126,6 +129,7 @@ impl OutputWriter {
         key: &[u8],
         seq: Seq,
         value: &InternalValue,
+        parts: Option<&PartPointers>,
     ) -> Result<(), TableError> {
         let is_new_key = self.open.is_none() || self.last_key != key;
         if is_new_key {
@@ -141,7 +145,7 @@ impl OutputWriter {
             self.last_key.extend_from_slice(key);
         }
         self.last_seq = seq;
-        self.writer()?.add(key, seq, value)
+        self.writer()?.add_with_parts(key, seq, value, parts)
     }
 
     /// Adds a gap of the source `rank` that begins at position `(key, seq)`.
@@ -253,12 +257,11 @@ impl OutputWriter {
 
     /// Returns the complete outputs.
     pub(super) fn into_complete(mut self) -> OutputTables {
-        let (vfs, dir) = (self.vfs.clone(), self.dir.clone());
-        std::mem::replace(&mut self.outputs, OutputTables { vfs, dir, tables: Vec::new() })
+        std::mem::replace(&mut self.outputs, Self::no_outputs(&self.vfs, &self.dir))
     }
 
     pub(super) fn no_outputs(vfs: &Arc<dyn Vfs>, dir: &Path) -> OutputTables {
-        OutputTables { vfs: vfs.clone(), dir: dir.to_path_buf(), tables: Vec::new() }
+        OutputTables { vfs: vfs.clone(), dir: dir.to_path_buf(), tables: Vec::new(), dropped_part_bytes: 0 }
     }
 }
 

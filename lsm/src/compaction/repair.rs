@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_vfs::{Latch, planted_bug};
-use kv_vlog::{Expiry, ValueReader};
+use kv_vlog::{Expiry, PartList, UploadId, ValueReader};
 
 use super::damage::{RequestedRepair, TableDamage, TableRepair};
 use super::input::KeyRange;
@@ -26,6 +26,7 @@ use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::memtable::Memtable;
+use crate::parts::{PartPointers, shared_key};
 use crate::read::values::ScanRange;
 use crate::store::view::TreeView;
 use crate::store::{ExportRecord, ExportValue, Store, visible_after};
@@ -55,6 +56,8 @@ pub struct ListedVersion {
     pub expires: Expiry,
     /// The value, if it is short: the replica stores it with the key.
     pub value: Option<Bytes>,
+    /// Names of the parts, if the value is joined.
+    pub parts: Option<PartList>,
 }
 
 /// Keys of a range, with the newest version of each that can be read here: its number, and whether the key exists.
@@ -88,12 +91,21 @@ impl Store {
                 InternalValue::Inline(value, _) => Some(value.clone()),
                 _ => None,
             };
+            let parts = item.parts().map(|parts| parts.list().clone());
             bytes += LISTED_BYTES + item.key.len() + value.as_ref().map_or(0, Bytes::len);
+            bytes += parts.as_ref().map_or(0, |list| size_of_val(&list.parts[..]));
             if bytes > bytes_max && !versions.is_empty() {
                 return Ok(VersionList { at, versions, is_complete: false });
             }
             let (value_bytes, expires) = (item.slot.value_bytes(), item.slot.expires());
-            versions.push(ListedVersion { key: item.key, seq: item.revision, value_bytes, expires, value });
+            versions.push(ListedVersion {
+                key: item.key,
+                seq: item.revision,
+                value_bytes,
+                expires,
+                value,
+                parts,
+            });
         }
         Ok(VersionList { at, versions, is_complete: true })
     }
@@ -156,13 +168,22 @@ impl Store {
         let lost_pointers = pointers.iter().filter(|((key, _), _)| is_still_lost(key));
         let lost_pointers = lost_pointers.map(|(_, pointer)| *pointer).collect();
         let mut without_value = BTreeMap::new();
-        for ListedVersion { key, seq, value_bytes, expires, value } in listed.into_values() {
+        for ListedVersion { key, seq, value_bytes, expires, value, parts } in listed.into_values() {
             let pointer =
                 || Some(ValuePointer { value_bytes: *value_bytes, ..*pointers.get(&(key.clone(), *seq))? });
-            if let Some(value) = value {
+            if let Some(list) = parts {
+                let found = list.keys().filter_map(|(key, name)| pointers.get(&(shared_key(&key), name.seq)));
+                let parts = PartPointers::new(list.clone(), found.map(crate::key::pointer).collect());
+                let (pointer, parts) = pointer().zip(parts).ok_or_else(lost_parts)?;
+                versions.insert_parts(*seq, parts);
+                versions.insert(key, *seq, InternalValue::Pointer(pointer, *expires));
+            } else if let Some(value) = value {
                 versions.insert(key, *seq, InternalValue::Inline(value.clone(), *expires));
             } else if let Some(pointer) = pointer() {
                 versions.insert(key, *seq, InternalValue::Pointer(pointer, *expires));
+            } else if UploadId::of_key(key).is_some() {
+                // A join needs its parts in segments.
+                return Err(lost_parts());
             } else {
                 without_value.insert((key.clone(), *seq), *expires);
             }
@@ -222,6 +243,12 @@ impl Store {
     }
 }
 
+fn lost_parts() -> StoreError {
+    StoreError::Damaged(
+        "parts of a value are lost with their table: see `kvadmin cluster rebuild-node`".into(),
+    )
+}
+
 /// Approximate size of a listed version besides its key and value, in bytes.
 const LISTED_BYTES: usize = 40;
 
@@ -240,7 +267,7 @@ impl TableRepair {
         let ExportRecord { key, seq, value } = record;
         let value = match value {
             ExportValue::Inline(value, _) => value,
-            ExportValue::Stored(stored) => {
+            ExportValue::Stored(stored) | ExportValue::Part(_, stored) => {
                 stored.verify(&key).map_err(StoreError::Received)?;
                 stored.decode().map_err(StoreError::Received)?
             }

@@ -438,7 +438,9 @@ impl StoreInner {
             |meta: &kv_manifest::TableMeta| tree.open_table_since(meta.clone(), job.tombstones_since());
         let tables: Vec<_> = metas.iter().map(open).collect::<Result<_, _>>()?;
         let written_bytes: u64 = metas.iter().map(|meta| meta.bytes).sum();
-        let shadowed = job.shadowed_bytes(&metas);
+        // A join is no overwrite, and must not throttle later writes.
+        let joined: u64 = outputs.iter().map(|outputs| outputs.dropped_part_bytes).sum();
+        let shadowed = job.shadowed_bytes(&metas).saturating_sub(joined);
         let recorded = {
             let _file_set = self.file_set_lock.lock();
             let is_current = job.is_current(&tree.view());

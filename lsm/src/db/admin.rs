@@ -39,7 +39,7 @@ impl Db {
     /// # Errors
     /// Damage or a failed read.
     pub fn value(&self, item: &ScanItem, range: Option<Range<u64>>) -> Result<Found, StoreError> {
-        self.store.value(&item.stored_key(), item.revision, &item.slot, range)
+        self.store.read_scanned(item, range)
     }
 
     /// Creates a copy of the database in a new directory, while writes continue. The copy has the state of

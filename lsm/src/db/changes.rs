@@ -112,7 +112,7 @@ impl Db {
     }
 
     #[inline(always)]
-    fn scope_to_write(&self, target: &KeyTarget) -> Result<KeyScope, StoreError> {
+    pub(super) fn scope_to_write(&self, target: &KeyTarget) -> Result<KeyScope, StoreError> {
         if target.store.as_ptr() != Arc::as_ptr(&self.store) {
             return Err(foreign_handle());
         }
@@ -125,7 +125,7 @@ impl Db {
         })
     }
 
-    fn current_revision(&self) -> u64 {
+    pub(super) fn current_revision(&self) -> u64 {
         self.store.applied().map_or(0, |at| visible_after(at.index))
     }
 

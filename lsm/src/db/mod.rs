@@ -7,6 +7,7 @@ mod admin;
 mod batch;
 mod changes;
 mod key_spaces;
+mod long_values;
 mod own_writes;
 mod reads;
 mod target;
@@ -17,7 +18,7 @@ mod write;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use batch::{DbBatch, Durability, WriteBatch};
@@ -76,6 +77,8 @@ struct Running {
     key_spaces: RwLock<()>,
     /// True from before the first key of a key space is written.
     has_key_spaces: AtomicBool,
+    /// Number of long values whose writes have begun.
+    uploads: AtomicU64,
     /// Shared with snapshots and iterators. `None` if a directory without a lock file was opened read-only.
     lock: Option<Arc<dyn DirLock>>,
 }
@@ -196,6 +199,7 @@ impl Db {
             turns: TransactionTurns::default(),
             key_spaces: RwLock::new(()),
             has_key_spaces: AtomicBool::new(store.key_spaces().highest() > 0),
+            uploads: AtomicU64::new(0),
             lock: lock.map(Arc::from),
         };
         let target = KeyTarget::new(&store, None);
@@ -256,7 +260,11 @@ impl Db {
     /// key space that was created later.
     #[inline]
     fn unnamed_scope(&self) -> KeyScope {
-        if self.running.has_key_spaces.load(Ordering::Acquire) { KeyScope::Unnamed } else { KeyScope::All }
+        if self.running.has_key_spaces.load(Ordering::Acquire) {
+            KeyScope::Unnamed
+        } else {
+            KeyScope::WithoutUploads
+        }
     }
 
     /// Runs a call that needs the workers. Returns [`StoreError::Closed`] if they are stopped before it ends.

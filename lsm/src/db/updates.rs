@@ -70,9 +70,13 @@ impl Db {
 
     /// Makes a key expire after `time`, counted from now. Returns its new revision; `None` if it does not exist.
     ///
-    /// Writes the value again, because the checksum of a value covers its expiry.
+    /// Writes the value again, because the checksum of a value covers its expiry. The parts of a value from
+    /// [`Db::put_from`] stay where they are.
     pub fn touch<K>(&self, key: impl AsKey<K>, time: Duration) -> Result<Option<u64>, StoreError> {
         let key = key.as_key();
+        if let Some(revision) = self.touch_parts(key, time)? {
+            return Ok(Some(revision));
+        }
         let (exists, revision) = self.run_transaction(|t| {
             let Some(found) = t.get(key)? else { return Ok(false) };
             t.put_with_ttl(key, found.value, time);

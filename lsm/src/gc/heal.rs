@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::job::GcJob;
-use super::repairs::{DamagedValue, is_lost};
+use super::repairs::{DamagedValue, ValueName, is_lost};
 use super::usage::{Eligibility, eligibility};
 use crate::compaction::KeyRange;
 use crate::error::StoreError;
-use crate::key::InternalValue;
-use crate::read::values::ScanRange;
+use crate::key::{InternalValue, ValuePointer};
+use crate::parts::PartPointers;
+use crate::read::values::{ScanItem, ScanRange};
 use crate::store::view::Table;
 use crate::store::{ExportRecord, ExportValue, Store};
 
@@ -80,7 +81,11 @@ impl Store {
     /// Returns true if one of these segments has the newest value of a key, which is listed as lost.
     fn awaits_copy(&self, segments: &BTreeSet<u64>) -> Result<bool, StoreError> {
         for lost in self.lost_values().iter().filter(|lost| segments.contains(&lost.segment())) {
-            if self.find(&lost.key)?.is_some_and(|newest| newest.revision == lost.revision) {
+            let has_it = |newest: ScanItem| {
+                let mut parts = newest.parts().into_iter().flat_map(PartPointers::iter);
+                newest.revision == lost.revision || parts.any(|part| part.seq == lost.revision)
+            };
+            if self.find(&lost.owner)?.is_some_and(has_it) {
                 return Ok(true);
             }
         }
@@ -125,12 +130,19 @@ impl Store {
     fn list_lost_values(&self, segments: &BTreeSet<u64>) -> Result<(), StoreError> {
         for item in self.export().scan(ScanRange::default())? {
             let item = item?;
-            if let InternalValue::Pointer(at, _) = &item.slot
-                && segments.contains(&at.segment)
-                && let Err(error) = self.verify_value(&item, &(0..at.value_bytes))
-                && !is_lost(&error)
-            {
-                return Err(error);
+            let verify = |name, at: &ValuePointer| {
+                let is_wanted = segments.contains(&at.segment);
+                match is_wanted.then(|| self.values.verify_record(name, at, &(0..at.value_bytes))) {
+                    Some(Err(error)) if !is_lost(&error) => Err(error),
+                    _ => Ok(()),
+                }
+            };
+            if let InternalValue::Pointer(at, _) = &item.slot {
+                verify(ValueName::of(&item.key, item.revision), at)?;
+            }
+            let parts: Vec<_> = item.parts().into_iter().flat_map(PartPointers::iter).collect();
+            for part in &parts {
+                verify(ValueName { key: &part.key, revision: part.seq, owner: &item.key }, &part.pointer)?;
             }
         }
         Ok(())

@@ -36,9 +36,26 @@ pub struct DamagedValue {
     pub key: Bytes,
     /// Revision of the write that stored the value.
     pub revision: Seq,
+    /// Key by which another replica [finds](crate::StateExport::version) the value: for a part, that of its joined value.
+    pub owner: Bytes,
     location: Location,
     /// The error of the read.
     why: String,
+}
+
+/// Name of a value record, as in a [`DamagedValue`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ValueName<'a> {
+    pub key: &'a [u8],
+    pub revision: Seq,
+    pub owner: &'a [u8],
+}
+
+impl<'a> ValueName<'a> {
+    /// Returns the name of the record to which a version points.
+    pub(crate) fn of(key: &'a [u8], revision: Seq) -> Self {
+        Self { key, revision, owner: key }
+    }
 }
 
 /// Copy of a damaged value.
@@ -80,11 +97,17 @@ fn location(at: &ValuePointer) -> Location {
 
 impl Repairs {
     /// Lists a value that cannot be read.
-    pub(crate) fn list(&self, key: &[u8], revision: Seq, at: &ValuePointer, error: &StoreError) {
+    pub(crate) fn list(
+        &self,
+        ValueName { key, revision, owner }: ValueName<'_>,
+        at: &ValuePointer,
+        error: &StoreError,
+    ) {
         let mut state = self.0.lock();
         if state.damaged.len() < DAMAGED_MAX {
-            let (key, location, why) = (Bytes::copy_from_slice(key), location(at), error.to_string());
-            state.damaged.entry(location).or_insert(DamagedValue { key, revision, location, why });
+            let [key, owner] = [key, owner].map(Bytes::copy_from_slice);
+            let (location, why) = (location(at), error.to_string());
+            state.damaged.entry(location).or_insert(DamagedValue { key, revision, owner, location, why });
         }
     }
 
@@ -104,20 +127,21 @@ impl Repairs {
         copy.decode().ok()
     }
 
+    pub(crate) fn has_copy(&self, revision: Seq, at: &ValuePointer) -> bool {
+        self.0.lock().copies.get(&location(at)).is_some_and(|copy| copy.seq == revision)
+    }
+
     /// Returns a value as it is stored, or its copy if it is damaged. Lists a damaged value that has no copy.
     pub(crate) fn read_stored(
         &self,
         log: &Vlog,
-        key: &[u8],
-        revision: Seq,
+        name: ValueName<'_>,
         at: &ValuePointer,
     ) -> Result<StoredValue, StoreError> {
-        match log.read_stored_value(pointer(at), key, revision).map_err(StoreError::from) {
+        match log.read_stored_value(pointer(at), name.key, name.revision).map_err(StoreError::from) {
             Err(error) if is_lost(&error) => {
-                let copy = self.copy_at(at.segment, at.offset).filter(|copy| copy.seq == revision);
-                copy.map(|copy| copy.value)
-                    .ok_or(error)
-                    .inspect_err(|error| self.list(key, revision, at, error))
+                let copy = self.copy_at(at.segment, at.offset).filter(|copy| copy.seq == name.revision);
+                copy.map(|copy| copy.value).ok_or(error).inspect_err(|error| self.list(name, at, error))
             }
             read => read,
         }

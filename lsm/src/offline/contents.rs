@@ -11,9 +11,10 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::DirectoryCheck;
 use super::files::missing_change_sets;
 use crate::error::StoreError;
-use crate::key::{InternalValue, Seq, pointer};
+use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::key_space;
 use crate::options::Options;
+use crate::parts::PartPointers;
 use crate::read::scan::{ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
 use crate::store::{LsmTree, recover};
@@ -27,13 +28,16 @@ const OPEN_SEGMENTS_MAX: usize = 64;
 pub(crate) struct ContentHash(Xxh3);
 
 impl ContentHash {
-    /// Adds the next key.
-    pub(crate) fn add(&mut self, key: &[u8], revision: u64, value: &[u8]) {
+    /// Begins the next key. The pieces of its value must follow.
+    pub(crate) fn add_key(&mut self, key: &[u8], revision: u64, value_bytes: u64) {
         self.0.update(&(key.len() as u64).to_le_bytes());
         self.0.update(key);
         self.0.update(&revision.to_le_bytes());
-        self.0.update(&(value.len() as u64).to_le_bytes());
-        self.0.update(value);
+        self.0.update(&value_bytes.to_le_bytes());
+    }
+
+    pub(crate) fn add_piece(&mut self, piece: &[u8]) {
+        self.0.update(piece);
     }
 
     pub(crate) fn finish(&self) -> String {
@@ -46,6 +50,8 @@ impl ContentHash {
 pub struct UnflushedKey {
     /// The newest version, if only the log has it.
     pub version: Option<(Seq, InternalValue)>,
+    /// Parts of that version, if its value is joined.
+    pub parts: Option<PartPointers>,
     /// Log time of the last committed entry.
     pub time: LogTime,
     /// True if a later entry, which is not known to be committed, changes the key.
@@ -66,11 +72,13 @@ pub fn unflushed_key(
     let manifest_to_change = None;
     let (_, pending) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
     let (view, applied) = (tree.view(), tree.progress().applied.map(|at| at.index));
-    let version = if view.is_in_memtable(key, Seq::MAX) { view.get(key, Seq::MAX)? } else { None };
+    let version = if view.is_in_memtable(key, Seq::MAX) { view.find(key, Seq::MAX)? } else { None };
+    let (version, parts) =
+        version.map_or((None, None), |found| (Some((found.seq, found.value)), found.parts));
     let pending = pending.iter().filter(|entry| Some(entry.at.index) > applied);
     let has_uncommitted_change =
         pending.flat_map(|entry| entry.payload.ops()).any(|op| op.is_change() && op.key() == key);
-    Ok(UnflushedKey { version, time: tree.progress().time, has_uncommitted_change })
+    Ok(UnflushedKey { version, parts, time: tree.progress().time, has_uncommitted_change })
 }
 
 impl DirectoryCheck<'_> {
@@ -149,10 +157,11 @@ impl DirectoryCheck<'_> {
                 continue;
             }
             let read = item.and_then(|item| {
-                let value = value(state, files, &item)?;
-                hash.add(&item.key, item.revision, &value);
+                let value_bytes = item.slot.value_bytes();
+                hash.add_key(&item.key, item.revision, value_bytes);
+                read_pieces(state, files, &item, |piece| hash.add_piece(piece))?;
                 let is_reserved = !key_space::is_of_user(&item.key);
-                Ok((value.len() as u64, matches!(item.slot, InternalValue::Pointer(..)), is_reserved))
+                Ok((value_bytes, matches!(item.slot, InternalValue::Pointer(..)), is_reserved))
             });
             match read {
                 Ok((value_bytes, is_in_segment, is_reserved)) => {
@@ -174,19 +183,41 @@ impl DirectoryCheck<'_> {
     }
 }
 
-fn value(state: &ManifestState, files: &SegmentFiles, item: &ScanItem) -> Result<bytes::Bytes, StoreError> {
-    match &item.slot {
-        InternalValue::Tombstone => Ok(bytes::Bytes::new()),
-        InternalValue::Inline(value, _) => Ok(value.clone()),
-        InternalValue::Pointer(at, _) => {
-            let value = files.read_value(pointer(at), &item.key, item.revision)?;
-            if value.len() as u64 == at.value_bytes {
-                return Ok(value);
+/// Calls `each` with the value, or with each of its parts.
+fn read_pieces(
+    state: &ManifestState,
+    files: &SegmentFiles,
+    item: &ScanItem,
+    mut each: impl FnMut(&[u8]),
+) -> Result<(), StoreError> {
+    match (item.parts(), &item.slot) {
+        (Some(parts), _) => {
+            for part in parts.iter() {
+                each(&read_record(state, files, &part.key, part.seq, &part.pointer)?);
             }
-            let why = format!("the value is {} bytes long, its pointer says {}", value.len(), at.value_bytes);
-            let file = state.segments.get(&at.segment).map_or(0, |segment| segment.file);
-            let (file, offset) = (names::segment_name(file), u64::from(at.offset));
-            Err(VlogError::Corruption { file, offset, why }.into())
         }
+        (None, InternalValue::Pointer(at, _)) => {
+            each(&read_record(state, files, &item.key, item.revision, at)?)
+        }
+        (None, InternalValue::Inline(value, _)) => each(value),
+        (None, InternalValue::Tombstone) => {}
     }
+    Ok(())
+}
+
+fn read_record(
+    state: &ManifestState,
+    files: &SegmentFiles,
+    key: &[u8],
+    seq: Seq,
+    at: &ValuePointer,
+) -> Result<bytes::Bytes, StoreError> {
+    let value = files.read_value(pointer(at), key, seq)?;
+    if value.len() as u64 == at.value_bytes {
+        return Ok(value);
+    }
+    let why = format!("the value is {} bytes long, its pointer says {}", value.len(), at.value_bytes);
+    let file = state.segments.get(&at.segment).map_or(0, |segment| segment.file);
+    let (file, offset) = (names::segment_name(file), u64::from(at.offset));
+    Err(VlogError::Corruption { file, offset, why }.into())
 }

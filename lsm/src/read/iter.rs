@@ -330,19 +330,38 @@ impl Iter {
     }
 
     fn go(&mut self, direction: Direction) -> Result<bool, StoreError> {
-        if let Err(error) = self.turn(direction).and_then(|()| self.fill(direction)) {
-            self.anchor = self.position();
-            self.direction = None;
-            self.current = None;
-            return Err(error);
+        match self.turn(direction).and_then(|()| self.take_next(direction)) {
+            Ok(next) => self.current = next,
+            Err(error) => {
+                self.anchor = self.position();
+                self.direction = None;
+                self.current = None;
+                return Err(error);
+            }
         }
-        self.current = self.queue.pop_front();
-        match (&self.current, direction) {
-            (Some(current), _) => self.queued_bytes -= current.item.slot.value_bytes(),
-            (None, Direction::Forward) => self.anchor = Anchor::Behind,
-            (None, Direction::Backward) => self.anchor = Anchor::Before,
+        if self.current.is_none() {
+            self.anchor = if direction == Direction::Forward { Anchor::Behind } else { Anchor::Before };
         }
         Ok(self.current.is_some())
+    }
+
+    fn take_next(&mut self, direction: Direction) -> Result<Option<Ahead>, StoreError> {
+        if self.options.read_ahead == 0 {
+            return Ok(self.take_from_cursor(direction)?.map(|item| Ahead { item, read: None }));
+        }
+        self.fill(direction)?;
+        Ok(self.queue.pop_front().inspect(|next| self.queued_bytes -= next.item.slot.value_bytes()))
+    }
+
+    #[inline(always)]
+    fn take_from_cursor(&mut self, direction: Direction) -> Result<Option<ScanItem>, StoreError> {
+        let found = match direction {
+            _ if self.ended => None,
+            Direction::Forward => self.cursor.forward()?,
+            Direction::Backward => self.cursor.backward()?,
+        };
+        self.ended = found.is_none();
+        Ok(found)
     }
 
     /// Returns the position from which the next step starts.
@@ -385,23 +404,15 @@ impl Iter {
             return Ok(());
         }
         let queued = self.queue.len();
-        while !self.ended && self.has_room() {
-            let found = match direction {
-                Direction::Forward => self.cursor.forward()?,
-                Direction::Backward => self.cursor.backward()?,
-            };
-            let Some(item) = found else {
-                self.ended = true;
-                break;
-            };
+        while self.has_room()
+            && let Some(item) = self.take_from_cursor(direction)?
+        {
             self.queued_bytes += item.slot.value_bytes();
             self.queue.push_back(Ahead { item, read: None });
         }
-        if self.options.read_ahead > 0 {
-            let items: Vec<_> = self.queue.iter().skip(queued).map(|ahead| &ahead.item).collect();
-            let reads = self.prefetcher.start(&items, self.read_for);
-            self.queue.iter_mut().skip(queued).zip(reads).for_each(|(ahead, read)| ahead.read = read);
-        }
+        let items: Vec<_> = self.queue.iter().skip(queued).map(|ahead| &ahead.item).collect();
+        let reads = self.prefetcher.start(&items, self.read_for);
+        self.queue.iter_mut().skip(queued).zip(reads).for_each(|(ahead, read)| ahead.read = read);
         Ok(())
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod prefetch;
 pub(crate) mod scan;
 pub(crate) mod scope;
 pub(crate) mod snapshot;
+pub(crate) mod value_cache;
 pub(crate) mod values;
 
 use std::ops::Range;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use crate::error::StoreError;
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::key_space::KeyScope;
+use crate::parts::StoredVersion;
 use crate::read::scan::{Scan, ScanOrder};
 use crate::read::values::{Found, ReadFor, ScanItem, ScanRange};
 use crate::store::Store;
@@ -43,9 +45,9 @@ impl Store {
     ) -> Result<Option<Found>, StoreError> {
         // This guard counts one key, and all block reads until it is dropped.
         let _counting = self.shared.counters.count_gets(1);
-        match view.get(key, read_point.seq)? {
-            Some((seq, value)) if read_point.is_live(&value) => {
-                self.values.read(key, seq, &value, range, ReadFor::Get).map(Some)
+        match &view.find(key, read_point.seq)? {
+            Some(version) if read_point.is_live(&version.value) => {
+                self.values.read(key, version, range, ReadFor::Get).map(Some)
             }
             _ => Ok(None),
         }
@@ -53,6 +55,9 @@ impl Store {
 
     /// Returns the value of a version that a scan has returned. Uses the value cache, but adds nothing to it:
     /// a scan reads many values, each once.
+    ///
+    /// Must look for the parts of the value, and fails if a compaction has dropped their version meanwhile. Prefer
+    /// [`Store::read_scanned`].
     pub fn value(
         &self,
         key: &[u8],
@@ -60,7 +65,19 @@ impl Store {
         value: &InternalValue,
         range: Option<std::ops::Range<u64>>,
     ) -> Result<Found, StoreError> {
-        self.values.read(key, seq, value, range, ReadFor::Scan(CacheUse::Peek))
+        let is_pointer = matches!(value, InternalValue::Pointer(..));
+        let found = is_pointer.then(|| self.shared.tree.view().find(key, seq).ok()).flatten().flatten();
+        let parts = found.filter(|found| found.seq == seq).and_then(|found| found.parts);
+        let version = StoredVersion { seq, value: value.clone(), parts };
+        self.values.read(key, &version, range, ReadFor::Scan(CacheUse::Peek))
+    }
+
+    /// [`Store::read`] for an item of a scan: adds nothing to the value cache.
+    ///
+    /// # Errors
+    /// Damage or a failed read.
+    pub fn read_scanned(&self, item: &ScanItem, range: Option<Range<u64>>) -> Result<Found, StoreError> {
+        self.values.read_item(item, range, ReadFor::Scan(CacheUse::Peek))
     }
 
     /// Returns an error if one of these keys cannot be read. Call it for the checks of a write before the
@@ -110,8 +127,8 @@ impl Store {
     ) -> Result<Option<ScanItem>, StoreError> {
         // This guard counts one key, and all block reads until it is dropped.
         let _counting = self.shared.counters.count_gets(1);
-        let found = view.get(key, read_point.seq)?.filter(|(_, value)| read_point.is_live(value));
-        Ok(found.map(|(revision, value)| ScanItem::new(key.clone(), revision, value, &view.pin)))
+        let found = view.find(key, read_point.seq)?.filter(|version| read_point.is_live(&version.value));
+        Ok(found.map(|version| ScanItem::new(key.clone(), version, &view.pin)))
     }
 
     /// [`Store::find_in`] for a key of this scope.
@@ -140,7 +157,7 @@ impl Store {
     /// # Errors
     /// Damage or a failed read.
     pub fn verify_value(&self, item: &ScanItem, range: &Range<u64>) -> Result<(), StoreError> {
-        self.values.verify(&item.stored_key(), item.revision, &item.slot, range)
+        self.values.verify(item, range)
     }
 
     /// Returns the newest values of the keys, in the given order, all as of one read point.
@@ -166,12 +183,11 @@ impl Store {
         let _counting = self.shared.counters.count_gets(keys.len() as u64);
         for (position, key) in sorted {
             let key = &*scope.key_to_read(key);
-            if let (Some(item), Some((revision, value))) =
-                (items.get_mut(position), view.get(key, read_point.seq)?)
-                && read_point.is_live(&value)
+            if let (Some(item), Some(version)) = (items.get_mut(position), view.find(key, read_point.seq)?)
+                && read_point.is_live(&version.value)
             {
                 let key = Bytes::copy_from_slice(key);
-                *item = Some(ScanItem::new(key, revision, value, &view.pin));
+                *item = Some(ScanItem::new(key, version, &view.pin));
             }
         }
         self.values_of(items)

@@ -74,7 +74,8 @@ impl ValuePrefetcher {
         let mut in_memory = Some(0);
         let mut last: Option<LocatedValue> = None;
         let start = |(item, located): (&&ScanItem, Option<LocatedValue>)| {
-            let InternalValue::Pointer(at, _) = &item.slot else { return None };
+            // A joined value may be too long for one read.
+            let (InternalValue::Pointer(at, _), None) = (&item.slot, item.parts()) else { return None };
             let is_short = at.length <= SHORT_BYTES_MAX;
             let (item, state, done) = ((*item).clone(), Mutex::new(State::Waiting), Latch::default());
             let read = Arc::new(PrefetchedValue { item, read_for, located, state, done });

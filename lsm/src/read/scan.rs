@@ -6,8 +6,9 @@ use super::scope::ReadScope;
 use super::values::{ScanItem, ScanRange, ScanStep};
 use crate::cursor::{BidirectionalCursor, BidirectionalMergeCursor};
 use crate::error::StoreError;
-use crate::key::{ReadPoint, Seq};
-use crate::key_space::{HEAD_BYTES, KeyScope, PREFIX, PREFIX_END};
+use crate::key::{InternalValue, ReadPoint, Seq};
+use crate::key_space::{HEAD_BYTES, KeyScope};
+use crate::parts::StoredVersion;
 use crate::store::view::{Pin, PinOwner, TreeView};
 use crate::table::{CacheUse, LevelCursor};
 
@@ -222,8 +223,8 @@ impl UserKeyCursor {
             if self.range.to.as_ref().is_some_and(|to| key >= &**to) {
                 return Ok(ScanStep::End);
             }
-            if self.scope.keys.hides(key) {
-                self.merge.seek(PREFIX_END, Seq::MAX)?;
+            if let Some((_, end)) = self.scope.keys.hidden_range(key) {
+                self.merge.seek(end, Seq::MAX)?;
                 continue;
             }
             let revision = self.merge.seq();
@@ -242,16 +243,23 @@ impl UserKeyCursor {
                 continue;
             }
             let key = self.keys.copy(key);
-            let value = self.merge.slot();
+            let version = self.version(revision);
             self.skip_remaining_versions(&key);
             self.merge.step()?;
-            if self.read_point.is_live(&value) {
-                return Ok(ScanStep::Item(
-                    ScanItem::new(key, revision, value, &self.pin).in_scope(self.scope.keys),
-                ));
+            if self.read_point.is_live(&version.value) {
+                return Ok(ScanStep::Item(ScanItem::new(key, version, &self.pin).in_scope(self.scope.keys)));
             }
         }
         Ok(ScanStep::End)
+    }
+
+    /// Returns the current version, which has this sequence number.
+    #[inline]
+    fn version(&self, seq: Seq) -> StoredVersion {
+        let value = self.merge.slot();
+        let parts =
+            if matches!(value, InternalValue::Pointer(..)) { self.merge.parts().cloned() } else { None };
+        StoredVersion { seq, value, parts }
     }
 
     fn paused_at(&self, stored: &[u8]) -> ScanStep {
@@ -277,8 +285,8 @@ impl UserKeyCursor {
             if key < self.range.from {
                 return Ok(ScanStep::End);
             }
-            if self.scope.keys.hides(&key) {
-                self.merge.seek_before(PREFIX, Seq::MAX)?;
+            if let Some((start, _)) = self.scope.keys.hidden_range(&key) {
+                self.merge.seek_before(start, Seq::MAX)?;
                 continue;
             }
             // Pause only between keys, and only after at least one key, as in the other direction.
@@ -291,14 +299,12 @@ impl UserKeyCursor {
             while self.merge.valid() && self.merge.key() == key {
                 *versions = versions.saturating_sub(1);
                 if self.merge.seq() <= self.read_point.seq {
-                    newest = Some((self.merge.seq(), self.merge.slot()));
+                    newest = Some(self.version(self.merge.seq()));
                 }
                 self.merge.step()?;
             }
-            if let Some((revision, value)) = newest.filter(|(_, value)| self.read_point.is_live(value)) {
-                return Ok(ScanStep::Item(
-                    ScanItem::new(key, revision, value, &self.pin).in_scope(self.scope.keys),
-                ));
+            if let Some(version) = newest.filter(|version| self.read_point.is_live(&version.value)) {
+                return Ok(ScanStep::Item(ScanItem::new(key, version, &self.pin).in_scope(self.scope.keys)));
             }
         }
         Ok(ScanStep::End)

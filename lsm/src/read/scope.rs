@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_vfs::DirLock;
 
 use super::values::ScanRange;
-use crate::key_space::{KeyScope, PREFIX, PREFIX_END, stored_key};
+use crate::key_space::{KeyScope, stored_key};
 
 /// Ties a snapshot or an iterator to its [`Db`](crate::Db). Readers of a [`Store`](crate::Store) have the default.
 #[derive(Clone, Debug, Default)]
@@ -27,15 +27,15 @@ impl KeyScope {
 
     /// Returns ranges that contain exactly the stored keys of `range`.
     pub(crate) fn stored_ranges(self, range: ScanRange) -> Vec<ScanRange> {
-        if self != Self::Unnamed {
-            return vec![self.stored_range(range)];
+        let (mut rest, mut ranges) = (self.stored_range(range), Vec::new());
+        for (start, end) in self.hidden_ranges() {
+            let (start, end) = (Bytes::from_static(start), Bytes::from_static(end));
+            let to = Some(rest.to.clone().map_or(start.clone(), |to| to.min(start)));
+            ranges.push(ScanRange { from: rest.from.clone(), to });
+            rest.from = rest.from.max(end);
         }
-        let (start, end) = (Bytes::from_static(PREFIX), Bytes::from_static(PREFIX_END));
-        let before = ScanRange {
-            from: range.from.clone(),
-            to: Some(range.to.clone().map_or(start.clone(), |to| to.min(start))),
-        };
-        let after = ScanRange { from: range.from.max(end), to: range.to };
-        [before, after].into_iter().filter(|part| part.to.as_ref().is_none_or(|to| part.from < *to)).collect()
+        ranges.push(rest);
+        ranges.retain(|part| part.to.as_ref().is_none_or(|to| part.from < *to));
+        ranges
     }
 }

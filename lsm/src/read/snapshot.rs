@@ -55,6 +55,15 @@ impl Snapshot {
         self
     }
 
+    /// Hides the keys of uploads. Scans then jump over them.
+    #[must_use]
+    pub fn without_uploads(mut self) -> Self {
+        if self.scope.keys == KeyScope::All {
+            self.scope.keys = KeyScope::WithoutUploads;
+        }
+        self
+    }
+
     /// Returns a snapshot of the same state, for other keys. `None` if it is no snapshot of `store`.
     pub(crate) fn of_keys(
         &self,

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::{SegmentKind, SegmentMeta};
-use kv_vlog::{Entry, HardState, LogTime, Op, Position, Salvaged, SalvagedValueInfo, with_seqs};
+use kv_vlog::{
+    Entry, HardState, LogTime, Op, OpValue, PartSource, Position, Salvaged, SalvagedValueInfo, with_seqs,
+};
 
 use super::found::{FoundSegment, Inventory, RepairReport};
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
@@ -14,6 +16,7 @@ use crate::error::StoreError;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::read::values::ScanRange;
 use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate, versions};
+use crate::store::join::joined_keys;
 use crate::store::sessions::{Sessions, session_of};
 use crate::table::TableReader;
 
@@ -277,6 +280,9 @@ impl<'a> LogReading<'a> {
                 let (key, seq, value) = version?;
                 self.scratch.insert(key, seq, value)?;
             }
+            for (key, seq) in joined_keys(entry) {
+                self.scratch.insert(&key, seq, InternalValue::Tombstone)?;
+            }
         }
         Ok(())
     }
@@ -285,7 +291,12 @@ impl<'a> LogReading<'a> {
     fn knows_what_is_read(&self, keys: &FoundKeys<'_>, ops: &[Op]) -> Result<bool, StoreError> {
         for op in ops {
             let (range, newest) = match op {
-                Op::Check { key, .. } | Op::Add { key, .. } => {
+                Op::Put { value: OpValue::Parts { list, .. }, .. } if list.source == PartSource::Upload => {
+                    (ScanRange::of_upload(list.upload), 0)
+                }
+                Op::Check { key, .. }
+                | Op::Add { key, .. }
+                | Op::Put { key, value: OpValue::Parts { .. } } => {
                     let range = ScanRange { from: key.clone(), to: Some([key, &b"\0"[..]].concat().into()) };
                     (range, keys.newest(key)?.map_or(0, |(seq, _)| seq))
                 }

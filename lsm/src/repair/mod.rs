@@ -26,7 +26,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{Manifest, ManifestError};
 use kv_vfs::Vfs;
-use kv_vlog::{LogTime, Position, SalvageError, SalvageReader, Vote};
+use kv_vlog::{LogTime, PartList, Position, SalvageError, SalvageReader, Vote};
 
 use crate::cursor::{Cursor, MergeCursor};
 use crate::db::new_identity;
@@ -203,6 +203,12 @@ impl Inventory {
     }
 }
 
+/// Readable value of a version.
+enum Content {
+    Whole(Bytes),
+    Parts(PartList),
+}
+
 /// Merges all versions that were found, and imports the newest one of each key into the new store.
 struct Build<'a> {
     values: &'a SalvageReader,
@@ -244,12 +250,17 @@ impl Build<'_> {
                         let why = format!("{table} may have held a newer version, or its deletion");
                         self.report.doubtful_keys.add(&key, seq, why);
                     }
-                    hash.add(&key, seq, &value);
+                    let value_bytes = copies.first().map_or(0, InternalValue::value_bytes);
+                    hash.add_key(&key, seq, value_bytes);
                     if is_of_user(&key) {
                         self.report.keys += 1;
-                        self.report.value_bytes += value.len() as u64;
+                        self.report.value_bytes += value_bytes;
                     }
-                    into.add(ExportRecord { key, seq, value: stored })?;
+                    into.add(ExportRecord { key: key.clone(), seq, value: stored })?;
+                    match value {
+                        Content::Whole(value) => hash.add_piece(&value),
+                        Content::Parts(list) => self.copy_parts(&key, seq, &list, &mut hash, into)?,
+                    }
                     let done_bytes = self.report.value_bytes;
                     let total_bytes = self.total_bytes.max(done_bytes);
                     (self.progress)(CheckProgress { done_bytes, total_bytes });
@@ -264,6 +275,24 @@ impl Build<'_> {
         }
         self.report_undecided(None);
         self.report.content_hash = hash.finish();
+        Ok(())
+    }
+
+    /// Copies the parts of a value. They are found by their names, because their pointers may be lost with a table.
+    fn copy_parts(
+        &self,
+        key: &Bytes,
+        seq: Seq,
+        list: &PartList,
+        hash: &mut ContentHash,
+        into: &mut StateImport,
+    ) -> Result<(), StoreError> {
+        for (number, (part_key, name)) in (0..).zip(list.keys()) {
+            let part =
+                self.values.part(&part_key, name).map_err(|error| StoreError::Damaged(error.to_string()))?;
+            hash.add_piece(&part.decode().map_err(StoreError::Damaged)?);
+            into.add(ExportRecord { key: key.clone(), seq, value: ExportValue::Part(number, part) })?;
+        }
         Ok(())
     }
 
@@ -311,16 +340,21 @@ impl Build<'_> {
         key: &[u8],
         seq: Seq,
         copies: &[InternalValue],
-    ) -> Result<(Bytes, ExportValue), SalvageError> {
+    ) -> Result<(Content, ExportValue), SalvageError> {
         let mut error = SalvageError { place: None, why: String::new() };
         for copy in copies {
             match copy {
                 InternalValue::Inline(value, expires) => {
-                    return Ok((value.clone(), ExportValue::Inline(value.clone(), *expires)));
+                    return Ok((Content::Whole(value.clone()), ExportValue::Inline(value.clone(), *expires)));
                 }
                 InternalValue::Pointer(at, _) => match self.values.value(pointer(at), key, seq) {
+                    Ok(stored) if let Some(list) = stored.part_list() => {
+                        // If one part is lost, the key is lost. That must be known before the first part is copied.
+                        list.keys().try_for_each(|(key, name)| self.values.part(&key, name).map(drop))?;
+                        return Ok((Content::Parts(list), ExportValue::Stored(stored)));
+                    }
                     Ok(stored) => match stored.decode() {
-                        Ok(value) => return Ok((value, ExportValue::Stored(stored))),
+                        Ok(value) => return Ok((Content::Whole(value), ExportValue::Stored(stored))),
                         Err(why) => error.why = why,
                     },
                     Err(other) => error = other,

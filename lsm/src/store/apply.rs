@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_vfs::{Latch, Step, Worker};
-use kv_vlog::{Entry, LogTime, Op};
+use kv_vlog::{Entry, LogTime, Op, PartList};
 
-use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, log_bytes};
+use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes};
 use super::sessions::{EntryEffect, session_of};
 use super::stalls::{CompactionBacklog, StallStats, in_micros, pressure, write_delay, write_delay_for_gc};
 use super::tree::Applier;
@@ -15,6 +15,9 @@ use super::view::TreeView;
 use super::{Store, StoreInner};
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
+
+/// Length from which an entry leaves the memory when it is applied. Parts of long values would fill it for nothing.
+const UNCACHED_BYTES_MIN: u64 = 4 << 20;
 
 impl Store {
     /// Applies the next committed entry, whose large values are pointers. May wait for a flush, and may read
@@ -87,7 +90,10 @@ impl Store {
         if !entry.payload.is_timestamp_only() {
             self.shared.note_change();
         }
-        let applied = self.shared.tree.apply(applier, entry, record_checksum, padding_bytes, known);
+        if bytes >= UNCACHED_BYTES_MIN {
+            self.shared.log.uncache(entry.at.index + 1);
+        }
+        let applied = self.shared.tree.apply(applier, entry, bytes, record_checksum, padding_bytes, known);
         applied.inspect_err(|error| self.shared.poison(error))
     }
 
@@ -119,6 +125,16 @@ impl Store {
             return Ok(());
         }
         evaluate(&ViewAt(&tree.view(), Seq::MAX), entry.at.index, ops, time).map(drop)
+    }
+
+    /// Returns true if a join of `key` would find its parts now. Call it before the join is in the log, as
+    /// [`Store::can_read`] for a check.
+    ///
+    /// # Errors
+    /// Damage or a failed read.
+    pub fn can_join(&self, key: &[u8], list: &PartList) -> Result<bool, StoreError> {
+        let (view, read_point) = self.shared.tree.current_read();
+        has_all_parts(&ViewAt(&view, read_point.seq), key, list, read_point.time)
     }
 
     /// Evaluates checks on the newest state, without a log entry. Returns the highest sequence number of this state, and

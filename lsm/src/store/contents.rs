@@ -1,13 +1,15 @@
 //! Reads of an exported state for other replicas: pages of a snapshot, single versions, and hashes of ranges.
 
 use bytes::Bytes;
-use kv_vlog::Expiry;
+use kv_vlog::{Codec, Expiry, StoredValue};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::read_points::visible_after;
-use super::replication::{ExportRecord, ExportValue, RECORD_BYTES, StateExport};
+use super::replication::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES, StateExport};
 use crate::error::StoreError;
+use crate::gc::repairs::ValueName;
 use crate::key::{InternalValue, ReadPoint, Seq};
+use crate::parts::{PartPointer, StoredVersion, shared_key};
 use crate::read::scan::{Scan, ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
 use crate::table::CacheUse;
@@ -30,18 +32,57 @@ impl StateExport {
     /// Returns the next page: existing keys after `after` in order, or from the first key on if it is `None`.
     /// A page has about `bytes_max` bytes of records, but at least one record. It is empty if there are no
     /// more keys.
+    ///
+    /// A page may end within the parts of a value. Only [`StateExport::page_at`] continues there.
     pub fn page(&self, after: Option<&Bytes>, bytes_max: usize) -> Result<Vec<ExportRecord>, StoreError> {
-        // The smallest key after a key is this key plus a zero byte.
-        let from = after.map_or_else(Bytes::new, |key| [key, &b"\0"[..]].concat().into());
+        self.page_at(
+            after.map(|key| ExportPosition { key: key.clone(), next_part: None }).as_ref(),
+            bytes_max,
+        )
+    }
+
+    /// [`StateExport::page`] from the [position](ExportRecord::position) after the last record of the previous page.
+    ///
+    /// # Errors
+    /// Damage; a failed read.
+    pub fn page_at(
+        &self,
+        at: Option<&ExportPosition>,
+        bytes_max: usize,
+    ) -> Result<Vec<ExportRecord>, StoreError> {
+        let (from, mut next_part) = match at {
+            None => (Bytes::new(), None),
+            // The smallest key after a key is this key plus a zero byte.
+            Some(ExportPosition { key, next_part: None }) => ([key, &b"\0"[..]].concat().into(), None),
+            Some(ExportPosition { key, next_part }) => (key.clone(), *next_part),
+        };
         let (mut page, mut bytes) = (Vec::new(), 0usize);
-        for item in self.scan(ScanRange { from, to: None })? {
-            let item = item?;
-            if !page.is_empty() && bytes + item_bytes(&item) > bytes_max {
-                break;
+        // Adds a record of about this length. Returns false if the page is full.
+        let mut add = |length: usize, read: &dyn Fn() -> Result<ExportRecord, StoreError>| {
+            if !page.is_empty() && bytes + length > bytes_max {
+                return Ok(false);
             }
-            let record = self.record(item)?;
+            let record = read()?;
             bytes += record.bytes();
             page.push(record);
+            Ok::<_, StoreError>(true)
+        };
+        'keys: for item in self.scan(ScanRange { from, to: None })? {
+            let (item, sent_parts) = (item?, next_part.take());
+            if sent_parts.is_none() && !add(item_bytes(&item), &|| self.record(&item))? {
+                break;
+            }
+            let first = sent_parts.unwrap_or_default();
+            let parts = item.parts().into_iter().flat_map(|parts| parts.from(first as usize));
+            for (number, part) in (first..).zip(parts) {
+                let read = || {
+                    let value = ExportValue::Part(number, self.read_part(&item.key, &part)?);
+                    Ok(ExportRecord { key: item.key.clone(), seq: item.revision, value })
+                };
+                if !add(part.pointer.length as usize + item.key.len(), &read)? {
+                    break 'keys;
+                }
+            }
         }
         Ok(page)
     }
@@ -53,12 +94,12 @@ impl StateExport {
         scan(&self.view, range, ScanOrder::Ascending, ReadPoint { seq, time: self.time() }, CacheUse::Peek)
     }
 
-    fn record(&self, item: ScanItem) -> Result<ExportRecord, StoreError> {
-        let ScanItem { key, revision: seq, slot: value, .. } = item;
-        let value = match value {
-            InternalValue::Inline(value, expires) => ExportValue::Inline(value, expires),
+    fn record(&self, item: &ScanItem) -> Result<ExportRecord, StoreError> {
+        let (key, seq) = (item.key.clone(), item.revision);
+        let value = match &item.slot {
+            InternalValue::Inline(value, expires) => ExportValue::Inline(value.clone(), *expires),
             InternalValue::Pointer(at, _) => {
-                ExportValue::Stored(self.repairs.read_stored(&self.log, &key, seq, &at)?)
+                ExportValue::Stored(self.repairs.read_stored(&self.log, ValueName::of(&key, seq), at)?)
             }
             // A scan returns no tombstones.
             InternalValue::Tombstone => ExportValue::Inline(Bytes::new(), Expiry::NEVER),
@@ -66,20 +107,35 @@ impl StateExport {
         Ok(ExportRecord { key, seq, value })
     }
 
+    fn read_part(&self, owner: &[u8], part: &PartPointer) -> Result<StoredValue, StoreError> {
+        self.repairs.read_stored(
+            &self.log,
+            ValueName { key: &part.key, revision: part.seq, owner },
+            &part.pointer,
+        )
+    }
+
     /// Returns the version of a key with this revision, also if it is overwritten. `None` if a compaction has dropped it.
+    /// If a part of the key's newest value has this revision, returns that part, with the key in its record.
     ///
     /// # Errors
     /// Damage; a failed read.
     pub fn version(&self, key: &Bytes, revision: Seq) -> Result<Option<ExportRecord>, StoreError> {
-        match self.view.get(key, revision)? {
-            Some((seq, value)) if seq == revision && value != InternalValue::Tombstone => {
-                self.record(ScanItem::new(key.clone(), seq, value, &self.view.pin)).map(Some)
-            }
-            _ => Ok(None),
+        let is_wanted =
+            |found: &StoredVersion| found.seq == revision && found.value != InternalValue::Tombstone;
+        if let Some(found) = self.view.find(key, revision)?.filter(is_wanted) {
+            return self.record(&ScanItem::new(key.clone(), found, &self.view.pin)).map(Some);
         }
+        let parts = self.view.find(key, Seq::MAX)?.and_then(|newest| newest.parts);
+        let Some(part) = parts.and_then(|parts| parts.iter().find(|part| part.seq == revision)) else {
+            return Ok(None);
+        };
+        let value = ExportValue::Stored(self.read_part(key, &part)?);
+        Ok(Some(ExportRecord { key: shared_key(&part.key), seq: revision, value }))
     }
 
-    /// Hashes the contents of a range. Ends early, before the first key that follows about `bytes_max` bytes.
+    /// Hashes the contents of a range. Ends early, before the first key that follows about `bytes_max` bytes. Of a
+    /// joined value, only the list of its parts counts: its length has no bound.
     ///
     /// # Errors
     /// Damage; a failed read.
@@ -92,10 +148,13 @@ impl StateExport {
                 break;
             }
             let expires = item.slot.expires().stored();
-            let ExportRecord { key, seq, value } = self.record(item)?;
+            let ExportRecord { key, seq, value } = self.record(&item)?;
             let value = match value {
                 ExportValue::Inline(value, _) => value,
-                ExportValue::Stored(stored) => stored.decode().map_err(StoreError::Damaged)?,
+                ExportValue::Stored(list) if list.codec == Codec::Parts => list.body,
+                ExportValue::Stored(stored) | ExportValue::Part(_, stored) => {
+                    stored.decode().map_err(StoreError::Damaged)?
+                }
             };
             for number in [key.len() as u64, value.len() as u64, seq, expires.into()] {
                 hash.update(&number.to_le_bytes());

@@ -5,12 +5,14 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use kv_vlog::{Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, RangeCheck, with_seqs};
+use kv_vlog::{
+    Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, PartList, PartSource, RangeCheck, with_seqs,
+};
 
+use super::join::{insert_parts, keys_of_parts};
 use super::view::TreeView;
 use crate::error::StoreError;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
-use crate::memtable::Memtable;
 use crate::read::scan::{ScanOrder, scan};
 use crate::read::values::ScanRange;
 use crate::table::CacheUse;
@@ -42,6 +44,7 @@ pub enum WriteOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evaluation {
     /// The outcome. An [`Op::Add`] refuses its entry like a check if the value is no number, or the sum overflows.
+    /// So does a join if a part is missing.
     pub outcome: WriteOutcome,
     /// Result of each [`Op::Add`], in order; empty if the entry is refused.
     pub sums: Vec<Sum>,
@@ -124,6 +127,9 @@ pub(crate) fn evaluate(
     let (mut first_change, mut has_sums) = (None, false);
     for (check, (seq, op)) in (0u32..).zip(with_seqs(index, ops)) {
         match op {
+            Op::Put { key, value: OpValue::Parts { list, .. } } if !has_all_parts(keys, key, list, time)? => {
+                return Ok(WriteOutcome::Refused { check, current: None }.into());
+            }
             Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } => {
                 first_change.get_or_insert(seq);
                 has_sums |= matches!(op, Op::Add { .. });
@@ -231,9 +237,32 @@ fn version_of(op: &Op, sums: &mut std::slice::Iter<'_, Sum>) -> Result<Option<In
     Ok(Some(sum.to_value()))
 }
 
-/// Adds the [`versions`] of the entry to the memtable.
-pub(super) fn insert(memtable: &Memtable, entry: &Entry, sums: &[Sum]) -> Result<(), StoreError> {
-    let mut sums = sums.iter();
+/// Returns true if a join of `key` finds its parts at the log time `time`.
+pub(super) fn has_all_parts(
+    keys: &impl KeysBefore,
+    key: &[u8],
+    list: &PartList,
+    time: LogTime,
+) -> Result<bool, StoreError> {
+    if let PartSource::Version(seq) = list.source {
+        let newest = keys.newest(key)?;
+        return Ok(newest.is_some_and(|(found, value)| found == seq && !value.is_deleted_or_expired(time)));
+    }
+    let (mut expected, mut found) = (list.keys(), 0);
+    keys.visit(keys_of_parts(list), time, &mut |key, seq| {
+        let is_next = expected.next().is_some_and(|(next, name)| next == key && name.seq == seq);
+        found += usize::from(is_next);
+        is_next
+    })?;
+    Ok(found == list.parts.len())
+}
+
+/// Adds the [`versions`] of the entry to the active memtable.
+pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum]) -> Result<(), StoreError> {
+    if entry.payload.ops().iter().any(|op| matches!(op, Op::Put { value: OpValue::Parts { .. }, .. })) {
+        insert_parts(view, entry)?;
+    }
+    let (memtable, mut sums) = (&view.active, sums.iter());
     for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
         match op {
             // The memtable copies the bytes, so no other copy is needed.
@@ -256,7 +285,9 @@ pub(super) fn insert(memtable: &Memtable, entry: &Entry, sums: &[Sum]) -> Result
 pub(super) fn log_bytes(entry: &Entry) -> u64 {
     // Headers take about 40 bytes for an operation, and 32 for an entry.
     let op_bytes = |op: &Op| match op {
-        Op::Put { value: OpValue::At { pointer, .. }, .. } => u64::from(pointer.length),
+        Op::Put { value: OpValue::At { pointer, .. } | OpValue::Parts { pointer, .. }, .. } => {
+            pointer.length.into()
+        }
         Op::Put { key, value: OpValue::Full(value) } => (40 + key.len() + value.stored_bytes()) as u64,
         op => 40 + op.key().len() as u64,
     };

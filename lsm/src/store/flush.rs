@@ -202,7 +202,7 @@ fn write_versions(
     let mut filter = VersionFilter::new(horizon, may_drop_tombstone);
     while cursor.valid() {
         if let Some(value) = filter.keep(cursor.key(), cursor.seq(), &cursor.slot()) {
-            writer.add(cursor.key(), cursor.seq(), value)?;
+            writer.add_with_parts(cursor.key(), cursor.seq(), value, cursor.parts())?;
         }
         cursor.next()?;
     }

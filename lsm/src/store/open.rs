@@ -380,7 +380,9 @@ impl Replayer<'_> {
         let padding_bytes = 0; // `add_recovered_padding` adds it for all entries
         let record_checksum = record_checksum.filter(|_| self.tree.needs_checksum(self.applier, entry));
         let known = None;
-        self.tree.apply(self.applier, entry, record_checksum, padding_bytes, known).map(drop)
+        self.tree
+            .apply(self.applier, entry, super::entry::log_bytes(entry), record_checksum, padding_bytes, known)
+            .map(drop)
     }
 }
 

@@ -214,7 +214,8 @@ fn user_bytes(op: &Op) -> u64 {
     let value = match op {
         Op::Put { value: OpValue::At { value_bytes, .. }, .. } => *value_bytes,
         Op::Put { value: OpValue::Full(value), .. } => value.value_bytes,
-        Op::Delete { .. } | Op::Add { .. } => 0,
+        // The bytes of a joined value were counted with its parts.
+        Op::Put { value: OpValue::Parts { .. }, .. } | Op::Delete { .. } | Op::Add { .. } => 0,
         Op::Check { .. } | Op::CheckRange(_) | Op::Session { .. } => return 0,
     };
     op.key().len() as u64 + value

@@ -17,7 +17,7 @@ use crate::compaction::jobs::CompactionStats;
 use crate::compaction::value_bytes;
 use crate::error::StoreError;
 use crate::gc::state::GcStats;
-use crate::read::values::ValueCacheStats;
+use crate::read::value_cache::ValueCacheStats;
 use crate::table::CacheStats;
 
 /// The tables of one level.

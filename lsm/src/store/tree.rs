@@ -12,7 +12,8 @@ use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Entry, LogTime, Payload, Position, Vlog};
 use parking_lot::{Mutex, RwLock};
 
-use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert, log_bytes};
+use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert};
+use super::join::joined_keys;
 use super::log_checksum::{self, KeptChecksums};
 use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manifest};
 use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTracker, visible_after};
@@ -21,7 +22,7 @@ use super::view::{ImmutableMemtable, Levels, Pin, Table, TreeView};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
-use crate::key::{ReadPoint, Seq};
+use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::memtable::{Disposal, Memtable};
 use crate::options::{Options, check_recorded};
 use crate::table::{TableCaches, TableIdentity, TableOptions, TableReader, TableSummary, can_open_by_data};
@@ -452,6 +453,7 @@ impl LsmTree {
         &self,
         _: &mut Applier,
         entry: &Entry,
+        log_bytes: u64,
         record_checksum: Option<u32>,
         padding_bytes: u64,
         known: Option<Evaluation>,
@@ -474,7 +476,7 @@ impl LsmTree {
         };
         let effect = self.write_once(entry, time, known)?;
         let mut progress = self.progress.lock();
-        progress.log_bytes += log_bytes(entry) + padding_bytes;
+        progress.log_bytes += log_bytes + padding_bytes;
         progress.padding_bytes += padding_bytes;
         progress.applied = Some(entry.at);
         if record_checksum.is_some() || progress.log_checksum.is_some() {
@@ -523,7 +525,9 @@ impl LsmTree {
             None => evaluate(&ViewAt(&view, Seq::MAX), entry.at.index, ops, time)?,
         };
         if let WriteOutcome::Done { .. } = evaluation.outcome {
-            insert(&view.active, entry, &evaluation.sums)?;
+            insert(&view, entry, &evaluation.sums)?;
+        } else if planted_bug::is("parts deleted by a refused join") {
+            joined_keys(entry).for_each(|(key, seq)| view.active.insert(&key, seq, InternalValue::Tombstone));
         }
         if let Some((id, number)) = session {
             self.sessions.lock().record(id, number, time, &evaluation);
@@ -573,7 +577,7 @@ mod tests {
         // Blocks `apply` just before it makes the entry visible.
         let held = tree.read_points.lock();
         std::thread::scope(|scope| {
-            let applies = scope.spawn(|| tree.apply(&mut applier, &entry(0), None, 0, None).unwrap());
+            let applies = scope.spawn(|| tree.apply(&mut applier, &entry(0), 100, None, 0, None).unwrap());
             while tree.view().active.entries() == 0 {
                 std::thread::yield_now();
             }

@@ -24,6 +24,7 @@ use crate::compaction::LEVELS;
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
+use crate::parts::StoredVersion;
 use crate::table::TableReader;
 
 /// A table, with its level. An obsolete table's file is deleted when `reader` is dropped by its last owner.
@@ -96,20 +97,20 @@ impl Levels {
         self.levels.iter().flatten()
     }
 
-    fn get(&self, key: &[u8], seq: Seq) -> Result<Option<(Seq, InternalValue)>, StoreError> {
+    fn find(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, StoreError> {
         let [level0, deeper @ ..] = &self.levels;
         let covers = |table: &&Arc<Table>| *table.meta.smallest <= *key && key <= &*table.meta.largest;
         // Level 0 tables hold disjoint ranges of sequence numbers, newest first. So the first match is the
         // newest version.
         for table in level0.iter().filter(covers) {
-            if let Some(found) = table.reader.get(key, seq)? {
+            if let Some(found) = table.reader.find_version(key, seq)? {
                 return Ok(Some(found));
             }
         }
         for level in deeper {
             let at = level.partition_point(|table| &*table.meta.largest < key);
             if let Some(table) = level.get(at).filter(covers)
-                && let Some(found) = table.reader.get(key, seq)?
+                && let Some(found) = table.reader.find_version(key, seq)?
             {
                 return Ok(Some(found));
             }
@@ -175,15 +176,20 @@ impl TreeView {
 
     /// The newest version of a key that is not newer than `seq`.
     pub(crate) fn get(&self, key: &[u8], seq: Seq) -> Result<Option<(Seq, InternalValue)>, StoreError> {
-        if let Some(found) = self.active.get(key, seq) {
+        Ok(self.find(key, seq)?.map(StoredVersion::without_parts))
+    }
+
+    /// [`TreeView::get`] with the parts of the version.
+    pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, StoreError> {
+        if let Some(found) = self.active.find(key, seq) {
             return Ok(Some(found));
         }
         for frozen in self.frozen.iter().rev() {
-            if let Some(found) = frozen.memtable.get(key, seq) {
+            if let Some(found) = frozen.memtable.find(key, seq) {
                 return Ok(Some(found));
             }
         }
-        self.tables.get(key, seq)
+        self.tables.find(key, seq)
     }
 
     /// Returns true if a memtable holds a version of the key that is not newer than `seq`: finding it needs

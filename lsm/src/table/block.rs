@@ -1,27 +1,18 @@
-//! Data blocks, in memory and as stored in the file.
+//! Contents of data blocks.
 //!
 //! A block has versions in order, each key without the prefix that it shares with the previous key. Every
 //! [`RESTART_INTERVAL`]th entry is a restart point: it contains its whole key. The offsets of the restart
 //! points are at the end of the block, so that a search can skip most entries.
-//!
-//! Blocks of all kinds are stored as `[codec u8][uncompressed length u32][crc u32][stored bytes]`. The CRC
-//! also covers the table's id and the block's offset, which are not stored. So an intact block at a wrong
-//! offset, or in a wrong file, has a wrong CRC. A misdirected write can cause this.
 
-use std::cell::RefCell;
-use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use kv_vfs::{AlignedBuf, varint};
+use kv_vfs::varint;
 use kv_vlog::Expiry;
-use zstd::bulk::{Compressor, Decompressor};
 
-use super::format::{
-    BLOCK_BYTES_MAX, BLOCK_HEADER_BYTES, BlockCodec, BlockHandle, COMPRESSED_BLOCK_BYTES_MAX, EXPIRING,
-    INLINE_BYTES_MAX, Input, RESTART_INTERVAL,
-};
+use super::format::{EXPIRING, INLINE_BYTES_MAX, Input, JOINED, RESTART_INTERVAL};
 use crate::key::{InternalValue, MAX_KEY, Seq, ValueKind, ValuePointer, compare};
+use crate::parts::PartPointers;
 
 /// Builds the content of a block.
 #[derive(Default)]
@@ -34,8 +25,8 @@ pub(super) struct BlockBuilder {
 }
 
 impl BlockBuilder {
-    /// Appends a version. It must come after all previous ones.
-    pub(super) fn add(&mut self, key: &[u8], seq: Seq, value: &InternalValue) {
+    /// Appends a version. It must come after all previous ones. `parts`: those of a pointer, encoded.
+    pub(super) fn add(&mut self, key: &[u8], seq: Seq, value: &InternalValue, parts: Option<&[u8]>) {
         if self.restarts.is_empty() || self.run == RESTART_INTERVAL {
             self.restarts.push(self.bytes.len() as u32);
             self.run = 0;
@@ -47,7 +38,7 @@ impl BlockBuilder {
         varint::put(&mut self.bytes, shared as u64);
         varint::put(&mut self.bytes, suffix.len() as u64);
         self.bytes.extend_from_slice(suffix);
-        self.bytes.push(stored_kind(value));
+        self.bytes.push(stored_kind(value, parts.is_some()));
         varint::put(&mut self.bytes, seq);
         if let Some(time) = value.expires().time() {
             varint::put(&mut self.bytes, u64::from(time));
@@ -56,6 +47,9 @@ impl BlockBuilder {
             InternalValue::Tombstone => {}
             InternalValue::Inline(value, _) => varint::put_bytes(&mut self.bytes, value),
             InternalValue::Pointer(pointer, _) => put_pointer(&mut self.bytes, pointer),
+        }
+        if let Some(parts) = parts {
+            varint::put_bytes(&mut self.bytes, parts);
         }
         self.last_key.truncate(shared);
         self.last_key.extend_from_slice(suffix);
@@ -90,19 +84,22 @@ impl BlockBuilder {
 }
 
 /// Returns the kind byte. It also says whether an expiry time follows.
-fn stored_kind(value: &InternalValue) -> u8 {
-    let expires = value.expires() != Expiry::NEVER;
-    value.kind() as u8 + if expires { EXPIRING } else { 0 }
+fn stored_kind(value: &InternalValue, has_parts: bool) -> u8 {
+    let kind = if has_parts { JOINED } else { value.kind() as u8 };
+    kind + if value.expires() == Expiry::NEVER { 0 } else { EXPIRING }
 }
 
-/// Reads the kind, and whether an expiry time follows. Returns `None` for an invalid byte.
-fn read_kind(input: &mut Input<'_>) -> Option<(ValueKind, bool)> {
-    let byte = input.byte()?;
-    let kind =
-        ValueKind::try_from(byte).or_else(|_| ValueKind::try_from(byte.wrapping_sub(EXPIRING))).ok()?;
-    let has_expiry = kind as u8 != byte;
-    // A tombstone never expires.
-    (kind != ValueKind::Tombstone || !has_expiry).then_some((kind, has_expiry))
+/// Reads the kind, whether an expiry time follows, and whether parts follow. Returns `None` for an invalid byte.
+fn read_kind(input: &mut Input<'_>) -> Option<(ValueKind, bool, bool)> {
+    const EXPIRING_INLINE: u8 = ValueKind::Inline as u8 + EXPIRING;
+    const EXPIRING_POINTER: u8 = ValueKind::Pointer as u8 + EXPIRING;
+    const EXPIRING_JOINED: u8 = JOINED + EXPIRING;
+    Some(match input.byte()? {
+        EXPIRING_INLINE => (ValueKind::Inline, true, false),
+        EXPIRING_POINTER => (ValueKind::Pointer, true, false),
+        byte @ (JOINED | EXPIRING_JOINED) => (ValueKind::Pointer, byte != JOINED, true),
+        byte => (ValueKind::try_from(byte).ok()?, false, false),
+    })
 }
 
 fn put_pointer(out: &mut Vec<u8>, pointer: &ValuePointer) {
@@ -182,6 +179,7 @@ impl Block {
         self.restart_point(low)
     }
 
+    #[inline(always)]
     fn entry(&self, at: usize) -> Result<Entry<'_>, MalformedBlock> {
         let bytes = self.bytes.get(at..self.entries_end).unwrap_or_default();
         Entry::read(bytes, at).ok_or(malformed(at, "entry cannot be decoded"))
@@ -225,9 +223,12 @@ enum Value {
     /// Range of the value's bytes in the block.
     Inline(Range<usize>, Expiry),
     Pointer(ValuePointer, Expiry),
+    /// Pointer to a list of parts, and the length of the encoded parts, with which the entry ends.
+    Joined(ValuePointer, Expiry, u32),
 }
 
 impl<'a> Entry<'a> {
+    #[inline(always)]
     fn read(bytes: &'a [u8], at: usize) -> Option<Self> {
         let position = |input: &Input<'_>| at + bytes.len() - input.remaining();
         let mut input = Input::new(bytes);
@@ -236,7 +237,7 @@ impl<'a> Entry<'a> {
         if shared.checked_add(suffix.len())? > MAX_KEY {
             return None;
         }
-        let (kind, has_expiry) = read_kind(&mut input)?;
+        let (kind, has_expiry, has_parts) = read_kind(&mut input)?;
         let seq = input.number()?;
         let expires =
             if has_expiry { Expiry::at(input.u32().filter(|time| *time > 0)?) } else { Expiry::NEVER };
@@ -250,7 +251,11 @@ impl<'a> Entry<'a> {
             ValueKind::Pointer => {
                 let (segment, offset, length) = (input.number()?, input.u32()?, input.u32()?);
                 let value_bytes = input.number()?;
-                Value::Pointer(ValuePointer { segment, offset, length, value_bytes }, expires)
+                let pointer = ValuePointer { segment, offset, length, value_bytes };
+                match has_parts {
+                    true => Value::Joined(pointer, expires, input.bytes()?.len().try_into().ok()?),
+                    false => Value::Pointer(pointer, expires),
+                }
             }
         };
         Some(Self { shared, suffix, seq, value, end: position(&input) })
@@ -269,12 +274,23 @@ pub(super) struct BlockCursor {
     key: Vec<u8>,
     seq: Seq,
     value: Value,
+    /// Parts of the last joined version.
+    parts: Option<PartPointers>,
 }
 
 impl BlockCursor {
     /// Creates a cursor without a position.
     pub(super) fn new(block: Block) -> Self {
-        Self { block, start: 0, next: 0, valid: false, key: Vec::new(), seq: 0, value: Value::Tombstone }
+        Self {
+            block,
+            start: 0,
+            next: 0,
+            valid: false,
+            key: Vec::new(),
+            seq: 0,
+            value: Value::Tombstone,
+            parts: None,
+        }
     }
 
     pub(super) fn seek_first(&mut self) -> Result<(), MalformedBlock> {
@@ -361,8 +377,24 @@ impl BlockCursor {
             Value::Inline(range, expires) => {
                 InternalValue::Inline(self.block.bytes.slice(range.clone()), *expires)
             }
-            Value::Pointer(pointer, expires) => InternalValue::Pointer(*pointer, *expires),
+            Value::Pointer(pointer, expires) | Value::Joined(pointer, expires, _) => {
+                InternalValue::Pointer(*pointer, *expires)
+            }
         }
+    }
+
+    pub(super) fn parts(&self) -> Option<&PartPointers> {
+        self.parts.as_ref().filter(|_| matches!(self.value, Value::Joined(..)))
+    }
+
+    /// Decodes the parts of the current version, which are its last bytes.
+    #[cold]
+    fn decode_parts(&mut self, value_bytes: u64, parts_bytes: u32) -> Result<(), MalformedBlock> {
+        let encoded = self.block.bytes.get(self.next - parts_bytes as usize..self.next);
+        let parts = encoded.and_then(PartPointers::decode);
+        self.parts = parts.filter(|parts| parts.list().value_bytes() == value_bytes);
+        self.valid = self.parts.is_some();
+        if self.valid { Ok(()) } else { Err(malformed(self.start, "the parts of a value cannot be decoded")) }
     }
 
     /// Makes the entry at offset `to` the next one. It must be a restart point.
@@ -394,188 +426,9 @@ impl BlockCursor {
         self.next = entry.end;
         self.value = entry.value;
         self.valid = true;
-        Ok(())
-    }
-}
-
-/// Error that does not mean damage: the block may be decompressed later.
-pub(super) const NO_MEMORY: &str = "no memory to decompress the block";
-
-/// Encodes the blocks of one table.
-pub(super) struct BlockEncoder {
-    table_id: u64,
-    zstd: Option<Compressor<'static>>,
-    compressed: Vec<u8>,
-}
-
-impl BlockEncoder {
-    pub(super) fn new(table_id: u64, compression_level: Option<i32>) -> io::Result<Self> {
-        let zstd = compression_level.map(Compressor::new).transpose()?;
-        Ok(Self { table_id, zstd, compressed: Vec::new() })
-    }
-
-    /// Appends `raw` to `out` as a block for `offset` in the file. The block is compressed if that saves more
-    /// than an eighth.
-    pub(super) fn encode(
-        &mut self,
-        raw: &[u8],
-        offset: u64,
-        out: &mut AlignedBuf,
-    ) -> io::Result<BlockHandle> {
-        assert!(raw.len() <= BLOCK_BYTES_MAX, "a block of {} bytes", raw.len());
-        let (codec, stored) = match &mut self.zstd {
-            Some(zstd) if raw.len() <= COMPRESSED_BLOCK_BYTES_MAX => {
-                self.compressed.clear();
-                self.compressed.reserve(zstd::zstd_safe::compress_bound(raw.len()));
-                zstd.compress_to_buffer(raw, &mut self.compressed)?;
-                let saves_enough = self.compressed.len() + raw.len() / 8 < raw.len();
-                if saves_enough { (BlockCodec::Zstd, &*self.compressed) } else { (BlockCodec::Raw, raw) }
-            }
-            _ => (BlockCodec::Raw, raw),
-        };
-        let raw_len = raw.len() as u32;
-        out.extend_from_slice(&[codec as u8]);
-        out.extend_from_slice(&raw_len.to_le_bytes());
-        out.extend_from_slice(&crc(self.table_id, offset, codec as u8, raw_len, stored).to_le_bytes());
-        out.extend_from_slice(stored);
-        Ok(BlockHandle { offset, len: (BLOCK_HEADER_BYTES + stored.len()) as u32 })
-    }
-}
-
-/// Appends a gap to `out`: a block for `offset` in the file, in place of lost versions. `known` describes
-/// their keys.
-pub(super) fn put_gap(table_id: u64, offset: u64, known: &[u8], out: &mut AlignedBuf) -> BlockHandle {
-    let (codec, length) = (BlockCodec::Missing as u8, known.len() as u32);
-    out.extend_from_slice(&[codec]);
-    out.extend_from_slice(&length.to_le_bytes());
-    out.extend_from_slice(&crc(table_id, offset, codec, length, known).to_le_bytes());
-    out.extend_from_slice(known);
-    BlockHandle { offset, len: BLOCK_HEADER_BYTES as u32 + length }
-}
-
-/// Returns the contents of a gap; `None` if the block is damaged, or is not a gap.
-pub(super) fn gap_contents(block: &Bytes, table_id: u64, offset: u64) -> Option<Bytes> {
-    let (header, known) = block.split_first_chunk::<BLOCK_HEADER_BYTES>()?;
-    let [codec, a, b, c, d, e, f, g, h] = *header;
-    let (length, expected) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
-    let is_gap = codec == BlockCodec::Missing as u8;
-    let is_intact = crc(table_id, offset, codec, length, known) == expected;
-    (is_gap && is_intact).then(|| block.slice(BLOCK_HEADER_BYTES..))
-}
-
-/// Checks and decompresses the block that was read from `offset`.
-///
-/// # Errors
-/// Description of the damage, or [`NO_MEMORY`].
-pub(super) fn decode_block(block: Bytes, table_id: u64, offset: u64) -> Result<Bytes, &'static str> {
-    let short = "block is shorter than its header";
-    let (header, _) = block.split_first_chunk::<BLOCK_HEADER_BYTES>().ok_or(short)?;
-    let [codec, a, b, c, d, e, f, g, h] = *header;
-    let (raw_len, expected) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
-    let stored = block.slice(BLOCK_HEADER_BYTES..);
-    if crc(table_id, offset, codec, raw_len, &stored) != expected {
-        return Err("checksum of the block does not match");
-    }
-    let raw_len = raw_len as usize;
-    match BlockCodec::from_byte(codec).ok_or("codec of the block is unknown")? {
-        BlockCodec::Raw if stored.len() == raw_len => Ok(stored),
-        BlockCodec::Raw => Err("length of the block does not match"),
-        BlockCodec::Zstd if raw_len > COMPRESSED_BLOCK_BYTES_MAX => Err("compressed block is too long"),
-        BlockCodec::Zstd => decompress(&stored, raw_len),
-        BlockCodec::Missing => {
-            Err("the versions that belong here were lost when an earlier table was damaged")
-        }
-    }
-}
-
-fn decompress(stored: &[u8], raw_len: usize) -> Result<Bytes, &'static str> {
-    thread_local! {
-        static ZSTD: RefCell<Option<Decompressor<'static>>> = const { RefCell::new(None) };
-    }
-    ZSTD.with_borrow_mut(|zstd| {
-        let zstd = match zstd {
-            Some(zstd) => zstd,
-            None => zstd.insert(Decompressor::new().map_err(|_| NO_MEMORY)?),
-        };
-        let mut raw = Vec::with_capacity(raw_len);
-        let len = zstd.decompress_to_buffer(stored, &mut raw).map_err(|_| "block cannot be decompressed")?;
-        if len == raw_len { Ok(Bytes::from(raw)) } else { Err("uncompressed length does not match") }
-    })
-}
-
-fn crc(table_id: u64, offset: u64, codec: u8, raw_len: u32, stored: &[u8]) -> u32 {
-    let mut crc = crc32fast::Hasher::new();
-    crc.update(&table_id.to_le_bytes());
-    crc.update(&offset.to_le_bytes());
-    crc.update(&[codec]);
-    crc.update(&raw_len.to_le_bytes());
-    crc.update(stored);
-    crc.finalize()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Encodes a block for table 7, at offset 100 of the file.
-    fn encoded(raw: &[u8], level: Option<i32>) -> Bytes {
-        let mut out = AlignedBuf::new();
-        let handle = BlockEncoder::new(7, level).unwrap().encode(raw, 100, &mut out).unwrap();
-        assert_eq!(handle, BlockHandle { offset: 100, len: out.len() as u32 });
-        Bytes::copy_from_slice(&out)
-    }
-
-    #[test]
-    fn a_block_is_decoded_with_and_without_compression() {
-        for raw in [&b""[..], b"x", &[7; 5000]] {
-            for level in [None, Some(-1), Some(1), Some(19)] {
-                let block = encoded(raw, level);
-                assert_eq!(decode_block(block.clone(), 7, 100).unwrap(), raw);
-                assert_eq!(block[0] == BlockCodec::Zstd as u8, level.is_some() && raw.len() > 1000);
-            }
-        }
-    }
-
-    #[test]
-    fn damaged_and_misplaced_blocks_are_noticed() {
-        for block in [encoded(b"some bytes of a block", None), encoded(&[7; 300], Some(-1))] {
-            for bit in 0..block.len() * 8 {
-                let mut flipped = block.to_vec();
-                flipped[bit / 8] ^= 1 << (bit % 8);
-                assert!(decode_block(flipped.into(), 7, 100).is_err());
-            }
-            for cut in 0..block.len() {
-                assert!(decode_block(block.slice(..cut), 7, 100).is_err());
-            }
-            assert!(decode_block(block.clone(), 8, 100).is_err());
-            assert!(decode_block(block.clone(), 7, 101).is_err());
-        }
-    }
-
-    #[test]
-    fn wrong_lengths_with_a_valid_checksum_are_refused() {
-        // Codecs: 0 is uncompressed, 1 zstd, 2 a gap, 3 unknown.
-        for (codec, raw_len, stored) in [
-            (0u8, 4u32, &b"abc"[..]),
-            (0, u32::MAX, b"abc"),
-            (1, u32::MAX, b"abc"),
-            (1, 3, b"abc"),
-            (2, 3, b"abc"),
-            (3, 3, b"abc"),
-        ] {
-            let mut block = vec![codec];
-            block.extend_from_slice(&raw_len.to_le_bytes());
-            block.extend_from_slice(&crc(7, 0, codec, raw_len, stored).to_le_bytes());
-            block.extend_from_slice(stored);
-            assert!(decode_block(block.into(), 7, 0).is_err());
-        }
-        let compressed_body = zstd::bulk::compress(&[7; 300], 1).unwrap();
-        for raw_len in [0u32, 299, 301] {
-            let mut block = vec![1];
-            block.extend_from_slice(&raw_len.to_le_bytes());
-            block.extend_from_slice(&crc(7, 0, 1, raw_len, &compressed_body).to_le_bytes());
-            block.extend_from_slice(&compressed_body);
-            assert!(decode_block(block.into(), 7, 0).is_err());
+        match self.value {
+            Value::Joined(list, _, parts_bytes) => self.decode_parts(list.value_bytes, parts_bytes),
+            _ => Ok(()),
         }
     }
 }

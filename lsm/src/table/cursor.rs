@@ -16,6 +16,7 @@ use super::reader::TableReader;
 use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::error::TableError;
 use crate::key::{InternalValue, Seq, compare};
+use crate::parts::PartPointers;
 
 /// Cursor over the versions of a table. Keeps the table open. Its memory is one block and the read-ahead
 /// buffer.
@@ -189,6 +190,10 @@ impl Cursor for TableCursor {
     fn slot(&self) -> InternalValue {
         self.current().map_or(InternalValue::Tombstone, BlockCursor::slot)
     }
+
+    fn parts(&self) -> Option<&PartPointers> {
+        self.current()?.parts()
+    }
 }
 
 impl BidirectionalCursor for TableCursor {
@@ -308,6 +313,10 @@ impl Cursor for LevelCursor {
 
     fn slot(&self) -> InternalValue {
         self.cursor.as_ref().map_or(InternalValue::Tombstone, TableCursor::slot)
+    }
+
+    fn parts(&self) -> Option<&PartPointers> {
+        self.cursor.as_ref()?.parts()
     }
 }
 

@@ -32,6 +32,7 @@ use super::search::NEWEST;
 use crate::cursor::{Cursor, Gap, Position};
 use crate::error::TableError;
 use crate::key::{InternalValue, MAX_KEY, Seq, ValuePointer, compare};
+use crate::parts::{PartPointers, pointers_of};
 
 /// Returns the position directly after `(key, seq)`, for keys of at most [`MAX_KEY`] bytes; `None` if there
 /// is none.
@@ -234,6 +235,10 @@ impl Cursor for GapCursor {
         }
     }
 
+    fn parts(&self) -> Option<&PartPointers> {
+        if let At::Version(_, cursor) = &self.at { cursor.parts() } else { None }
+    }
+
     fn gap(&self) -> Option<&Gap> {
         match &self.at {
             At::Gap(_, gap, _) => Some(gap),
@@ -268,7 +273,7 @@ impl TableReader {
         let mut cursor = GapCursor::new(self.clone());
         cursor.seek_first()?;
         while cursor.valid() {
-            if let InternalValue::Pointer(pointer, _) = cursor.slot() {
+            for pointer in pointers_of(&cursor.slot(), cursor.parts()) {
                 if let Some(count) = missing_pointers.get_mut(&(pointer.segment, pointer.offset)) {
                     *count = count.saturating_sub(1);
                 }
@@ -361,14 +366,14 @@ fn rescue(bytes: Bytes, start: u64, table_id: u64, last: (&[u8], Seq)) -> Option
                 continue;
             }
         };
-        let ((first, _), (end, _)) = (versions.first()?, versions.last()?);
+        let ((first, ..), (end, ..)) = (versions.first()?, versions.last()?);
         if let Some(hole) = hole.take() {
             // The damaged range ends directly before the first version of the intact block.
             blocks.push((first.key.to_vec(), first.seq.saturating_add(1), hole));
         }
         blocks.push((end.key.to_vec(), end.seq, handle));
-        for (version, value) in &versions {
-            builder.add(&version.key, version.seq, value);
+        for (version, value, parts) in &versions {
+            builder.add(&version.key, version.seq, value, parts.as_ref());
         }
     }
     // The end of a last damaged range is set below.
@@ -440,6 +445,7 @@ impl TableReader {
             levels: IndexLevels::One,
             identity: *identity,
             has_gaps: holes > 0,
+            has_parts: builder.has_parts,
         };
         let block_index = BlockIndex::Whole(Arc::new(partition));
         let file = TableFile::Shared { file, caches: caches.clone() };

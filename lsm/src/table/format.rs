@@ -8,10 +8,10 @@ use kv_vfs::varint;
 /// Last bytes of a table.
 pub const MAGIC: [u8; 8] = *b"KVTABLE\n";
 
-/// Newest format version that this program reads. It writes version 1, or 2 if the table has gaps.
+/// Newest format version that this program reads. It writes the oldest one that a table can have.
 ///
-/// 1: the first version. 2: tables may have gaps, where versions of keys were lost.
-pub const FORMAT_VERSION: u32 = 2;
+/// 1: the first version. 2: tables may have gaps, where versions of keys were lost. 3: versions may have parts, too.
+pub const FORMAT_VERSION: u32 = 3;
 
 /// Length of a stored block's header in bytes: codec u8, uncompressed length u32, CRC u32.
 pub const BLOCK_HEADER_BYTES: usize = 9;
@@ -27,6 +27,8 @@ pub const INLINE_BYTES_MAX: usize = 512 << 20;
 
 /// Added to the kind byte of a version that expires. The expiry time is stored after the seq.
 pub const EXPIRING: u8 = 2;
+/// Kind byte of a version with parts. They follow the pointer to their list.
+pub const JOINED: u8 = 5;
 
 /// Length of the footer in bytes.
 ///
@@ -154,8 +156,10 @@ pub struct Footer {
     pub levels: IndexLevels,
     /// Identity of the table.
     pub identity: TableIdentity,
-    /// True if the table has gaps.
+    /// True if the table may have gaps.
     pub has_gaps: bool,
+    /// True if a version has parts.
+    pub has_parts: bool,
 }
 
 /// Reason why a footer cannot be decoded.
@@ -182,7 +186,7 @@ impl Footer {
         }
         let reserved = [0; 4];
         out.extend_from_slice(&reserved);
-        let version: u32 = if self.has_gaps { 2 } else { 1 };
+        let version: u32 = if self.has_parts { 3 } else { 1 + u32::from(self.has_gaps) };
         out.extend_from_slice(&version.to_le_bytes());
         out.extend_from_slice(&crc32fast::hash(&out).to_le_bytes());
         out.extend_from_slice(&MAGIC);
@@ -208,11 +212,8 @@ impl Footer {
         let (fields, version) = covered.split_last_chunk::<4>().ok_or(malformed("no footer"))?;
         match u32::from_le_bytes(*version) {
             0 => Err(malformed("format version 0")),
-            version @ 1..=FORMAT_VERSION => {
-                let has_gaps = version == 2;
-                let footer = decode_fields(fields, has_gaps);
-                footer.ok_or(malformed("the footer has a field with an unknown value"))
-            }
+            version @ 1..=FORMAT_VERSION => decode_fields(fields, version)
+                .ok_or(malformed("the footer has a field with an unknown value")),
             newer => Err(FooterError::Newer(newer)),
         }
     }
@@ -220,7 +221,7 @@ impl Footer {
 
 /// Decodes all fields before the version; `None` if a field has a value that this format version does not
 /// define.
-fn decode_fields(fields: &[u8], has_gaps: bool) -> Option<Footer> {
+fn decode_fields(fields: &[u8], version: u32) -> Option<Footer> {
     let mut input = Input::new(fields);
     let [filter, refs, properties, index] =
         [input.handle()?, input.handle()?, input.handle()?, input.handle()?];
@@ -233,7 +234,17 @@ fn decode_fields(fields: &[u8], has_gaps: bool) -> Option<Footer> {
     };
     let reserved = input.u32_le()?;
     input.end()?;
-    (reserved == 0).then_some(Footer { filter, refs, properties, index, levels, identity, has_gaps })
+    let (has_gaps, has_parts) = (version >= 2, version >= 3);
+    (reserved == 0).then_some(Footer {
+        filter,
+        refs,
+        properties,
+        index,
+        levels,
+        identity,
+        has_gaps,
+        has_parts,
+    })
 }
 
 /// Bytes that are not decoded yet. Every method returns `None` if the field is missing or invalid.
@@ -307,6 +318,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a length, and that many bytes.
+    #[inline(always)]
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
         let len = self.size()?;
         self.take(len)

@@ -21,6 +21,7 @@ mod properties;
 mod reader;
 mod salvage;
 mod search;
+mod stored_block;
 mod verify;
 mod writer;
 

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use kv_manifest::SegmentRef;
-use kv_vfs::varint;
+use kv_vfs::{planted_bug, varint};
 use kv_vlog::LogTime;
 
 use super::format::Input;
 use crate::key::{InternalValue, MAX_KEY, Seq, ValuePointer};
+use crate::parts::PartPointers;
 
 /// Counts, bounds and sizes of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -131,6 +132,8 @@ pub(super) struct PropertiesBuilder {
     /// The caller must set the cause and the numbers about blocks.
     pub properties: Properties,
     pub refs: RefsBuilder,
+    /// True if a version has parts.
+    pub has_parts: bool,
     expiries: ExpiryHistogramBuilder,
     /// Largest key of the last gap. Until [`PropertiesBuilder::end`], `properties.largest` is the last key that was
     /// read.
@@ -176,7 +179,7 @@ impl PropertiesBuilder {
     }
 
     /// Adds a version. It must come after all previous ones.
-    pub(super) fn add(&mut self, key: &[u8], seq: Seq, value: &InternalValue) {
+    pub(super) fn add(&mut self, key: &[u8], seq: Seq, value: &InternalValue, parts: Option<&PartPointers>) {
         let new_key = self.is_new_key(key);
         let p = &mut self.properties;
         if p.entries == 0 {
@@ -201,6 +204,11 @@ impl PropertiesBuilder {
                 p.value_bytes = p.value_bytes.saturating_add(pointer.value_bytes);
                 self.refs.add(pointer);
             }
+        }
+        if let Some(parts) = parts {
+            self.has_parts = true;
+            let left_out = usize::from(planted_bug::is("reference to a part left out"));
+            parts.iter().skip(left_out).for_each(|part| self.refs.add(&part.pointer));
         }
     }
 }

@@ -7,10 +7,10 @@ use super::*;
 
 fn sample() -> Properties {
     let mut builder = PropertiesBuilder::default();
-    builder.add(b"a", 9, &InternalValue::Tombstone);
-    builder.add(b"a", 4, &InternalValue::Inline(b"value"[..].into(), Expiry::NEVER));
+    builder.add(b"a", 9, &InternalValue::Tombstone, None);
+    builder.add(b"a", 4, &InternalValue::Inline(b"value"[..].into(), Expiry::NEVER), None);
     let at = crate::key::ValuePointer { value_bytes: 7, ..Default::default() };
-    builder.add(b"b", 6, &InternalValue::Pointer(at, Expiry::at(9)));
+    builder.add(b"b", 6, &InternalValue::Pointer(at, Expiry::at(9)), None);
     builder.end();
     builder.properties.blocks = 1;
     builder.properties.cause = "flush".into();

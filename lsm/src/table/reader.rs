@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv_manifest::names;
 use kv_vfs::{File, IoMode, SharedFile, Vfs, is_bad_sector};
 
-use super::block::{MalformedBlock, NO_MEMORY, decode_block, gap_contents};
+use super::block::MalformedBlock;
 use super::cache::{CacheUse, Cached, TableCaches, TableFile};
 use super::filter::Filter;
 use super::format::{
@@ -20,8 +20,10 @@ use super::format::{
 };
 use super::index::{BlockLocation, Index, Partition, TopLevelIndex};
 use super::properties::{Properties, SegmentOffsets, decode_refs};
+use super::stored_block::{NO_MEMORY, decode_block, gap_contents};
 use crate::error::TableError;
 use crate::key::{InternalValue, Seq};
+use crate::parts::StoredVersion;
 
 /// An open table. Its footer and properties stay in memory, and so does the index of a small table, or the
 /// top-level index of a large one. Data blocks and partitions come from the caches or from the disk. Bytes
@@ -185,6 +187,11 @@ impl TableReader {
     /// Damage or a failed read. In these cases the result is never `None`, which would mean that there is no
     /// such version.
     pub fn get(&self, key: &[u8], seq: Seq) -> Result<Option<(Seq, InternalValue)>, TableError> {
+        Ok(self.find_version(key, seq)?.map(StoredVersion::without_parts))
+    }
+
+    /// [`TableReader::get`] with the parts of the version.
+    pub(crate) fn find_version(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, TableError> {
         // In a table with gaps (blocks for versions that a compaction could not read), a search for
         // `Seq::MAX` could find a gap that ends just before the key.
         let search_seq = self.search_seq(seq);
@@ -215,7 +222,11 @@ impl TableReader {
         };
         cursor.seek(key, search_seq).map_err(|error| self.malformed(&place, error))?;
         let found = cursor.valid() && cursor.key() == key;
-        Ok(found.then(|| (cursor.seq(), cursor.slot())))
+        Ok(found.then(|| StoredVersion {
+            seq: cursor.seq(),
+            value: cursor.slot(),
+            parts: cursor.parts().cloned(),
+        }))
     }
 
     /// Marks the table as obsolete: its file is deleted when the last reference to this reader is dropped.
@@ -262,7 +273,8 @@ impl TableReader {
         let damaged = |why| TableError::corruption(&self.path, self.footer.refs.offset, why);
         let refs = decode_refs(&content).ok_or_else(|| damaged("references cannot be decoded"))?;
         let total = refs.iter().fold(0u64, |sum, segment| sum.saturating_add(segment.count));
-        if total == self.properties.pointers {
+        // The properties do not count the pointers to parts.
+        if total == self.properties.pointers || (self.footer.has_parts && total > self.properties.pointers) {
             Ok(refs)
         } else {
             Err(damaged("number of references differs from the properties"))

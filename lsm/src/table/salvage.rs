@@ -13,15 +13,17 @@ use bytes::Bytes;
 use kv_manifest::SegmentRef;
 use kv_vfs::{BLOCK, File, IoMode, Vfs, is_bad_sector};
 
-use super::block::{Block, BlockCursor, decode_block};
+use super::block::{Block, BlockCursor};
 use super::cache::CacheUse;
 use super::cursor::TableCursor;
 use super::format::{BLOCK_HEADER_BYTES, BlockCodec, BlockHandle, FOOTER_BYTES, Footer};
 use super::properties::{Properties, PropertiesBuilder, SegmentOffsets};
 use super::reader::TableReader;
+use super::stored_block::decode_block;
 use crate::cursor::Cursor;
 use crate::error::TableError;
 use crate::key::{InternalKey, InternalValue, Seq, compare};
+use crate::parts::PartPointers;
 
 /// Longest file that is accepted as a table, in bytes. Real tables are much shorter.
 const TABLE_BYTES_MAX: u64 = 4 << 30;
@@ -79,13 +81,13 @@ pub(crate) fn salvage(
         if std::mem::take(&mut hole) {
             lost.push(LostKeys {
                 from: last.clone(),
-                to: versions.first().map(|(first, _)| first.key.clone()),
+                to: versions.first().map(|(first, ..)| first.key.clone()),
             });
         }
-        for (version, value) in &versions {
+        for (version, value, _) in &versions {
             each(&version.key, version.seq, value)?;
         }
-        last = versions.into_iter().next_back().map(|(version, _)| version.key);
+        last = versions.into_iter().next_back().map(|(version, ..)| version.key);
     }
     let is_end_known = is_whole || pieces.met_section;
     let is_nothing_readable = last.is_none() && data_end > 0;
@@ -118,10 +120,13 @@ pub(super) fn read_despite_bad_sectors(file: &dyn File, part: Range<u64>) -> io:
     Ok(bytes.into())
 }
 
+/// A version in a block, with its parts.
+type BlockVersion = (InternalKey, InternalValue, Option<PartPointers>);
+
 /// Part of the data blocks: an intact block, or damage.
 pub(super) enum Piece {
     /// An intact block with its versions, at least one.
-    Block(BlockHandle, Vec<(InternalKey, InternalValue)>),
+    Block(BlockHandle, Vec<BlockVersion>),
     /// Damaged bytes up to the next intact block, or to the end.
     Hole(BlockHandle),
 }
@@ -179,7 +184,7 @@ impl Iterator for Pieces {
             let versions = versions?;
             let handle = self.handle(at + length);
             self.at = at + length;
-            self.last = versions.last().map(|(version, _)| version.clone());
+            self.last = versions.last().map(|(version, ..)| version.clone());
             return Some(Piece::Block(handle, versions));
         }
         if at == self.at {
@@ -212,13 +217,13 @@ fn block(file: &Bytes, start: u64, at: usize, table_id: u64, searching: bool) ->
     Some((content, end - at))
 }
 
-fn versions(content: Bytes) -> Option<Vec<(InternalKey, InternalValue)>> {
+fn versions(content: Bytes) -> Option<Vec<BlockVersion>> {
     let mut cursor = BlockCursor::new(Block::parse(content).ok()?);
     cursor.seek_first().ok()?;
     let mut versions = Vec::new();
     while cursor.valid() {
         let key = Bytes::copy_from_slice(cursor.key());
-        versions.push((InternalKey { key, seq: cursor.seq() }, cursor.slot()));
+        versions.push((InternalKey { key, seq: cursor.seq() }, cursor.slot(), cursor.parts().cloned()));
         if cursor.is_last() {
             break;
         }
@@ -228,8 +233,8 @@ fn versions(content: Bytes) -> Option<Vec<(InternalKey, InternalValue)>> {
 }
 
 /// Returns true if the versions are in order, and come after `last`.
-fn follows(versions: &[(InternalKey, InternalValue)], last: Option<&InternalKey>) -> bool {
-    let keys = last.into_iter().chain(versions.iter().map(|(version, _)| version));
+fn follows(versions: &[BlockVersion], last: Option<&InternalKey>) -> bool {
+    let keys = last.into_iter().chain(versions.iter().map(|(version, ..)| version));
     keys.map(|version| (&*version.key, version.seq)).is_sorted_by(|a, b| compare(*a, *b).is_lt())
 }
 
@@ -289,7 +294,7 @@ impl TableReader {
         cursor.seek_first()?;
         while cursor.valid() {
             check_version(&cursor)?;
-            builder.add(cursor.key(), cursor.seq(), &cursor.slot());
+            builder.add(cursor.key(), cursor.seq(), &cursor.slot(), cursor.parts());
             cursor.next()?;
         }
         Ok(builder)

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use kv_manifest::{SegmentRef, TableMeta, names};
 use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, planted_bug};
 
-use super::block::{BlockBuilder, BlockEncoder, put_gap};
+use super::block::BlockBuilder;
 use super::damage::{encode_gap_filter, encode_gap_reference};
 use super::filter::Filter;
 use super::format::{BlockHandle, Footer, INLINE_BYTES_MAX, IndexLevels, PARTITION_BYTES, TableIdentity};
 use super::index::{EncodedPartition, PartitionsBuilder, encode_top_level_index};
 use super::properties::{PropertiesBuilder, encode_refs};
+use super::stored_block::{BlockEncoder, put_gap};
 use crate::cursor::Gap;
 use crate::error::TableError;
 use crate::key::{InternalValue, MAX_KEY, Seq, ValuePointer, compare};
+use crate::parts::PartPointers;
 
 /// Bytes that are collected for one write. The writes bypass the page cache. Otherwise flushes and
 /// compactions would fill it with unwritten pages, and the next sync of the log would wait for them.
@@ -166,6 +168,28 @@ impl TableWriter {
     /// The version does not come after all previous ones, or key or value exceed their limits: a bug of the
     /// caller.
     pub fn add(&mut self, key: &[u8], seq: Seq, value: &InternalValue) -> Result<(), TableError> {
+        self.add_with_parts(key, seq, value, None)
+    }
+
+    /// [`TableWriter::add`] for a version that may have [parts](crate::cursor::Cursor::parts). Only a pointer has any.
+    ///
+    /// # Errors
+    /// See [`TableWriter::add`].
+    pub fn add_with_parts(
+        &mut self,
+        key: &[u8],
+        seq: Seq,
+        value: &InternalValue,
+        parts: Option<&PartPointers>,
+    ) -> Result<(), TableError> {
+        let parts = parts.filter(|_| matches!(value, InternalValue::Pointer(..)));
+        let encoded_parts = parts.map(PartPointers::encode);
+        // A long entry gets a block of its own, so that its neighbours stay cheap to read.
+        if encoded_parts.as_ref().is_some_and(|parts| parts.len() > self.options.block_bytes)
+            && !self.block.is_empty()
+        {
+            self.end_block()?;
+        }
         let last = &self.properties_builder.properties;
         let ordered = last.entries == 0 || compare((&last.largest, self.last_seq), (key, seq)).is_lt();
         assert!(ordered, "version {seq} of a key out of order after {}", self.last_seq);
@@ -174,8 +198,8 @@ impl TableWriter {
             assert!(value.len() <= INLINE_BYTES_MAX, "an inline value of {} bytes", value.len());
         }
         self.partitions.add(key, self.block.is_empty(), self.properties_builder.is_new_key(key));
-        self.properties_builder.add(key, seq, value);
-        self.block.add(key, seq, value);
+        self.properties_builder.add(key, seq, value, parts);
+        self.block.add(key, seq, value, encoded_parts.as_deref());
         self.last_seq = seq;
         if self.block.len() >= self.options.block_bytes { self.end_block() } else { Ok(()) }
     }
@@ -286,8 +310,10 @@ impl TableWriter {
         let properties = self.properties_builder.properties.encode();
         let properties = self.put_section(&properties)?;
         let index = self.put_section(&index)?;
-        let has_gaps = self.properties_builder.properties.gaps > 0;
-        let footer = Footer { filter, refs, properties, index, levels, identity: self.identity, has_gaps };
+        let (has_gaps, has_parts) =
+            (self.properties_builder.properties.gaps > 0, self.properties_builder.has_parts);
+        let footer =
+            Footer { filter, refs, properties, index, levels, identity: self.identity, has_gaps, has_parts };
         self.buffer.extend_from_slice(&footer.encode());
         Ok(())
     }

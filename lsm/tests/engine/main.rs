@@ -10,6 +10,7 @@ mod handles;
 mod key_space_files;
 mod key_spaces;
 mod limits;
+mod long_values;
 mod offline;
 mod options_recorded;
 mod read_only;

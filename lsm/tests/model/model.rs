@@ -102,9 +102,8 @@ impl Model {
         let state = State { time: time.max(matching.time), ..matching.clone() };
         match survivor {
             Some(_) => self.states.truncate(self.durable + position + 1),
-            // The earlier states are unknown, because several states can match. The first match can be the
-            // state of a lost entry that only advanced log time. Its index is then above `last`.
-            None => self.states = vec![State { index: state.index.min(last), ..state }],
+            // The earlier states are unknown, because several states can match.
+            None => self.states = vec![State { index: last, ..state }],
         }
         self.durable = self.states.len() - 1;
         true

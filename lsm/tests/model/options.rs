@@ -11,6 +11,7 @@ pub const SETS: usize = 25;
 /// Returns limits so small that a sequence flushes, begins a segment or compacts every few steps.
 fn small() -> Options {
     Options {
+        part_bytes: 1_400,
         memtable_bytes_max: 8 << 10,
         memtable_entries_max: 20,
         log_flush_bytes_max: 128 << 10,

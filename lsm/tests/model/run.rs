@@ -105,7 +105,8 @@ impl Run {
 
     fn step(&mut self) {
         match self.dice.below(100) {
-            0..16 => self.put(),
+            0..12 => self.put(),
+            12..16 => self.put_in_parts(),
             16..20 => self.change_other_key_space(),
             20..30 => self.delete(),
             30..40 => self.batch(),
@@ -220,6 +221,19 @@ impl Run {
         let mut batch = WriteBatch::default();
         let expires = self.add_put(&mut batch, &key, &value);
         self.write(batch, |now, revision| drop(now.insert(key, (value, revision, expires))));
+    }
+
+    fn put_in_parts(&mut self) {
+        let (key, value) = (self.dice.key(), self.dice.value());
+        let value = value.slice(..value.len().min(30_000));
+        let time = self.dice.once_in(3).then(|| Duration::from_millis(self.dice.below(6_000)));
+        let revision = match time {
+            None => self.db().put_from(&key, &value[..]).unwrap(),
+            Some(time) => self.db().put_from_with_ttl(&key, &value[..], time).unwrap(),
+        };
+        let expires = time.map_or(Expiry::NEVER, |time| Expiry::after(self.seconds(), time));
+        self.change_model(revision, |now, _| drop(now.insert(key, (value, revision, expires))));
+        self.model.mark_durable();
     }
 
     fn delete(&mut self) {

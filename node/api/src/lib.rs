@@ -13,6 +13,7 @@ pub mod once;
 pub mod stats;
 pub mod transport;
 pub mod units;
+pub mod uploads;
 pub mod users;
 
 pub use error::{KvError, Limit};

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::kv::{Check, Expect, Revision, WriteOp, WriteRequest};
-use crate::limits::{KEY_BYTES_MAX, RANGE_KEYS_MAX, check_max};
+use crate::limits::{KEY_BYTES_MAX, RANGE_KEYS_MAX, check_max, check_ttl};
+use crate::uploads::{PARTS_MAX, UploadName, UploadTicket};
 use crate::{KvError, Limit, Limits};
 
 /// Source of session ids. A node issues one with each connection. It is valid for an hour.
@@ -97,6 +98,38 @@ pub enum KeyChange {
         /// Number to add.
         summand: i64,
     },
+    /// Begins an upload, or takes it over. The revision of this change is its token.
+    BeginUpload {
+        /// The upload.
+        name: UploadName,
+    },
+    /// Stores a part of an upload. Counts as two operations of a batch.
+    PutPart {
+        /// The upload.
+        ticket: UploadTicket,
+        /// Number of the part, below [`PARTS_MAX`].
+        number: u32,
+        /// Its content.
+        #[serde(with = "crate::encoding")]
+        value: Bytes,
+    },
+    /// Sets a key to the first parts of its upload, and ends the upload. Refuses the write if a part is missing. Counts as
+    /// three operations of a batch.
+    Join {
+        /// The upload.
+        ticket: UploadTicket,
+        /// Number of parts, 1 to [`PARTS_MAX`].
+        parts: u32,
+        /// Time to live of the key.
+        ttl: PutTtl,
+    },
+    /// Gives a joined value another time to live. Refuses the write if the key has no such value, or changes meanwhile.
+    Touch {
+        /// The key.
+        key: Bytes,
+        /// Its time to live.
+        ttl: PutTtl,
+    },
 }
 
 /// An atomic write: if all conditions hold, all changes happen, in order; else none.
@@ -136,7 +169,8 @@ pub enum OnceReply {
     },
     /// The write is refused, and no attempt of it takes effect.
     Refused {
-        /// Number of the condition that did not hold. The changes count after the conditions.
+        /// Number of the condition that did not hold. The changes count after the conditions. A higher number
+        /// means that a token is no longer valid.
         op: u32,
         /// Current version of the key; `None`: the key does not exist, or the condition is on a range.
         current: Option<Revision>,
@@ -178,7 +212,35 @@ impl KeyChange {
     #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {
-            Self::Put { key, .. } | Self::Delete { key } | Self::Add { key, .. } => key,
+            Self::Put { key, .. }
+            | Self::Delete { key }
+            | Self::Add { key, .. }
+            | Self::Touch { key, .. } => key,
+            Self::BeginUpload { name } => &name.key,
+            Self::PutPart { ticket, .. } | Self::Join { ticket, .. } => &ticket.name.key,
+        }
+    }
+
+    /// Returns the time to live that the change gives its key.
+    #[must_use]
+    pub fn ttl(&self) -> Option<PutTtl> {
+        match self {
+            Self::Put { ttl, .. } | Self::Join { ttl, .. } | Self::Touch { ttl, .. } => Some(*ttl),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the change concerns an upload or a joined value.
+    #[must_use]
+    pub fn has_parts(&self) -> bool {
+        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Add { .. })
+    }
+
+    fn ops_count(&self) -> usize {
+        match self {
+            Self::PutPart { .. } => 2,
+            Self::Join { .. } => 3,
+            _ => 1,
         }
     }
 
@@ -191,7 +253,8 @@ impl KeyChange {
     /// Returns the bytes of key and value.
     #[must_use]
     pub fn payload_bytes(&self) -> u64 {
-        let value_bytes = if let Self::Put { value, .. } = self { value.len() } else { 0 };
+        let value_bytes =
+            if let Self::Put { value, .. } | Self::PutPart { value, .. } = self { value.len() } else { 0 };
         (self.key().len() + value_bytes) as u64
     }
 }
@@ -201,7 +264,9 @@ impl AtomicWrite {
     #[must_use]
     pub fn ops_count(&self) -> u64 {
         let ranges = self.conditions.iter().filter(|condition| matches!(condition, Condition::Range { .. }));
-        (self.conditions.len() + ranges.count() + self.changes.len()) as u64
+        (self.conditions.len()
+            + ranges.count()
+            + self.changes.iter().map(KeyChange::ops_count).sum::<usize>()) as u64
     }
 
     /// Bytes of all keys and values, which `batch_bytes_max` limits.
@@ -211,17 +276,18 @@ impl AtomicWrite {
         conditions.chain(self.changes.iter().map(KeyChange::payload_bytes)).sum()
     }
 
-    /// Returns true if the write has a range or an addition, or keeps a time to live.
+    /// Returns true if the write has a range, an addition or parts, or keeps a time to live.
     #[must_use]
     pub fn needs_session(&self) -> bool {
         let is_new = |change: &KeyChange| {
             matches!(change, KeyChange::Add { .. } | KeyChange::Put { ttl: PutTtl::Keep, .. })
+                || change.has_parts()
         };
         self.changes.iter().any(is_new)
             || self.conditions.iter().any(|condition| matches!(condition, Condition::Range { .. }))
     }
 
-    /// Returns the write as nodes without sessions understand it; `None` if it has a range or an addition. Such nodes
+    /// Returns the write as nodes without sessions understand it; `None` if it has a range, an addition or parts. Such nodes
     /// cannot keep a time to live: they remove it.
     #[must_use]
     pub fn to_plain(&self) -> Option<WriteRequest> {
@@ -232,7 +298,7 @@ impl AtomicWrite {
         let op = |change: &KeyChange| match change.clone() {
             KeyChange::Put { key, value, ttl } => Some(WriteOp::Put { key, value, ttl_ms: ttl.ms() }),
             KeyChange::Delete { key } => Some(WriteOp::Delete { key }),
-            KeyChange::Add { .. } => None,
+            _ => None,
         };
         let checks = self.conditions.iter().map(check).collect::<Option<_>>()?;
         Some(WriteRequest { checks, ops: self.changes.iter().map(op).collect::<Option<_>>()? })
@@ -288,8 +354,22 @@ impl Limits {
                 KeyChange::Put { key, value, ttl } => self.check_put(key, value, ttl.ms())?,
                 KeyChange::Delete { key } => self.check_stored_key(key)?,
                 KeyChange::Add { key, .. } => self.check_key(key)?,
+                KeyChange::BeginUpload { name } => self.check_key(&name.key)?,
+                KeyChange::PutPart { number: PARTS_MAX.., .. } => return Err(wrong_number_of_parts()),
+                KeyChange::Join { parts, .. } if !(1..=PARTS_MAX).contains(parts) => {
+                    return Err(wrong_number_of_parts());
+                }
+                KeyChange::PutPart { ticket, value, .. } => self.check_put(&ticket.name.key, value, None)?,
+                KeyChange::Join { ttl, .. } | KeyChange::Touch { ttl, .. } => {
+                    self.check_key(change.key())?;
+                    check_ttl(ttl.ms())?;
+                }
             }
         }
         self.check_batch_bytes(write.payload_bytes(), write.changes.iter().any(KeyChange::stores_value))
     }
+}
+
+fn wrong_number_of_parts() -> KvError {
+    KvError::Invalid(format!("a value has 1 to {PARTS_MAX} parts"))
 }

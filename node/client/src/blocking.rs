@@ -12,15 +12,22 @@
 //! # Ok::<(), kv_client::Error>(())
 //! ```
 
-use std::{future::Future, ops::Deref, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    io::{self, Read},
+    ops::{Deref, RangeBounds},
+    sync::Arc,
+    time::Duration,
+};
 
+use bytes::{Buf as _, Bytes};
 use futures::{StreamExt as _, stream::BoxStream};
 use kv_api::kv::{Expect, Item, Revision, WriteReply};
 use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
 
 use crate::{
-    Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, Scan, Transaction, Ttl, Value,
-    transaction::Conflicts,
+    Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, PutOptions, Scan, Transaction, Ttl, Value,
+    ValueStream, transaction::Conflicts, upload::READ_BYTES,
 };
 
 /// A client whose calls block until they are done. Cheap to clone. Panics if it is used by a thread that runs
@@ -106,6 +113,40 @@ impl Client {
         time: Duration,
     ) -> Result<Revision, Error> {
         self.wait(self.client.put_with_ttl(key, value, time))
+    }
+
+    /// See [`Client::put_reader`](crate::Client::put_reader).
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn put_reader<F>(
+        &self,
+        key: impl IntoBytes<F>,
+        mut reader: impl Read + Send,
+        options: PutOptions,
+    ) -> Result<Revision, Error> {
+        // This thread runs only the call, so it may wait for the reader. Another one serves the connections.
+        let pieces = std::iter::from_fn(move || {
+            let mut piece = Vec::with_capacity(READ_BYTES);
+            let read = reader.by_ref().take(READ_BYTES as u64).read_to_end(&mut piece);
+            read.map(|bytes| (bytes > 0).then(|| piece.into())).transpose()
+        });
+        self.wait(self.client.put_stream_with(key, futures::stream::iter(pieces), options))
+    }
+
+    /// Returns a reader of a range of a value, such as `..`: see
+    /// [`Client::get_stream_range`](crate::Client::get_stream_range).
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn get_reader<F>(
+        &self,
+        key: impl IntoBytes<F>,
+        range: impl RangeBounds<u64>,
+    ) -> Result<Option<BlockingValue>, Error> {
+        let found = self.wait(self.client.get_stream_range(key, range))?;
+        let runtime = Arc::clone(&self.runtime);
+        Ok(found.map(|value| BlockingValue { value, piece: Bytes::new(), error: None, runtime }))
     }
 
     /// See [`Client::delete`](crate::Client::delete).
@@ -228,6 +269,34 @@ impl Deref for BlockingTransaction<'_> {
 
     fn deref(&self) -> &Transaction {
         &self.run
+    }
+}
+
+/// Reader of a value. Its errors contain an [`Error`].
+#[derive(Debug)]
+pub struct BlockingValue {
+    /// Has the revision and the length of the value.
+    pub value: ValueStream,
+    /// Bytes that were received, and not read yet.
+    piece: Bytes,
+    /// Is returned again, because the end of the stream after it is not the end of the value.
+    error: Option<Error>,
+    runtime: Arc<OwnRuntime>,
+}
+
+impl Read for BlockingValue {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() && self.error.is_none() {
+            match self.runtime.handle.block_on(self.value.next()) {
+                Some(Ok(piece)) => self.piece = piece,
+                Some(Err(error)) => self.error = Some(error),
+                None => return Ok(0),
+            }
+        }
+        match &self.error {
+            Some(error) => Err(io::Error::other(error.clone())),
+            None => (&mut self.piece).reader().read(buffer),
+        }
     }
 }
 

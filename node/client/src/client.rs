@@ -34,7 +34,7 @@ pub struct Client {
     /// `None`: the default, which depends on the length of the value.
     pub(crate) deadline: Option<Duration>,
     pub(crate) consistency: Consistency,
-    /// If true, a read of a value that is stored in parts returns its header, not its content.
+    /// If true, a read of an object returns its header, not its content.
     pub(crate) is_raw: bool,
 }
 
@@ -92,8 +92,8 @@ impl Client {
         Self { consistency: Consistency::Linearizable, ..self.clone() }
     }
 
-    /// Returns this client with reads of single keys that do not join objects: for a value that is stored in
-    /// parts, they return the 40 bytes of its [header](crate::object).
+    /// Returns this client with reads of single keys that do not join objects: for an
+    /// [object](crate::object), they return the 40 bytes of its header.
     #[must_use]
     pub fn raw(&self) -> Self {
         Self { is_raw: true, ..self.clone() }

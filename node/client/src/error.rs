@@ -78,7 +78,7 @@ pub enum Error {
     /// The user of the client lacks a right, or the node requires a token. Nothing happened.
     #[error("access denied: {0}")]
     Denied(String),
-    /// The content of a [`put_stream`](crate::Client::put_stream) ended with this error. The old value is
+    /// The content of a [long value](crate::Client::put_stream) ended with this error. The old value is
     /// unchanged.
     #[error("cannot read the content to store: {0}")]
     Content(String),

@@ -6,17 +6,17 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use kv_api::{
     Limits,
-    kv::Revision,
-    once::{AtomicWrite, Condition},
+    kv::{ByteRange, Revision, WriteReply},
+    once::{AtomicWrite, Condition, KeyChange},
 };
 
 use crate::{
-    Batch, CasOutcome, Client, Error, IntoBytes, Scan, Ttl, Value, object::Header, transaction::Conflicts,
-    writes::put,
+    Batch, CasOutcome, Client, Error, IntoBytes, Scan, Ttl, Value, client::NEWEST, object::Header,
+    short_calls::SMALL_BYTES, transaction::Conflicts, writes::put,
 };
 
 /// Maximum number of keys that one batch deletes.
-const DELETES_MAX: u64 = 1000;
+pub(crate) const DELETES_MAX: u64 = 1000;
 
 impl Client {
     /// Returns true if the key exists. Reads no value.
@@ -24,9 +24,13 @@ impl Client {
     /// # Errors
     /// See [`Client::get`].
     pub async fn exists<F>(&self, key: impl IntoBytes<F>) -> Result<bool, Error> {
-        // For a value in parts, the existence of its header is enough, so `raw`.
-        let (offset, length) = (0, 0);
-        Ok(self.raw().get_range(key, offset, length).await?.is_some())
+        Ok(self.revision_of(&key.into_bytes()).await?.is_some())
+    }
+
+    /// Returns the revision of a key; `None` if it does not exist.
+    pub(crate) async fn revision_of(&self, key: &Bytes) -> Result<Option<Revision>, Error> {
+        let no_bytes = Some(ByteRange { offset: 0, length: 0 });
+        Ok(self.get_stored(key.clone(), no_bytes, NEWEST).await?.map(|found| found.revision))
     }
 
     /// Counts keys: `client.count(Scan::prefix("user/"))`. Reads no value.
@@ -134,18 +138,28 @@ impl Client {
 
     /// Gives a key a new time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`]. Returns the new revision;
     /// `None` if the key does not exist. Reads the value and writes it again, because its record contains the expiry.
+    /// The parts of a long value from [`put_stream`](Client::put_stream) stay where they are.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the value is stored in parts. Otherwise see [`Client::compare_and_set`].
+    /// [`Error::Invalid`] if the value is an [object](crate::object). Otherwise see [`Client::compare_and_set`].
     pub async fn touch(&self, key: impl AsRef<[u8]>, ttl: impl Into<Ttl>) -> Result<Option<Revision>, Error> {
         let (key, ttl, mut conflicts) =
             (Bytes::copy_from_slice(key.as_ref()), ttl.into(), Conflicts::new(self));
         let reader = self.linearizable().raw();
-        while let Some(found) = reader.get(key.clone()).await? {
+        let short_bytes = SMALL_BYTES.min(self.limits().await?.value_bytes_max.into());
+        while let Some(mut found) = reader.get_range(key.clone(), 0, short_bytes).await? {
+            if found.value_bytes > short_bytes {
+                match self.touch_parts(&key, &found, ttl).await? {
+                    Some(revision) => return Ok(Some(revision)),
+                    None if reader.revision_of(&key).await? != Some(found.revision) => continue,
+                    None => {}
+                }
+                let Some(whole) = reader.get(key.clone()).await? else { break };
+                found = whole;
+            }
             if matches!(Header::decode(&found.bytes), Ok(Some(_))) {
-                return Err(Error::Invalid(
-                    "a value that is stored in parts has no time to live, and cannot get one".into(),
-                ));
+                let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
+                return Err(Error::Invalid(why.into()));
             }
             let write = replacement(&key, Some(&found), found.bytes.clone(), ttl);
             if let Some(revision) = conflicts.submit(&write).await? {
@@ -153,6 +167,18 @@ impl Client {
             }
         }
         Ok(None)
+    }
+
+    /// Touches a joined value. Returns `None` if the value is of another kind, or no longer `found`.
+    async fn touch_parts(&self, key: &Bytes, found: &Value, ttl: Ttl) -> Result<Option<Revision>, Error> {
+        if !self.can_join_parts(key.clone()).await? {
+            return Ok(None);
+        }
+        let conditions = vec![Condition::unchanged(key.clone(), Some(found.revision))];
+        let write =
+            AtomicWrite { conditions, changes: vec![KeyChange::Touch { key: key.clone(), ttl: ttl.into() }] };
+        let written = self.inner.write(&write, None, self.until()).await?;
+        Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
     }
 
     /// Sets a key if its value is `expected`. The client reads the value, compares it, and writes only if the

@@ -56,6 +56,7 @@ mod sessions;
 mod shared;
 mod short_calls;
 mod transaction;
+mod upload;
 mod values;
 mod writes;
 
@@ -74,9 +75,12 @@ pub use kv_api::{
     members::{Member, MemberChange, MemberRole, MembersChange},
     stats::Stats,
     transport::{Dialer, Tls, TlsError},
+    uploads::{UnfinishedUpload, UploadName},
     users::{Token, User, UserRole},
 };
+pub use object::ValueStream;
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
+pub use upload::{PutOptions, Upload};
 pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, ScanBounds, Ttl, Value};
 pub use writes::Batch;

@@ -26,9 +26,8 @@ const REQUESTS_MAX: usize = 32;
 impl Client {
     /// Reads a value. Returns `None` if the key does not exist.
     ///
-    /// A value that [`put_stream`](Client::put_stream) or `kvadmin` has stored in parts is returned whole. If
-    /// it is longer than the longest value that the node accepts in one request, read it with
-    /// [`get_stream`](Client::get_stream).
+    /// The whole value must fit into memory, and have at most 511 MiB; an [object](crate::object) at most
+    /// [`value_bytes_max`](crate::Limits). [`get_stream`](Client::get_stream) reads any value.
     ///
     /// # Errors
     /// See [`Error`]; reads are repeated until the deadline.

@@ -123,7 +123,8 @@ impl Scan {
 }
 
 impl Client {
-    /// Reads keys in order, all from one snapshot. The next page is fetched while the current one is used.
+    /// Reads keys in order, all from one snapshot. The next page is fetched while the current one is used. A value above
+    /// [`value_bytes_max`](crate::Limits) comes with its length, but without its content.
     ///
     /// The stream ends after the first error. The deadline applies to each page. All pages come from the node
     /// that sent the first one. If that node fails, the scan ends with an error; [`walk`](Client::walk)

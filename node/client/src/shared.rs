@@ -137,6 +137,11 @@ impl ClientInner {
         Ok(ConnectionGuard { inner, in_use })
     }
 
+    /// Returns a number that no other client is likely to get, unless it has the same seed.
+    pub(crate) fn random(&self) -> u64 {
+        self.jitter.next()
+    }
+
     /// Records that a write has succeeded.
     pub(crate) fn record_write(&self) {
         self.cluster.lock().record_write();
@@ -224,5 +229,18 @@ async fn learn(connection: Arc<NodeConnection<KvRpc>>, nodes: Nodes) {
         Ok(KvResponse::Nodes(Ok(addresses))) => nodes.set(&connection.endpoint, addresses),
         // Nodes of the oldest supported version do not support this call.
         other => tracing::debug!(?other, "the nodes of the cluster are not known"),
+    }
+}
+
+/// Starts a call of a stream on a task of its own, so that it is not late while nobody polls the stream. Dropping the
+/// result ends the call.
+pub(crate) fn in_background<T: Send + 'static>(
+    call: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> impl Future<Output = Result<T, Error>> + Send {
+    let mut task = tokio::task::JoinSet::new();
+    task.spawn(call);
+    async move {
+        let ended = task.join_next().await.and_then(Result::ok);
+        ended.unwrap_or_else(|| Err(Error::Failed("the task of a call has ended without a result".into())))
     }
 }

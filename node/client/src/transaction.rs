@@ -179,7 +179,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), if it is of a past
-    /// revision, or if it meets a value that is stored in parts. Otherwise see [`Client::scan`].
+    /// revision, or if it meets an [object](crate::object). Otherwise see [`Client::scan`].
     pub async fn scan(&self, mut scan: Scan) -> Result<Vec<Item>, Error> {
         if scan.is_past() {
             return Err(Error::Invalid("a transaction cannot read a past revision".into()));
@@ -199,7 +199,7 @@ impl Transaction {
         }
         if let Some(key) = stored.iter().find_map(object_of) {
             return Err(Error::Invalid(format!(
-                "the value of \"{}\" is stored in parts, so a transaction cannot scan it: scan other keys, or use `get`",
+                "the value of \"{}\" is stored in parts by an earlier version, so a transaction cannot scan it: run `kvadmin compact`",
                 key.escape_ascii()
             )));
         }

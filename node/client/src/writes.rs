@@ -143,7 +143,8 @@ impl fmt::Debug for Batch {
         let changes = self.0.changes.iter().map(|change| match change {
             KeyChange::Put { key, value, .. } => format!("put {:?} {:?}", Shortened(key), Shortened(value)),
             KeyChange::Add { key, summand } => format!("add {:?} {summand}", Shortened(key)),
-            other => format!("delete {:?}", Shortened(other.key())),
+            KeyChange::Delete { key } => format!("delete {:?}", Shortened(key)),
+            other => format!("put {:?} in parts", Shortened(other.key())),
         });
         f.debug_list().entries(conditions.chain(changes).take(SHOWN_OPS)).finish()
     }
@@ -188,8 +189,8 @@ impl Client {
         self.commit(Batch::new().put_with_ttl(key, value, time)).await
     }
 
-    /// Deletes a key. Returns the revision of the deletion, also if the key did not exist. To delete a value
-    /// that may be stored in parts, use [`delete_object`](Client::delete_object).
+    /// Deletes a key. Returns the revision of the deletion, also if the key did not exist. If an earlier
+    /// version may have stored the value in parts, use [`delete_object`](Client::delete_object).
     ///
     /// # Errors
     /// See [`Error`]; check [`may_have_happened`](Error::may_have_happened).
@@ -253,7 +254,7 @@ impl Client {
         let _writing = match (&write.conditions[..], &write.changes[..]) {
             ([], []) => return Ok(Answered::done(0)),
             (_, []) => return Box::pin(self.inner.verify(write, until)).await,
-            ([], [change]) if change.payload_bytes() <= SMALL_BYTES => {
+            ([], [change]) if change.payload_bytes() <= SMALL_BYTES && !change.has_parts() => {
                 let prepare = || {
                     let inner = Arc::clone(&self.inner);
                     async move |common, until| {
@@ -276,6 +277,10 @@ impl Client {
                 "cannot add {summand} to {:?}: its value is no whole number, or the sum needs more than 64 bits",
                 Shortened(key)
             ))),
+            Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(Error::Failed(
+                "the upload is no longer there: it has expired, or another writer has continued or ended it"
+                    .into(),
+            )),
             Some(_) => {
                 Err(Error::Unknown("a node refused a write for a condition that it does not have".into()))
             }

@@ -194,6 +194,11 @@ section! {
     batch_ops_max: u32 = 65_535, SettingKind::count(1, 65_535);
     /// Maximum size of one page of a scan, keys and values. A single larger item gets a page of its own.
     page_bytes_max: u32 = 4 << 20, SettingKind::bytes(1, 512 * MIB);
+    /// Time after which the parts of an unfinished upload expire. No upload can take longer.
+    upload_ttl_ms: u64 = 7 * 86_400_000, SettingKind::millis(1_000, 30 * 86_400_000);
+    /// Size of a user's unfinished uploads, as stored, from which on further parts are refused. 0: half of the disk
+    /// space that is free for puts.
+    upload_bytes_max: u64 = 0, SettingKind::bytes(0, 1 << 50);
     /// Maximum number of client connections. A further client replaces the connection that has been idle
     /// longest. Connections of `kvadmin` and of other nodes are counted separately.
     connections_max: u32 = 1_024, SettingKind::count(1, 1 << 20);

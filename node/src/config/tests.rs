@@ -83,7 +83,7 @@ fn every_setting_can_be_set_by_its_variable_and_in_the_file() {
                 SettingKind::Level => "debug",
                 SettingKind::Count { .. } => "7",
                 SettingKind::Bytes { .. } => "300KiB",
-                SettingKind::Millis { .. } => "777",
+                SettingKind::Millis { .. } => "1777",
             };
             // 300 KiB is more than the maximum of this setting.
             (spec.key, if spec.key == "limits.key_bytes_max" { "3 KB" } else { value })

@@ -97,18 +97,58 @@ impl RaftNode {
         if self.has_feature(feature) {
             return Ok(());
         }
-        let waits_for = self.waits_for(feature);
-        if !waits_for.is_empty() {
-            let reasons: Vec<String> = waits_for.into_iter().map(|(_, why)| why).collect();
-            return Err(KvError::Failed(format!(
-                "{} is not available yet: {}",
-                feature.title,
-                reasons.join("; ")
-            )));
-        }
+        self.check_members_have(feature).map_err(KvError::Failed)?;
         tracing::info!("all members support {}: it is switched on", feature.title);
         self.write_key(feature).await?;
         self.features().update(self.store(), self.system_changes()).await.map_err(KvError::Failed)
+    }
+
+    /// Switches a feature on for a request that needs it, unless it is on. The inner error says why it stays off.
+    ///
+    /// # Errors
+    /// Another node leads, or this one is not ready. The request had no effect.
+    pub(crate) async fn require(&self, feature: Feature) -> Result<Result<(), String>, KvError> {
+        if self.has_feature(feature) {
+            return Ok(Ok(()));
+        }
+        // In a box, because it is rare, and each write would copy its state.
+        let switching: futures::future::BoxFuture<'_, _> = Box::pin(async {
+            let _one_at_a_time = self.features().switching().lock().await;
+            self.update_facts_for(feature).await?;
+            self.switch_on(feature).await
+        });
+        match switching.await {
+            Ok(()) => Ok(Ok(())),
+            Err(KvError::Failed(why)) => Ok(Err(why)),
+            Err(KvError::Unknown(why)) => Err(KvError::Unavailable(why)),
+            Err(other) => Err(other),
+        }
+    }
+
+    /// Returns what [`RaftNode::require`] would, but changes nothing.
+    pub(crate) async fn can_switch_on(&self, feature: Feature) -> Result<Result<(), String>, KvError> {
+        self.update_facts_for(feature).await?;
+        Ok(if self.has_feature(feature) { Ok(()) } else { self.check_members_have(feature) })
+    }
+
+    async fn update_facts_for(&self, feature: Feature) -> Result<(), KvError> {
+        // An earlier leader may have switched it on.
+        self.log_time().await?;
+        self.features().update(self.store(), self.system_changes()).await.map_err(KvError::Unavailable)?;
+        let is_open = self.stage(&self.admission().membership()) == Stage::Bootstrapped(BootstrapPhase::Open);
+        // Before the first write, the members may have started only after the last question.
+        if !self.has_feature(feature) && (!is_open || self.features().told().is_empty()) {
+            self.ask_for_facts().await;
+        }
+        Ok(())
+    }
+
+    fn check_members_have(&self, feature: Feature) -> Result<(), String> {
+        let reasons: Vec<String> = self.waits_for(feature).into_iter().map(|(_, why)| why).collect();
+        match reasons.is_empty() {
+            true => Ok(()),
+            false => Err(format!("{} is not available yet: {}", feature.title, reasons.join("; "))),
+        }
     }
 
     async fn write_key(&self, feature: Feature) -> Result<(), KvError> {

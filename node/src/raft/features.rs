@@ -34,13 +34,16 @@ pub struct Feature {
 }
 
 /// Features that this version supports.
-pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS];
+pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS, PARTS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
 
 /// Client sessions, additions and conditions on ranges. From its key on, tables have all values that can be counters.
 pub const SESSIONS: Feature = Feature { name: "sessions", title: "the safe repetition of writes" };
+
+/// Uploads, joined values, and their parts in snapshots.
+pub const PARTS: Feature = Feature { name: "parts", title: "the storage of values of any length" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

@@ -149,7 +149,7 @@ impl Round<'_> {
                 failed.push((value, at));
                 continue;
             }
-            let added = match self.fetch_value(&value.key, value.revision).await {
+            let added = match self.fetch_value(&value.owner, value.revision).await {
                 Some(copy) => self.node.store().add_copy(&value, copy).map_err(|error| error.to_string()),
                 None => Err("no other member has it".to_owned()),
             };
@@ -269,7 +269,7 @@ impl Round<'_> {
                 let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
                     peer.versions(context, from, range).await
                 });
-                asking.await.map(|page| Some(page.into()))
+                asking.await.map(|page| page.try_into().ok())
             }
         };
         self.ask(ask).await

@@ -430,7 +430,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let entry = to_vlog_entry(entry)?;
             let reads_keys = entry.payload.ops().iter().any(Op::reads_keys);
             let index = entry.at.index;
-            let is_system_change = |op: &Op| op.is_change() && op.key().starts_with(RESERVED_PREFIX);
+            let is_system_change = |op: &Op| {
+                op.is_change()
+                    && op.key().starts_with(RESERVED_PREFIX)
+                    && !op.key().starts_with(kv_vlog::PART_PREFIX)
+            };
             let has_system_key = entry.payload.ops().iter().any(is_system_change);
             let applied = match self.store.try_apply_whole(&entry) {
                 Ok(Some(applied)) => applied,

@@ -149,7 +149,12 @@ impl RunningNode {
                 });
             }
         };
-        let shared = Shared::new(raft, store, settings.limits.wire(), disk, settings.require_tokens);
+        let uploads = service::UploadLimits {
+            ttl: std::time::Duration::from_millis(settings.limits.upload_ttl_ms),
+            bytes_max: Some(settings.limits.upload_bytes_max).filter(|bytes| *bytes > 0),
+        };
+        let shared =
+            Shared::with_uploads(raft, store, settings.limits.wire(), disk, settings.require_tokens, uploads);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
         let serving =

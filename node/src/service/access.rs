@@ -123,6 +123,9 @@ impl Guard {
                 return Ok(request.refuse(error));
             }
         };
+        if let Some(user) = user.as_ref().filter(|_| request.needed().has_parts()) {
+            return Box::pin(super::uploads::USER.scope(user.name.clone(), handle(request))).await;
+        }
         if request.role() < UserRole::Admin || NOT_LOGGED.contains(&request.name()) {
             return handle(request).await;
         }
@@ -255,6 +258,13 @@ pub(super) struct Needed<'a> {
     keys: Keys<'a>,
 }
 
+impl Needed<'_> {
+    /// Returns true for a write that concerns an upload.
+    fn has_parts(&self) -> bool {
+        matches!(self.keys, Keys::Atomic(write) if write.changes.iter().any(KeyChange::has_parts))
+    }
+}
+
 /// Keys that a request reads or changes.
 enum Keys<'a> {
     None,
@@ -350,6 +360,10 @@ methods! {
         FindWrite { } needs Write, Keys::None, "";
         Verify { write } needs Read, Keys::Atomic(write), "all keys and ranges of the conditions";
         GetMany { request } needs Read, Keys::Several(&request.gets), "all keys";
+        Uploads { request } needs Write,
+            Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() }), "the range";
+        Parts { name } needs Write, Keys::One(&name.key), "the key";
+        EndUpload { name } needs Write, Keys::One(&name.key), "the key";
     }
 }
 

@@ -9,13 +9,14 @@ use kv_api::kv::{
 };
 use kv_api::limits::MULTI_GET_MAX;
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
+use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_lsm::{ScanOrder, ScanRange, Snapshot};
 use tarpc::context::Context;
 
 use super::convert::to_wire;
 use super::reading::{self, PageRead};
 use super::shared::{Shared, check_keys};
-use super::writing;
+use super::{uploads, writing};
 
 /// Implementation of [`Kv`].
 #[derive(Clone, Debug)]
@@ -88,6 +89,19 @@ impl Kv for KvService {
         let gets = admit_gets(&self.0, request).await?;
         reading::read_many(&self.0, gets).await
     }
+
+    // These calls are rare. Their futures are in boxes, because the future of each call is as large as the largest one.
+    async fn uploads(self, _: Context, request: UploadsRequest) -> Result<UploadsReply, KvError> {
+        Box::pin(uploads::list(&self.0, request)).await
+    }
+
+    async fn parts(self, _: Context, name: UploadName, first: u32) -> Result<Vec<PartSummary>, KvError> {
+        Box::pin(uploads::parts(&self.0, name, first)).await
+    }
+
+    async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
+        Box::pin(uploads::end(&self.0, name)).await
+    }
 }
 
 /// Checks the gets of a request, and returns them once this node can answer them.
@@ -128,7 +142,7 @@ async fn scan(
         Some(cursor) => shared.scans.get(cursor.snapshot)?,
         None => {
             barrier(&shared, request.consistency).await?;
-            Arc::new(snapshot(&shared, request.at_revision)?)
+            Arc::new(snapshot(&shared, request.at_revision)?.without_uploads())
         }
     };
     let scan_number = request.cursor.as_ref().map(|cursor| cursor.snapshot);

@@ -5,11 +5,14 @@ mod admin;
 mod convert;
 mod kv;
 mod maintenance;
+mod operations;
 mod reading;
 mod scrub;
 mod shared;
 mod stopping;
 mod turns;
+mod upload_limits;
+mod uploads;
 mod writing;
 
 use std::sync::Arc;
@@ -23,6 +26,7 @@ pub use admin::AdminService;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;
 pub use shared::Shared;
+pub use upload_limits::UploadLimits;
 
 use self::access::Guard;
 use crate::metrics::requests::Call;

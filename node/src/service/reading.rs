@@ -17,6 +17,8 @@ use crate::raft::Healing;
 /// Maximum length of a value that is read before its reply is sent. Longer values are read while they are
 /// sent.
 const WHOLE_BYTES_MAX: u64 = 1 << 20;
+/// Maximum length of a value in a reply, which must fit into a frame. Only joined values can be longer.
+const VALUE_BYTES_MAX: u64 = 511 << 20;
 /// Maximum length of a value that is read without another thread, if it is in memory. Such a read takes some
 /// ten microseconds.
 const SHORT_BYTES_MAX: u64 = 64 << 10;
@@ -232,6 +234,11 @@ fn read_value(
         start..asked.offset.saturating_add(asked.length).clamp(start, value_bytes)
     });
     let length = part.end - part.start;
+    if length > VALUE_BYTES_MAX {
+        return Err(StoreError::Invalid(format!(
+            "the value has {value_bytes} bytes; read it with `get_stream`, or in ranges of at most {VALUE_BYTES_MAX}"
+        )));
+    }
     let reply =
         |value| Some(GetReply { value, revision, value_bytes, expires_at: shared.raft.expires_at(expires) });
     if is_sent_after_reply(length, reply_memory) {
@@ -322,8 +329,11 @@ impl Page<'_> {
                 value: None,
                 expires_at: shared.raft.expires_at(found.slot.expires()),
             };
-            let read_bytes =
-                if self.request.keys_only { 0 } else { value_bytes.min(self.request.value_bytes_max) };
+            let wanted_bytes = value_bytes.min(self.request.value_bytes_max);
+            let is_too_long =
+                found.parts().is_some() && wanted_bytes > u64::from(shared.limits.value_bytes_max);
+            let has_value = !self.request.keys_only && !is_too_long;
+            let read_bytes = if has_value { wanted_bytes } else { 0 };
             let bytes = self.bytes + item.page_bytes() + read_bytes;
             // A long value gets a page of its own.
             let is_full = bytes > bytes_max || read_bytes > WHOLE_BYTES_MAX;
@@ -347,9 +357,9 @@ impl Page<'_> {
                     self.end_before(&item.key)
                 });
             }
-            if !self.request.keys_only {
+            if has_value {
                 let part = (read_bytes < value_bytes).then_some(0..read_bytes);
-                match shared.store.value(&found.key, found.revision, &found.slot, part) {
+                match shared.store.read_scanned(&found, part) {
                     Ok(found) => item.value = Some(found.value),
                     Err(error) if self.items.is_empty() => return Err(error),
                     Err(_) => return Ok(self.end_before(&item.key)),

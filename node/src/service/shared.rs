@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 
 use super::convert;
 use super::turns::KeyTurns;
+use super::upload_limits::{UploadLimits, Uploads};
 use crate::disk::{DiskGuard, Keeps};
 use crate::metrics::requests::Requests;
 use crate::raft::{RaftNode, features};
@@ -52,6 +53,7 @@ pub struct Shared {
     pub(super) backups: OpenBackups,
     pub(super) long_reads: LongReads,
     pub(super) turns: KeyTurns,
+    pub(super) uploads: Uploads,
     pub(super) maintenance: MaintenanceSlots,
     /// Results of the scrub since the start of the node. Its other fields are unused.
     pub(super) scrubbed: Mutex<ScrubReport>,
@@ -72,6 +74,19 @@ impl Shared {
         disk: DiskGuard,
         require_tokens: bool,
     ) -> Arc<Self> {
+        Self::with_uploads(raft, store, limits, disk, require_tokens, UploadLimits::default())
+    }
+
+    /// [`Shared::new`] with other limits of uploads.
+    #[must_use]
+    pub fn with_uploads(
+        raft: RaftNode,
+        store: Arc<Store>,
+        limits: Limits,
+        disk: DiskGuard,
+        require_tokens: bool,
+        uploads: UploadLimits,
+    ) -> Arc<Self> {
         let (scans, maintenance, cached_stats) =
             (OpenScans::default(), MaintenanceSlots::default(), Mutex::default());
         Arc::new(Self {
@@ -85,6 +100,7 @@ impl Shared {
             backups: OpenBackups::default(),
             long_reads: LongReads::default(),
             turns: KeyTurns::default(),
+            uploads: Uploads { limits: uploads, ..Uploads::default() },
             maintenance,
             scrubbed: Mutex::default(),
             cached_stats,
@@ -452,6 +468,8 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("a user of the cluster: see `kvadmin user`")
     } else if key.starts_with(features::PREFIX) {
         Some("a feature that the cluster has switched on, and cannot be read or changed")
+    } else if key.starts_with(kv_vlog::PART_PREFIX) {
+        Some("a part of an unfinished upload: see `kvadmin uploads`")
     } else {
         None
     }
@@ -546,6 +564,25 @@ impl Access {
     /// Returns the number of requests that came without a token.
     pub(super) fn requests_without_token(&self) -> u64 {
         self.requests_without_token.load(Ordering::Relaxed)
+    }
+}
+
+/// Runs a read on a separate thread. After damage, runs it again with copies from other members.
+pub(super) async fn read_healing<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
+) -> Result<T, KvError> {
+    let read = Arc::new(read);
+    let attempt = || {
+        let read = read.clone();
+        shared.blocking(move |shared| read(&shared.store))
+    };
+    match attempt().await {
+        Err(KvError::Corrupt(_)) => {
+            shared.raft.heal().await;
+            attempt().await
+        }
+        other => other,
     }
 }
 

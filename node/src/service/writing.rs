@@ -11,7 +11,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::kv::{Check, Expect, WriteReply};
@@ -21,14 +20,18 @@ use kv_api::transport::run_to_end;
 use kv_api::{KvError, Limit, Limits};
 use kv_lsm::key::check_not_reserved;
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome};
-use kv_vlog::{Compression, Expiry, LogTime, Op, OpValue, RangeCheck, StoredValue};
+use kv_vlog::{Expiry, Op, OpValue, StoredValue};
 
-use super::shared::{Shared, check_keys};
-use crate::raft::features::SESSIONS;
+use super::operations::{WriteContext, list_of, to_checks, to_ops};
+use super::shared::{Shared, check_keys, read_healing};
+use super::uploads;
+use crate::raft::features::{PARTS, SESSIONS};
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
 /// use a separate thread.
 const RUNTIME_THREAD_BYTES_MAX: u64 = 256 << 10;
+/// Maximum number of joins and touches in one write. Each may need some MiB of memory while it is applied.
+const JOINS_MAX: usize = 16;
 
 pub(super) fn check_write(limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
     if write.changes.is_empty() {
@@ -78,7 +81,7 @@ pub(super) async fn write_once(shared: Arc<Shared>, request: OnceRequest) -> Res
         let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
         return Err(KvError::TooLarge { limit: Limit::BatchOps, max, actual });
     }
-    if let Err(why) = shared.raft.switch_sessions_on().await? {
+    if let Err(why) = shared.raft.require(SESSIONS).await? {
         return Ok(OnceReply::Off(why));
     }
     // Before the checks of disk space: a write that has happened must not be refused.
@@ -144,36 +147,70 @@ async fn propose(
     session: Option<Op>,
 ) -> Result<EntryEffect, KvError> {
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
-    let keeps_ttl =
-        write.changes.iter().any(|change| matches!(change, KeyChange::Put { ttl: PutTtl::Keep, .. }));
+    let keeps_ttl = write.changes.iter().any(|change| change.ttl() == Some(PutTtl::Keep));
+    let has_parts = write.changes.iter().any(KeyChange::has_parts);
+    let mut context = WriteContext::default();
+    if has_parts {
+        context = Box::pin(prepare_parts(&shared, &write)).await?;
+    }
     if has_sums || keeps_ttl {
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
         shared.raft.log_time().await?;
     }
-    let mut kept = BTreeMap::new();
     // Otherwise the write fails below, and names the leader.
     if has_sums || keeps_ttl || shared.raft.is_leader() {
         if has_sums || keeps_ttl || !write.conditions.is_empty() {
-            kept = Box::pin(read_ahead(&shared, &mut write)).await?;
+            context.kept = Box::pin(read_ahead(&shared, &mut write)).await?;
         }
         admit(&shared, &write).await?;
     }
     // Run to the end even if the caller stops waiting: a write must not be abandoned halfway.
     run_to_end(async move {
         let compression = shared.store.options().compression;
-        let has_ttl =
-            write.changes.iter().any(|change| matches!(change, KeyChange::Put { ttl: PutTtl::Ms(_), .. }));
-        let expiries = Expiries { now: if has_ttl { shared.raft.log_time().await? } else { 0 }, kept };
+        if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
+            context.now = shared.raft.log_time().await?;
+        }
         let ops = if write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX {
             let converting =
-                crate::tasks::run_blocking(move || to_ops(write, session, &expiries, &compression));
+                crate::tasks::run_blocking(move || to_ops(write, session, &context, &compression));
             converting.await.map_err(not_started)?
         } else {
-            to_ops(write, session, &expiries, &compression)
+            to_ops(write, session, &context, &compression)
         };
         shared.raft.write(ops?).await
     })
     .await
+}
+
+/// Admits a write that concerns uploads or joined values, and reads the names of the parts that it joins.
+async fn prepare_parts(shared: &Arc<Shared>, write: &AtomicWrite) -> Result<WriteContext, KvError> {
+    shared.raft.require(PARTS).await?.map_err(KvError::Failed)?;
+    // Waits for the entries of earlier leaders, which may have stored parts.
+    shared.raft.log_time().await?;
+    uploads::admit(shared, write).await?;
+    let (user, upload_ttl) = (uploads::user(), shared.uploads.limits.ttl);
+    let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
+    for (number, change) in write.changes.iter().enumerate() {
+        match change {
+            KeyChange::Join { .. } | KeyChange::Touch { .. } => {
+                if context.lists.len() == JOINS_MAX {
+                    return Err(KvError::Invalid(format!(
+                        "a write may have at most {JOINS_MAX} values in parts"
+                    )));
+                }
+                let change = change.clone();
+                let list = read_healing(shared, move |store| list_of(store, &change)).await?;
+                context.lists.extend(list.map(|list| (number, list)));
+            }
+            // As for a condition: no node could apply an entry that none can evaluate.
+            KeyChange::PutPart { ticket, .. } => {
+                let record = uploads::record_key(&ticket.name);
+                read_healing(shared, move |store| store.can_read([&*record])).await?;
+            }
+            _ => {}
+        }
+    }
+    Ok(context)
 }
 
 fn not_started(why: impl std::fmt::Display) -> KvError {
@@ -194,25 +231,6 @@ async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {
     }
 }
 
-/// Runs a read on a separate thread. After damage, runs it again with copies from other members.
-async fn read_healing<T: Send + 'static>(
-    shared: &Arc<Shared>,
-    read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
-) -> Result<T, KvError> {
-    let read = Arc::new(read);
-    let attempt = || {
-        let read = read.clone();
-        shared.blocking(move |shared| read(&shared.store))
-    };
-    match attempt().await {
-        Err(KvError::Corrupt(_)) => {
-            shared.raft.heal().await;
-            attempt().await
-        }
-        other => other,
-    }
-}
-
 /// Reads all keys that the entry of a write will read: no node could apply an entry that none can evaluate. Returns the
 /// expiries of the keys whose time to live is kept.
 async fn read_ahead(
@@ -223,7 +241,7 @@ async fn read_ahead(
     for change in &write.changes {
         match change {
             KeyChange::Add { key, .. } => counters.insert(key.clone()),
-            KeyChange::Put { key, ttl: PutTtl::Keep, .. } => keeping.insert(key.clone()),
+            _ if change.ttl() == Some(PutTtl::Keep) => keeping.insert(change.key().clone()),
             _ => false,
         };
     }
@@ -303,66 +321,6 @@ fn old_counters(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Vec<Vec<Op
         }
     }
     Ok(writes)
-}
-
-/// Sources of the expiries of a write.
-struct Expiries {
-    /// Log time from which new times to live count; ignored if there are none.
-    now: LogTime,
-    /// Expiries that are kept. A key is missing if its condition cannot hold.
-    kept: BTreeMap<Bytes, Expiry>,
-}
-
-impl Expiries {
-    fn of(&self, key: &Bytes, ttl: PutTtl) -> Expiry {
-        match ttl {
-            PutTtl::Never => Expiry::NEVER,
-            PutTtl::Ms(ms) => Expiry::after(self.now, Duration::from_millis(ms)),
-            PutTtl::Keep => self.kept.get(key).copied().unwrap_or(Expiry::NEVER),
-        }
-    }
-}
-
-/// Returns the operations to replicate: conditions, changes, session.
-fn to_ops(
-    write: AtomicWrite,
-    session: Option<Op>,
-    expiries: &Expiries,
-    compression: &Compression,
-) -> Result<Vec<Op>, KvError> {
-    let mut ops = to_checks(&write.conditions)?;
-    ops.reserve_exact(write.changes.len() + 1);
-    for change in write.changes {
-        ops.push(match change {
-            KeyChange::Put { key, value, ttl } => {
-                let value = StoredValue::expiring(&key, value, compression, expiries.of(&key, ttl));
-                Op::Put { key, value: OpValue::Full(value) }
-            }
-            KeyChange::Delete { key } => Op::Delete { key },
-            KeyChange::Add { key, summand } => Op::Add { key, summand },
-            _ => return Err(KvError::Invalid("this node does not support a change of the write".into())),
-        });
-    }
-    ops.extend(session);
-    Ok(ops)
-}
-
-fn to_checks(conditions: &[Condition]) -> Result<Vec<Op>, KvError> {
-    let check = |condition: &Condition| match condition {
-        Condition::Key(Check { key, expect }) => {
-            let expect = match expect {
-                Expect::Absent => kv_vlog::Expect::Absent,
-                Expect::Revision(revision) => kv_vlog::Expect::Seq(*revision),
-            };
-            Some(Op::Check { key: key.clone(), expect })
-        }
-        Condition::Range { from, to, newest, keys } => {
-            RangeCheck::new(from, to.as_deref(), *newest, *keys).map(Op::CheckRange)
-        }
-        _ => None,
-    };
-    let checks = conditions.iter().map(check).collect::<Option<_>>();
-    checks.ok_or_else(|| KvError::Invalid("this node does not support a condition of the write".into()))
 }
 
 #[cfg(test)]

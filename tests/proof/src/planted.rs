@@ -63,6 +63,7 @@ pub const BUGS: &[&str] = &[
     "a moved value left out of the remap",
     "codec of a moved value lost",
     "lost deletes not repaired",
+    "parts deleted by a refused join",
 ];
 
 /// Name that selects no bug.

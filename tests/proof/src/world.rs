@@ -21,6 +21,7 @@ pub fn dir() -> &'static Path {
 pub fn options() -> Options {
     Options {
         separate_bytes_min: 1 << 10,
+        part_bytes: 2 << 10,
         memtable_bytes_max: 8 << 10,
         memtable_entries_max: 12,
         log_flush_bytes_max: 96 << 10,

@@ -265,14 +265,12 @@ fn disk(dir: &Path) -> Vec<Case> {
         seen: vec![before, now],
     });
 
-    // A damaged value is read. It has 8 MiB that do not compress, so it is in the longest segment file.
+    // A damaged value is read. It is too long for the memory of the log.
     let long: Vec<u8> = (0..2u32 << 20).flat_map(|n| n.wrapping_mul(2_654_435_761).to_le_bytes()).collect();
     files::write(&dir.join("long"), &long);
     node.kvadmin(["put", "long", "--file", dir.join("long").to_str().unwrap()]).expect_code(0);
     let before = read_until(|| Samples::of(&node), Samples::are_healthy);
-    let segments = files::segments(&node.dir).into_iter();
-    let (longest, inside_value) = (segments.max_by_key(|segment| files::read(segment).len()), 6 << 20);
-    files::flip_bit(&longest.unwrap(), inside_value);
+    crate::bit_rot::damage_value(&node.dir, &long);
     node.kvadmin(["get", "long"]).expect_code(6);
     let now =
         read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_problem{kind=\"damaged\"") == 1.0);

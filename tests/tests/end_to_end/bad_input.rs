@@ -26,8 +26,8 @@ async fn request_over_a_limit_is_refused_with_the_name_of_the_limit() {
     let (value, key) = ("v".repeat(1_001), "k".repeat(101));
     let file = dir.path().join("file");
     files::write(&file, value.as_bytes());
-    node.kvadmin(["put", "k", &value])
-        .fails_with_code(1, &["value too large: 1001", "limit of 1000", "import"]);
+    let too_long = node.client().put("k", value.clone()).await.unwrap_err().to_string();
+    assert!(too_long.contains("value too large: 1001") && too_long.contains("limit of 1000"), "{too_long}");
     node.kvadmin(["put", "k", "--file", file.to_str().unwrap()]).expect_code(0);
     assert_eq!(
         node.kvadmin(["get", "k"]).expect_code(0),

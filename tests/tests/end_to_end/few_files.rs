@@ -67,8 +67,9 @@ fn file_size_limit_is_an_error_with_a_message() {
     let node = limited.start();
     node.kvadmin(["put", "short", "1"]).expect_code(0);
     // Longer than the maximum file size, and not compressible.
-    let long = tempfile::tempdir().unwrap();
-    kv_tests::files::write(&long.path().join("long"), &noise(1, 40 << 20));
-    assert_ne!(node.kvadmin(["--timeout", "5", "import", long.path().to_str().unwrap()]).code, Some(0));
+    let client =
+        kv_client::Client::builder().endpoints([&node.listen]).deadline(std::time::Duration::from_secs(5));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(async { client.build().unwrap().put("long", noise(1, 40 << 20)).await }).unwrap_err();
     node.process.wait().fails_with_code(1, &["cannot write", "File too large"]);
 }

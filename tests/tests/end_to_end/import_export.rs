@@ -40,8 +40,9 @@ fn make_tree(root: &Path, rng: &mut StdRng) {
     for name in odd {
         files::write(&root.join(OsStr::from_bytes(name)), name);
     }
-    // Begins like the header of a file that is stored in parts, so the import must not store it unchanged.
+    // These begin like the header of an object. Readers would take the second one for it.
     files::write(&root.join("header"), b"KVPARTS1 of something else");
+    files::write(&root.join("newer header"), &[&b"KVPARTS2"[..], &[0; 32]].concat());
     files::make_dir(&root.join("nothing"), 0o755);
     files::make_link("header", &root.join("a link"));
     files::make_pipe(&root.join("pipe\n"));

@@ -25,6 +25,7 @@ mod kept_log;
 mod libfiu;
 mod limits;
 mod linearizable;
+mod long_values;
 mod maintenance;
 mod membership;
 mod model;

@@ -109,9 +109,11 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
     assert_denied(app.write(Batch::new().put("app/4", "x").delete("other")).await, "app/, tmp/");
     assert_denied(app.write(Batch::new().check("other", Expect::Absent).put("app/4", "x")).await, "app/");
     // Content that begins like this is always stored in parts.
-    let content = || stream::iter([Ok::<Bytes, std::io::Error>("KVPARTS?".into())]);
+    let content = || stream::iter([Ok::<Bytes, std::io::Error>(vec![7; 5 << 20].into())]);
     app.put_stream("app/object", content()).await.unwrap();
-    assert_eq!(app.get("app/object").await.unwrap().unwrap().bytes, "KVPARTS?");
+    assert!(app.get("app/object").await.unwrap().unwrap().bytes == vec![7; 5 << 20]);
+    assert_denied(app.uploads(Scan::all()).await, "app/");
+    assert_denied(app.end_upload(kv_client::UploadName { key: "object".into(), number: 1 }).await, "app/");
     assert_denied(app.put_stream("object", content()).await, "app/");
     let keys = async |scan: Scan| -> Result<Vec<_>, Error> {
         app.scan(scan.keys_only().page_items(1)).map_ok(|item| item.key).try_collect().await
@@ -120,7 +122,7 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
     let forwards = keys(Scan::prefix("app/")).await.unwrap();
     let mut backwards = keys(Scan::prefix("app/").reverse()).await.unwrap();
     backwards.reverse();
-    assert!(forwards.len() > 2 && forwards == backwards, "{forwards:?} {backwards:?}");
+    assert!(forwards.len() == 2 && forwards == backwards, "{forwards:?} {backwards:?}");
     for range in [Scan::all(), Scan::all().reverse(), Scan::range("app/".."tmp/9"), Scan::prefix("ap")] {
         assert_denied(keys(range).await, "app/, tmp/");
     }

@@ -5,6 +5,7 @@
 
 pub(crate) mod footer;
 pub(crate) mod header;
+pub(crate) mod newer;
 pub(crate) mod record;
 
 /// First bytes of a segment file.

@@ -9,11 +9,11 @@ use kv_vfs::AlignedBuf;
 use crate::entry::{
     Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, ValueRecord, Vote, with_seqs,
 };
-use crate::format::header::{GroupHeader, decode_vote, encode_vote};
+use crate::format::header::{decode_vote, encode_vote};
 use crate::format::{
-    Fields, FixedFields, GROUP_HEADER_BYTES, KEY_BYTES_MAX, OP_HEADER_BYTES, RECORD_HEADER_BYTES, kind, op,
-    payload,
+    Fields, FixedFields, KEY_BYTES_MAX, OP_HEADER_BYTES, RECORD_HEADER_BYTES, kind, op, payload,
 };
+use crate::parts::UploadId;
 use crate::value::{Codec, Expiry, StoredValue};
 
 const RECORD_HEAD: usize = RECORD_HEADER_BYTES as usize;
@@ -34,7 +34,9 @@ pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
 pub(crate) fn op_bytes(op: &Op) -> u64 {
     let value = match op {
         Op::Put { value: OpValue::Full(value), .. } => value.stored_bytes() as u64,
-        Op::Put { value: OpValue::At { pointer, .. }, .. } => return u64::from(pointer.length),
+        Op::Put { value: OpValue::At { pointer, .. } | OpValue::Parts { pointer, .. }, .. } => {
+            return u64::from(pointer.length);
+        }
         _ => 0,
     };
     u64::from(OP_HEADER_BYTES) + op.key().len() as u64 + value
@@ -480,9 +482,10 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
 }
 
 /// Returns true if the operation sets a large value: one of at least `separate_bytes_min` bytes. Large values
-/// stay in the segment, and the tables have pointers to them.
+/// stay in the segment, and the tables have pointers to them. So do parts and their lists, however short they are.
 pub(crate) fn is_large(op: &Op, separate_bytes_min: u64) -> bool {
-    matches!(op, Op::Put { value: OpValue::Full(value), .. } if value.value_bytes >= separate_bytes_min)
+    let Op::Put { key, value: OpValue::Full(value) } = op else { return false };
+    value.value_bytes >= separate_bytes_min || value.codec == Codec::Parts || UploadId::of_key(key).is_some()
 }
 
 /// Returns the operation with a pointer instead of a large value. `offset` is that of the operation in
@@ -492,7 +495,11 @@ pub(crate) fn separate_value(op: &Op, segment: u64, offset: u32, separate_bytes_
         Op::Put { key, value: OpValue::Full(value) } if is_large(op, separate_bytes_min) => {
             let pointer = Pointer { segment, offset, length: op_bytes(op) as u32 };
             let StoredValue { value_bytes, expires, .. } = *value;
-            Op::Put { key: key.clone(), value: OpValue::At { pointer, value_bytes, expires } }
+            let value = match value.part_list() {
+                Some(list) => OpValue::Parts { pointer, expires, list: list.into() },
+                None => OpValue::At { pointer, value_bytes, expires },
+            };
+            Op::Put { key: key.clone(), value }
         }
         other => other.clone(),
     }
@@ -502,7 +509,7 @@ pub(crate) fn separate_value(op: &Op, segment: u64, offset: u32, separate_bytes_
 fn op_header_crc(op: &Op, seq: u64) -> Option<u32> {
     let (_, crc) = match op {
         Op::Put { key, value: OpValue::Full(value) } => value_header(key, seq, value),
-        Op::Put { value: OpValue::At { .. }, .. } => return None,
+        Op::Put { .. } => return None,
         op => op_header(op, seq),
     };
     Some(crc)
@@ -536,74 +543,4 @@ impl Entry {
     pub fn log_bytes_of(ops: &[Op]) -> u64 {
         u64::from(RECORD_HEADER_BYTES) + ops.iter().map(op_bytes).sum::<u64>()
     }
-}
-
-/// Distinguishes data of a newer version from a torn write. This version can read neither. Recovery cuts off a torn
-/// write, but must never cut off newer data.
-///
-/// Returns a text that names the first thing in a group that this version does not know, such as a record kind. `None`
-/// if the group is damaged, or if this version knows all of it. `bytes` are the group with its header, without padding.
-pub(crate) fn find_unknown(header: &GroupHeader, bytes: &[u8]) -> Option<String> {
-    let (mut digest, mut at) = (crc32fast::Hasher::new(), GROUP_HEADER_BYTES as usize);
-    let mut found = header.has_unknown.then(|| "a field of the group".to_owned());
-    for _ in 0..header.records {
-        let rest = bytes.get(at..)?;
-        let (length, crc) = peek(rest).filter(|(length, _)| *length >= RECORD_HEADER_BYTES)?;
-        let record = rest.get(..length as usize)?;
-        digest.update(&crc.to_le_bytes());
-        if found.is_none() && is_intact(record, crc) {
-            found = unknown_record(record);
-        }
-        at += record.len();
-    }
-    let is_whole = at == bytes.len() && digest.finalize() == header.records_crc;
-    found.filter(|_| is_whole)
-}
-
-/// Returns true if the checksum of the record matches. Depending on the record kind, this checksum covers the
-/// body, or only the headers of the operations in it. For an unknown kind, either may match.
-fn is_intact(record: &[u8], crc: u32) -> bool {
-    let Some((head, body)) = record.split_at_checked(RECORD_HEADER_BYTES as usize) else { return false };
-    let (mut op_crcs, mut rest) = (Vec::new(), body);
-    while let Ok((header, _)) = OpHeader::decode(rest) {
-        op_crcs.push(header.crc);
-        rest = usize::try_from(header.record_bytes()).ok().and_then(|at| rest.get(at..)).unwrap_or_default();
-    }
-    crc == record_crc(head, std::iter::empty(), body) || crc == record_crc(head, op_crcs.into_iter(), &[])
-}
-
-fn unknown_record(record: &[u8]) -> Option<String> {
-    let f = Fields(record);
-    let ops = || unknown_op(f.u16(2)?, record.get(RECORD_HEADER_BYTES as usize..)?);
-    match f.u8(0)? {
-        kind::ENTRY => match f.u8(1)? {
-            payload::BLANK | payload::MEMBERSHIP => None,
-            payload::OPS => ops(),
-            other => Some(format!("payload kind {other}")),
-        },
-        kind::VALUES => ops(),
-        kind::VOTE => has_unknown_vote_flags(f.u8(1)?).then(|| "a flag of a vote".into()),
-        kind::TRUNCATE | kind::FOOTER => None,
-        other => Some(format!("record kind {other}")),
-    }
-}
-
-fn unknown_op(count: u16, body: &[u8]) -> Option<String> {
-    let mut at = 0usize;
-    for _ in 0..count {
-        let rest = body.get(at..)?;
-        let (header, _) = OpHeader::decode(rest).ok()?;
-        if !(op::PUT..=op::LAST).contains(&header.kind) {
-            return Some(format!("operation kind {}", header.kind));
-        }
-        if header.has_unknown {
-            return Some("a flag of an operation".into());
-        }
-        let newest_codec = Codec::Chunked as u8;
-        if header.kind == op::PUT && header.codec > newest_codec {
-            return Some(format!("codec {}", header.codec));
-        }
-        at = at.checked_add(usize::try_from(header.record_bytes()).ok()?)?;
-    }
-    None
 }

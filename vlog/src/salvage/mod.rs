@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use kv_vfs::{BLOCK, File, IoMode, Vfs};
 
-use crate::entry::{Entry, Expect, Op, OpValue, Payload, Pointer, Position, ValueRecord, Vote, with_seqs};
+use crate::entry::{Entry, Op, OpValue, Payload, Pointer, Position, ValueRecord, Vote, with_seqs};
 use crate::error::{VlogError, file_name};
 use crate::format::header::{GroupHeader, SegmentHeader};
 use crate::format::record::{self, OpHeader, Parsed, separate_value};
@@ -337,7 +337,7 @@ impl SalvageFile {
                 Ok((parsed, _)) => found.extend(self.valid_record(parsed, start, separate_bytes_min)),
                 Err(why) => {
                     note_damage(&why);
-                    found.extend(self.damaged_record(&rest, start));
+                    found.extend(self.damaged_record(&rest, start, separate_bytes_min));
                 }
             }
             let length = record::peek(&rest).map_or(0, |(length, _)| length);
@@ -385,8 +385,8 @@ impl SalvageFile {
     }
 
     /// Returns what is left of a damaged record.
-    fn damaged_record(&self, rest: &Bytes, start: u32) -> Option<Salvaged> {
-        if let Some(entry) = entry_without_values(rest, self.stamp?.segment, start) {
+    fn damaged_record(&self, rest: &Bytes, start: u32, separate_bytes_min: u64) -> Option<Salvaged> {
+        if let Some(entry) = entry_without_values(rest, self.stamp?.segment, start, separate_bytes_min) {
             return Some(Salvaged::Entry(entry));
         }
         Some(values_of_damaged_record(rest, start)).filter(|values| !values.is_empty()).map(Salvaged::Values)
@@ -396,8 +396,8 @@ impl SalvageFile {
 /// Restores an entry if only values in it are damaged. The record is at the start of `bytes`, and at offset
 /// `start` of `segment`. The record's checksum does not cover the values themselves, so it still matches.
 ///
-/// In the restored entry, pointers replace all values. Only reads of the damaged values fail.
-fn entry_without_values(bytes: &Bytes, segment: u64, start: u32) -> Option<Entry> {
+/// In the restored entry, pointers replace the large values and the damaged ones. Only reads of the damaged values fail.
+fn entry_without_values(bytes: &Bytes, segment: u64, start: u32, separate_bytes_min: u64) -> Option<Entry> {
     let f = Fields(bytes);
     let (length, crc) = record::peek(bytes)?;
     if f.u8(0)? != kind::ENTRY || f.u8(1)? != payload::OPS {
@@ -415,20 +415,15 @@ fn entry_without_values(bytes: &Bytes, segment: u64, start: u32) -> Option<Entry
     }
     let ops = headers.into_iter().map(|(op_at, header, key)| {
         let offset = start + RECORD_HEADER_BYTES + op_at;
-        Some(match header.kind {
-            op::PUT => {
+        match record::parse_op(&bytes.slice((RECORD_HEADER_BYTES + op_at) as usize..record.len())) {
+            Ok((_, intact)) => Some(separate_value(&intact, segment, offset, separate_bytes_min)),
+            Err(_) if header.kind == op::PUT => {
                 let pointer = Pointer { segment, offset, length: header.record_bytes() as u32 };
-                Op::Put {
-                    key,
-                    value: OpValue::At { pointer, value_bytes: header.value_bytes, expires: header.expires },
-                }
+                let value = OpValue::At { pointer, value_bytes: header.value_bytes, expires: header.expires };
+                Some(Op::Put { key, value })
             }
-            op::DELETE => Op::Delete { key },
-            op::CHECK_ABSENT => Op::Check { key, expect: Expect::Absent },
-            // This kind stores the expected sequence number in the field `value_bytes`.
-            op::CHECK_SEQ => Op::Check { key, expect: Expect::Seq(header.value_bytes) },
-            _ => return None,
-        })
+            Err(_) => None,
+        }
     });
     let time = f.u32(12)?;
     Some(Entry { at, time, payload: Payload::Ops(ops.collect::<Option<_>>()?) })

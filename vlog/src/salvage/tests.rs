@@ -176,7 +176,9 @@ fn an_entry_with_a_damaged_value_keeps_everything_else() {
         value: OpValue::Full(StoredValue::new(key, Bytes::from_static(b"value"), &Compression::default())),
     };
     let at = Position { term: 2, index: 7 };
-    let entry = Entry { at, time: 0, payload: Payload::Ops(vec![put(&a), Op::Delete { key: b.clone() }]) };
+    let session = Op::Session { id: b.clone(), number: 1, is_repeated: false };
+    let others = [Op::Delete { key: b.clone() }, Op::Add { key: b.clone(), summand: 1 }, session];
+    let entry = Entry { at, time: 0, payload: Payload::Ops([&[put(&a)][..], &others].concat()) };
     let mut bytes = kv_vfs::AlignedBuf::new();
     crate::format::record::put_entry(&mut bytes, &entry);
     // The key has 1 byte, and the value has 5.
@@ -185,11 +187,11 @@ fn an_entry_with_a_damaged_value_keeps_everything_else() {
     for damaged_at in 0..bytes.len() {
         let mut damaged = bytes[..].to_vec();
         damaged[damaged_at] ^= 1;
-        let found = entry_without_values(&damaged.into(), segment, start);
+        let found = entry_without_values(&damaged.into(), segment, start, 1024);
         let in_value = (value_at..value_at + 5).contains(&damaged_at);
         assert_eq!(found.is_some(), in_value, "{damaged_at}");
         let Some(found) = found else { continue };
-        assert_eq!((found.at, &found.payload.ops()[1]), (entry.at, &Op::Delete { key: b.clone() }));
+        assert_eq!((found.at, &found.payload.ops()[1..]), (entry.at, &others[..]));
         let Op::Put { value: OpValue::At { pointer, .. }, .. } = &found.payload.ops()[0] else {
             panic!("{found:?}")
         };

@@ -1,10 +1,12 @@
 //! Finds values by their pointers, in files that may be damaged.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
-use crate::entry::{Op, OpValue, Pointer};
+use crate::entry::{Op, OpValue, Pointer, with_seqs};
 use crate::format::footer::{self, Remap, RemapCache};
 use crate::format::{GROUP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, kind, record};
+use crate::parts::{PartKey, PartName, UploadId};
 use crate::salvage::{ANY_NUMBER, SalvageFile, Salvaged};
 use crate::value::StoredValue;
 
@@ -44,7 +46,12 @@ pub struct SalvageReader {
     by_version: Vec<(usize, Versions)>,
     /// Uses positions in `files` as file numbers.
     pages: RemapCache,
+    /// Found on first use.
+    parts: OnceLock<PartRecords>,
 }
+
+/// Records of parts by their sequence numbers: position of the file, offset and length.
+type PartRecords = BTreeMap<u64, Vec<(usize, u32, u32)>>;
 
 impl SalvageReader {
     /// Adds a file. If value GC has written it, `values_end` is the end of its values, where its remap
@@ -85,6 +92,37 @@ impl SalvageReader {
             }
         }
         Err(last_error)
+    }
+
+    /// Returns a part of a value by its name. The first call reads all files, so add them before it.
+    ///
+    /// # Errors
+    /// If no file has a valid record of this part.
+    pub fn part(&self, key: &PartKey, name: PartName) -> Result<StoredValue, SalvageError> {
+        let mut last_error = SalvageError { place: None, why: "no file holds a part of the value".into() };
+        let records = self.parts.get_or_init(|| self.find_parts()).get(&name.seq);
+        // The last one first: an earlier entry with the same index was truncated.
+        for (number, offset, length) in records.into_iter().flatten().rev() {
+            let Some((file, _)) = self.files.get(*number) else { continue };
+            match file.value(Pointer { segment: 0, offset: *offset, length: *length }, key, name.seq) {
+                Ok(value) if value.value_bytes == u64::from(name.bytes) => return Ok(value),
+                Ok(_) => {}
+                Err(why) => last_error = SalvageError { place: Some((file.name(), (*offset).into())), why },
+            }
+        }
+        Err(last_error)
+    }
+
+    fn find_parts(&self) -> PartRecords {
+        let mut parts = BTreeMap::<_, Vec<_>>::new();
+        for (number, (file, _)) in self.files.iter().enumerate() {
+            file.each_value(file.bytes, |key, seq, offset, length| {
+                if UploadId::of_key(key).is_some() {
+                    parts.entry(seq).or_default().push((number, offset, length));
+                }
+            });
+        }
+        parts
     }
 
     /// Returns all locations at which the value may be.
@@ -177,15 +215,30 @@ impl SalvageFile {
     /// Returns version and location of all values before `end`.
     fn versions(&self, end: u64) -> Versions {
         let mut versions = Vec::new();
+        self.each_value(end, |_, seq, offset, length| versions.push((seq, offset, length)));
+        versions.sort_unstable();
+        versions
+    }
+
+    /// Calls `each` with key, sequence number, offset and length of the value records before `end`.
+    fn each_value(&self, end: u64, mut each: impl FnMut(&[u8], u64, u32, u32)) {
         let (durable, separate_bytes_min) = (true, 0);
         let done = self.salvage(end, durable, separate_bytes_min, &mut |found| {
-            if let Salvaged::Values(values) = found {
-                versions.extend(values.iter().map(|value| (value.seq, value.offset, value.length)));
+            match found {
+                Salvaged::Values(values) => {
+                    values.iter().for_each(|value| each(&value.key, value.seq, value.offset, value.length));
+                }
+                Salvaged::Entry(entry) => {
+                    for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
+                        if let Op::Put { key, value: OpValue::At { pointer, .. } } = op {
+                            each(key, seq, pointer.offset, pointer.length);
+                        }
+                    }
+                }
+                _ => {}
             }
             Ok::<(), std::convert::Infallible>(())
         });
         let Ok(()) = done;
-        versions.sort_unstable();
-        versions
     }
 }

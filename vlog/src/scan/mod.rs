@@ -238,7 +238,7 @@ impl SegmentScanner {
         let bytes = Bytes::copy_from_slice(bytes.get(..header.used as usize).unwrap_or_default());
         let records = parse_records(&header, offset, &bytes);
         if (records.is_err() || header.has_unknown)
-            && let Some(what) = record::find_unknown(&header, &bytes)
+            && let Some(what) = crate::format::newer::find_unknown(&header, &bytes)
         {
             let why = format!("at offset {offset} is {what} of a newer version: upgrade the program");
             return Err(VlogError::Unsupported { file: file_name(self.file.path()), why });

@@ -211,6 +211,7 @@ pub(crate) fn check_values(log: &Vlog, range: std::ops::Range<u64>) {
         let expected = noise(index, length(index));
         match value {
             OpValue::Full(value) => assert_eq!(value.decode().unwrap(), expected),
+            OpValue::Parts { .. } => panic!("{index} is a join"),
             OpValue::At { pointer, value_bytes, expires } => {
                 assert_eq!((*expires, entry.time), (expiry(index), index as u32));
                 assert_eq!(*value_bytes, expected.len() as u64);

@@ -26,8 +26,8 @@ use crate::write::queue::{Closing, LogShared, PendingGroup, PendingRecord, SealI
 use crate::write::segment::ActiveSegment;
 use crate::write::sync::{Syncs, WrittenGroup, sync_file};
 
-/// Buffers larger than this, in bytes, are freed after use.
-const BUFFER_KEPT_BYTES: usize = 8 << 20;
+/// Buffers larger than this, in bytes, are freed after use. A part of a long value fits.
+const BUFFER_KEPT_BYTES: usize = 9 << 20;
 
 /// Worker that writes the log. There is one for each log.
 pub(crate) struct LogWriter {

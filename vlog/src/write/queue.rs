@@ -12,7 +12,6 @@ use crate::entry::{Entry, Position, Vote};
 use crate::error::VlogError;
 use crate::format::footer::SegmentSummary;
 use crate::format::header::HardState;
-use crate::format::record::entry_bytes;
 use crate::format::{GROUP_HEADER_BYTES, SEGMENT_HEADER_BYTES, round_up};
 use crate::index::{CachedEntry, EntryLocation, LogIndex, TailCache};
 use crate::options::{Callback, SegmentKind, VlogOptions};
@@ -198,9 +197,8 @@ impl LogQueue {
         }
     }
 
-    /// Appends an entry to the open group. This determines its location.
-    pub(crate) fn append(&mut self, entry: Entry, group_bytes_max: u32) -> Arc<CachedEntry> {
-        let bytes = entry_bytes(&entry);
+    /// Appends an entry with a record of this length to the open group. This determines its location.
+    pub(crate) fn append(&mut self, entry: Entry, bytes: u64, group_bytes_max: u32) -> Arc<CachedEntry> {
         self.roll_if_full(bytes, group_bytes_max);
         let offset = self.open.offset as u32 + self.open.used;
         let segment = self.open.segment;

@@ -154,7 +154,8 @@ impl AlignedBuf {
 
     fn grow_to(&mut self, len: usize) {
         if len > self.capacity {
-            self.move_to(Self::with_capacity(len.max(2 * self.capacity)));
+            // Without spare room, the few bytes after a long value would double the buffer.
+            self.move_to(Self::with_capacity((len + len / 16).max(2 * self.capacity)));
         }
     }
 

@@ -142,6 +142,19 @@ pub fn len(v: u64) -> usize {
     (64 - (v | 1).leading_zeros()).div_ceil(7) as usize
 }
 
+/// Appends `now - before` with its sign in the lowest bit (zigzag), so that similar numbers need few bytes.
+pub fn put_difference(buf: &mut Vec<u8>, before: u64, now: u64) {
+    let difference = now.wrapping_sub(before).cast_signed();
+    put(buf, ((difference << 1) ^ (difference >> 63)).cast_unsigned());
+}
+
+/// Reads what [`put_difference`] has appended. Returns `now`, and the remaining bytes.
+#[must_use]
+pub fn get_difference(bytes: &[u8], before: u64) -> Option<(u64, &[u8])> {
+    let (zigzag, rest) = get(bytes)?;
+    Some((before.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg()), rest))
+}
+
 /// Appends the length of `bytes`, then the bytes.
 pub fn put_bytes(buf: &mut Vec<u8>, bytes: &[u8]) {
     put(buf, bytes.len() as u64);

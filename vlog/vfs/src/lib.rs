@@ -47,7 +47,9 @@ pub mod frame {
 
 /// Varints (LEB128): integers with seven bits a byte, least significant first.
 pub mod varint {
-    pub use crate::encoding::{MAX_BYTES, get, get_bytes, len, put, put_bytes};
+    pub use crate::encoding::{
+        MAX_BYTES, get, get_bytes, get_difference, len, put, put_bytes, put_difference,
+    };
 }
 
 /// File system that injects faults into the operations of another one.

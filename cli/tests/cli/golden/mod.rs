@@ -37,6 +37,7 @@ const NODE: &[&str] = &[
     "scan --count",
     "add fruit/count 2",
     "touch fruit/apple --ttl 1h",
+    "uploads",
     "delete fruit/pear",
     "delete --prefix fruit/",
     "delete --prefix fruit/ --yes",

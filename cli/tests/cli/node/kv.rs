@@ -3,6 +3,7 @@
 use kv_api::KvError;
 use kv_api::kv::*;
 use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
+use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use tarpc::context::Context;
 
 use super::{Right, Services};
@@ -76,6 +77,18 @@ impl Kv for Services {
 
     async fn verify(self, _: Context, _: AtomicWrite) -> Result<WriteReply, KvError> {
         Ok(WriteReply::Done { revision: 0 })
+    }
+
+    async fn uploads(self, _: Context, _: UploadsRequest) -> Result<UploadsReply, KvError> {
+        Ok(UploadsReply::Off("a fake".into()))
+    }
+
+    async fn parts(self, _: Context, _: UploadName, _: u32) -> Result<Vec<PartSummary>, KvError> {
+        Ok(vec![])
+    }
+
+    async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {
+        Ok(())
     }
 
     async fn get_many(self, context: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {

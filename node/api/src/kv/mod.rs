@@ -6,6 +6,7 @@ pub use messages::*;
 
 use crate::KvError;
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
+use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 
 /// Reads and writes of keys.
 #[tarpc::service]
@@ -41,4 +42,10 @@ pub trait Kv {
     async fn verify(write: AtomicWrite) -> Result<WriteReply, KvError>;
     /// Reads short values, also from disk. Answers the first requests, at least one, until the reply is full.
     async fn get_many(request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError>;
+    /// Lists unfinished uploads. Older nodes do not know this call, nor the following ones.
+    async fn uploads(request: UploadsRequest) -> Result<UploadsReply, KvError>;
+    /// Lists the next parts of an upload, from the number `first` on; none at the end.
+    async fn parts(name: UploadName, first: u32) -> Result<Vec<PartSummary>, KvError>;
+    /// Deletes an unfinished upload with its parts.
+    async fn end_upload(name: UploadName) -> Result<(), KvError>;
 }

@@ -3,6 +3,7 @@
 use std::{future::Future, io, sync::Arc, time::Duration};
 
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
+use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::{
     KvError, Limits,
     kv::*,
@@ -74,6 +75,18 @@ impl Kv for Echo {
 
     async fn verify(self, _: Context, _: AtomicWrite) -> Result<WriteReply, KvError> {
         Ok(WriteReply::Done { revision: 0 })
+    }
+
+    async fn uploads(self, _: Context, _: UploadsRequest) -> Result<UploadsReply, KvError> {
+        Ok(UploadsReply::Off("a fake".into()))
+    }
+
+    async fn parts(self, _: Context, _: UploadName, _: u32) -> Result<Vec<PartSummary>, KvError> {
+        Ok(vec![])
+    }
+
+    async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {
+        Ok(())
     }
 
     async fn get_many(self, context: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {

@@ -1,15 +1,15 @@
-//! Objects: values of any length, stored in parts over several keys. The value at the key of the object itself
-//! is a short header, which describes the parts.
+//! Objects: the form in which earlier versions store long values, in parts under several keys. The value at the key of
+//! the object itself is a short header, which describes the parts.
 //!
-//! [`Client::put_stream`](crate::Client::put_stream), [`Client::get_stream`](crate::Client::get_stream) and
-//! [`Client::delete_object`](crate::Client::delete_object) are enough for most programs. This module has
-//! their building blocks, for programs that send parts in parallel, as `kvadmin import` does.
+//! The client reads and lists objects like other values. It writes them only while a node runs such a version.
+//! [`Client::convert_objects`] makes them ordinary values.
 //!
 //! Invariant: if a header exists, all its parts exist. The batch that writes a header checks that each part
 //! still has the revision of its write, and deletes the parts of the previous object. A writer that dies, or
 //! collides with another one, leaves at worst parts without a header. Readers ignore such parts, and the next
 //! write of the object deletes them.
 
+mod convert;
 mod parts;
 mod read;
 mod write;
@@ -23,6 +23,8 @@ use kv_api::kv::{ByteRange, Item, Revision};
 
 use crate::{Client, Error, Scan};
 
+pub use convert::Conversion;
+pub(crate) use parts::is_like_header;
 pub use parts::{
     BadHeader, ContentCrc, HEADER_BYTES, Header, PART_KEY_EXTRA_BYTES, Plan, needs_parts, object_of_part,
     part_key, part_prefix, upload_of_part, upload_prefix,
@@ -49,7 +51,7 @@ struct Listing {
 }
 
 impl Client {
-    /// Reads keys in order, like [`walk`](Client::walk). A value that is stored in parts is one item, with
+    /// Reads keys in order, like [`walk`](Client::walk). An [object](crate::object) is one item, with
     /// its whole length and without its content. The keys of its parts are omitted, and do not count towards
     /// the limit.
     pub fn list(&self, scan: Scan) -> impl Stream<Item = Result<Item, Error>> + Send + use<> {

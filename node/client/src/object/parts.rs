@@ -181,6 +181,11 @@ pub fn needs_parts(content: &[u8]) -> bool {
     content.starts_with(RESERVED)
 }
 
+/// Returns true if readers would not take this value for content.
+pub(crate) fn is_like_header(value: &[u8]) -> bool {
+    value.len() == HEADER_BYTES && needs_parts(value)
+}
+
 /// Returns the common prefix of the keys of all parts.
 pub fn part_prefix(object_key: &[u8]) -> Vec<u8> {
     [object_key, INFIX].concat()

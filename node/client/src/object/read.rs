@@ -1,9 +1,9 @@
-//! Reads objects piece by piece.
+//! Reads long values and objects piece by piece.
 
 use std::{
     fmt,
     future::ready,
-    ops::Range,
+    ops::{Bound, Range, RangeBounds},
     pin::Pin,
     task::{Context, Poll},
 };
@@ -19,6 +19,7 @@ use super::parts::{BadHeader, HEADER_BYTES, Header, part_key};
 use crate::{
     Client, Error, IntoBytes, Value,
     client::{NEWEST, WHOLE},
+    shared::in_background,
 };
 
 /// Error message if a value was replaced while it was read.
@@ -39,6 +40,8 @@ pub struct ValueStream {
     pub revision: Revision,
     /// Length of the whole value in bytes.
     pub value_bytes: u64,
+    /// Time at which the key expires, in seconds since 1970; `None`: never.
+    pub expires_at: Option<u64>,
     pieces: Pieces,
 }
 
@@ -114,7 +117,6 @@ impl Client {
     }
 
     /// Reads a value of any length, with at most 32 MiB of memory. Returns `None` if the key does not exist.
-    /// A value that [`put_stream`](Client::put_stream) or `kvadmin` has stored in parts is read as one value.
     ///
     /// ```no_run
     /// # use futures::TryStreamExt;
@@ -128,34 +130,90 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Client::get`]. The stream ends with [`Error::Failed`] if the value is replaced meanwhile, and
+    /// See [`Client::get`]. The stream ends with [`Error::Failed`] if the key is written or touched meanwhile, and
     /// with [`Error::Corrupt`] if the content does not match its checksum.
     pub async fn get_stream<F>(&self, key: impl IntoBytes<F>) -> Result<Option<ValueStream>, Error> {
-        let key = key.into_bytes();
-        let first = Some(ByteRange { offset: 0, length: PIECE_BYTES });
-        let Some(head) = self.get_stored(key.clone(), first, NEWEST).await? else { return Ok(None) };
-        let revision = head.revision;
-        if let Some(object) = Object::behind(self, &key, NEWEST, &head).await? {
+        self.get_stream_range(key, ..).await
+    }
+
+    /// [`get_stream`](Client::get_stream) for a range of the value, such as `1000..` or `0..=99`. The range is cut at
+    /// the end of the value.
+    ///
+    /// # Errors
+    /// See [`Client::get_stream`].
+    pub async fn get_stream_range<F>(
+        &self,
+        key: impl IntoBytes<F>,
+        range: impl RangeBounds<u64>,
+    ) -> Result<Option<ValueStream>, Error> {
+        self.stream(key.into_bytes(), NEWEST, offsets(range)).await
+    }
+
+    /// [`get_stream_range`](Client::get_stream_range) as of a past revision.
+    ///
+    /// # Errors
+    /// See [`Client::get_at`].
+    pub async fn get_stream_at<F>(
+        &self,
+        key: impl IntoBytes<F>,
+        revision: Revision,
+        range: impl RangeBounds<u64>,
+    ) -> Result<Option<ValueStream>, Error> {
+        self.stream(key.into_bytes(), Some(revision), offsets(range)).await
+    }
+
+    async fn stream(
+        &self,
+        key: Bytes,
+        at: Option<Revision>,
+        range: Range<u64>,
+    ) -> Result<Option<ValueStream>, Error> {
+        let piece_at =
+            move |offset: u64, end: u64| Some(ByteRange { offset, length: PIECE_BYTES.min(end - offset) });
+        let Some(head) = self.get_stored(key.clone(), piece_at(range.start, range.end), at).await? else {
+            return Ok(None);
+        };
+        let Value { revision, value_bytes, expires_at, .. } = head;
+        if let Some(object) = Object::behind(self, &key, at, &head).await? {
             let value_bytes = object.bytes();
-            return Ok(Some(ValueStream { revision, value_bytes, pieces: object.read(0..value_bytes) }));
+            let pieces = object.read(range.start.min(value_bytes)..range.end.min(value_bytes));
+            return Ok(Some(ValueStream { revision, value_bytes, expires_at, pieces }));
         }
-        let value_bytes = head.value_bytes;
-        let first_bytes = head.bytes.len() as u64;
-        let client = self.clone();
-        let rest = (first_bytes..value_bytes).step_by(PIECE_BYTES as usize).map(move |offset| {
+        let (client, end) = (self.clone(), range.end.min(value_bytes));
+        let rest = (range.start.saturating_add(head.bytes.len() as u64)..end).step_by(PIECE_BYTES as usize);
+        let rest = rest.map(move |offset| {
             let (client, key) = (client.clone(), key.clone());
-            async move {
-                let part = ByteRange { offset, length: PIECE_BYTES.min(value_bytes - offset) };
-                let piece = client.get_stored(key, Some(part), NEWEST).await?;
+            in_background(async move {
+                let piece = client.get_stored(key, piece_at(offset, end), at).await?;
                 let piece = piece.filter(|piece| piece.revision == revision);
                 piece.map(|piece| piece.bytes).ok_or_else(|| Error::Failed(REPLACED.into()))
-            }
+            })
         });
         let pieces = stream::once(ready(Ok(head.bytes))).chain(stream::iter(rest).buffered(REQUESTS_MAX));
         // Only objects have a checksum of the whole content.
         let expected_crc = None;
-        Ok(Some(ValueStream { revision, value_bytes, pieces: until_error(pieces.boxed(), expected_crc) }))
+        Ok(Some(ValueStream {
+            revision,
+            value_bytes,
+            expires_at,
+            pieces: until_error(pieces.boxed(), expected_crc),
+        }))
     }
+}
+
+/// Returns a range whose end is not before its start.
+fn offsets(range: impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end.max(start)
 }
 
 /// An object that is stored in parts.
@@ -204,6 +262,10 @@ impl Object {
         Ok(Some(Self { client: client.clone(), key: key.clone(), header, revision }))
     }
 
+    pub(super) fn upload(&self) -> u64 {
+        self.header.upload
+    }
+
     /// Returns the length of the content.
     pub fn bytes(&self) -> u64 {
         self.header.plan.total_bytes
@@ -222,7 +284,7 @@ impl Object {
             pieces.map(move |at| Piece { part, offset: at - start, bytes: PIECE_BYTES.min(end - at) })
         });
         let object = self.clone();
-        let pieces = stream::iter(pieces).map(move |piece| object.clone().read_piece(piece));
+        let pieces = stream::iter(pieces).map(move |piece| in_background(object.clone().read_piece(piece)));
         until_error(pieces.buffered(REQUESTS_MAX).boxed(), expected_crc)
     }
 

@@ -15,6 +15,7 @@ use kv_api::{
     once::{AtomicWrite, OnceReply, OnceRequest, SessionGrant, WriteId},
     stats::Stats,
     transport::{Connection, ListenOptions, ServeOptions, Service, Welcome, listen_as, serve},
+    uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest},
     users::{TokenHash, User},
 };
 use kv_client::{Builder, Client};
@@ -159,6 +160,18 @@ impl Kv for Fake {
 
     async fn verify(self, _: Context, _: AtomicWrite) -> Result<WriteReply, KvError> {
         self.begin("verify", b"").await.map(|()| WriteReply::Done { revision: 100 })
+    }
+
+    async fn uploads(self, _: Context, _: UploadsRequest) -> Result<UploadsReply, KvError> {
+        Ok(UploadsReply::Off("a fake".into()))
+    }
+
+    async fn parts(self, _: Context, _: UploadName, _: u32) -> Result<Vec<PartSummary>, KvError> {
+        Ok(vec![])
+    }
+
+    async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {
+        Ok(())
     }
 
     async fn get_many(self, context: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {

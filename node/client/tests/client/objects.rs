@@ -1,4 +1,4 @@
-//! Values of any length, and calls on many keys.
+//! Values of any length on nodes that cannot join parts, and calls on many keys.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, channel::mpsc, stream};
@@ -55,11 +55,11 @@ async fn reads_of_one_key_join_its_parts() {
     let node = Node::start(small_values()).await;
     let client = node.client();
     // Content that looks like a header is always stored in parts.
-    let short = [b"KVPARTS1", &content(700)[..]].concat();
+    let short = [b"KVPARTS1", &content(32)[..]].concat();
     client.put_stream("short", pieces(&short)).await.unwrap();
     let found = client.get("short").await.unwrap().unwrap();
-    assert_eq!((&found.bytes[..], found.value_bytes), (&short[..], 708));
-    assert_eq!(client.raw().get("short").await.unwrap().unwrap().value_bytes, 40, "the header");
+    assert_eq!((&found.bytes[..], found.value_bytes), (&short[..], 40));
+    assert_ne!(client.raw().get("short").await.unwrap().unwrap().bytes, short, "the header");
 
     let long = content(3500);
     client.put_stream("long", pieces(&long)).await.unwrap();
@@ -74,7 +74,7 @@ async fn reads_of_one_key_join_its_parts() {
 }
 
 #[tokio::test]
-async fn interrupted_write_changes_nothing_and_is_continued() {
+async fn interrupted_write_changes_nothing() {
     let node = Node::start(small_values()).await;
     let client = node.client();
     client.put_stream("file", pieces(&content(1500))).await.unwrap();
@@ -83,15 +83,9 @@ async fn interrupted_write_changes_nothing_and_is_continued() {
     assert_eq!(client.put_stream("file", broken).await, Err(Error::Content("cable cut".into())));
     assert_eq!(read(&client, "file").await, content(1500));
 
-    // The log of the fake node shows the key of a part as `file\x00part...`.
-    let part_writes_before = node.fake.count("write file\\x00part");
-    // The old object has a header and two parts.
-    let parts_stored = node.fake.0.map.lock().unwrap().len() - 3;
-    assert!(parts_stored >= 2, "parts of the interrupted write");
     client.put_stream("file", pieces(&new)).await.unwrap();
     assert_eq!(read(&client, "file").await, new);
-    // The new object has a header and nine parts. Only the missing parts were written.
-    assert_eq!(node.fake.count("write file\\x00part") - part_writes_before, 9 - parts_stored);
+    // The new object has a header and nine parts.
     assert_eq!(node.fake.0.map.lock().unwrap().len(), 10);
 }
 
@@ -112,8 +106,7 @@ async fn interrupted_write_is_replaced_by_another_content() {
     assert!(node.fake.0.map.lock().unwrap().is_empty(), "no part is left");
 }
 
-/// Catches: a continued write that overwrites parts of an object that another writer has completed
-/// meanwhile.
+/// Catches: a write that completes an object whose first parts another writer has deleted.
 #[tokio::test]
 async fn writers_of_one_key_never_mix_their_parts() {
     let node = Node::start(small_values()).await;
@@ -121,7 +114,7 @@ async fn writers_of_one_key_never_mix_their_parts() {
     let (sender, slow_content) = mpsc::unbounded();
     let send = |bytes: &[u8]| sender.unbounded_send(Ok::<_, String>(Bytes::copy_from_slice(bytes))).unwrap();
     let (slow_value, mut fast_value) = (content(5000), content(5000));
-    // The values differ only in the last part. So the fast writer can use the first parts of the slow one.
+    // The values differ only in the last part.
     fast_value[4500] ^= 1;
     send(&slow_value[..3000]);
     let writing = tokio::spawn(async move { slow.put_stream("file", slow_content).await });
@@ -129,7 +122,6 @@ async fn writers_of_one_key_never_mix_their_parts() {
     while node.fake.0.map.lock().unwrap().len() < 2 {
         tokio::task::yield_now().await;
     }
-    // The fast writer finds the parts of the slow one, and continues them like an interrupted write.
     fast.put_stream("file", pieces(&fast_value)).await.unwrap();
     send(&slow_value[3000..]);
     drop(sender);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_lsm::{ExportRecord, StateExport, StateImport, Store, StoreError};
+use kv_lsm::{ExportPosition, ExportRecord, StateExport, StateImport, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -123,7 +123,7 @@ pub(super) async fn send_snapshot(
     // A failed read on this node also counts as `Declined`, so that `cluster health` shows the reason.
     let mut records = read_page(target, &export, None).await.map_err(CallError::Declined)?;
     while let Some(last) = records.last() {
-        let after = Some(last.key.clone());
+        let after = Some(last.position());
         let page_bytes = records.iter().map(|record| record.bytes() as u64).sum::<u64>();
         sent_bytes += page_bytes;
         // Time that was lost earlier is not made up for, because that would exceed the rate.
@@ -239,13 +239,13 @@ async fn resume(
     Err(CallError::Unreachable(last_error))
 }
 
-/// Reads the records that follow the key `after`, up to the size of a page. `None`: the first records.
+/// Reads the records that follow the position `after`, up to the size of a page. `None`: the first records.
 async fn read_page(
     target: &TransferTarget,
     export: &Arc<StateExport>,
-    after: Option<bytes::Bytes>,
+    after: Option<ExportPosition>,
 ) -> Result<Vec<ExportRecord>, String> {
-    target.healer.read_export(export, move |export| export.page(after.as_ref(), PAGE_BYTES)).await
+    target.healer.read_export(export, move |export| export.page_at(after.as_ref(), PAGE_BYTES)).await
 }
 
 /// Time without a new page after which a transfer is cancelled, because its leader must be down or replaced.

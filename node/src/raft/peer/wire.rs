@@ -301,7 +301,7 @@ fn entries<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<WireEntry>,
 fn pack_op(op: Op) -> Result<WireOp, MalformedMessage> {
     Ok(match op {
         Op::Put { key, value: OpValue::Full(value) } => WireOp::Put { key, value: value.into() },
-        Op::Put { value: OpValue::At { .. }, .. } => {
+        Op::Put { .. } => {
             return Err(MalformedMessage("an entry to be sent holds a pointer".into()));
         }
         Op::Delete { key } => WireOp::Delete { key },
@@ -383,6 +383,8 @@ enum RecordValue {
     Inline(#[serde(with = "encoding")] Bytes, u32),
     /// Value from a segment.
     Stored(WireValue),
+    /// Part with this number.
+    Part(u32, WireValue),
 }
 
 /// Deserialises the records of a page, at most [`PARTS_MAX`].
@@ -396,6 +398,7 @@ impl From<ExportRecord> for WireRecord {
         let value = match value {
             ExportValue::Inline(bytes, expires) => RecordValue::Inline(bytes, expires.stored()),
             ExportValue::Stored(value) => RecordValue::Stored(value.into()),
+            ExportValue::Part(number, value) => RecordValue::Part(number, value.into()),
         };
         Self { key, seq, value }
     }
@@ -411,6 +414,7 @@ impl WireRecord {
         let value = match value {
             RecordValue::Inline(bytes, expires) => ExportValue::Inline(bytes, Expiry::from_stored(expires)),
             RecordValue::Stored(value) => ExportValue::Stored(value.try_into()?),
+            RecordValue::Part(number, value) => ExportValue::Part(number, value.try_into()?),
         };
         Ok(ExportRecord { key, seq, value })
     }

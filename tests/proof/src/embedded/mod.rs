@@ -47,6 +47,8 @@ impl Subject for Embedded {
         "in compact_range",
         "in gc",
         "in transaction",
+        "in upload",
+        "in touch",
         "in create key space",
         "in clear key space",
         "in drop key space",

@@ -1,5 +1,6 @@
 //! Runs the script until a step fails, and records the writes and acknowledgements.
 
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,6 +154,7 @@ impl Driver<'_> {
                 db.commit(batch.check_in(&space, key, expect))?;
                 self.process.known().acknowledge();
             }
+            Step::Upload(key, value, meanwhile) => self.upload(key, value, meanwhile)?,
             Step::Clear | Step::Drop => {
                 let is_clear = matches!(step, Step::Clear);
                 self.process.set_stage(if is_clear { "clear key space" } else { "drop key space" });
@@ -205,6 +207,27 @@ impl Driver<'_> {
         Ok(())
     }
 
+    fn upload(&self, key: &Bytes, value: &Bytes, meanwhile: &[Step]) -> Result<(), StoreError> {
+        let (changes, mut between) = ([(key.clone(), Some(value.clone()))], Ok(()));
+        let take_steps = OnRead(|| {
+            between = meanwhile.iter().try_for_each(|step| self.step(step));
+            between.as_ref().map_err(|error| io::Error::other(error.to_string()))?;
+            self.process.set_stage("upload");
+            // Only now, because a step may acknowledge all writes that have begun.
+            self.process.known().begin(&changes);
+            Ok(())
+        });
+        let (first, second) = value.split_at(value.len() / 2);
+        self.process.set_stage("upload");
+        let written = self.db.put_from(key, first.chain(take_steps).chain(second));
+        between.and(written)?;
+        self.process.known().acknowledge();
+        self.process.set_stage("touch");
+        assert!(self.db.touch(key, Duration::from_secs(3_600))?.is_some());
+        self.process.set_stage("write");
+        self.read_back(&changes)
+    }
+
     /// Checks the database after a failed step. Another write must be refused, or become durable. A refused
     /// write must have no effect, so the history does not contain it. All data that can be read must be what
     /// was written.
@@ -253,6 +276,15 @@ impl Driver<'_> {
             );
         }
         Ok(())
+    }
+}
+
+/// Empty reader that calls a function.
+struct OnRead<F>(F);
+
+impl<F: FnMut() -> io::Result<()>> Read for OnRead<F> {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        self.0().map(|()| 0)
     }
 }
 

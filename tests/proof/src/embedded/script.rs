@@ -24,6 +24,8 @@ pub enum Step {
     /// Writes a batch that makes the same change in the key space [`KEY_SPACE`] and outside of it. Its condition holds:
     /// the key has its current version in the key space.
     WriteBoth(Change),
+    /// Writes a value part by part. Takes these steps after half of it, and then gives the value a time to live.
+    Upload(Bytes, Bytes, Vec<Step>),
     /// Clears the key space.
     Clear,
     /// Drops the key space.
@@ -121,6 +123,10 @@ pub fn script(seed: u64) -> Vec<Step> {
     for (at, end) in [(STEPS * 7 / 8, Step::Drop), (STEPS / 2, Step::Clear)] {
         let before = Step::Write(vec![chooser.change()], Durability::Batched);
         steps.splice(at..at, [Step::WriteBoth(chooser.change()), before, end, Step::Compact(0, KEYS)]);
+    }
+    let moving_parts = vec![Step::Compact(0, KEYS), Step::Collect];
+    for (at, meanwhile) in [(STEPS * 2 / 3, moving_parts), (STEPS / 5, Vec::new())] {
+        steps.insert(at, Step::Upload(chooser.key(), chooser.0.bytes(9_000, INCOMPRESSIBLE), meanwhile));
     }
     steps.insert(STEPS - 2, Step::Move(chooser.key()));
     steps.insert(STEPS - 1, Step::Checkpoint(2));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::key::CHECKSUM_KEY;
-use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, Payload, Position, Vote};
+use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, PartName, Payload, Position, UploadId, Vote};
 
 pub use super::replica::Contents;
 use super::replica::Replica;
@@ -42,6 +42,9 @@ pub fn entry(at: Position, payload: Payload) -> Entry {
 
 /// Log time at index 0.
 pub const FIRST_TIME: LogTime = 1_700_000_000;
+
+/// Name under which a join lists a part that does not exist.
+pub const MISSING_PART: PartName = PartName { seq: 0, bytes: 1 };
 
 /// Requests to a node's log, and the data that a crash may leave.
 #[derive(Clone, Debug, Default)]
@@ -89,6 +92,11 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
     }
     for op in payload.ops() {
         match op {
+            Op::Put { value: OpValue::Full(value), .. } if let Some(list) = value.part_list() => {
+                let lacks_part = list.parts.iter().any(|part| part.seq == MISSING_PART.seq);
+                note(if lacks_part { "a refused join" } else { "a join" });
+            }
+            Op::Put { key, .. } if UploadId::of_key(key).is_some() => note("a part"),
             Op::Put { value: OpValue::Full(value), .. } if value.expires != Expiry::NEVER => {
                 note("a put that expires");
             }

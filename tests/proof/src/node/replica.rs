@@ -55,6 +55,9 @@ impl Replica {
                 let revisions: Vec<u64> = inside.map(|(_, (seq, ..))| *seq).collect();
                 revisions.len() == range.keys as usize && revisions.iter().all(|seq| *seq <= range.newest)
             }
+            Op::Put { value: OpValue::Full(value), .. } if let Some(list) = value.part_list() => list
+                .keys()
+                .all(|(key, name)| self.contents.get(&key[..]).is_some_and(|(seq, ..)| *seq == name.seq)),
             _ => true,
         }
     }
@@ -64,6 +67,11 @@ impl Replica {
         let (mut contents, mut first, mut sums) = (self.contents.clone(), None, Vec::new());
         for (number, (seq, op)) in with_seqs(entry.at.index, entry.payload.ops()).enumerate() {
             match op {
+                Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
+                    let parts = list.keys().filter_map(|(key, _)| contents.remove(&key[..]));
+                    let joined: Vec<u8> = parts.flat_map(|(_, part, _)| part).collect();
+                    contents.insert(key.clone(), (seq, joined.into(), value.expires));
+                }
                 Op::Put { key, value: OpValue::Full(value) } => {
                     contents.insert(key.clone(), (seq, value.decode().expect("made here"), value.expires));
                 }

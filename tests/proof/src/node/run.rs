@@ -6,10 +6,12 @@ use bytes::Bytes;
 use kv_lsm::{ExportRecord, ExportValue, Store, StoreError};
 use kv_manifest::Manifest;
 use kv_vfs::{ManualClock, Vfs};
-use kv_vlog::{Callback, Entry, Expiry, Payload, Position, Vote};
+use kv_vlog::{
+    Callback, Entry, Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position, UploadId, Vote,
+};
 
 use super::check::{compare, contents, explain};
-use super::model::{Contents, Model, Request, entry};
+use super::model::{Contents, MISSING_PART, Model, Request, entry};
 use super::script::{Step, payload, script, stored};
 use super::{Node, Opened};
 use crate::coverage::Coverage;
@@ -99,18 +101,31 @@ pub fn continue_after_crash(
     opened.store.stop();
 }
 
-/// Returns the records of a snapshot that a peer with these contents sends.
+/// Returns the records of a snapshot that a peer with these contents sends. It has joined its longer values.
 pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
-    let record = |(key, (seq, value, expires)): (&Bytes, &(u64, Bytes, Expiry))| {
-        let is_inline = (value.len() as u64) < options().separate_bytes_min;
-        let value = if is_inline {
-            ExportValue::Inline(value.clone(), *expires)
+    const JOINED_BYTES_MIN: usize = 2_000;
+    let mut records = Vec::new();
+    for (key, (seq, value, expires)) in contents {
+        let mut add = |value| records.push(ExportRecord { key: key.clone(), seq: *seq, value });
+        let is_part = UploadId::of_key(key).is_some();
+        if !is_part && (value.len() as u64) < options().separate_bytes_min {
+            add(ExportValue::Inline(value.clone(), *expires));
+        } else if is_part || value.len() < JOINED_BYTES_MIN {
+            add(ExportValue::Stored(stored(key, value.clone(), *expires)));
         } else {
-            ExportValue::Stored(stored(key, value.clone(), *expires))
-        };
-        ExportRecord { key: key.clone(), seq: *seq, value }
-    };
-    contents.iter().map(record).collect()
+            let parts = [value.slice(..value.len() / 2), value.slice(value.len() / 2..)];
+            let names =
+                (1..).zip(&parts).map(|(seq, part)| PartName { seq, bytes: part.len() as u32 }).collect();
+            let mut upload = UploadId([0; _]);
+            upload.0[..8].copy_from_slice(&seq.to_le_bytes());
+            let list = PartList { source: PartSource::Upload, upload, parts: names };
+            add(ExportValue::Stored(list.to_stored(key, *expires)));
+            for (number, part) in (0..).zip(parts) {
+                add(ExportValue::Part(number, stored(&upload.part_key(number), part, Expiry::NEVER)));
+            }
+        }
+    }
+    records
 }
 
 struct Driver<'a> {
@@ -125,6 +140,10 @@ impl Driver<'_> {
             Step::Append(payloads) => {
                 self.process.set_stage("append");
                 payloads.into_iter().try_for_each(|payload| self.append(payload))?;
+            }
+            Step::Join(key, upload, parts) => {
+                self.process.set_stage("append");
+                self.join(key, upload, parts)?;
             }
             Step::Sync => {
                 self.process.set_stage("append");
@@ -211,6 +230,17 @@ impl Driver<'_> {
         let entry = entry(Position { term, index }, payload);
         let acknowledge = self.record(Request::Append(Arc::new(entry.clone())));
         Ok(self.store.log().append(vec![entry], acknowledge)?)
+    }
+
+    fn join(&self, key: Bytes, upload: UploadId, parts: u32) -> Result<(), StoreError> {
+        let contents = self.process.known().log().contents(u64::MAX);
+        let name = |number| {
+            let part = contents.get(&upload.part_key(number)[..]);
+            part.map_or(MISSING_PART, |(seq, value, _)| PartName { seq: *seq, bytes: value.len() as u32 })
+        };
+        let list = PartList { source: PartSource::Upload, upload, parts: (0..parts).map(name).collect() };
+        let value = OpValue::Full(list.to_stored(&key, Expiry::NEVER));
+        self.append(Payload::Ops(vec![Op::Put { key, value }]))
     }
 
     fn commit(&self, more: u64) -> Result<(), StoreError> {

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_lsm::key::CHECKSUM_KEY;
-use kv_vlog::{Compression, Expect, Expiry, LogTime, Op, OpValue, Payload, RangeCheck, StoredValue};
+use kv_vlog::{
+    Compression, Expect, Expiry, LogTime, Op, OpValue, Payload, RangeCheck, StoredValue, UploadId,
+};
 
 use super::model::FIRST_TIME;
 use crate::dice::{Dice, INCOMPRESSIBLE, key};
@@ -14,6 +16,8 @@ use crate::dice::{Dice, INCOMPRESSIBLE, key};
 pub enum Step {
     /// Appends entries of the current term.
     Append(Vec<Payload>),
+    /// Appends an entry that makes this number of parts of the upload the value of the key.
+    Join(Bytes, UploadId, u32),
     /// Waits until all requests are durable.
     Sync,
     /// Commits and applies at most this number of further entries, even if they are not durable on this disk
@@ -144,6 +148,25 @@ fn install(dice: &mut Dice) -> [Step; 5] {
     [before, Step::Install(installed), after, Step::Commit(1), Step::Flush]
 }
 
+/// Stores three parts, with the steps `between` before the last one. Tries to join one part too many, and then joins them.
+fn upload(dice: &mut Dice, between: Vec<Step>) -> Vec<Step> {
+    let (id, joined) = (UploadId([dice.below(256) as u8; _]), key(dice.below(KEYS)));
+    let mut part = |number, length| {
+        let key = Bytes::copy_from_slice(&id.part_key(number));
+        let value = stored(&key, dice.bytes(length, INCOMPRESSIBLE), Expiry::at(FIRST_TIME + 3_000));
+        Payload::Ops(vec![Op::Put { key, value: OpValue::Full(value) }])
+    };
+    let mut steps = vec![Step::Append(vec![part(0, 5_000), part(1, 5_000)]), Step::Commit(u64::MAX)];
+    steps.extend(between);
+    steps.extend([
+        Step::Append(vec![part(2, 10)]),
+        Step::Join(joined.clone(), id, 4),
+        Step::Join(joined, id, 3),
+    ]);
+    steps.extend([Step::Sync, Step::Commit(u64::MAX)]);
+    steps
+}
+
 /// Appends an entry with which the running checksum of the log begins.
 fn begin_checksum() -> Step {
     Step::Append(vec![Payload::Ops(vec![put(CHECKSUM_KEY.into(), Bytes::new())])])
@@ -172,10 +195,12 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     insert(STEPS * 4 / 5, truncation_that_only_a_header_records(dice).into());
     insert(STEPS * 3 / 4, install(dice).into());
     insert(STEPS * 2 / 3, vec![Step::Rewrite]);
+    insert(STEPS * 2 / 3, upload(dice, vec![Step::Install(vec![Payload::Blank])]));
     // The checksum of the log begins early (see below), and begins again here.
     insert(STEPS * 3 / 5, vec![begin_checksum()]);
     insert(STEPS / 2, burst(dice).into());
     insert(STEPS / 3, vec![Step::Stop]);
+    insert(STEPS / 3, upload(dice, vec![Step::Flush]));
     insert(STEPS / 5, install(dice).into());
     insert(STEPS / 8, vec![begin_checksum()]);
     steps

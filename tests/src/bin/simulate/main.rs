@@ -11,6 +11,7 @@
 //! - `--first-member-misses-bootstrap`, `--late-member-misses-bootstrap` and `--bootstrap-twice`: see [`bootstrap`];
 //! - `--lose-first-bootstrap` and `--lose-new-member`: see [`bootstrap`];
 //! - `--count` and `--lose-answers`: see [`once`];
+//! - `--upload`: see [`uploads`];
 //! - `--flip-bits`: see [`bit_rot`];
 //! - `--two-sites`: see [`sites`].
 //!
@@ -40,6 +41,7 @@ mod settings;
 mod sites;
 mod stops;
 mod trace;
+mod uploads;
 mod values;
 mod workload;
 
@@ -70,7 +72,7 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers | --flip-bits] [--show]"
+             --lose-answers | --upload | --flip-bits] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -116,6 +118,8 @@ fn main() -> ExitCode {
         runtime.block_on(once::count(seed));
     } else if given("--lose-answers") {
         runtime.block_on(once::lose_answers(seed));
+    } else if given("--upload") {
+        runtime.block_on(uploads::upload(seed));
     } else if given("--flip-bits") {
         println!("damaged={}", runtime.block_on(bit_rot::flip_bits(seed)));
     } else if given("--two-sites") {

@@ -48,7 +48,7 @@ fn client(seed: u64, net: &Net, host: Host) -> Client {
 
 /// Starts a cluster, and waits until its sessions are on.
 #[expect(clippy::expect_used, reason = "all nodes run")]
-async fn start(seed: u64) -> (Cluster, Vec<Client>, tokio::task::JoinHandle<()>) {
+pub async fn start(seed: u64) -> (Cluster, Vec<Client>, tokio::task::JoinHandle<()>) {
     let net = Net::new(Rng::new(seed, "net"));
     let mut cluster = Cluster::new(seed, net.clone());
     cluster.start_all().await;
@@ -116,7 +116,7 @@ async fn expire_sessions(cluster: &mut Cluster) {
     }
 }
 
-fn number(value: Option<&Value>) -> i64 {
+pub fn number(value: Option<&Value>) -> i64 {
     value.and_then(|value| kv_lsm::parse_counter(&value.bytes)).unwrap_or(0)
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use kv_client::Client;
 use kvnode::datadir;
+use kvnode::raft::features::FEATURES;
 use kvnode::service::Shared;
 use tokio::time::{Instant, sleep};
 
@@ -155,7 +156,10 @@ fn is_whole(cluster: &Cluster) -> bool {
     let last_applied = running.values().map(|node| node.store.applied()).max();
     let is_well = |node: &Arc<Shared>| {
         let view = node.raft.observed();
+        // Features and the checksum begin with a write, which must not come while the nodes stop one by one.
         node.raft.problems().is_empty()
+            && FEATURES.iter().all(|feature| node.raft.has_feature(*feature))
+            && node.store.log_checksum().is_some()
             && Some(node.store.applied()) == last_applied
             && view.voters.iter().all(|voters| voters.iter().eq(NODES.iter()))
             && NODES.iter().all(|id| own(id).is_some() && check::recorded_directory(&view, *id) == own(id))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use kvnode::config::{Args, Settings, load};
 
@@ -19,6 +20,9 @@ pub enum MembersFlag {
     /// `--join`
     Joining(BTreeMap<Host, String>),
 }
+
+/// Further settings of the scenario, as environment variables.
+pub static OF_SCENARIO: OnceLock<&[(&str, &str)]> = OnceLock::new();
 
 /// First address of a node.
 pub fn address(id: Host) -> String {
@@ -65,6 +69,7 @@ pub fn settings(id: Host, address: &str, members_flag: MembersFlag) -> Settings 
         ("KVNODE_RAFT_RETAINED_LOG_BYTES", "128KiB"),
     ];
     let args = Args::parse(flags.map(std::ffi::OsString::from)).expect("flags of kvnode");
+    let environment = environment.iter().chain(OF_SCENARIO.get().copied().unwrap_or_default());
     let loaded = load(&args, environment.map(|(name, value)| (name.into(), value.into()))).expect("settings");
     loaded.validate().expect("settings that go together");
     assert_eq!(loaded.settings.data_dir, PathBuf::from(DATA_DIR));

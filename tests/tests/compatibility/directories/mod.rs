@@ -213,3 +213,23 @@ fn users_and_long_values_of_an_earlier_version_still_work() {
     assert_eq!(node.kvadmin(["get", "files/new"]).code, Some(5));
     node.terminate().expect_code(0);
 }
+
+/// Catches: an object of an earlier version that is listed with its parts, or whose parts stay after it is converted,
+/// replaced or deleted.
+#[test]
+fn object_of_an_earlier_version_becomes_one_key() {
+    for command in [&["compact"][..], &["put", "files/long", "--file", "long"], &["delete", "files/long"]] {
+        let (dir, _) = unpack("of_9768bfed/users", "");
+        let (long, data) = (dir.path().join("long"), dir.path().join("data"));
+        let node = Launch::new(&data).setting("limits.value_bytes_max", "4KiB").start();
+        let count = |args: &[&str]| node.kvadmin([&["scan", "--count"], args].concat()).expect_code(0);
+        assert_eq!([count(&[]), count(&["--parts"])], ["1\n", "6\n"]);
+        node.kvadmin(command.iter().map(|arg| if *arg == "long" { long.to_str().unwrap() } else { arg }))
+            .expect_code(0);
+        let is_deleted = command[0] == "delete";
+        assert_eq!(count(&["--parts"]), if is_deleted { "0\n" } else { "1\n" }, "{command:?}");
+        assert!(is_deleted || node.kvadmin(["get", "files/long"]).stdout == files::read(&long));
+        node.terminate().expect_code(0);
+        check(&data);
+    }
+}

@@ -1,12 +1,12 @@
 //! Messages of the `Kv` service: each method and variant, with each option set and not set.
 
 use bytes::Bytes;
-use kv_api::{KvError, kv::*, once::*};
+use kv_api::{KvError, kv::*, once::*, uploads::*};
 
 use super::{Sample, errors, reply_of, request_of};
 
 pub fn samples() -> Vec<Sample> {
-    gets().into_iter().chain(writes()).chain(scans()).chain(writes_with_sessions()).collect()
+    gets().into_iter().chain(writes()).chain(scans()).chain(writes_with_sessions()).chain(uploads()).collect()
 }
 
 /// Returns a value that is part of the message, and one that is just long enough to be sent as an attachment
@@ -157,5 +157,45 @@ fn writes_with_sessions() -> Vec<Sample> {
         reply_of("verify", &KvResponse::Verify(Ok(WriteReply::Done { revision: 70_000 }))),
         request_of("get_many", &KvRequest::GetMany { request: MultiGetRequest::default() }),
         reply_of("get_many", &KvResponse::GetMany(Ok(vec![ShortRead::Missing, ShortRead::NotRead]))),
+    ]
+}
+
+fn uploads() -> Vec<Sample> {
+    let name = UploadName { key: "key".into(), number: 70_000 };
+    let (ticket, [_, (_, value)]) = (UploadTicket { name: name.clone(), token: 300 }, values());
+    let changes = vec![
+        KeyChange::BeginUpload { name: name.clone() },
+        KeyChange::PutPart { ticket: ticket.clone(), number: 300, value },
+        KeyChange::Join { ticket, parts: 301, ttl: PutTtl::Ms(60_000) },
+        KeyChange::Touch { key: "key".into(), ttl: PutTtl::Never },
+    ];
+    let id = WriteId { session: SessionGrant { issued: 1, random: [7; 8] }.session(1), number: 1 };
+    let request = OnceRequest {
+        id,
+        is_repeated: false,
+        write: AtomicWrite { conditions: vec![], changes },
+        turn: None,
+    };
+    let list = UploadsRequest { from: "a".into(), to: Some("z".into()), after: Some(name.clone()) };
+    let upload = UnfinishedUpload {
+        name: name.clone(),
+        user: "ann".into(),
+        parts: 2,
+        bytes: 300,
+        revision: 70_000,
+        idle_seconds: 9,
+    };
+    vec![
+        request_of("write once, with parts", &KvRequest::WriteOnce { request }),
+        request_of("uploads", &KvRequest::Uploads { request: list }),
+        reply_of("uploads", &KvResponse::Uploads(Ok(UploadsReply::Listed(vec![upload])))),
+        reply_of("uploads, off", &KvResponse::Uploads(Ok(UploadsReply::Off("why".into())))),
+        request_of("parts", &KvRequest::Parts { name: name.clone(), first: 300 }),
+        reply_of(
+            "parts",
+            &KvResponse::Parts(Ok(vec![PartSummary { number: 300, bytes: 70_000, hash: u128::MAX }])),
+        ),
+        request_of("end an upload", &KvRequest::EndUpload { name }),
+        reply_of("end an upload", &KvResponse::EndUpload(Ok(()))),
     ]
 }

@@ -189,6 +189,8 @@ fn snapshots() -> Vec<Sample> {
     records.extend(values().map(|(_, value)| record(ExportValue::Stored(value))));
     let page =
         SnapshotPage { transfer: 300, number: 4, records: records.into_iter().map(Into::into).collect() };
+    let parts = values().map(|(_, value)| record(ExportValue::Part(300, value)).into());
+    let with_part = SnapshotPage { transfer: 300, number: 5, records: parts.into_iter().take(1).collect() };
     vec![
         request_of(
             "begin a snapshot",
@@ -199,6 +201,7 @@ fn snapshots() -> Vec<Sample> {
             &PeerRequest::BeginSnapshot { envelope, head: head(None) },
         ),
         request_of("page of a snapshot", &PeerRequest::SnapshotPage { envelope, page }),
+        request_of("page with a part", &PeerRequest::SnapshotPage { envelope, page: with_part }),
         request_of("end a snapshot", &PeerRequest::EndSnapshot { envelope, transfer: 300, pages: 5 }),
         request_of("space for a snapshot", &PeerRequest::SpaceForSnapshot { envelope, bytes: 70_000 }),
         request_of("pages of a snapshot", &PeerRequest::SnapshotPages { envelope, transfer: 300 }),
@@ -255,6 +258,7 @@ fn states() -> Vec<Sample> {
         value_bytes: 300,
         expires: Expiry::at(2_000_000_000),
         value,
+        parts: None,
     };
     let listed = vec![version("b", Some("short".into())), version("c", None)];
     let versions = VersionList { at: 300, versions: listed, is_complete: true };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv_api::encoding;
 use kv_lsm::{ListedVersion, VersionList};
-use kv_vlog::Expiry;
+use kv_vlog::{Expiry, PartList};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Maximum number of versions in a page. The sender limits a page to 1 MiB, and counts at least 40 bytes for each.
@@ -36,6 +36,8 @@ struct WireVersion {
     value_bytes: u64,
     expires: u32,
     value: Option<Bytes>,
+    /// Encoded list of parts.
+    parts: Option<Bytes>,
 }
 
 /// Deserialises the versions of a page, at most [`VERSIONS_MAX`].
@@ -45,27 +47,32 @@ fn versions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<WireVersio
 
 impl From<VersionList> for VersionPage {
     fn from(VersionList { at, versions, is_complete }: VersionList) -> Self {
-        let pack = |ListedVersion { key, seq, value_bytes, expires, value }| WireVersion {
+        let pack = |ListedVersion { key, seq, value_bytes, expires, value, parts }| WireVersion {
             key,
             seq,
             value_bytes,
             expires: Expiry::stored(expires),
             value,
+            parts: parts.map(|list| list.encode().into()),
         };
         Self { at, is_complete, versions: versions.into_iter().map(pack).collect() }
     }
 }
 
-impl From<VersionPage> for VersionList {
-    fn from(VersionPage { at, is_complete, versions }: VersionPage) -> Self {
-        let unpack = |WireVersion { key, seq, value_bytes, expires, value }| ListedVersion {
-            key,
-            seq,
-            value_bytes,
-            expires: Expiry::from_stored(expires),
-            value,
+impl TryFrom<VersionPage> for VersionList {
+    type Error = String;
+
+    fn try_from(VersionPage { at, is_complete, versions }: VersionPage) -> Result<Self, String> {
+        let unpack = |WireVersion { key, seq, value_bytes, expires, value, parts }| {
+            let (expires, parts) =
+                (Expiry::from_stored(expires), parts.as_deref().map(PartList::decode).transpose()?);
+            Ok(ListedVersion { key, seq, value_bytes, expires, value, parts })
         };
-        Self { at, versions: versions.into_iter().map(unpack).collect(), is_complete }
+        Ok(Self {
+            at,
+            versions: versions.into_iter().map(unpack).collect::<Result<_, String>>()?,
+            is_complete,
+        })
     }
 }
 

@@ -1,0 +1,104 @@
+//! `uploads`: lists and ends unfinished uploads. Also the part of `compact` that converts objects.
+
+use std::time::Duration;
+
+use kv_client::object::Conversion;
+use kv_client::{Error, Scan, UnfinishedUpload};
+use serde_json::{Value, json};
+
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::output::{Align, Base64, TextTable};
+use crate::progress::message;
+use crate::views::count;
+use crate::{args, keys};
+
+/// Runs the command.
+///
+/// # Errors
+/// No leader answers, or the user may not write these keys.
+pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Failure> {
+    let client = context.client()?;
+    let mut uploads = client.uploads(Scan::prefix(&args.prefix.0)).await.map_err(|error| match error {
+        Error::Denied(_) if args.prefix.0.is_empty() => {
+            Failure::from(error).and("; name your keys with --prefix")
+        }
+        _ => error.into(),
+    })?;
+    let none =
+        if uploads.is_empty() { "no unfinished uploads" } else { "no upload has been idle for so long" };
+    uploads.retain(|upload| args.idle.is_none_or(|idle| Duration::from_secs(upload.idle_seconds) >= idle));
+    for upload in uploads.iter().filter(|_| args.abort) {
+        let ended = client.end_upload(upload.name.clone()).await;
+        ended.map_err(|error| Failure::from(error).of(keys::format(&upload.name.key)))?;
+    }
+    if context.out.is_json() {
+        context.out.json(&uploads.iter().map(upload_json).collect::<Vec<_>>())?;
+    } else if uploads.is_empty() {
+        message(none);
+    } else {
+        let (left, right) = (Align::Left, Align::Right);
+        let columns = [("KEY", left), ("USER", left), ("PARTS", right), ("BYTES", right), ("IDLE", right)];
+        let mut table = TextTable::new(&columns);
+        for UnfinishedUpload { name, user, parts, bytes, idle_seconds, .. } in &uploads {
+            let user = if user.is_empty() { "-".into() } else { keys::format(user.as_bytes()) };
+            let idle = humantime::format_duration(Duration::from_secs(*idle_seconds)).to_string();
+            table.row(
+                &mut context.out,
+                vec![keys::format(&name.key), user, parts.to_string(), bytes.to_string(), idle],
+            )?;
+        }
+        table.end(&mut context.out)?;
+        if args.abort {
+            message(&format!("aborted {}", count(uploads.len() as u64, "upload")));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn upload_json(UnfinishedUpload { name, user, parts, bytes, idle_seconds, .. }: &UnfinishedUpload) -> Value {
+    json!({
+        "key": Base64(&name.key), "upload": format!("{:016x}", name.number), "user": user, "parts": parts,
+        "bytes": bytes, "idle_seconds": idle_seconds,
+    })
+}
+
+/// Makes the objects of a range ordinary values, and says what has happened. Returns the exit code for it.
+///
+/// # Errors
+/// Parts were to be deleted, and the cluster refuses. Other failures must not prevent the compaction of one node.
+pub async fn convert_objects(range: Scan, delete_unused: bool, context: &Context) -> Result<Exit, Failure> {
+    let client = context.client()?;
+    if delete_unused {
+        let uploads = client.uploads(range.clone()).await?;
+        for upload in &uploads {
+            client.end_upload(upload.name.clone()).await?;
+        }
+        message(&format!("aborted {}", count(uploads.len() as u64, "upload")));
+    }
+    let Conversion { converted, unused_parts, unused_bytes, waits_for, damaged, .. } =
+        match client.convert_objects(range, delete_unused).await {
+            Ok(done) => done,
+            Err(error) if delete_unused || error.is_unreachable() => return Err(error.into()),
+            Err(error) => {
+                message(&format!("long values of earlier versions may remain under several keys: {error}"));
+                return Ok(Exit::Ok);
+            }
+        };
+    if converted > 0 {
+        message(&format!("{} of earlier versions converted", count(converted, "long value")));
+    }
+    if let Some(why) = waits_for {
+        message(&format!(
+            "long values of earlier versions remain under several keys: {why}; run the command again when `kvadmin cluster health` names no such node"
+        ));
+    }
+    if unused_parts > 0 {
+        let next = if delete_unused { "deleted" } else { "--unfinished-uploads deletes them" };
+        message(&format!("{} without a value, {unused_bytes} bytes: {next}", count(unused_parts, "part")));
+    }
+    for (key, why) in &damaged {
+        message(&format!("{}: not converted: {why}", keys::format(key)));
+    }
+    Ok(if damaged.is_empty() { Exit::Ok } else { Exit::Corruption })
+}

@@ -1,0 +1,81 @@
+//! Joins: puts that make parts the value of a key. `parts.rs` explains why GC keeps the parts.
+
+use bytes::Bytes;
+use kv_vfs::planted_bug;
+use kv_vlog::{Entry, Op, OpValue, PartKey, PartList, PartSource, UploadId, with_seqs};
+
+use super::view::TreeView;
+use crate::error::StoreError;
+use crate::key::{InternalValue, ReadPoint, Seq, pointer};
+use crate::parts::PartPointers;
+use crate::read::scan::{ScanOrder, scan};
+use crate::read::values::ScanRange;
+use crate::table::CacheUse;
+
+impl ScanRange {
+    /// Returns the range of all keys of an upload.
+    #[must_use]
+    pub fn of_upload(upload: UploadId) -> Self {
+        Self::through(&upload.part_key(0), &upload.part_key(u32::MAX))
+    }
+}
+
+pub(super) fn keys_of_parts(list: &PartList) -> ScanRange {
+    let end = list.upload.part_key(list.parts.len() as u32);
+    ScanRange {
+        from: Bytes::copy_from_slice(&list.upload.part_key(0)),
+        to: Some(Bytes::copy_from_slice(&end)),
+    }
+}
+
+/// Returns the sequence number, the key and the list of each join of an entry.
+fn joins(entry: &Entry) -> impl Iterator<Item = (Seq, &Bytes, &PartList)> {
+    with_seqs(entry.at.index, entry.payload.ops()).filter_map(|(seq, op)| match op {
+        Op::Put { key, value: OpValue::Parts { list, .. } } => Some((seq, key, &**list)),
+        _ => None,
+    })
+}
+
+/// Returns the keys of parts that an entry deletes unless it is refused, each with the number of its tombstone.
+pub(crate) fn joined_keys(entry: &Entry) -> impl Iterator<Item = (PartKey, Seq)> {
+    let of_uploads = joins(entry).filter(|(.., list)| list.source == PartSource::Upload);
+    of_uploads.flat_map(|(seq, _, list)| list.keys().map(move |(key, _)| (key, seq)))
+}
+
+/// Adds the pointers of the entry's joins to the memtable, and deletes the keys of their parts. The versions of the
+/// entry must follow. After an error, the memtable is unchanged.
+pub(super) fn insert_parts(view: &TreeView, entry: &Entry) -> Result<(), StoreError> {
+    let find = |(seq, key, list): (Seq, &Bytes, &PartList)| Ok((seq, find_parts(view, key, list)?));
+    let found: Vec<(Seq, PartPointers)> = joins(entry).map(find).collect::<Result<_, StoreError>>()?;
+    for (seq, parts) in found {
+        view.active.insert_parts(seq, parts);
+    }
+    for (key, seq) in joined_keys(entry).filter(|_| !planted_bug::is("keys of joined parts not deleted")) {
+        view.active.insert(&key, seq, InternalValue::Tombstone);
+    }
+    Ok(())
+}
+
+fn find_parts(view: &TreeView, key: &[u8], list: &PartList) -> Result<PartPointers, StoreError> {
+    let mut pointers = Vec::with_capacity(list.parts.len());
+    if let PartSource::Version(seq) = list.source {
+        let parts = view.find(key, seq)?.and_then(|version| version.parts);
+        let parts =
+            parts.filter(|parts| (parts.list().upload, &parts.list().parts) == (list.upload, &list.parts));
+        pointers.extend(parts.iter().flat_map(PartPointers::iter).map(|part| pointer(&part.pointer)));
+    } else {
+        // The evaluation has decided about expiry.
+        let newest = ReadPoint { seq: Seq::MAX, time: 0 };
+        let items = scan(view, keys_of_parts(list), ScanOrder::Ascending, newest, CacheUse::Peek)?;
+        for (item, name) in items.zip(&list.parts) {
+            let item = item?;
+            if let InternalValue::Pointer(at, _) = item.slot
+                && (item.revision, at.value_bytes) == (name.seq, name.bytes.into())
+            {
+                pointers.push(pointer(&at));
+            }
+        }
+    }
+    PartPointers::new(list.clone(), pointers)
+        .ok_or_else(|| StoreError::Damaged("a write joins parts that this store does not have".into()))
+}

@@ -1,0 +1,99 @@
+//! Messages of uploads: values of any length, which are stored part by part.
+//!
+//! ```text
+//! BeginUpload    returns a token. Who begins the same upload again gets a new token, and the former writer fails
+//! PutPart        stores one part, which expires unless it is joined
+//! Join           makes the parts the value of the key, in any write, and ends the upload
+//! ```
+//! All three are [changes](crate::once::KeyChange) of a write, so each takes effect once.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use crate::kv::Revision;
+
+/// Maximum number of parts of a value.
+pub const PARTS_MAX: u32 = 1 << 17;
+/// Maximum number of unfinished uploads of one user.
+pub const UPLOADS_MAX: usize = 1_000;
+/// Maximum number of items in a reply that lists uploads or parts.
+pub const LISTED_MAX: usize = 1_000;
+
+/// Name of an upload.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadName {
+    /// Key whose value is uploaded.
+    pub key: Bytes,
+    /// Random number that the first writer has chosen.
+    pub number: u64,
+}
+
+impl UploadName {
+    /// Returns the bytes in the keys of its parts. They depend on the key, so that the right to write a key covers
+    /// exactly its uploads.
+    #[must_use]
+    pub fn id(&self) -> [u8; 24] {
+        let mut id = [0; 24];
+        let bytes = Sha256::digest(&self.key).into_iter().take(16).chain(self.number.to_be_bytes());
+        id.iter_mut().zip(bytes).for_each(|(place, byte)| *place = byte);
+        id
+    }
+}
+
+/// Right to store and join the parts of an upload.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadTicket {
+    /// The upload.
+    pub name: UploadName,
+    /// Revision of the change that has begun it.
+    pub token: Revision,
+}
+
+/// Request for the unfinished uploads of a range of keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadsRequest {
+    /// First key.
+    pub from: Bytes,
+    /// End, exclusive; `None`: to the last key.
+    pub to: Option<Bytes>,
+    /// Last upload of the previous reply; `None`: from the first one.
+    pub after: Option<UploadName>,
+}
+
+/// Reply to an [`UploadsRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UploadsReply {
+    /// The next uploads, in no meaningful order; empty at the end.
+    Listed(#[serde(deserialize_with = "crate::encoding::limited_list")] Vec<UnfinishedUpload>),
+    /// The cluster cannot join parts yet, for this reason.
+    Off(String),
+}
+
+/// An upload that is neither joined nor ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnfinishedUpload {
+    /// The upload.
+    pub name: UploadName,
+    /// User who has begun it last; empty without a token.
+    pub user: String,
+    /// Number of stored parts.
+    pub parts: u32,
+    /// Length of these parts before compression, in bytes.
+    pub bytes: u64,
+    /// Highest revision of its beginning and its parts.
+    pub revision: Revision,
+    /// Approximate time since that revision was written, in seconds.
+    pub idle_seconds: u64,
+}
+
+/// A part that an upload has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartSummary {
+    /// Number of the part, from 0.
+    pub number: u32,
+    /// Length in bytes.
+    pub bytes: u32,
+    /// XXH3 of the content, with 128 bits.
+    pub hash: u128,
+}

@@ -1,0 +1,269 @@
+//! Unfinished uploads: their records, their sums, and the calls that list and end them.
+//!
+//! The keys of an upload are hidden. After its parts comes its *record*, which names key and user. The revision of the
+//! record is the token of the upload.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::once::{AtomicWrite, KeyChange};
+use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
+use kv_lsm::key::InternalValue;
+use kv_lsm::{ScanItem, ScanRange, Store, StoreError};
+use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::shared::{Shared, check_keys, read_healing};
+use super::upload_limits::UploadSums;
+use crate::raft::features::PARTS;
+
+/// Number in the key of an upload's record.
+const RECORD: u32 = u32::MAX;
+/// Time after which the sums of all users are computed again.
+const SUMS_AGE_MAX: Duration = Duration::from_secs(10);
+/// Length of the parts after which a list of parts ends. Each part is read for it.
+const LISTED_PART_BYTES_MAX: u64 = 64 << 20;
+/// Length of the keys after which a list of uploads ends.
+const LISTED_KEY_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of keys that one log entry deletes.
+const DELETES_MAX: usize = 4096;
+
+tokio::task_local! {
+    /// Name of the user whose request changes an upload; empty without a token.
+    pub(super) static USER: String;
+}
+
+/// Value of an upload's record. Each variant is a version of the format.
+#[derive(Serialize, Deserialize)]
+enum UploadRecord {
+    V1 { user: String, key: Bytes, ttl_seconds: u64 },
+}
+
+pub(super) fn part_key(name: &UploadName, number: u32) -> Bytes {
+    Bytes::copy_from_slice(&UploadId(name.id()).part_key(number))
+}
+
+pub(super) fn record_key(name: &UploadName) -> Bytes {
+    part_key(name, RECORD)
+}
+
+/// Returns the value of an upload's record.
+pub(super) fn record_value(name: &UploadName, user: &str, ttl: Duration) -> Result<Bytes, KvError> {
+    let record = postcard::to_stdvec(&UploadRecord::V1 {
+        user: user.into(),
+        key: name.key.clone(),
+        ttl_seconds: ttl.as_secs(),
+    });
+    record.map(Bytes::from).map_err(|error| KvError::Failed(error.to_string()))
+}
+
+/// Returns the user of the request that this task serves.
+pub(super) fn user() -> String {
+    USER.try_with(String::clone).unwrap_or_default()
+}
+
+/// Counts the new uploads and parts of a write for its user.
+///
+/// # Errors
+/// The user has reached a limit.
+pub(super) async fn admit(shared: &Arc<Shared>, write: &AtomicWrite) -> Result<(), KvError> {
+    let mut added = UploadSums::default();
+    for change in &write.changes {
+        match change {
+            KeyChange::BeginUpload { name } => {
+                let key = record_key(name);
+                let is_new = read_healing(shared, move |store| Ok(store.find(&key)?.is_none())).await?;
+                added.uploads += usize::from(is_new);
+            }
+            KeyChange::PutPart { value, .. } => added.stored_bytes += value.len() as u64,
+            _ => {}
+        }
+    }
+    if (added.uploads, added.stored_bytes) == (0, 0) {
+        return Ok(());
+    }
+    let (user, mut known) = (user(), shared.uploads.sums.lock().await);
+    let check = |sums: &BTreeMap<String, UploadSums>| {
+        shared.uploads.limits.check(&shared.disk, sums.get(&user).copied().unwrap_or_default(), added)
+    };
+    // Only new sums refuse a write: uploads may have ended, and parts are shorter after compression.
+    let (_, sums) = match known.take().filter(|(at, sums)| at.elapsed() < SUMS_AGE_MAX && check(sums).is_ok())
+    {
+        Some(recent) => known.insert(recent),
+        None => known.insert((Instant::now(), read_healing(shared, sums_by_user).await?)),
+    };
+    check(sums)?;
+    let sums = sums.entry(user).or_default();
+    sums.uploads += added.uploads;
+    sums.stored_bytes += added.stored_bytes;
+    Ok(())
+}
+
+fn sums_by_user(store: &Arc<Store>) -> Result<BTreeMap<String, UploadSums>, StoreError> {
+    let mut by_user = BTreeMap::<String, UploadSums>::new();
+    each_upload(store, ScanRange::prefix(PART_PREFIX), |found| {
+        let sums = by_user.entry(found.upload.user).or_default();
+        sums.uploads += 1;
+        sums.stored_bytes += found.stored_bytes;
+        true
+    })?;
+    Ok(by_user)
+}
+
+/// An upload as the store has it.
+struct FoundUpload {
+    /// Its idle time is 0.
+    upload: UnfinishedUpload,
+    stored_bytes: u64,
+    /// Expiries of its record, and of its newest key.
+    expires: [LogTime; 2],
+    /// Time to live with which its record was written.
+    ttl_seconds: u64,
+}
+
+/// Calls `each` for the uploads in a range of hidden keys, until it returns false. Skips parts without a record.
+fn each_upload(
+    store: &Store,
+    range: ScanRange,
+    mut each: impl FnMut(FoundUpload) -> bool,
+) -> Result<(), StoreError> {
+    let (mut current, mut parts, mut bytes, mut stored_bytes, mut newest) = (None, 0, 0, 0, (0, 0));
+    for item in store.scan(range)? {
+        let item = item?;
+        let Some((id, number)) = UploadId::of_key(&item.key) else { continue };
+        if current.replace(id) != Some(id) {
+            (parts, bytes, stored_bytes, newest) = (0, 0, 0, (0, 0));
+        }
+        newest = newest.max((item.revision, item.slot.expires().stored()));
+        if number != RECORD {
+            parts += 1;
+            bytes += item.slot.value_bytes();
+            stored_bytes += stored_length(&item);
+            continue;
+        }
+        // A newer version has written a record that cannot be decoded.
+        let Ok(UploadRecord::V1 { user, key, ttl_seconds }) =
+            postcard::from_bytes(&store.read(&item, None)?.value)
+        else {
+            continue;
+        };
+        let name = UploadName { key, number: id.0.last_chunk().copied().map_or(0, u64::from_be_bytes) };
+        let upload = UnfinishedUpload { name, user, parts, bytes, revision: newest.0, idle_seconds: 0 };
+        if !each(FoundUpload {
+            upload,
+            stored_bytes,
+            expires: [item.slot.expires().stored(), newest.1],
+            ttl_seconds,
+        }) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn stored_length(item: &ScanItem) -> u64 {
+    if let InternalValue::Pointer(at, _) = &item.slot { at.length.into() } else { item.slot.value_bytes() }
+}
+
+/// Returns the next uploads of a range of keys. Only the leader answers, because it decides whether there can be any.
+pub(super) async fn list(shared: &Arc<Shared>, request: UploadsRequest) -> Result<UploadsReply, KvError> {
+    let now = shared.raft.log_time().await?;
+    if let Err(why) = shared.raft.can_switch_on(PARTS).await? {
+        return Ok(UploadsReply::Off(why));
+    }
+    let UploadsRequest { from, to, after } = request;
+    // The uploads of one key are neighbours.
+    let mut hidden = match to.as_ref().and_then(|to| to.strip_suffix(b"\0")).is_some_and(|key| *key == from) {
+        true => {
+            let [first, last] =
+                [0, u64::MAX].map(|number| UploadId(UploadName { key: from.clone(), number }.id()));
+            ScanRange { to: ScanRange::of_upload(last).to, ..ScanRange::of_upload(first) }
+        }
+        false => ScanRange::prefix(PART_PREFIX),
+    };
+    hidden.from = hidden
+        .from
+        .max(after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default());
+    let ttl = shared.uploads.limits.ttl.as_secs();
+    let read = move |store: &Arc<Store>| {
+        let (mut listed, mut key_bytes) = (Vec::new(), 0);
+        each_upload(
+            store,
+            hidden.clone(),
+            |FoundUpload { upload, expires: [ends, newest], ttl_seconds, .. }| {
+                let key = &upload.name.key;
+                if ends > now && *key >= from && to.as_ref().is_none_or(|to| key < to) {
+                    key_bytes += key.len();
+                    // The setting may have changed before or after the newest key was written.
+                    let ages =
+                        [ttl, ttl_seconds].map(|ttl| (u64::from(now) + ttl + 1).checked_sub(newest.into()));
+                    let idle_seconds = ages.into_iter().flatten().min().unwrap_or_default().saturating_sub(1);
+                    listed.push(UnfinishedUpload { idle_seconds, ..upload });
+                }
+                listed.len() < LISTED_MAX && key_bytes < LISTED_KEY_BYTES_MAX
+            },
+        )?;
+        Ok(listed)
+    };
+    read_healing(shared, read).await.map(UploadsReply::Listed)
+}
+
+/// Returns the next parts of an upload, from the number `first` on; none at the end.
+pub(super) async fn parts(
+    shared: &Arc<Shared>,
+    name: UploadName,
+    first: u32,
+) -> Result<Vec<PartSummary>, KvError> {
+    check_keys([&name.key])?;
+    shared.raft.read_barrier().await?;
+    let range = ScanRange { from: part_key(&name, first), to: Some(record_key(&name)) };
+    let read = move |store: &Arc<Store>| {
+        let (mut listed, mut bytes) = (Vec::new(), 0);
+        for item in store.scan(range.clone())? {
+            let item = item?;
+            let Some((_, number)) = UploadId::of_key(&item.key) else { continue };
+            let value = match store.read_scanned(&item, None) {
+                // The client sends a part again if it is not listed.
+                Err(error) if error.is_damage() => continue,
+                read => read?.value,
+            };
+            listed.push(PartSummary {
+                number,
+                bytes: value.len() as u32,
+                hash: xxhash_rust::xxh3::xxh3_128(&value),
+            });
+            bytes += value.len() as u64;
+            if bytes >= LISTED_PART_BYTES_MAX || listed.len() == LISTED_MAX {
+                break;
+            }
+        }
+        Ok(listed)
+    };
+    read_healing(shared, read).await
+}
+
+/// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.
+pub(super) async fn end(shared: &Arc<Shared>, name: UploadName) -> Result<(), KvError> {
+    check_keys([&name.key])?;
+    shared.raft.log_time().await?;
+    let range = ScanRange::of_upload(UploadId(name.id()));
+    // The record is the last key. So a part that is stored meanwhile is found in the next round, or refused.
+    loop {
+        let range = range.clone();
+        let read = move |store: &Arc<Store>| {
+            let deletes =
+                store.scan(range.clone())?.take(DELETES_MAX).map(|item| Ok(Op::Delete { key: item?.key }));
+            deletes.collect::<Result<Vec<_>, StoreError>>()
+        };
+        let deletes = read_healing(shared, read).await?;
+        if deletes.is_empty() {
+            return Ok(());
+        }
+        shared.disk.admit_write(&shared.store, kv_vlog::Entry::log_bytes_of(&deletes)).await?;
+        shared.raft.write(deletes).await?;
+    }
+}

@@ -1,0 +1,174 @@
+//! Scenario with values that are joined from parts, under random faults.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt as _, stream};
+use kv_client::{Batch, Client, Error, Expect, PutOptions, Scan, Ttl};
+use kv_lsm::key::InternalValue;
+use kv_lsm::{ScanRange, Store};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::once::{number, start};
+use crate::rng::Rng;
+use crate::trace::note;
+use crate::values::{self, ValueId};
+use crate::{check, faults, operator, settings};
+
+const ROUNDS: u64 = 4;
+const UPLOAD_TTL: Duration = Duration::from_secs(200);
+/// Parts are as long as a value may be.
+const SETTINGS: &[(&str, &str)] =
+    &[("KVNODE_LIMITS_VALUE_BYTES_MAX", "2KiB"), ("KVNODE_LIMITS_UPLOAD_TTL_MS", "200000")];
+const VALUE_BYTES: std::ops::RangeInclusive<usize> = 3_000..=40_000;
+
+/// The only writer of a key.
+struct Writer {
+    client: Client,
+    key: String,
+    rng: Rng,
+    /// Revision and number of the key's value.
+    current: Option<(u64, ValueId)>,
+    /// Value whose upload was interrupted.
+    interrupted: Option<ValueId>,
+    /// Number of batches that have joined a value.
+    batches: i64,
+}
+
+/// Each client uploads, interrupts, continues, touches and deletes a value, and reads those of all. At the end, the nodes
+/// keep only parts of live values.
+#[expect(clippy::expect_used, reason = "all nodes run at the end")]
+pub async fn upload(seed: u64) {
+    settings::OF_SCENARIO.get_or_init(|| SETTINGS);
+    let (mut cluster, clients, watching) = start(seed).await;
+    let (rng, end, mut working) = (Rng::new(seed, "faults"), CancellationToken::new(), JoinSet::new());
+    for (number, client) in clients.iter().cloned().enumerate() {
+        let (key, rng) = (format!("value/{number}"), Rng::new(seed, &format!("writer{number}")));
+        working.spawn(
+            Writer { client, key, rng, current: None, interrupted: None, batches: 0 }.work(end.clone()),
+        );
+    }
+    let is_alone = false;
+    for round in
+        faults::plan(&rng, ROUNDS + 2, is_alone).iter().skip(rng.range(0..3) as usize).take(ROUNDS as usize)
+    {
+        faults::strike(&mut cluster, &rng, round).await;
+        operator::bring_back_nodes(&mut cluster, &rng).await;
+    }
+    end.cancel();
+    let batches: i64 = working.join_all().await.into_iter().sum();
+    let client = clients.first().expect("a client");
+    assert_eq!(number(client.get("batches").await.expect("a counter").as_ref()), batches);
+    sleep(UPLOAD_TTL + Duration::from_secs(5)).await;
+    client.put("last", "1").await.expect("a put");
+    assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
+    check::converge(cluster.running()).await;
+    let stores: Vec<_> = cluster.running().lock().values().map(|node| node.store.clone()).collect();
+    stores.iter().for_each(|store| assert_only_live_values(store).expect("an intact store"));
+    watching.abort();
+    let disks = cluster.stop().await;
+    println!("batches={batches} snapshots={}", disks.values().map(check::installs).sum::<usize>());
+    check::assert_same_contents(disks);
+}
+
+/// Checks that the tables keep exactly the records of existing keys, of which none is a part.
+fn assert_only_live_values(store: &Store) -> Result<(), kv_lsm::StoreError> {
+    store.compact_range(&ScanRange::default())?;
+    let mut records = 0;
+    for item in store.scan(ScanRange::default())? {
+        let item = item?;
+        assert!(!item.key.starts_with(kv_vlog::PART_PREFIX), "a part has not expired");
+        records += u64::from(matches!(item.slot, InternalValue::Pointer(..)));
+        records += item.parts().map_or(0, |parts| parts.list().parts.len() as u64);
+    }
+    let kept: u64 = kv_lsm::gc::file_usage(&store.state()).iter().map(|file| file.live_values).sum();
+    assert_eq!(kept, records, "records that the tables keep");
+    Ok(())
+}
+
+fn content(id: ValueId) -> impl Stream<Item = Result<Bytes, &'static str>> + Send {
+    stream::iter([Ok(values::bytes(id))])
+}
+
+impl Writer {
+    async fn work(mut self, end: CancellationToken) -> i64 {
+        while !end.is_cancelled() {
+            let kind = self.rng.range(0..8);
+            let result = self.call(kind).await;
+            note!("call {kind} of {} ends: {result:?}", self.key);
+            // A full disk ends the attempts of a write, and an outage may last longer than a part lives.
+            let is_expected = |error: &Error| {
+                let text = error.to_string();
+                !error.may_have_happened()
+                    && ["disk", "no longer there", "upload_bytes_max"].iter().any(|why| text.contains(why))
+            };
+            assert!(result.as_ref().err().is_none_or(is_expected), "call {kind} has failed: {result:?}");
+            sleep(self.rng.millis(0..1_000)).await;
+        }
+        self.batches
+    }
+
+    fn next_value(&mut self) -> ValueId {
+        let mut ids = std::iter::repeat_with(|| self.rng.range(1..u64::MAX));
+        self.interrupted
+            .take()
+            .or_else(|| ids.find(|id| VALUE_BYTES.contains(&values::bytes(*id).len())))
+            .unwrap_or(1)
+    }
+
+    async fn call(&mut self, kind: u64) -> Result<(), Error> {
+        let (client, key) = (self.client.clone(), self.key.clone());
+        match kind {
+            0 | 1 => {
+                let id = self.next_value();
+                let batch = Batch::new().put_upload(client.upload(key, content(id)).await?, Ttl::Never);
+                self.current = Some((client.commit(batch.add("batches", 1)).await?, id));
+                self.batches += 1;
+            }
+            2 => {
+                let id = self.next_value();
+                let expect = self.current.map_or(Expect::Absent, |(revision, _)| Expect::Revision(revision));
+                self.current = Some((
+                    client.put_stream_with(key, content(id), PutOptions::new().expect(expect)).await?,
+                    id,
+                ));
+            }
+            3 => {
+                let id = self.next_value();
+                let value = values::bytes(id);
+                let broken = stream::iter([Ok(value.slice(..value.len() * 3 / 4)), Err("interrupted")]);
+                self.interrupted = self.rng.one_in(2).then_some(id);
+                match client.put_stream(key, broken).await {
+                    Err(Error::Content(_)) => {}
+                    other => assert_eq!(other?, 0, "a value without its end is stored"),
+                }
+            }
+            4 => {
+                let touched = client.touch(&key, Duration::from_secs(86_400)).await?;
+                assert_eq!(touched.is_some(), self.current.is_some());
+                self.current = touched.zip(self.current.map(|(_, id)| id));
+            }
+            5 if self.rng.one_in(2) => {
+                client.delete(key).await?;
+                self.current = None;
+            }
+            5 | 6 => {
+                let found = client.get(key).await?.map(|found| (found.revision, values::id(&found.bytes)));
+                assert_eq!(found, self.current.map(|(revision, id)| (revision, Some(id))), "{}", self.key);
+            }
+            _ => {
+                let listed: Vec<_> = client.walk(Scan::prefix("value/").keys_only()).try_collect().await?;
+                for item in listed {
+                    let found = client.get(item.key).await?;
+                    assert!(
+                        found.is_none_or(|found| values::id(&found.bytes).is_some()),
+                        "a value mixes two writes"
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}

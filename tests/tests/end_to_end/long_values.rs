@@ -1,0 +1,424 @@
+//! Values of any length, with real nodes.
+//!
+//! `KV_LONG_MB` sets the length of the long value. From 4,000 MB on, most of its bytes are zeros.
+
+use std::ops::Range;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
+use kv_api::admin::NodeStatus;
+use kv_api::uploads::UPLOADS_MAX;
+use kv_client::{Batch, Bytes, Client, Error, Expect, PutOptions, Scan, Ttl};
+use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, next_node, number_from_env, programs};
+use rand::rngs::SmallRng;
+use rand::{RngCore as _, SeedableRng as _};
+use tokio::task::block_in_place;
+
+const MIB: u64 = 1 << 20;
+const PART_BYTES: u64 = PutOptions::PART_BYTES;
+
+/// Content that can be computed at any offset.
+#[derive(Clone, Copy)]
+struct Content {
+    seed: u64,
+    bytes: u64,
+}
+
+impl Content {
+    fn long(seed: u64) -> Self {
+        Self { seed, bytes: number_from_env("KV_LONG_MB", 70) * 1_000_000 }
+    }
+
+    /// Returns the bytes of a range, at most one MiB at a time.
+    fn pieces(self, range: Range<u64>) -> impl Iterator<Item = Bytes> + Send {
+        (range.start / MIB..range.end.div_ceil(MIB)).map(move |number| {
+            let mut piece = vec![0; MIB as usize];
+            let random_bytes = if self.bytes < 4_000_000_000 { piece.len() } else { 64 };
+            SmallRng::seed_from_u64(self.seed << 32 | number).fill_bytes(&mut piece[..random_bytes]);
+            let [start, end] =
+                [range.start, range.end].map(|at| at.saturating_sub(number * MIB).min(MIB) as usize);
+            Bytes::from(piece).slice(start..end)
+        })
+    }
+
+    fn stream(self) -> impl Stream<Item = Result<Bytes, &'static str>> + Send {
+        stream::iter(self.pieces(0..self.bytes).map(Ok))
+    }
+
+    /// Returns the first `bytes`, and then an error.
+    fn broken(self, bytes: u64) -> impl Stream<Item = Result<Bytes, &'static str>> + Send {
+        stream::iter(self.pieces(0..bytes).map(Ok).chain([Err("interrupted")]))
+    }
+
+    async fn assert_range(self, client: &Client, key: &str, range: Range<u64>) {
+        let mut value = client.get_stream_range(key.to_owned(), range.clone()).await.unwrap().unwrap();
+        assert_eq!(value.value_bytes, self.bytes);
+        let mut at = range.start;
+        while let Some(mut piece) = value.try_next().await.unwrap() {
+            let end = at + piece.len() as u64;
+            assert!(
+                self.pieces(at..end).all(|expected| piece.split_to(expected.len()) == expected),
+                "{key} at {at}"
+            );
+            at = end;
+        }
+        assert_eq!(at, range.end.min(self.bytes));
+    }
+
+    async fn assert_is(self, client: &Client, key: &str) {
+        let end = self.bytes;
+        for range in
+            [0..u64::MAX, PART_BYTES - 1..PART_BYTES + 1, end / 2..end / 2 + 9 * MIB, end - 1..end + 9]
+        {
+            self.assert_range(client, key, range.start.min(end)..range.end).await;
+        }
+    }
+}
+
+async fn listed(client: &Client) -> Vec<(Bytes, u64)> {
+    client.scan(Scan::all()).map_ok(|item| (item.key, item.value_bytes)).try_collect().await.unwrap()
+}
+
+/// Takes a long value through all that can happen to a key. `disturb` is called in the middle of two uploads.
+async fn use_long_value(client: &Client, mut disturb: impl AsyncFnMut()) {
+    let (first, second) = (Content::long(1), Content::long(2));
+    let error = client.put_stream("long", first.broken(first.bytes / 2)).await.unwrap_err();
+    assert_eq!(error, Error::Content("interrupted".into()));
+    assert_eq!(listed(client).await, []);
+    let [interrupted] = &client.uploads(Scan::all()).await.unwrap()[..] else { unreachable!("one upload") };
+    disturb().await;
+    let revision = client.put_stream("long", first.stream()).await.unwrap();
+    // Each part is one log entry, and the lower 16 bits of a revision count within an entry.
+    let (entries, parts) = ((revision - interrupted.revision) >> 16, first.bytes.div_ceil(PART_BYTES));
+    assert!(
+        interrupted.parts > 0 && entries < parts + 7 - u64::from(interrupted.parts),
+        "{entries}, {interrupted:?}"
+    );
+    first.assert_is(client, "long").await;
+    assert_eq!(listed(client).await, [("long".into(), first.bytes)]);
+    assert_eq!((client.count(Scan::all()).await, client.uploads(Scan::all()).await), (Ok(1), Ok(vec![])));
+
+    let put_if = |expect| client.put_stream_with("long", second.stream(), PutOptions::new().expect(expect));
+    assert_eq!(
+        put_if(Expect::Absent).await,
+        Err(Error::Refused { key: "long".into(), current: Some(revision) })
+    );
+    let replacing = put_if(Expect::Revision(revision));
+    let disturbing = async {
+        while client.uploads(Scan::all()).await.unwrap().iter().all(|upload| upload.parts == 0) {}
+        disturb().await;
+    };
+    tokio::join!(replacing, disturbing).0.unwrap();
+    second.assert_is(client, "long").await;
+
+    client.touch("long", Duration::from_secs(1)).await.unwrap().unwrap();
+    while client.exists("long").await.unwrap() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let batch = Batch::new().put_upload(client.upload("long", first.stream()).await.unwrap(), Ttl::Never);
+    assert_eq!(listed(client).await, []);
+    client.commit(batch.put("title", "first")).await.unwrap();
+    assert_eq!(listed(client).await, [("long".into(), first.bytes), ("title".into(), 5)]);
+}
+
+/// Settings with which a node frees its disk soon.
+const SMALL_LOG: [(&str, &str); 3] = [
+    ("raft.retained_log_bytes", "1MiB"),
+    ("engine.segment_bytes_max", "16MiB"),
+    ("engine.segment_bytes_min", "1MiB"),
+];
+
+/// Waits until a node has freed its segments, except for the newest and some recycled ones. Returns its disk usage.
+fn wait_for_space(node: &Node, empty_bytes: u64) -> u64 {
+    let deadline = Instant::now() + Duration::from_secs(100);
+    loop {
+        node.kvadmin(["compact"]).expect_code(0);
+        // May be refused while the node collects on its own.
+        drop(node.kvadmin(["vlog", "gc", "run"]));
+        let bytes = files::disk_bytes(&node.dir);
+        if bytes < empty_bytes + 64 * MIB {
+            return bytes;
+        }
+        assert!(
+            Instant::now() < deadline,
+            "{bytes} bytes: {}",
+            node.kvadmin(["stats", "--all"]).expect_code(0)
+        );
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
+
+/// Catches: parts that are visible, or stay on the disk; a continued upload that sends all parts again; a node that holds a
+/// whole value in memory.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_value_is_one_version_of_one_key() {
+    let dir = tempfile::tempdir().unwrap();
+    // With huge pages, the memory of a process depends on the threads that happen to run.
+    let node = SMALL_LOG
+        .iter()
+        .fold(Launch::new(dir.path()).env("MIMALLOC_ALLOW_THP", "0"), |launch, (key, value)| {
+            launch.setting(key, value)
+        })
+        .start();
+    let client =
+        Client::builder().endpoints([&node.listen]).deadline(Duration::from_secs(60)).build().unwrap();
+    client.delete("first write").await.unwrap();
+    let processes = [node.process.id(), std::process::id()];
+    let (idle, empty) = (processes.map(files::peak_memory), files::disk_bytes(dir.path()));
+    use_long_value(&client, async || {}).await;
+    let [node_mib, client_mib] = [0, 1].map(|at| (files::peak_memory(processes[at]) - idle[at]) / MIB);
+    let before = files::disk_bytes(dir.path());
+    client.delete("long").await.unwrap();
+    let after = block_in_place(|| wait_for_space(&node, empty));
+    eprintln!(
+        "MiB above idle: node {node_mib}, tests {client_mib}; disk {empty} bytes, then {before}, then {after}"
+    );
+    assert!(node_mib < 64, "{node_mib} MiB");
+    node.terminate().expect_code(0);
+}
+
+/// Catches: an upload that fails, or is joined twice, when its leader dies; a snapshot, a backup or a repair without the
+/// parts.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_value_survives_kills_snapshots_backups_and_repairs() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(dir.path(), &programs().kvnode);
+    let mut cluster =
+        SMALL_LOG.iter().fold(cluster, |cluster, (key, value)| cluster.setting(key, value)).start();
+    let client = Client::builder().endpoints(cluster.addresses.values()).deadline(Duration::from_secs(120));
+    let (client, mut killed) = (client.build().unwrap(), None);
+    use_long_value(&client, async || {
+        let leader = cluster.leader().await;
+        if let Some(killed) = killed.replace(leader) {
+            block_in_place(|| cluster.launch(killed));
+        }
+        cluster.kill(leader);
+    })
+    .await;
+    // The others purge their logs, so the node that is down needs a snapshot.
+    let (behind, content) = (killed.unwrap(), Content::long(1));
+    let other = cluster.addresses[&next_node(behind)].clone();
+    let joined = client.get("title").await.unwrap().unwrap().revision >> 16;
+    for Node { listen, .. } in cluster.nodes.values() {
+        let admin = client.admin().on(listen);
+        let has_purged = |node: &NodeStatus| node.addr == *listen && node.first_log > joined;
+        while !admin.cluster_status().await.unwrap().nodes.iter().any(has_purged) {
+            client.put_stream("filler", Content { seed: 3, bytes: 4 * MIB }.stream()).await.unwrap();
+            admin.flush().await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    block_in_place(|| cluster.launch(behind));
+    let of_behind =
+        Client::builder().endpoints([&cluster.addresses[&behind]]).deadline(Duration::from_secs(600));
+    let of_behind = of_behind.build().unwrap();
+    while !of_behind.stale().exists("title").await.unwrap() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    content.assert_is(&of_behind.stale(), "long").await;
+
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    files::make_dir(Path::new(&path("backups")), 0o755);
+    kvadmin(&other, ["backup", "create", &path("backups")]).expect_code(0);
+    client.delete("long").await.unwrap();
+    kvadmin(&other, ["restore", &path("backups"), "--prefix", "long"]).expect_code(0);
+    content.assert_is(&client, "long").await;
+    assert!(
+        kvadmin(&other, ["restore", &path("backups"), "--prefix", "long"])
+            .expect_code(0)
+            .contains("1 had this")
+    );
+    cluster.terminate_as_equals().await;
+
+    let data = cluster.data_dir(behind).to_str().unwrap().to_owned();
+    assert!(
+        kvadmin(NO_NODE, ["manifest", "history", "--data-dir", &data]).expect_code(0).contains("install")
+    );
+    let found = kvadmin(NO_NODE, ["-o", "json", "find", "long", "--data-dir", &data]).json_with_code(0);
+    assert_eq!([&found["value_bytes"], &found["parts"]], [content.bytes, content.bytes.div_ceil(PART_BYTES)]);
+    kvadmin(NO_NODE, ["restore", &path("backups"), "--data-dir", &path("restored"), "--node-id=1"])
+        .expect_code(0);
+    kvadmin(NO_NODE, ["repair", &data, "--into", &path("repaired"), "--node-id=1"]).expect_code(0);
+    for copy in ["restored", "repaired"] {
+        let node = Node::start(Path::new(&path(copy)));
+        content.assert_is(&node.client(), "long").await;
+        node.terminate().expect_code(0);
+    }
+}
+
+fn start_with_short_parts(dir: &Path) -> Launch {
+    Launch::new(dir).setting("limits.value_bytes_max", "4KiB")
+}
+
+/// Catches: an upload that two writers mix; one that stays after an abort, a refusal, or a shorter content.
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_has_one_writer_and_leaves_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start_with_short_parts(dir.path()).start();
+    let (client, content) = (node.client(), Content { seed: 1, bytes: 50_000 });
+    let join = |upload| client.commit(Batch::new().put_upload(upload, Ttl::Never));
+    let is_gone = |result: Result<u64, Error>| matches!(result, Err(Error::Failed(why)) if why.contains("no longer there"));
+
+    let aborted = client.upload("aborted", content.stream()).await.unwrap();
+    let shown = node.kvadmin(["-o", "json", "uploads"]).json_with_code(0);
+    assert_eq!([&shown[0]["parts"], &shown[0]["bytes"]], [13, 50_000]);
+    assert_eq!(
+        node.kvadmin(["-o", "json", "uploads", "--abort", "--idle", "1h"]).expect_code(0).trim(),
+        "[]"
+    );
+    node.kvadmin(["uploads", "--abort"]).expect_code(0);
+    assert!(is_gone(join(aborted).await));
+
+    let former = client.upload("continued", content.stream()).await.unwrap();
+    let shorter = Content { seed: 1, bytes: 10_000 };
+    client.put_stream("continued", shorter.stream()).await.unwrap();
+    assert!(is_gone(join(former).await));
+    shorter.assert_is(&client, "continued").await;
+
+    let changing =
+        stream::once(async { client.put("refused", "first").await.map(|_| Bytes::new()).map_err(|_| "put") });
+    let options = PutOptions::new().expect(Expect::Absent);
+    let refused = client.put_stream_with("refused", content.stream().chain(changing), options).await;
+    assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
+
+    node.kvadmin(["compact"]).expect_code(0);
+    node.terminate().expect_code(0);
+    let state = kv_manifest::dump_manifest(&kv_vfs::RealVfs, dir.path()).unwrap().state;
+    let live_values: u64 = kv_lsm::gc::file_usage(&state).iter().map(|file| file.live_values).sum();
+    assert_eq!(live_values, 4, "a list with three parts");
+}
+
+/// Catches: unfinished uploads without a bound; limits that count finished or expired ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_uploads_are_limited() {
+    let dir = tempfile::tempdir().unwrap();
+    let launch = |name: &str| start_with_short_parts(&dir.path().join(name));
+    let fails_with = |result: Result<kv_client::Upload, Error>, text: &str| {
+        assert!(matches!(&result, Err(Error::Failed(why)) if why.contains(text)), "{result:?}");
+    };
+    let node = launch("bytes")
+        .setting("limits.upload_bytes_max", "40KiB")
+        .setting("limits.upload_ttl_ms", 3_000)
+        .start();
+    let (client, content) = (node.client(), Content { seed: 1, bytes: 40 << 10 });
+    for _ in 0..3 {
+        client.put_stream("fits", content.stream()).await.unwrap();
+    }
+    fails_with(
+        client.upload("long", Content { bytes: 100 << 10, ..content }.stream()).await,
+        "upload_bytes_max",
+    );
+    while !client.uploads(Scan::all()).await.unwrap().is_empty() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    client.put_stream("fits", content.stream()).await.unwrap();
+    node.terminate().expect_code(0);
+
+    let node = launch("count").start();
+    let (client, one_part) = (node.client(), Content { seed: 1, bytes: 4 << 10 });
+    let uploading =
+        stream::iter(0..UPLOADS_MAX).map(|number| client.upload(number.to_string(), one_part.stream()));
+    let mut uploads: Vec<_> = uploading.buffer_unordered(32).try_collect().await.unwrap();
+    assert_eq!(client.uploads(Scan::all()).await.unwrap().len(), UPLOADS_MAX);
+    fails_with(client.upload("one more", one_part.stream()).await, "1000 unfinished uploads");
+    let join = |uploads: &[kv_client::Upload]| {
+        client.commit(
+            uploads.iter().fold(Batch::new(), |batch, upload| batch.put_upload(upload.clone(), Ttl::Never)),
+        )
+    };
+    uploads.truncate(17);
+    assert!(matches!(join(&uploads).await, Err(Error::Invalid(why)) if why.contains("at most 16")));
+    join(&uploads[..16]).await.unwrap();
+    client.put_stream("one more", one_part.stream()).await.unwrap();
+    node.terminate().expect_code(0);
+}
+
+/// Catches: a join that an older member cannot apply; an object that cannot be read or converted after the upgrade.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_values_are_objects_until_all_members_can_join() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(dir.path(), Path::new(env!("CARGO_BIN_EXE_faulty_node")));
+    let mut cluster =
+        cluster.setting("limits.value_bytes_max", "4KiB").env(3, "KV_TESTS_FEATURES", "none").start();
+    let (client, content) = (cluster.client(), Content { seed: 1, bytes: 10_000 });
+    let stored_keys = async || client.walk(Scan::all().keys_only()).count().await;
+    client.put_stream("object", content.stream()).await.unwrap();
+    client.put(kv_client::object::part_key(b"killed", 7, 0), "part of a killed writer").await.unwrap();
+    let with_ttl = PutOptions::new().ttl(Duration::from_secs(60));
+    let refused = client.put_stream_with("expiring", content.stream(), with_ttl).await;
+    assert!(matches!(&refused, Err(Error::Failed(why)) if why.contains("node 3")), "{refused:?}");
+    let waiting = client.convert_objects(Scan::all(), false).await.unwrap();
+    assert_eq!((waiting.converted, waiting.waits_for.is_some(), stored_keys().await), (0, true, 5));
+
+    cluster.terminate_one(3);
+    cluster = cluster.env(3, "KV_TESTS_FEATURES", "all");
+    cluster.launch(3);
+    while !client.can_join_parts("object").await.unwrap() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    content.assert_is(&client, "object").await;
+    let done = client.convert_objects(Scan::all(), true).await.unwrap();
+    assert_eq!((done.converted, done.unused_parts, stored_keys().await), (1, 1, 1));
+    content.assert_is(&client, "object").await;
+    cluster.terminate_as_equals().await;
+}
+
+/// Catches: an upload that can never be continued, because one of its parts is damaged; an idle time that depends on
+/// today's settings.
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_is_continued_after_damage_and_a_change_of_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let launch = || {
+        start_with_short_parts(dir.path())
+            .setting("engine.segment_bytes_max", "64KiB")
+            .setting("engine.segment_bytes_min", "64KiB")
+    };
+    let (node, content) = (launch().start(), Content { seed: 1, bytes: 300_000 });
+    drop(node.client().upload("key", content.stream()).await.unwrap());
+    node.terminate().expect_code(0);
+    crate::bit_rot::damage_value(dir.path(), &content.pieces(4_096..8_192).next().unwrap());
+    let node = launch().setting("limits.upload_ttl_ms", "30d").start();
+    let client = node.client();
+    assert!(client.uploads(Scan::all()).await.unwrap()[0].idle_seconds < 600);
+    client.put_stream("key", content.stream()).await.unwrap();
+    content.assert_is(&client, "key").await;
+    node.terminate().expect_code(0);
+}
+
+/// Catches: requests in advance that miss their deadline while the program does not read.
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_outlasts_a_pause_of_its_reader() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, content) = (Node::start(dir.path()), Content { seed: 1, bytes: 30 * MIB });
+    node.client().put_stream("key", content.stream()).await.unwrap();
+    let deadline = Duration::from_secs(5);
+    let client = Client::builder().endpoints([&node.listen]).deadline(deadline).build().unwrap();
+    let mut value = client.get_stream("key").await.unwrap().unwrap();
+    let mut bytes = value.try_next().await.unwrap().unwrap().len();
+    // Begins the requests for the next pieces.
+    bytes += value.try_next().now_or_never().map_or(0, |piece| piece.unwrap().unwrap().len());
+    tokio::time::sleep(deadline + Duration::from_secs(1)).await;
+    assert_eq!(value.try_fold(bytes, async |bytes, piece| Ok(bytes + piece.len())).await, Ok(30 << 20));
+    node.terminate().expect_code(0);
+}
+
+/// Catches: blocking calls that cut a value, or return its end after an error.
+#[test]
+fn blocking_client_writes_and_reads_with_readers() {
+    use std::io::Read as _;
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = kv_client::blocking::Client::connect([&node.listen]).unwrap();
+    let value = Content::long(1).pieces(0..30 * MIB).collect::<Vec<_>>().concat();
+    client.put_reader("key", &value[..], PutOptions::new().ttl(Duration::from_secs(600))).unwrap();
+    let (mut reader, mut read) = (client.get_reader("key", 7..).unwrap().unwrap(), Vec::new());
+    reader.read_to_end(&mut read).unwrap();
+    assert!(read == value[7..] && reader.value.expires_at.is_some());
+    let mut reader = client.get_reader("key", ..).unwrap().unwrap();
+    client.put("key", "replaced").unwrap();
+    for _ in 0..2 {
+        assert!(reader.read_to_end(&mut read).unwrap_err().to_string().contains("replaced"));
+    }
+    node.terminate().expect_code(0);
+}

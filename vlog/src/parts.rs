@@ -1,0 +1,203 @@
+//! Values of any length: the keys of their parts, and the list that joins the parts into one value.
+//!
+//! ```text
+//! upload   each part is an ordinary put of a reserved key, which expires
+//! join     a put of the key itself, with the codec `Parts`. Its stored bytes name the parts, in order
+//! ```
+//! A list has names, never pointers, because pointers differ between replicas. `docs/format/objects.md` has the bytes.
+
+use kv_vfs::varint;
+
+/// Beginning of the keys of all uploads.
+pub const PART_PREFIX: &[u8] = b"\0kv/part/";
+/// First key after those with [`PART_PREFIX`].
+pub const PART_PREFIX_END: &[u8] = b"\0kv/part0";
+/// Maximum number of parts of a value.
+pub const PARTS_MAX: u32 = 1 << 17;
+
+const ID_BYTES: usize = 24;
+
+/// Key of a part: [`PART_PREFIX`], the upload, and the number of the part (big-endian).
+pub type PartKey = [u8; PART_PREFIX.len() + ID_BYTES + size_of::<u32>()];
+
+/// Identity of an upload: the parts of one value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UploadId(pub [u8; ID_BYTES]);
+
+impl UploadId {
+    /// Returns the key of a part. The numbers begin at 0.
+    #[must_use]
+    pub fn part_key(&self, number: u32) -> PartKey {
+        let mut key = [0; size_of::<PartKey>()];
+        let bytes = PART_PREFIX.iter().copied().chain(self.0).chain(number.to_be_bytes());
+        key.iter_mut().zip(bytes).for_each(|(place, byte)| *place = byte);
+        key
+    }
+
+    /// Returns the upload and the number in the key of a part; `None` for other keys.
+    #[inline]
+    #[must_use]
+    pub fn of_key(key: &[u8]) -> Option<(Self, u32)> {
+        let (id, number) = <&PartKey>::try_from(key).ok()?.strip_prefix(PART_PREFIX)?.split_first_chunk()?;
+        Some((Self(*id), u32::from_be_bytes(number.try_into().ok()?)))
+    }
+}
+
+/// Where a join finds its parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartSource {
+    /// Each part is the newest version of its key. The join deletes these keys.
+    Upload,
+    /// The newest version of the joined key has this sequence number, and the same parts.
+    Version(u64),
+}
+
+/// Name of one part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartName {
+    /// Sequence number of the put that stored the part.
+    pub seq: u64,
+    /// Uncompressed length in bytes.
+    pub bytes: u32,
+}
+
+/// Names of the parts of a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartList {
+    /// Where the join finds the parts.
+    pub source: PartSource,
+    /// Upload whose keys the parts have.
+    pub upload: UploadId,
+    /// The parts in order: 1 to [`PARTS_MAX`].
+    pub parts: Vec<PartName>,
+}
+
+impl PartList {
+    /// Returns the length of the whole value in bytes.
+    #[must_use]
+    pub fn value_bytes(&self) -> u64 {
+        self.parts.iter().map(|part| u64::from(part.bytes)).sum()
+    }
+
+    /// Returns the key and the name of each part.
+    pub fn keys(&self) -> impl Iterator<Item = (PartKey, PartName)> {
+        (0..).zip(&self.parts).map(|(number, part)| (self.upload.part_key(number), *part))
+    }
+
+    /// Encodes the list.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(40 + 3 * self.parts.len());
+        match self.source {
+            PartSource::Upload => out.push(0),
+            PartSource::Version(seq) => {
+                out.push(1);
+                varint::put(&mut out, seq);
+            }
+        }
+        out.extend_from_slice(&self.upload.0);
+        varint::put(&mut out, self.parts.len() as u64);
+        let mut before = PartName { seq: 0, bytes: 0 };
+        for part in &self.parts {
+            varint::put_difference(&mut out, before.seq >> 16, part.seq >> 16);
+            varint::put(&mut out, part.seq & 0xffff);
+            varint::put_difference(&mut out, before.bytes.into(), part.bytes.into());
+            before = *part;
+        }
+        out
+    }
+
+    /// Decodes the result of [`PartList::encode`].
+    ///
+    /// # Errors
+    /// These are other bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+        Self::take(bytes).ok_or_else(|| "the list of parts cannot be decoded".into())
+    }
+
+    fn take(bytes: &[u8]) -> Option<Self> {
+        let (source, rest) = match bytes.split_first()? {
+            (0, rest) => (PartSource::Upload, rest),
+            (1, rest) => varint::get(rest).map(|(seq, rest)| (PartSource::Version(seq), rest))?,
+            _ => return None,
+        };
+        let (upload, rest) = rest.split_first_chunk()?;
+        let (count, mut rest) = varint::get(rest)?;
+        // A part has three varints.
+        if !(1..=u64::from(PARTS_MAX).min(rest.len() as u64 / 3)).contains(&count) {
+            return None;
+        }
+        let (mut parts, mut before) = (Vec::with_capacity(count as usize), PartName { seq: 0, bytes: 0 });
+        for _ in 0..count {
+            let (index, op, bytes);
+            (index, rest) =
+                varint::get_difference(rest, before.seq >> 16).filter(|(index, _)| index >> 48 == 0)?;
+            (op, rest) = varint::get(rest)?;
+            (bytes, rest) = varint::get_difference(rest, before.bytes.into())?;
+            before = PartName {
+                seq: index << 16 | u64::from(u16::try_from(op).ok()?),
+                bytes: bytes.try_into().ok()?,
+            };
+            parts.push(before);
+        }
+        rest.is_empty().then_some(Self { source, upload: UploadId(*upload), parts })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{Expiry, StoredValue, seq_of};
+
+    fn lists() -> impl Strategy<Value = PartList> {
+        let parts = prop::collection::vec(any::<(u64, u32)>(), 1..20);
+        (any::<Option<u64>>(), any::<[u8; ID_BYTES]>(), parts).prop_map(|(source, id, parts)| PartList {
+            source: source.map_or(PartSource::Upload, PartSource::Version),
+            upload: UploadId(id),
+            parts: parts.into_iter().map(|(seq, bytes)| PartName { seq, bytes }).collect(),
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_list_is_decoded_and_each_changed_byte_is_an_error(list in lists(), at: prop::sample::Index, bit in 0..8u8) {
+            let stored = list.to_stored(b"key", Expiry::at(7));
+            prop_assert_eq!(stored.verify(b"key"), Ok(()));
+            prop_assert_eq!(PartList::decode(&stored.body), Ok(list));
+            prop_assert!(stored.decode().is_err(), "a list is no value");
+            let (mut body, at) = (stored.body.to_vec(), at.index(stored.body.len()));
+            prop_assert!(PartList::decode(&body[..at]).is_err());
+            body[at] ^= 1u8 << bit;
+            // Must not panic.
+            _ = PartList::decode(&body);
+            let changed = StoredValue { body: body.into(), ..stored };
+            prop_assert!(changed.verify(b"key").is_err());
+        }
+    }
+
+    /// The example of `docs/format/objects.md`.
+    #[test]
+    fn the_encoding_is_fixed() {
+        let parts =
+            [(100, 8 << 20), (101, 1 << 20)].map(|(index, bytes)| PartName { seq: seq_of(index, 1), bytes });
+        let list =
+            PartList { source: PartSource::Upload, upload: UploadId([7; ID_BYTES]), parts: parts.into() };
+        let names = [2, 0xc8, 1, 1, 0x80, 0x80, 0x80, 8, 2, 1, 0xff, 0xff, 0xff, 6];
+        assert_eq!(list.encode(), [&[0][..], &[7; ID_BYTES], &names].concat());
+        assert_eq!(list.upload.part_key(258)[..], [PART_PREFIX, &[7; ID_BYTES], &[0, 0, 1, 2]].concat());
+        assert_eq!(UploadId::of_key(&list.upload.part_key(258)), Some((list.upload, 258)));
+    }
+
+    #[test]
+    fn a_list_has_one_to_the_maximum_of_parts() {
+        for (count, is_valid) in [(0, false), (1, true), (PARTS_MAX, true), (PARTS_MAX + 1, false)] {
+            let parts = vec![PartName { seq: 1, bytes: 1 }; count as usize];
+            let list = PartList { source: PartSource::Upload, upload: UploadId([0; ID_BYTES]), parts };
+            assert_eq!(list.to_stored(b"key", Expiry::NEVER).verify(b"key").is_ok(), is_valid, "{count}");
+        }
+    }
+}
