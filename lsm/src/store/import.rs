@@ -122,7 +122,7 @@ impl StateImport {
     /// Sets the client sessions. Without this call, there are none after the install.
     ///
     /// # Errors
-    /// [`StoreError::Received`] if the bytes do not come from [`StateExport::sessions`].
+    /// [`StoreError::Received`] if the bytes do not come from [`StateExport::sessions`](super::StateExport::sessions).
     pub fn set_sessions(&mut self, encoded: &[u8]) -> Result<(), StoreError> {
         self.sessions = Sessions::decode(encoded).map_err(StoreError::Received)?;
         Ok(())

@@ -136,14 +136,14 @@ impl StateExport {
     }
 
     /// Returns the running checksum of the log up to the last included entry; `None`: unknown. The receiver passes it to
-    /// [`StateImport::set_log_checksum`](StateImport::set_log_checksum).
+    /// [`StateImport::set_log_checksum`](super::StateImport::set_log_checksum).
     #[must_use]
     pub fn log_checksum(&self) -> Option<u64> {
         self.log_checksum
     }
 
     /// Returns the encoded client sessions; empty if there never was one. The receiver passes them to
-    /// [`StateImport::set_sessions`].
+    /// [`StateImport::set_sessions`](super::StateImport::set_sessions).
     #[must_use]
     pub fn sessions(&self) -> Bytes {
         self.sessions.clone()
