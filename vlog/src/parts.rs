@@ -43,7 +43,7 @@ impl UploadId {
     }
 }
 
-/// Where a join finds its parts.
+/// Source of the parts of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartSource {
     /// Each part is the newest version of its key. The join deletes these keys.
@@ -64,7 +64,7 @@ pub struct PartName {
 /// Names of the parts of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartList {
-    /// Where the join finds the parts.
+    /// Source of the parts.
     pub source: PartSource,
     /// Upload whose keys the parts have.
     pub upload: UploadId,

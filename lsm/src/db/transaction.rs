@@ -67,10 +67,11 @@ impl Db {
     /// Runs `body`, then writes all its changes together, provided that nothing that it has read has changed.
     /// Otherwise runs `body` again. The result is as if the transaction had run alone (serializable).
     ///
-    /// `body` should be short, and have no effects besides those on the transaction. If it fails, nothing is written;
-    /// any `Ok` commits.
+    /// `body` should be short, and have no effects besides those on the transaction. If it fails, nothing is written.
+    /// Any `Ok` commits.
+    ///
     /// After three refusals, a transaction gets a turn in which no other transaction commits. Writes outside of
-    /// transactions never wait for it: it runs again for as long as they keep changing a key that it reads.
+    /// transactions never wait. While they keep changing a key that `body` reads, it runs again and again.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -127,14 +127,14 @@ impl Store {
         evaluate(&ViewAt(&tree.view(), Seq::MAX), entry.at.index, ops, time).map(drop)
     }
 
-    /// Returns true if a join of `key` would find its parts now. Call it before the join is in the log, as
+    /// Returns an error if the keys that this join needs cannot be read. Call it before the join is in the log, as
     /// [`Store::can_read`] for a check.
     ///
     /// # Errors
     /// Damage or a failed read.
-    pub fn can_join(&self, key: &[u8], list: &PartList) -> Result<bool, StoreError> {
+    pub(crate) fn can_read_parts(&self, key: &[u8], list: &PartList) -> Result<(), StoreError> {
         let (view, read_point) = self.shared.tree.current_read();
-        has_all_parts(&ViewAt(&view, read_point.seq), key, list, read_point.time)
+        has_all_parts(&ViewAt(&view, read_point.seq), key, list, read_point.time).map(drop)
     }
 
     /// Evaluates checks on the newest state, without a log entry. Returns the highest sequence number of this state, and

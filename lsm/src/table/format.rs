@@ -8,7 +8,7 @@ use kv_vfs::varint;
 /// Last bytes of a table.
 pub const MAGIC: [u8; 8] = *b"KVTABLE\n";
 
-/// Newest format version that this program reads. It writes the oldest one that a table can have.
+/// Newest format version that this program reads. Each table gets the lowest version that has all it uses.
 ///
 /// 1: the first version. 2: tables may have gaps, where versions of keys were lost. 3: versions may have parts, too.
 pub const FORMAT_VERSION: u32 = 3;

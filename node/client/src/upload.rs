@@ -45,6 +45,8 @@ pub struct PutOptions {
     ttl: Option<Ttl>,
     expect: Option<Expect>,
     length: Option<u64>,
+    /// True if an error of the content ends the upload, because nobody would continue it.
+    pub(crate) is_last_try: bool,
 }
 
 impl PutOptions {
@@ -66,7 +68,8 @@ impl PutOptions {
         Self { expect: Some(expect), ..self }
     }
 
-    /// Tells the length of the content. A value of more than 512 GiB needs this, to get longer parts.
+    /// Tells the length of the content. A value of more than 512 GiB needs this, to get longer parts. From
+    /// 128 GiB on, parts grow with the length, and so does the memory: four parts of up to 64 MiB.
     pub fn length(self, bytes: u64) -> Self {
         Self { length: Some(bytes), ..self }
     }
@@ -174,13 +177,15 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Refused`] if the condition does not hold; nothing remains then. [`Error::Failed`] for a value above
-    /// [`value_bytes_max`](crate::Limits) with one of these settings while a node runs an older version. Otherwise see [`Client::put_stream`].
+    /// [`value_bytes_max`](crate::Limits) with one of these settings while a node runs an older version.
+    /// Otherwise see [`Client::put_stream`].
     pub async fn put_stream_with<F, E: Display>(
         &self,
         key: impl IntoBytes<F>,
         content: impl Stream<Item = Result<Bytes, E>> + Send,
-        PutOptions { ttl, expect, length }: PutOptions,
+        options: PutOptions,
     ) -> Result<Revision, Error> {
+        let PutOptions { ttl, expect, length, .. } = options;
         let (key, mut batch) = (key.into_bytes(), Batch::new());
         // A wrong time to live must not cost a whole upload.
         let ttl = ttl.unwrap_or(Ttl::Never);
@@ -198,7 +203,7 @@ impl Client {
             }
             None => {}
         }
-        let upload = match self.start(&key, content, length, expect).await? {
+        let upload = match self.start(&key, content, options).await? {
             Started::Stored(upload) => upload,
             Started::Unsupported(why, parts, part_bytes) => {
                 let bytes_max = self.limits().await?.value_bytes_max.into();
@@ -251,8 +256,7 @@ impl Client {
         key: impl IntoBytes<F>,
         content: impl Stream<Item = Result<Bytes, E>> + Send,
     ) -> Result<Upload, Error> {
-        let (length, expect) = (None, None);
-        match self.start(&key.into_bytes(), content, length, expect).await? {
+        match self.start(&key.into_bytes(), content, PutOptions::new()).await? {
             Started::Stored(upload) => Ok(upload),
             Started::Unsupported(why, ..) => Err(Error::Failed(why)),
         }
@@ -262,8 +266,7 @@ impl Client {
         &self,
         key: &Bytes,
         content: C,
-        length: Option<u64>,
-        expect: Option<Expect>,
+        PutOptions { length, expect, is_last_try, .. }: PutOptions,
     ) -> Result<Started<impl Stream<Item = Result<Bytes, Error>> + Send + use<E, C>>, Error> {
         let limits = self.limits().await?;
         let wanted = PutOptions::PART_BYTES.max(length.unwrap_or_default() / PARTS_USUAL);
@@ -286,7 +289,7 @@ impl Client {
         let why = match self.idle_upload(key).await? {
             _ if is_like_header => "the content looks like the header of an object".into(),
             Ok(idle) => {
-                return stored(Content::Parts(self.store_parts(key, idle, parts).await?));
+                return stored(Content::Parts(self.store_parts(key, idle, parts, is_last_try).await?));
             }
             Err(why) => why,
         };
@@ -322,6 +325,7 @@ impl Client {
         key: &Bytes,
         idle: Option<UnfinishedUpload>,
         parts: impl Stream<Item = Result<Bytes, Error>>,
+        is_last_try: bool,
     ) -> Result<StoredParts, Error> {
         let is_continued = idle.is_some();
         let name = idle
@@ -350,8 +354,13 @@ impl Client {
             parts.enumerate().map(|(number, value)| store(number, value)).buffer_unordered(IN_FLIGHT_MAX);
         let (mut stored, mut count) = (pin!(stored), 0);
         while let Some(result) = stored.next().await {
-            // Nobody would continue an upload without parts.
-            if matches!(result, Err(Error::Failed(_))) && count == 0 && !is_continued {
+            let is_useless = match result {
+                Err(Error::Content(_)) => is_last_try,
+                // Nobody continues an upload without parts.
+                Err(Error::Failed(_)) => count == 0 && !is_continued,
+                _ => false,
+            };
+            if is_useless {
                 self.end_if_possible(ticket.name.clone()).await;
             }
             result?;
@@ -392,8 +401,8 @@ impl Client {
         Ok(all)
     }
 
-    /// Returns false while a node runs a version that cannot make parts one value of this key. Long values are
-    /// [objects](crate::object) until then.
+    /// Returns false until all nodes can join parts. Long values are [objects](crate::object) until then. The user needs
+    /// the right to write `key`.
     ///
     /// # Errors
     /// See [`Client::scan`].
@@ -427,7 +436,7 @@ impl Client {
         self.call_leader(Repeat::WriteAgain, || KvRequest::EndUpload { name: name.clone() }, take).await
     }
 
-    pub(crate) async fn end_if_possible(&self, name: UploadName) {
+    async fn end_if_possible(&self, name: UploadName) {
         if let Err(error) = self.end_upload(name).await {
             tracing::warn!(%error, "unused parts remain until they expire");
         }

@@ -21,7 +21,7 @@ use kv_vlog::{
 
 use super::uploads::{part_key, record_key, record_value};
 
-/// What the leader knows beyond the request.
+/// Data that the leader adds to a request.
 #[derive(Default)]
 pub(super) struct WriteContext {
     /// Log time from which new times to live count; ignored if there are none.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::admin::NodeStatus;
 use kv_api::uploads::UPLOADS_MAX;
+use kv_client::object::{Header, Plan, part_key};
 use kv_client::{Batch, Bytes, Client, Error, Expect, PutOptions, Scan, Ttl};
 use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, next_node, number_from_env, programs};
 use rand::rngs::SmallRng;
@@ -344,7 +345,7 @@ async fn long_values_are_objects_until_all_members_can_join() {
     let (client, content) = (cluster.client(), Content { seed: 1, bytes: 10_000 });
     let stored_keys = async || client.walk(Scan::all().keys_only()).count().await;
     client.put_stream("object", content.stream()).await.unwrap();
-    client.put(kv_client::object::part_key(b"killed", 7, 0), "part of a killed writer").await.unwrap();
+    client.put(part_key(b"killed", 7, 0), "part of a killed writer").await.unwrap();
     let with_ttl = PutOptions::new().ttl(Duration::from_secs(60));
     let refused = client.put_stream_with("expiring", content.stream(), with_ttl).await;
     assert!(matches!(&refused, Err(Error::Failed(why)) if why.contains("node 3")), "{refused:?}");
@@ -400,6 +401,23 @@ async fn stream_outlasts_a_pause_of_its_reader() {
     bytes += value.try_next().now_or_never().map_or(0, |piece| piece.unwrap().unwrap().len());
     tokio::time::sleep(deadline + Duration::from_secs(1)).await;
     assert_eq!(value.try_fold(bytes, async |bytes, piece| Ok(bytes + piece.len())).await, Ok(30 << 20));
+    node.terminate().expect_code(0);
+}
+
+/// Catches: a conversion that leaves its upload behind, or changes the key, when a part of the object is missing.
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_object_is_reported_and_leaves_no_upload() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start_with_short_parts(dir.path()).start();
+    let (client, plan) = (node.client(), Plan { total_bytes: 3 * 4_096, part_bytes: 4_096, parts: 3 });
+    for number in 0..2 {
+        client.put(part_key(b"object", 7, number), vec![1; 4_096]).await.unwrap();
+    }
+    let revision = client.put("object", Header { upload: 7, plan, content_crc: 0 }.encode()).await.unwrap();
+    let done = client.convert_objects(Scan::all(), false).await.unwrap();
+    assert_eq!((done.converted, done.damaged.len()), (0, 1), "{done:?}");
+    assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
+    assert_eq!(client.raw().get("object").await.unwrap().unwrap().revision, revision);
     node.terminate().expect_code(0);
 }
 

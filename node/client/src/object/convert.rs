@@ -7,7 +7,7 @@ use futures::TryStreamExt as _;
 use kv_api::kv::{Expect, Item};
 
 use super::{HEADER_BYTES, Object, ObjectKey, REPLACED, is_like_header, object_of_part, upload_of_part};
-use crate::{Client, Error, PutOptions, Scan, UploadName, client::NEWEST};
+use crate::{Client, Error, PutOptions, Scan, client::NEWEST};
 
 /// Result of [`Client::convert_objects`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,33 +91,22 @@ impl Client {
         if has_length_of_header && is_like_header(&content().try_collect::<Vec<_>>().await?.concat()) {
             return Ok(false);
         }
-        let options = PutOptions::new().expect(version).length(object.bytes());
-        let (before, read_error) = (self.uploads_of_key(key).await?, OnceLock::new());
+        let mut options = PutOptions::new().expect(version).length(object.bytes());
+        options.is_last_try = true;
+        let read_error = OnceLock::new();
         let content = content().inspect_err(|error| drop(read_error.set(error.clone())));
         let Err(error) = self.put_stream_with(key.clone(), content, options).await else {
             done.converted += 1;
             return Ok(true);
         };
-        let is_changed = match read_error.into_inner().unwrap_or(error) {
-            Error::Refused { .. } => return Ok(true),
-            Error::Failed(why) if why == REPLACED => true,
+        match read_error.into_inner().unwrap_or(error) {
+            Error::Refused { .. } => Ok(true),
+            Error::Failed(why) if why == REPLACED => Ok(true),
             Error::Corrupt(why) => {
                 done.damaged.push((key.clone(), why));
-                false
+                Ok(false)
             }
-            error => return Err(error),
-        };
-        // No later conversion will continue the upload. Of two new ones, it is unknown which is ours.
-        let mut new = self.uploads_of_key(key).await?;
-        new.retain(|name| !before.contains(name));
-        if let Ok([own]) = <[_; 1]>::try_from(new) {
-            self.end_if_possible(own).await;
+            error => Err(error),
         }
-        Ok(is_changed)
-    }
-
-    async fn uploads_of_key(&self, key: &Bytes) -> Result<Vec<UploadName>, Error> {
-        let uploads = self.uploads(Scan::range(key.to_vec()..[key, &b"\0"[..]].concat())).await?;
-        Ok(uploads.into_iter().map(|upload| upload.name).collect())
     }
 }

@@ -74,14 +74,14 @@ impl Client {
         match self.get_stored(key.clone(), range, at_revision).await? {
             // In a box, because it is rare, and each read would copy its state.
             Some(found) if found.value_bytes == HEADER_BYTES as u64 => {
-                Box::pin(self.join(key, range, at_revision, found)).await
+                Box::pin(self.read_object(key, range, at_revision, found)).await
             }
             found => Ok(found),
         }
     }
 
     /// Returns the content of the object if `found` is its header, and else `found`.
-    async fn join(
+    async fn read_object(
         &self,
         key: Bytes,
         range: Option<ByteRange>,

@@ -43,6 +43,13 @@ struct Writer {
 pub async fn upload(seed: u64) {
     settings::OF_SCENARIO.get_or_init(|| SETTINGS);
     let (mut cluster, clients, watching) = start(seed).await;
+    // Switches the feature on, which needs all nodes.
+    clients
+        .first()
+        .expect("a client")
+        .put_stream("long", stream::iter([Ok::<_, &str>(vec![0; 5_000].into())]))
+        .await
+        .expect("a put");
     let (rng, end, mut working) = (Rng::new(seed, "faults"), CancellationToken::new(), JoinSet::new());
     for (number, client) in clients.iter().cloned().enumerate() {
         let (key, rng) = (format!("value/{number}"), Rng::new(seed, &format!("writer{number}")));
