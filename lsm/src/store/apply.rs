@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_vfs::{Latch, Step, Worker};
-use kv_vlog::{Entry, LogTime, Op, PartList};
+use kv_vlog::{Entry, LogTime, Op, PART_PREFIX, PartList};
 
 use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes};
 use super::sessions::{EntryEffect, session_of};
@@ -16,7 +16,8 @@ use super::{Store, StoreInner};
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
 
-/// Length from which an entry leaves the memory when it is applied. Parts of long values would fill it for nothing.
+/// Length from which an entry leaves the memory when it is applied, as one with a part of a long value does. They would fill
+/// it for nothing.
 const UNCACHED_BYTES_MIN: u64 = 4 << 20;
 
 impl Store {
@@ -90,7 +91,8 @@ impl Store {
         if !entry.payload.is_timestamp_only() {
             self.shared.note_change();
         }
-        if bytes >= UNCACHED_BYTES_MIN {
+        let is_part = |op: &Op| op.key().starts_with(PART_PREFIX);
+        if bytes >= UNCACHED_BYTES_MIN || entry.payload.ops().first().is_some_and(is_part) {
             self.shared.log.uncache(entry.at.index + 1);
         }
         let applied = self.shared.tree.apply(applier, entry, bytes, record_checksum, padding_bytes, known);

@@ -14,7 +14,7 @@ use crate::{KvError, Limit, Limits};
 /// Source of session ids. A node issues one with each connection. It is valid for an hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionGrant {
-    /// Log time at which it was issued.
+    /// Log time at which it was issued. 0: the node is not sure of it, and all these sessions are dead.
     pub issued: u32,
     /// Random bytes that make the ids unique.
     pub random: [u8; 8],

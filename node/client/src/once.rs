@@ -77,6 +77,15 @@ struct Attempts {
     open: u32,
 }
 
+impl Attempts {
+    /// Returns true if the write has no session. Gives up one that may be dead, if it can: this node may have better ones.
+    fn needs_session(&mut self) -> bool {
+        let is_open = self.open > 0;
+        self.session.take_if(|session| session.is_stale && !is_open);
+        self.session.is_none()
+    }
+}
+
 impl ClientInner {
     /// Makes a write. `turn`: see [`OnceRequest::turn`].
     pub(crate) async fn write(
@@ -162,7 +171,7 @@ impl OnceCall<'_> {
         let connection = self.client.connect(&endpoint, self.size, self.until).await?;
         connection.limits.check_atomic_write(self.write)?;
         let Some(pool) = &connection.sessions else { return Ok(Ending::NoSession(OLD_NODE.into())) };
-        if self.state.lock().session.is_none() {
+        if self.state.lock().needs_session() {
             if let Some(why) = pool.why_off() {
                 return Ok(Ending::NoSession(why));
             }
@@ -171,6 +180,7 @@ impl OnceCall<'_> {
             self.state.lock().session.get_or_insert(lease);
         }
         let done = |reply, sums| Ok(Ending::Answered(Answered { reply, sums, had_session: true }));
+        let id = self.id_if(|_, _| true);
         match self.ask(&connection).await? {
             OnceReply::Done { revision, sums } => done(WriteReply::Done { revision }, sums),
             OnceReply::Refused { op, current } => {
@@ -186,6 +196,10 @@ impl OnceCall<'_> {
             OnceReply::Dead(grant) => {
                 pool.renew(grant);
                 let mut state = self.state.lock();
+                // An attempt at another node has changed the session meanwhile.
+                if state.session.as_ref().map(|session| session.id) != id {
+                    return Err(expired());
+                }
                 if state.open > 0 {
                     return Ok(Ending::NoSession("its session has expired".into()));
                 }
@@ -197,9 +211,9 @@ impl OnceCall<'_> {
 
     /// Returns the answer to an earlier attempt, or makes another one.
     async fn ask(&self, connection: &NodeConnection<KvRpc>) -> Result<OnceReply, AttemptFailure> {
-        // A long value should not be sent in vain.
-        if self.size == Size::Bulk
-            && let Some(id) = self.id_if(|open, session| open > 0 || session.is_stale)
+        // A long value should not be sent in vain. A write whose answer is lost could not leave a dead session.
+        let is_long = self.size == Size::Bulk;
+        if let Some(id) = self.id_if(|open, session| if open > 0 { is_long } else { session.is_stale })
             && let Some(reply) = self.find(connection, id).await?
         {
             return Ok(reply);

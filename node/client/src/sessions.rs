@@ -16,6 +16,8 @@ use tokio::{
 const OFF_TIME: Duration = Duration::from_secs(1);
 /// Time without a write after which a session may have expired: half of the time for which nodes keep it.
 const STALE_TIME: Duration = Duration::from_secs(1_800);
+/// Start of the id of a session that was issued without a log time.
+const NO_TIME: [u8; 4] = [0; 4];
 
 /// Sessions that a node has issued with a connection.
 pub(crate) struct SessionPool {
@@ -65,7 +67,7 @@ impl SessionPool {
         let clock = by_clock.then(SystemTime::now).and_then(|now| now.duration_since(UNIX_EPOCH).ok());
         let nanos = clock.and_then(|clock| u64::try_from(clock.as_nanos()).ok()).unwrap_or(0);
         let (id, began) = (WriteId { number: nanos.max(last.number + 1), ..last }, Instant::now());
-        let is_stale = began - used > STALE_TIME;
+        let is_stale = began - used > STALE_TIME || id.session.starts_with(&NO_TIME);
         Some(SessionLease { id, is_stale, began, pool: Some(Arc::clone(self)), _permit: permit })
     }
 

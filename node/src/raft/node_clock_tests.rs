@@ -134,6 +134,21 @@ async fn follower_has_no_log_time_for_writes() {
     config.members.insert(2, "127.0.0.1:2".into());
     let node = RaftNode::start(&config, store.clone()).await.unwrap();
     assert_eq!(node.log_time().await, Err(kv_api::KvError::NotLeader { leader: None }));
+    assert_eq!(node.offer_sessions().issued, 0, "its clock may be wrong");
     node.shutdown().await;
     store.stop();
+}
+
+/// Catches: sessions that a leader issues by its own clock, and that the next leader takes for dead.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_offers_sessions_only_while_its_clock_is_near_its_log() {
+    let clock = clock();
+    let (node, store) = start_on(&disk_with_directory(), clock.clone()).await;
+    node.write(put(Expiry::NEVER)).await.unwrap();
+    clock.advance(Duration::from_secs(1_800));
+    assert_eq!(u64::from(node.offer_sessions().issued), NOW + 1_800);
+    clock.advance(Duration::from_secs(1));
+    assert_eq!(node.offer_sessions().issued, 0);
+    node.shutdown().await;
+    store.close().unwrap();
 }

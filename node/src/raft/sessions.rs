@@ -5,10 +5,24 @@
 use kv_api::KvError;
 use kv_api::once::{SessionGrant, WriteId};
 use kv_lsm::EntryEffect;
+use kv_vlog::LogTime;
 
 use super::node::RaftNode;
 
+/// Maximum time, in seconds, by which [`RaftNode::offer_sessions`] may be ahead of the applied log: half of the time by which
+/// a session may be ahead.
+const AHEAD_MAX: LogTime = 1_800;
+
 impl RaftNode {
+    /// Returns the session ids for a new connection. They have no log time unless it is sure that each later leader accepts
+    /// it: a node that has just started or joined has only its own clock, which may be wrong.
+    #[must_use]
+    pub fn offer_sessions(&self) -> SessionGrant {
+        let grant = self.grant_sessions();
+        let is_sure = self.is_leader() && grant.issued.saturating_sub(self.store().log_time()) <= AHEAD_MAX;
+        if is_sure { grant } else { SessionGrant { issued: 0, ..grant } }
+    }
+
     /// Returns new session ids.
     #[must_use]
     pub fn grant_sessions(&self) -> SessionGrant {

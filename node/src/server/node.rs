@@ -288,7 +288,7 @@ fn serve<A: Acceptor>(
             node_id: raft.id(),
             limits: limits.clone(),
             founding_number,
-            sessions: Some(raft.grant_sessions()),
+            sessions: Some(raft.offer_sessions()),
         }
     };
     let mut listening = ListenOptions::new(welcome(), service::services());

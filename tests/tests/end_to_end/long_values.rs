@@ -155,12 +155,9 @@ fn wait_for_space(node: &Node, empty_bytes: u64) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_value_is_one_version_of_one_key() {
     let dir = tempfile::tempdir().unwrap();
-    // With huge pages, the memory of a process depends on the threads that happen to run.
     let node = SMALL_LOG
         .iter()
-        .fold(Launch::new(dir.path()).env("MIMALLOC_ALLOW_THP", "0"), |launch, (key, value)| {
-            launch.setting(key, value)
-        })
+        .fold(Launch::new(dir.path()), |launch, (key, value)| launch.setting(key, value))
         .start();
     let client =
         Client::builder().endpoints([&node.listen]).deadline(Duration::from_secs(60)).build().unwrap();

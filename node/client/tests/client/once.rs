@@ -68,6 +68,15 @@ async fn dead_session_is_replaced_only_if_no_attempt_is_open() {
     assert_eq!(ids, [id(GRANT, 1), id(NEW_GRANT, 1), id(NEW_GRANT, 2), id(NEW_GRANT, 2)]);
 }
 
+/// Catches: a write in a session that may be dead. If its answer were lost, its outcome would stay unknown.
+#[tokio::test]
+async fn session_without_a_log_time_is_replaced_before_the_write_is_sent() {
+    let node = node([Ok(Some(OnceReply::Dead(NEW_GRANT))), lost(), done(5)]).await;
+    *node.fake.0.grant.lock().unwrap() = Some(SessionGrant { issued: 0, ..GRANT });
+    assert_eq!(node.client().put("k", "v").await, Ok(5));
+    assert_eq!(attempts(&node), [(id(NEW_GRANT, 1), false), (id(NEW_GRANT, 1), true)]);
+}
+
 /// Catches: a write that is sent with and without a session, and takes effect twice.
 #[tokio::test]
 async fn write_goes_without_a_session_only_if_no_attempt_is_open() {
