@@ -230,10 +230,11 @@ pub use read::snapshot::{Entries, Snapshot};
 pub use read::value_cache::ValueCacheStats;
 pub use read::values::{Found, ScanItem, ScanRange, ScanStep};
 pub use store::{
-    COUNTER_BYTES_END, DiskSpace, EntryEffect, Environment, Evaluation, ExportPosition, ExportRecord,
-    ExportValue, ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, RangeHash, ReadStats,
-    SESSION_ID_BYTES, SegmentInfo, StallStats, StateExport, StateImport, Stats, Store, StoreIdentity, Sum,
-    VerifiableFile, Verification, WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
+    COUNTER_BYTES_END, ChangeListStats, DiskSpace, EntryEffect, Environment, Evaluation, ExportPosition,
+    ExportRecord, ExportValue, ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, RangeHash,
+    ReadStats, SESSION_ID_BYTES, SegmentInfo, StallStats, StateExport, StateImport, Stats, Store,
+    StoreIdentity, StoredChange, Sum, VerifiableFile, Verification, WriteOutcome, WriteStats, list_segments,
+    parse_counter, verify_segment,
 };
 pub use table::CacheStats;
 

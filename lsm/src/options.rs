@@ -161,6 +161,9 @@ pub struct Options {
     /// `IterOptions::fill_cache` add the values that they read. Values longer than 1/64 of this size, or than
     /// 1 MiB, are not cached. 0: no cache. Default 64 MiB.
     pub value_cache_bytes: u64,
+    /// Memory in bytes for the newest changes ([`Store::visit_changes`](crate::Store::visit_changes)). A change takes its
+    /// key and 72 bytes. Default 0: none are kept.
+    pub change_list_bytes: u64,
     /// Maximum number of open table files. Others are opened when they are read. Default 512.
     pub open_tables_max: usize,
     /// Maximum number of segment files that are open for reading. Others are opened when they are read.
@@ -213,6 +216,7 @@ impl Default for Options {
             partition_bytes: 16 << 10,
             block_cache_bytes: 64 * MIB,
             value_cache_bytes: 64 * MIB,
+            change_list_bytes: 0,
             open_tables_max: 512,
             open_segments_max: 512,
             read_threads: 4,

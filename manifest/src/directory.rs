@@ -62,7 +62,12 @@ pub fn cross_check(vfs: &dyn Vfs, dir: &Path, state: &ManifestState) -> Result<C
             Some(FileName::Segment(file)) => segment_files.contains(&file),
             Some(FileName::Manifest(number)) => number == current_manifest,
             Some(
-                FileName::Current | FileName::Lock | FileName::Place | FileName::Clock | FileName::Reserve,
+                FileName::Current
+                | FileName::Lock
+                | FileName::Place
+                | FileName::Clock
+                | FileName::Changes
+                | FileName::Reserve,
             ) => true,
             Some(FileName::Temporary | FileName::Obsolete(_)) => false,
         };

@@ -14,6 +14,8 @@ pub const DIRECTORY_IDENTITY: &str = "PLACE";
 pub const PLACE: &str = DIRECTORY_IDENTITY;
 /// The file that records how far log time is from the clocks of the machine (`kv_lsm::ClockOffsets`).
 pub const CLOCK: &str = "CLOCK";
+/// The file with the newest changes of a store that was closed, for watchers.
+pub const CHANGES: &str = "CHANGES";
 /// The file that reserves disk space for writes on a full disk.
 pub const RESERVE: &str = "RESERVE";
 /// Number of empty files that keep inodes for a full file system: see [`spare_name`].
@@ -57,6 +59,8 @@ pub enum FileName {
     Reserve,
     /// Any of the names above, except [`LOCK`], followed by [`TEMPORARY_SUFFIX`].
     Temporary,
+    /// [`CHANGES`].
+    Changes,
 }
 
 impl FileName {
@@ -67,7 +71,13 @@ impl FileName {
             Self::Table(n) | Self::Segment(n) | Self::Recycled(n) | Self::Obsolete(n) | Self::Manifest(n) => {
                 Some(n)
             }
-            Self::Current | Self::Lock | Self::Place | Self::Clock | Self::Reserve | Self::Temporary => None,
+            Self::Current
+            | Self::Lock
+            | Self::Place
+            | Self::Clock
+            | Self::Reserve
+            | Self::Temporary
+            | Self::Changes => None,
         }
     }
 }
@@ -131,6 +141,7 @@ pub fn parse(name: &str) -> Option<FileName> {
         LOCK => return Some(FileName::Lock),
         DIRECTORY_IDENTITY => return Some(FileName::Place),
         CLOCK => return Some(FileName::Clock),
+        CHANGES => return Some(FileName::Changes),
         RESERVE => return Some(FileName::Reserve),
         _ => {}
     }

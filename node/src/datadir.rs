@@ -263,7 +263,12 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
             None if names::IN_EMPTY_VOLUMES.contains(&&*entry.name) => {}
             None => listing.foreign.push(entry.name),
             Some(
-                FileName::Lock | FileName::Place | FileName::Clock | FileName::Reserve | FileName::Temporary,
+                FileName::Lock
+                | FileName::Place
+                | FileName::Clock
+                | FileName::Changes
+                | FileName::Reserve
+                | FileName::Temporary,
             ) => {}
             Some(FileName::Current) => listing.has_current = true,
             // A crash during the first start leaves the first manifest without CURRENT. kv-manifest reports

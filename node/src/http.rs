@@ -17,6 +17,7 @@ use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
+use kv_api::transport::preamble::NEEDS_HTTPS;
 use kv_api::transport::{BoxIo, ConnectionSlot, ConnectionSlots, TlsContext};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -34,10 +35,6 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 /// Pause after a failed `accept`. Without it, the loop would use a whole processor while no file descriptor
 /// is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Answer to a request without TLS if the server uses TLS.
-const NEEDS_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
-    connection: close\r\n\r\nthis port needs TLS: use https://\n";
 
 /// Source of readiness and metrics. Its methods are called for each request, and must not block.
 pub trait HealthSource: Send + Sync + Debug {
@@ -116,7 +113,7 @@ async fn accept(listener: &TcpListener, shutdown: &Shutdown) -> Option<TcpStream
 /// Performs the TLS handshake if the server uses TLS. Returns `None` if it fails or if the shutdown is requested.
 async fn secure(stream: TcpStream, tls: Option<TlsContext>, shutdown: &Shutdown) -> Option<BoxIo> {
     let Some(tls) = tls else { return Some(Box::new(stream)) };
-    let handshake = tokio::time::timeout(HEADER_TIME_MAX, tls.accept(Box::new(stream), NEEDS_TLS));
+    let handshake = tokio::time::timeout(HEADER_TIME_MAX, tls.accept(Box::new(stream), NEEDS_HTTPS));
     let done = tokio::select! {
         done = handshake => done,
         () = shutdown.wait() => return None,

@@ -11,6 +11,7 @@
 pub mod config;
 pub mod datadir;
 pub mod disk;
+mod gateway;
 pub mod http;
 pub mod log;
 pub mod metrics;

@@ -21,7 +21,7 @@ const LAYERS: [(&str, &[&str], &[&str]); 9] = [
     ("kv-client", &["kv-api"], &["openraft"]),
     ("kvadmin", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft"]),
     ("kv-proof", &["kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft", "tarpc", "tokio"]),
-    ("kvnode", &["kv-api", "kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &[]),
+    ("kvnode", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &[]),
 ];
 
 /// Files that may name openraft, the Raft library: the facade around it, the file that sets its log level,

@@ -195,6 +195,32 @@ pub struct Scan {
     pub revision: Option<u64>,
 }
 
+/// Print changes.
+#[derive(Debug, Args)]
+pub struct WatchChanges {
+    /// Only keys with this prefix, like --prefix.
+    #[arg(value_name = "PREFIX", value_parser = key(), conflicts_with = "prefix")]
+    pub below: Option<Key>,
+    /// Only keys with this prefix.
+    #[arg(long, value_name = "PREFIX", value_parser = key())]
+    pub prefix: Option<Key>,
+    /// First key, inclusive.
+    #[arg(long, value_name = "KEY", value_parser = key())]
+    pub from: Option<Key>,
+    /// End, exclusive.
+    #[arg(long, value_name = "KEY", value_parser = key())]
+    pub to: Option<Key>,
+    /// Begin after this revision or position, instead of now.
+    #[arg(long, value_name = "POSITION")]
+    pub after: Option<kv_client::WatchPosition>,
+    /// Also print values of up to this length; at most 1MiB.
+    #[arg(long, value_name = "BYTES", value_parser = kv_api::units::parse_size)]
+    pub values: Option<u64>,
+    /// End after this number of changes.
+    #[arg(long, value_name = "N")]
+    pub limit: Option<u64>,
+}
+
 /// List unfinished uploads.
 #[derive(Debug, Args)]
 pub struct Uploads {

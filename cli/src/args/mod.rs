@@ -19,7 +19,8 @@ pub use cluster::{
 pub use files::{Find, Gc, HistoryFilter, InspectFilter, Manifest, Recover, Repair, Sst, Vlog};
 use keys::positive_duration;
 pub use keys::{
-    Add, Bench, DataDir, Delete, Export, Get, Import, Key, Put, Scan, Touch, Uploads, Workload, literal,
+    Add, Bench, DataDir, Delete, Export, Get, Import, Key, Put, Scan, Touch, Uploads, WatchChanges, Workload,
+    literal,
 };
 pub use lenient::asks_for_json;
 
@@ -151,6 +152,8 @@ pub enum Command {
     /// List keys in order.
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
+    /// Print each put and delete as it happens.
+    Watch(WatchChanges),
     /// List or abort the uploads of long values that are not finished.
     Uploads(Uploads),
     /// Store the files of a directory tree, with their paths as keys.

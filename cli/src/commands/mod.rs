@@ -24,6 +24,7 @@ mod uploads;
 mod users;
 mod vlog;
 mod vlog_gc;
+mod watch;
 
 use clap::CommandFactory as _;
 
@@ -56,6 +57,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Add(args) => put::add(&args, context).await,
         Command::Touch(args) => put::touch(&args, context).await,
         Command::Scan(args) => scan::run(args, context).await,
+        Command::Watch(args) => watch::run(args, context).await,
         Command::Uploads(args) => uploads::run(&args, context).await,
         Command::Import(args) => import::run(args, context).await,
         Command::Export(args) => export::run(args, context).await,

@@ -194,6 +194,7 @@ fn gone_path(path: &Path) -> Option<PathBuf> {
         | FileName::Lock
         | FileName::Place
         | FileName::Clock
+        | FileName::Changes
         | FileName::Reserve
         | FileName::Temporary => None,
     }

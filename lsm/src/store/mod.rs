@@ -10,6 +10,7 @@
 //! their task.
 
 mod apply;
+mod changes;
 mod checkpoint;
 mod clock;
 mod contents;
@@ -55,6 +56,7 @@ use crate::store::manifest::SharedManifest;
 use crate::store::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use crate::store::tree::Applier;
 
+pub use changes::{ChangeListStats, StoredChange};
 pub use checkpoint::{ExportedFile, FilesExport};
 pub use contents::RangeHash;
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};
@@ -348,6 +350,9 @@ impl Store {
         // Close the log after the workers have ended: sealing its last segment must be the last change-set.
         let closed = self.shared.log.close();
         flushed?;
+        if let Err(error) = self.shared.tree.save_changes() {
+            tracing::warn!(%error, "the newest changes were not saved: watchers that are behind get a gap");
+        }
         Ok(closed?)
     }
 

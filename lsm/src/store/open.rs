@@ -110,6 +110,9 @@ impl Store {
         }
         let clock_record = ClockRecord::open(&**vfs, dir, &manifest)?;
         let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, options, &state)?;
+        if !is_read_only {
+            tree.load_changes();
+        }
         let manifest = Arc::new(SharedManifest::new(vfs.clone(), dir, tree.options.clone(), manifest));
         let (recovered, pending) =
             recover(&tree, &mut applier, (!is_read_only).then_some(&manifest), dir, &state)?;
@@ -135,6 +138,7 @@ impl Store {
             // manifest that names them. They hold no acknowledged data, because a file is recorded in the manifest
             // before anything in it is acknowledged.
             remove_orphans(&**vfs, dir, &found)?;
+            tree.delete_changes()?;
             start_log(environment, &tree, &manifest, &state, pool, recovered)?
         };
         // All entries in tables are committed. The log may not know that: it records the commit index with its

@@ -12,6 +12,7 @@ use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Entry, LogTime, Payload, Position, Vlog};
 use parking_lot::{Mutex, RwLock};
 
+use super::changes::ChangeList;
 use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert};
 use super::join::joined_keys;
 use super::log_checksum::{self, KeptChecksums};
@@ -90,6 +91,8 @@ pub(crate) struct LsmTree {
     kept_checksums: Mutex<KeptChecksums>,
     /// Client sessions as of the last applied entry. Only the applier changes them. Lock order: after `progress`.
     pub sessions: Mutex<Sessions>,
+    /// Lock order: after `progress`, `flushed` and `read_points`.
+    pub(super) changes: Mutex<ChangeList>,
     /// The last flushed entry.
     pub flushed: Mutex<Option<Position>>,
     /// Lock order: after `progress` and `flushed`.
@@ -127,6 +130,7 @@ impl LsmTree {
             dir: dir.into(),
             caches: TableCaches::new(options.block_cache_bytes, options.open_tables_max),
             log_flush_bytes: options.log_flush_bytes_max.into(),
+            changes: Mutex::new(ChangeList::new(applied, options.change_list_bytes)),
             options,
             identity,
             view: RwLock::new(Arc::new(TreeView {
@@ -280,6 +284,7 @@ impl LsmTree {
         // read with the old read point would miss every key that was overwritten after this point. A new
         // snapshot waits for the `read_points` lock, so it sees both changes.
         read_points.replaced(self.view(), at.index, time);
+        self.changes.lock().clear(at);
         let (time, changed) = (time.max(progress.time), Some(at.index));
         let applied = Some(at);
         *progress =
@@ -501,6 +506,10 @@ impl LsmTree {
         if let Payload::Membership(blob) = &entry.payload {
             progress.membership = Some((entry.at, blob.clone()));
         }
+        // Before the entry is visible: a watcher takes the list for complete up to the newest read point.
+        if self.options.change_list_bytes > 0 {
+            self.changes.lock().add(entry, &effect, time);
+        }
         // Make the entry visible before the `progress` lock is released. A read that waits until the entry is
         // applied must see it.
         self.read_points.lock().applied(entry.at.index, time);
@@ -557,42 +566,5 @@ impl LsmTree {
 }
 
 #[cfg(test)]
-mod tests {
-    use kv_vlog::Op;
-
-    use super::*;
-
-    fn entry(index: u64) -> Entry {
-        let key = Bytes::from_static(b"key");
-        Entry { at: Position { term: 1, index }, time: 0, payload: Payload::Ops(vec![Op::Delete { key }]) }
-    }
-
-    /// Catches: an entry that counts as applied before it is visible. A read that waits until the entry is
-    /// applied would miss it.
-    #[test]
-    fn an_entry_is_visible_before_it_counts_as_applied() {
-        let vfs = Arc::new(kv_vfs::MemVfs::new());
-        let (tree, mut applier) =
-            LsmTree::open(vfs, Path::new("/"), Options::default(), &ManifestState::default()).unwrap();
-        // Blocks `apply` just before it makes the entry visible.
-        let held = tree.read_points.lock();
-        std::thread::scope(|scope| {
-            let applies = scope.spawn(|| tree.apply(&mut applier, &entry(0), 100, None, 0, None).unwrap());
-            while tree.view().active.entries() == 0 {
-                std::thread::yield_now();
-            }
-            // The entry is in the memtable, and `apply` blocks. It must not count as applied yet.
-            for _ in 0..10_000 {
-                let reported = tree.progress.try_lock().and_then(|progress| progress.applied);
-                assert_eq!(reported, None, "the entry counts as applied, but is not visible");
-                std::thread::yield_now();
-            }
-            drop(held);
-            applies.join().unwrap();
-        });
-        assert_eq!(
-            (tree.progress().applied, tree.newest_read_point().seq),
-            (Some(entry(0).at), visible_after(0))
-        );
-    }
-}
+#[path = "tree_tests.rs"]
+mod tests;

@@ -15,6 +15,7 @@ pub mod transport;
 pub mod units;
 pub mod uploads;
 pub mod users;
+pub mod watch;
 
 pub use error::{KvError, Limit};
 pub use limits::{InvalidLimits, Limits};

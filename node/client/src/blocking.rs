@@ -237,6 +237,13 @@ impl Client {
         // This needs no runtime: the first request starts when `Items::next` polls the stream.
         Items { items: self.client.scan(scan), runtime: Arc::clone(&self.runtime) }
     }
+
+    /// Returns an iterator over a stream of the async client, such as a [`watch`](crate::Client::watch) or a
+    /// [`mirror`](crate::Client::mirror).
+    pub fn iter<S: futures::Stream + Unpin>(&self, mut stream: S) -> impl Iterator<Item = S::Item> + use<S> {
+        let runtime = Arc::clone(&self.runtime);
+        std::iter::from_fn(move || runtime.handle.block_on(stream.next()))
+    }
 }
 
 /// One run of a [`Client::transaction`]. It has the writes of [`Transaction`], and reads that block.

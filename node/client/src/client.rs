@@ -36,6 +36,8 @@ pub struct Client {
     pub(crate) consistency: Consistency,
     /// If true, a read of an object returns its header, not its content.
     pub(crate) is_raw: bool,
+    /// See [`Client::reading_nearby`].
+    reads_nearby: bool,
 }
 
 impl std::fmt::Debug for Client {
@@ -72,7 +74,13 @@ impl Client {
     }
 
     pub(crate) fn new(inner: ClientInner, deadline: Option<Duration>) -> Self {
-        Self { inner: Arc::new(inner), deadline, consistency: Consistency::default(), is_raw: false }
+        Self {
+            inner: Arc::new(inner),
+            deadline,
+            consistency: Consistency::default(),
+            is_raw: false,
+            reads_nearby: false,
+        }
     }
 
     /// Returns this client with another deadline for each call.
@@ -90,6 +98,13 @@ impl Client {
 
     pub(crate) fn linearizable(&self) -> Self {
         Self { consistency: Consistency::Linearizable, ..self.clone() }
+    }
+
+    /// Returns a client that reads from the first endpoint while that one works, and not from the leader. Reads are as
+    /// consistent as before. For a program that runs near this node.
+    #[must_use]
+    pub fn reading_nearby(&self) -> Self {
+        Self { reads_nearby: true, ..self.clone() }
     }
 
     /// Returns this client with reads of single keys that do not join objects: for an
@@ -135,6 +150,7 @@ impl Client {
     /// Returns the route of a read.
     pub(crate) fn read_route(&self) -> Route {
         match self.consistency {
+            _ if self.reads_nearby => Route::First,
             Consistency::Linearizable => Route::Leader,
             Consistency::Stale => Route::Spread,
         }

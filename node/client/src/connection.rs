@@ -174,6 +174,11 @@ pub(crate) struct NodeConnection<R: Rpc> {
 }
 
 impl<R: Rpc> NodeConnection<R> {
+    /// Returns the cluster of the node, if it is known.
+    pub(crate) fn cluster(&self) -> Option<BootstrapId> {
+        Some(self.cluster.identity).filter(|identity| identity.cluster_id != [0; 16])
+    }
+
     /// Makes one attempt of a call.
     pub(crate) async fn call(
         &self,

@@ -35,12 +35,18 @@ const PATIENCE_WITH_UNKNOWN: Duration = Duration::from_millis(250);
 /// If this many consecutive connections close without an answer, the server is not a kvnode. Fewer may be a
 /// kvnode that is stopping.
 pub(crate) const CLOSED_MAX: u32 = 3;
+/// Number of waiting calls on a connection at which another one is opened.
+const WAITING_CALLS_MAX: usize = 128;
+/// Time for which [`Route::First`] avoids the first endpoint after a failure.
+const AVOID_TIME_OF_FIRST: Duration = Duration::from_secs(2);
 
 /// Choice of the node for a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     /// The leader, if it is known. Otherwise any node, which will name the leader.
     Leader,
+    /// The first endpoint, unless it has just failed. Then as [`Route::Leader`].
+    First,
     /// Each node in turn.
     Spread,
     /// Any node; the same one until it fails.
@@ -56,6 +62,8 @@ pub(crate) enum Size {
     Small,
     /// Request or reply may be larger.
     Bulk,
+    /// The call may wait long at the node.
+    Waiting,
 }
 
 impl Size {
@@ -88,6 +96,8 @@ pub(crate) struct Endpoint {
     small: Arc<SharedConnection<KvRpc>>,
     /// Connections for bulk calls.
     bulk: Vec<Arc<SharedConnection<KvRpc>>>,
+    /// Connections for waiting calls.
+    waiting: Mutex<Vec<Arc<SharedConnection<KvRpc>>>>,
 }
 
 impl Endpoint {
@@ -105,6 +115,7 @@ impl Endpoint {
             short_reads: ShortReads::default(),
             small: Arc::default(),
             bulk: std::iter::repeat_with(Arc::default).take(bulk_connections).collect(),
+            waiting: Mutex::default(),
         })
     }
 
@@ -151,8 +162,17 @@ impl Endpoint {
         let bulk = match size {
             Size::Small => None,
             Size::Bulk => self.bulk.iter().min_by_key(|connection| connection.in_use()),
+            Size::Waiting => return self.waiting_connection(),
         };
         bulk.unwrap_or(&self.small).enter()
+    }
+
+    fn waiting_connection(&self) -> InUse<KvRpc> {
+        let mut connections = self.waiting.lock();
+        match connections.iter().find(|connection| connection.in_use() < WAITING_CALLS_MAX) {
+            Some(connection) => connection.enter(),
+            None => connections.push_mut(Arc::default()).enter(),
+        }
     }
 }
 
@@ -240,6 +260,8 @@ pub(crate) struct Endpoints {
     spread: AtomicUsize,
     /// Number of bulk connections to each endpoint.
     bulk_connections: usize,
+    /// Time at which the first endpoint was last avoided.
+    first_avoided: Mutex<Option<Instant>>,
 }
 
 impl Endpoints {
@@ -254,6 +276,7 @@ impl Endpoints {
             current: AtomicUsize::new(0),
             spread: AtomicUsize::new(0),
             bulk_connections,
+            first_avoided: Mutex::default(),
         }
     }
 
@@ -279,7 +302,7 @@ impl Endpoints {
     }
 
     /// Returns the addresses of the cluster's nodes that are not configured.
-    fn others(&self) -> Vec<String> {
+    pub(crate) fn others(&self) -> Vec<String> {
         self.nodes.0.lock().addresses.iter().filter(|address| self.is_other(address)).cloned().collect()
     }
 
@@ -292,8 +315,13 @@ impl Endpoints {
         let leader = self.leader.lock().clone();
         match (route, leader) {
             (Route::Only(address), _) => self.named(address),
-            (Route::Leader, Some(leader)) => leader,
-            (Route::Leader, None) => {
+            (Route::First, _)
+                if self.first_avoided.lock().is_none_or(|at| at.elapsed() > AVOID_TIME_OF_FIRST) =>
+            {
+                self.nth(0)
+            }
+            (Route::Leader | Route::First, Some(leader)) => leader,
+            (Route::Leader | Route::First, None) => {
                 self.listed_leader().unwrap_or_else(|| self.nth(self.current.load(Ordering::Relaxed)))
             }
             (Route::Any, _) => self.nth(self.current.load(Ordering::Relaxed)),
@@ -348,6 +376,9 @@ impl Endpoints {
         }
         drop(leader);
         self.nodes.avoid_leader(endpoint);
+        if self.configured.first().is_some_and(|first| Arc::ptr_eq(first, endpoint)) {
+            *self.first_avoided.lock() = Some(Instant::now());
+        }
         let current = self.current.load(Ordering::Relaxed);
         if Arc::ptr_eq(&self.nth(current), endpoint) {
             // Advances only from `current`: callers that see the same failure at the same time must not skip a

@@ -46,10 +46,12 @@ mod connection;
 mod endpoints;
 mod error;
 mod keys;
+mod mirror;
 pub mod object;
 mod old_names;
 mod once;
 mod reads;
+pub mod recipes;
 mod retry;
 mod scan;
 mod sessions;
@@ -58,6 +60,7 @@ mod short_calls;
 mod transaction;
 mod upload;
 mod values;
+mod watch;
 mod writes;
 
 pub use admin::Admin;
@@ -77,10 +80,13 @@ pub use kv_api::{
     transport::{Dialer, Tls, TlsError},
     uploads::{UnfinishedUpload, UploadName},
     users::{Token, User, UserRole},
+    watch::{Change, ChangedValue, WatchPosition},
 };
+pub use mirror::Mirrored;
 pub use object::ValueStream;
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
 pub use upload::{PutOptions, Upload};
 pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, ScanBounds, Ttl, Value};
+pub use watch::Watch;
 pub use writes::Batch;

@@ -5,6 +5,7 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     future::{Future, poll_fn},
+    ops::Range,
     pin::Pin,
     sync::{
         Arc,
@@ -72,17 +73,17 @@ impl Jitter {
     }
 }
 
-/// Makes attempts until one succeeds, an error is final, or `until` is reached. An attempt at a silent node
+/// Makes attempts until one succeeds, an error is final, or the deadline is reached. An attempt at a silent node
 /// continues while the next ones run, and may still succeed.
 ///
 /// A write that must not run twice stays at a silent node until another node leads. `replaced` waits for that, and
-/// returns the reason for the error.
+/// returns the reason for the error. A node is not silent before the start of `time`; its end is the deadline.
 pub(crate) async fn run<T, F, Fut, R>(
     endpoints: &Endpoints,
     jitter: &Jitter,
     route: &Route,
     repeat: Repeat,
-    until: Instant,
+    time: Range<Instant>,
     attempt: F,
     replaced: impl Fn(Arc<Endpoint>) -> R,
 ) -> Result<T, Error>
@@ -91,7 +92,7 @@ where
     Fut: Future<Output = Result<T, AttemptFailure>>,
     R: Future<Output = String>,
 {
-    let mut history = RetryState::new(endpoints, route, repeat);
+    let (mut history, until) = (RetryState::new(endpoints, route, repeat), time.end);
     let mut silent = SilentAttempts::default();
     loop {
         let endpoint = silent.pick_another(endpoints, route);
@@ -106,7 +107,11 @@ where
                     why = replaced(Arc::clone(&endpoint)) => Some(Err(AttemptFailure::Lost(why))),
                 }
             } else if may_ask_another {
-                endpoint.progress.wait(time_for_attempt(until, SILENCE_MAX), trying.as_mut()).await
+                let wait = time.start.saturating_duration_since(Instant::now());
+                endpoint
+                    .progress
+                    .wait(wait + time_for_attempt(until - wait, SILENCE_MAX), trying.as_mut())
+                    .await
             } else {
                 Some(trying.as_mut().await)
             }

@@ -90,7 +90,30 @@ impl ClientInner {
             return Err(Error::Invalid("this client was created before a fork: create a new one".into()));
         }
         let replaced = |endpoint| Box::pin(self.wait_until_replaced(endpoint));
-        retry::run(&self.endpoints, &self.jitter, route, repeat, until, attempt, replaced).await
+        retry::run(&self.endpoints, &self.jitter, route, repeat, Instant::now()..until, attempt, replaced)
+            .await
+    }
+
+    /// Runs a read that a node may keep until `wait_end`.
+    pub(crate) async fn run_waiting<T, F, Fut>(
+        &self,
+        route: &Route,
+        wait_end: Instant,
+        until: Instant,
+        attempt: F,
+    ) -> Result<T, Error>
+    where
+        F: Fn(Arc<Endpoint>) -> Fut,
+        Fut: Future<Output = Result<T, AttemptFailure>>,
+    {
+        let replaced = |_| std::future::pending();
+        retry::run(&self.endpoints, &self.jitter, route, Repeat::Read, wait_end..until, attempt, replaced)
+            .await
+    }
+
+    /// Returns the addresses of all known nodes.
+    pub(crate) fn all_addresses(&self) -> Vec<String> {
+        [self.endpoints.configured_addresses(), self.endpoints.others()].concat()
     }
 
     /// Waits until this node is silent, also to a new connection, and the other nodes name a new leader. Returns the reason

@@ -68,6 +68,11 @@ impl PutOptions {
         Self { expect: Some(expect), ..self }
     }
 
+    /// Deletes the parts if the content ends with an error. By default they stay, so that another call can continue.
+    pub fn discard_on_error(self) -> Self {
+        Self { is_last_try: true, ..self }
+    }
+
     /// Tells the length of the content. A value of more than 512 GiB needs this, to get longer parts. From
     /// 128 GiB on, parts grow with the length, and so does the memory: four parts of up to 64 MiB.
     pub fn length(self, bytes: u64) -> Self {
@@ -489,12 +494,21 @@ fn cut<E: Display>(
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send {
     let state = (Box::pin(content.fuse()), Bytes::new());
     stream::try_unfold(state, move |(mut content, mut rest)| async move {
-        let mut part = BytesMut::with_capacity(part_bytes);
+        let mut part = BytesMut::new();
         loop {
-            part.extend_from_slice(&rest.split_to(rest.len().min(part_bytes - part.len())));
+            // A piece with the length of a part needs no copy.
+            if part.is_empty() && rest.len() == part_bytes {
+                return Ok(Some((rest, (content, Bytes::new()))));
+            }
+            if !rest.is_empty() {
+                part.reserve(part_bytes - part.len());
+                part.extend_from_slice(&rest.split_to(rest.len().min(part_bytes - part.len())));
+            }
             if part.len() == part_bytes {
                 break;
             }
+            // An empty slice would keep the memory of its piece.
+            drop(std::mem::take(&mut rest));
             match content.next().await {
                 Some(Ok(piece)) => rest = piece,
                 Some(Err(error)) => return Err(Error::Content(error.to_string())),

@@ -152,6 +152,68 @@ impl fmt::Display for Addresses {
     }
 }
 
+/// Host names without ports, in lower case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebHosts(pub Vec<String>);
+
+/// Web sites, as browsers name them in the header `Origin`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebOrigins(pub Vec<String>);
+
+fn is_host_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+}
+
+impl FromStr for WebHosts {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let host = |item: &str| {
+            let host = Some(item.to_ascii_lowercase()).filter(|host| is_host_name(host));
+            host.ok_or_else(|| {
+                format!("expected a host name without a port, such as kv.example, found {item:?}")
+            })
+        };
+        list_items(text).map(host).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl FromStr for WebOrigins {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let origin = |item: &str| {
+            let origin = item.trim_end_matches('/').to_ascii_lowercase();
+            let (scheme, host) = origin.split_once("://")?;
+            // Browsers leave the usual port out.
+            let usual_port =
+                [("http", ":80"), ("https", ":443")].into_iter().find(|(known, _)| *known == scheme)?.1;
+            let is_valid = is_host_name(host)
+                || [host, &format!("{host}{usual_port}")].iter().any(|host| host.parse::<Address>().is_ok());
+            is_valid.then(|| origin.strip_suffix(usual_port).unwrap_or(&origin).to_owned())
+        };
+        let wrong = |item| {
+            format!("expected a site without a path or a *, such as https://app.example, found {item:?}")
+        };
+        list_items(text)
+            .map(|item| origin(item).ok_or_else(|| wrong(item)))
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+}
+
+impl fmt::Display for WebHosts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.join(","))
+    }
+}
+
+impl fmt::Display for WebOrigins {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.join(","))
+    }
+}
+
 /// One node of `initial_cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredMember {

@@ -19,10 +19,14 @@ use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-pub use address::{Address, AddressError, Addresses, Cluster, ClusterError, ConfiguredMember};
+pub use address::{
+    Address, AddressError, Addresses, Cluster, ClusterError, ConfiguredMember, WebHosts, WebOrigins,
+};
 pub use kv_api::units::{parse_size, show_size};
 pub use layers::{Args, ConfigFile, Task, manual};
-pub use settings::{EngineSettings, LimitSettings, RaftSettings, Settings, Spec, TlsSettings, all};
+pub use settings::{
+    EngineSettings, LimitSettings, RaftSettings, Settings, Spec, TlsSettings, WebSettings, all,
+};
 pub use source::{ConfigError, Origin, Origins};
 pub use validate::Invalid;
 pub use value::{LogLevel, SettingKind};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use kv_api::limits::REPLY_BYTES_MAX;
 
-use super::address::{Address, Addresses, Cluster};
+use super::address::{Address, Addresses, Cluster, WebHosts, WebOrigins};
 use super::value::{LogLevel, SettingKind, SettingValue};
 
 const KIB: u64 = 1 << 10;
@@ -158,6 +158,8 @@ section! {
         tls: TlsSettings,
         /// Limits of client requests.
         limits: LimitSettings,
+        /// HTTP on the client port.
+        web: WebSettings,
         /// The storage engine.
         engine: EngineSettings,
         /// Replication with Raft.
@@ -208,6 +210,20 @@ section! {
 }
 
 section! {
+    /// HTTP on the client port: see `docs/http.md`.
+    WebSettings at "web.", |settings| &settings.web, |settings| &mut settings.web;
+
+    /// Answer HTTP requests for keys at the address `listen`.
+    enabled: bool = true, SettingKind::Switch;
+    /// Further names under which HTTP requests without TLS and without a token may reach this node. IP addresses,
+    /// `localhost` and the hosts of the members always may.
+    hosts: Option<WebHosts> = None, SettingKind::Hosts;
+    /// Web sites whose pages may use this node, such as `https://app.example`. Without tokens, they can read and change all
+    /// keys.
+    origins: Option<WebOrigins> = None, SettingKind::Origins;
+}
+
+section! {
     /// The storage engine.
     EngineSettings at "engine.", |settings| &settings.engine, |settings| &mut settings.engine;
 
@@ -242,6 +258,9 @@ section! {
     /// Cache size for decompressed values of the value log. Largest cached value: `min(cache size / 64, 1
     /// MiB)`. 0: off; the page cache of the system still holds the files.
     value_cache_bytes: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
+    /// Memory for the newest changes, from which watchers read. A change takes its key and 72 bytes. A watcher that is
+    /// further behind gets a gap. 0: watching is off.
+    change_list_bytes: u64 = 32 * MIB, SettingKind::bytes(0, 16 * GIB);
     /// Maximum number of open table files.
     open_tables_max: u64 = 512, SettingKind::count(1, 1 << 20);
     /// Maximum number of segment files that are open for reading.
@@ -314,7 +333,13 @@ section! {
 
 /// Returns all settings in the order of their declaration: first those without a section.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
-    let sections = [TlsSettings::SPECS, LimitSettings::SPECS, EngineSettings::SPECS, RaftSettings::SPECS];
+    let sections = [
+        TlsSettings::SPECS,
+        LimitSettings::SPECS,
+        WebSettings::SPECS,
+        EngineSettings::SPECS,
+        RaftSettings::SPECS,
+    ];
     Settings::SPECS.iter().chain(sections.into_iter().flatten())
 }
 

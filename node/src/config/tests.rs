@@ -78,6 +78,8 @@ fn every_setting_can_be_set_by_its_variable_and_in_the_file() {
                 SettingKind::Directory | SettingKind::File => "elsewhere",
                 SettingKind::Address | SettingKind::Addresses => "localhost:99",
                 SettingKind::Members => "1=localhost:99",
+                SettingKind::Hosts => "kv.example",
+                SettingKind::Origins => "http://localhost:99",
                 SettingKind::Switch if spec.show(&Settings::default()).as_deref() == Some("false") => "true",
                 SettingKind::Switch => "false",
                 SettingKind::Level => "debug",

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use kv_api::units::{parse_size, show_size};
 
-use super::address::{Address, Addresses, Cluster};
+use super::address::{Address, Addresses, Cluster, WebHosts, WebOrigins};
 
 /// Type and range of a setting. Ranges are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,10 @@ pub enum SettingKind {
     Addresses,
     /// `ID=HOST:PORT,...`.
     Members,
+    /// `HOST,...`.
+    Hosts,
+    /// `https://HOST,...`.
+    Origins,
     /// On or off.
     Switch,
     /// A [`LogLevel`](super::LogLevel).
@@ -68,6 +72,8 @@ impl SettingKind {
             SettingKind::Address => "HOST:PORT",
             SettingKind::Addresses => "HOST:PORT,...",
             SettingKind::Members => "ID=HOST:PORT,...",
+            SettingKind::Hosts => "HOST,...",
+            SettingKind::Origins => "https://HOST,...",
             SettingKind::Switch => "true or false",
             SettingKind::Level => "one of off, error, warn, info, debug, trace",
             SettingKind::Count { .. } => "a whole number",
@@ -84,6 +90,8 @@ impl SettingKind {
             SettingKind::Address => "HOST:PORT",
             SettingKind::Addresses => "HOST:PORT,...",
             SettingKind::Members => "ID=HOST:PORT,...",
+            SettingKind::Hosts => "HOST,...",
+            SettingKind::Origins => "https://HOST,...",
             SettingKind::Switch => "true|false",
             SettingKind::Level => "LEVEL",
             SettingKind::Count { .. } => "N",
@@ -314,6 +322,14 @@ impl Textual for Address {
 }
 
 impl Textual for Addresses {
+    const LIST: bool = true;
+}
+
+impl Textual for WebHosts {
+    const LIST: bool = true;
+}
+
+impl Textual for WebOrigins {
     const LIST: bool = true;
 }
 

@@ -84,7 +84,7 @@ macro_rules! replies {
 }
 
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
-    GetMany Uploads Parts EndUpload);
+    GetMany Uploads Parts EndUpload Watch WatchedKeys);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers

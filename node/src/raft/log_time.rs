@@ -155,6 +155,12 @@ impl RaftNode {
         expires.time().map(|time| self.time().to_wall_clock(time))
     }
 
+    /// Returns the log time by the clock of this node. The log may be behind it, because it only advances with entries.
+    #[must_use]
+    pub fn log_clock(&self) -> LogTime {
+        self.time().stamp(None)
+    }
+
     /// Returns the term in which this node leads, as far as it knows.
     pub(super) fn leading_term(&self) -> Option<u64> {
         let metrics = self.raft().metrics();

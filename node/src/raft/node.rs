@@ -106,6 +106,8 @@ pub struct RaftNodeInner {
     pub(super) joined: watch::Receiver<Option<Result<(), String>>>,
     /// See [`RaftNode::system_changes`].
     pub(super) system_changes: Arc<AtomicU64>,
+    /// See [`RaftNode::applied_more`].
+    pub(super) applied: Arc<tokio::sync::Notify>,
     pub(super) outcomes: Outcomes,
     pub(super) features: Features,
 }
@@ -231,6 +233,11 @@ impl RaftNode {
     #[must_use]
     pub fn system_changes(&self) -> u64 {
         self.system_changes.load(Ordering::Acquire)
+    }
+
+    /// Waits until this node has applied anything since the last call. For one task only.
+    pub(crate) async fn applied_more(&self) {
+        self.applied.notified().await;
     }
 
     /// Returns true if this node leads, as far as it knows.

@@ -153,6 +153,7 @@ impl RaftNode {
         let (state_machine, undecided) = StateMachine::new(store.clone());
         let outcomes = state_machine.outcomes().clone();
         let system_changes = state_machine.system_changes().clone();
+        let applied = state_machine.applied.clone();
         let starting =
             Raft::new(config.node_id, Arc::new(raft_config.validate()?), peers.clone(), log, state_machine);
         // `tasks::vital_parent` calls `on_fatal` if a task of openraft panics.
@@ -203,6 +204,7 @@ impl RaftNode {
             joins: config.join.is_some(),
             joined,
             system_changes,
+            applied,
             outcomes,
             features,
         }));

@@ -21,7 +21,7 @@ use openraft::storage::{
 };
 use openraft::{OptionalSend, RaftSnapshotBuilder, StoredMembership};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::repairs::Healer;
 use super::types::{
@@ -349,6 +349,8 @@ pub(crate) struct StateMachine {
     undecided: mpsc::Sender<Undecided>,
     /// Number of changes of keys that are reserved for the system.
     system_changes: Arc<AtomicU64>,
+    /// Notified after entries were applied, or a snapshot was installed.
+    pub(super) applied: Arc<Notify>,
 }
 
 impl StateMachine {
@@ -356,7 +358,8 @@ impl StateMachine {
     pub(super) fn new(store: Arc<Store>) -> (Self, mpsc::Receiver<Undecided>) {
         // Entries are applied one after the other, so there is at most one question.
         let (undecided, questions) = mpsc::channel(1);
-        (Self { store, outcomes: Outcomes::default(), undecided, system_changes: Arc::default() }, questions)
+        let (outcomes, system_changes, applied) = Default::default();
+        (Self { store, outcomes, undecided, system_changes, applied }, questions)
     }
 
     pub(super) fn outcomes(&self) -> &Outcomes {
@@ -452,6 +455,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(applied);
             }
+            self.applied.notify_one();
         }
         Ok(())
     }
@@ -477,6 +481,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         installing.await.map_err(io::Error::other)?.map_err(store_error)?;
         // The snapshot may contain other system keys than the old state.
         self.system_changes.fetch_add(1, Ordering::Release);
+        self.applied.notify_one();
         Ok(())
     }
 

@@ -222,6 +222,7 @@ impl HealthSource for NodeHealth {
             metrics.gauge("kvnode_certificate_expiry_timestamp_seconds", help, expiry);
         }
         metrics.scrubs(&self.shared.scrub_counts());
+        self.shared.watch_metrics(&mut metrics);
         metrics.disk(&self.shared.disk);
         metrics.log(&self.shared.store);
         if let Some(stats) = self.shared.stats() {

@@ -6,15 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kv_api::limits::REPLY_BYTES_MAX;
-use kv_api::members::BootstrapId;
 use kv_api::transport::{
-    Acceptor, Dialer, ListenOptions, ListenerSlots, ServeOptions, TcpDialer, Welcome, listen_as,
+    Acceptor, Connection, Dialer, ListenOptions, ListenerSlots, ServeOptions, Service, TcpDialer, listen_as,
 };
 use kv_lsm::gc::GcOptions;
 use kv_lsm::{Environment, Options, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
-use kv_vfs::{Reserve, ReserveVfs, SystemClock, ThreadExecutor, Vfs, planted_bug};
+use kv_vfs::{Reserve, ReserveVfs, SystemClock, ThreadExecutor, Vfs};
 use kv_vlog::{Compression, OnFatal, VlogError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{Cluster, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
+use crate::gateway::{Gateway, Inside};
 use crate::process::{self, ExitError};
 use crate::raft::features::{FEATURES, Feature, SESSIONS};
 use crate::raft::{Join, NodeConfig, RaftNode, peer};
@@ -74,8 +75,8 @@ pub struct RunningNode {
     pub(super) connections: ListenerSlots,
     stop: CancellationToken,
     serving: JoinHandle<()>,
-    /// Housekeeping, and the verification of files.
-    background: [JoinHandle<()>; 2],
+    /// Housekeeping, the verification of files, and the task that wakes watchers.
+    background: [JoinHandle<()>; 3],
     /// File system whose writes use the reserve when the disk is full.
     files: Arc<dyn Vfs>,
     dir: Arc<DataDir>,
@@ -122,7 +123,7 @@ impl RunningNode {
             members: members(settings, address),
             directory_number,
             is_moved,
-            dialer: world.dialer,
+            dialer: world.dialer.clone(),
             clock: world.environment.clock.clone(),
             heartbeat_ms: settings.raft.heartbeat_ms,
             election_timeout_ms: settings.raft.election_timeout_ms_min..settings.raft.election_timeout_ms_max,
@@ -157,11 +158,23 @@ impl RunningNode {
             Shared::with_uploads(raft, store, settings.limits.wire(), disk, settings.require_tokens, uploads);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
-        let serving =
-            tokio::spawn(serve(acceptor, settings, shared.clone(), connections.clone(), stop.clone()));
+        let address = settings.advertise.as_ref().map_or_else(|| address.to_owned(), ToString::to_string);
+        let serving = tokio::spawn(serve(
+            acceptor,
+            settings,
+            shared.clone(),
+            connections.clone(),
+            stop.clone(),
+            address,
+            world.dialer,
+        ));
         let days = u32::try_from(settings.engine.scrub_days).unwrap_or(u32::MAX);
         let scrubbing = service::scrub_in_background(shared.clone(), world.environment.clock.clone(), days);
-        let background = [tokio::spawn(shared.clone().housekeeping()), tokio::spawn(scrubbing)];
+        let background = [
+            tokio::spawn(shared.clone().housekeeping()),
+            tokio::spawn(scrubbing),
+            tokio::spawn(shared.clone().wake_watchers()),
+        ];
         Ok(Self { shared, connections, stop, serving, background, files, dir: Arc::new(dir) })
     }
 
@@ -270,36 +283,34 @@ fn members(settings: &Settings, address: &str) -> BTreeMap<u64, String> {
 }
 
 /// Accepts connections and answers requests until `stop` is cancelled. Then finishes the requests in
-/// progress.
+/// progress. `address`: that of this node.
 fn serve<A: Acceptor>(
     acceptor: A,
     settings: &Settings,
     shared: Arc<Shared>,
     connections: ListenerSlots,
     stop: CancellationToken,
+    address: String,
+    dialer: Arc<dyn Dialer>,
 ) -> impl Future<Output = ()> + Send + use<A> {
-    let (raft, limits) = (shared.raft.clone(), settings.limits.wire());
-    // Called for each connection: a node learns the identity of its cluster while it runs.
-    let welcome = move || {
-        let BootstrapId { cluster_id, number } = raft.settled_cluster();
-        let founding_number = if planted_bug::is("welcome without the bootstrap") { 0 } else { number };
-        Welcome {
-            cluster_id,
-            node_id: raft.id(),
-            limits: limits.clone(),
-            founding_number,
-            sessions: Some(raft.offer_sessions()),
-        }
-    };
-    let mut listening = ListenOptions::new(welcome(), service::services());
+    let mut listening = ListenOptions::new(shared.welcome(), service::services());
+    listening.services.extend(settings.web.enabled.then_some(Service::HTTP));
     listening.slots = Some(connections);
     let budget = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
     let mut clients = ServeOptions::new(settings.limits.request_bytes_max(), budget);
     clients.reply_bytes_max = REPLY_BYTES_MAX;
     let serving = Serving { clients, peers: peer::serve_options() };
-    listen_as(acceptor, listening, stop, welcome, move |connection| {
-        service::answer(connection, serving.clone(), shared.clone())
-    })
+    let (pipes, node) = (CancellationToken::new(), shared.clone());
+    let gateway =
+        Gateway::new(settings, Inside::new(shared.clone(), serving.clone(), address, dialer, pipes.clone()));
+    let answer = move |connection: Connection| match connection.service {
+        Service::HTTP => gateway.clone().answer(connection).boxed(),
+        _ => service::answer(connection, serving.clone(), shared.clone()).boxed(),
+    };
+    async move {
+        let _end_of_pipes = pipes.drop_guard();
+        listen_as(acceptor, listening, stop, move || node.welcome(), answer).await;
+    }
 }
 
 /// Returns two things: a file system whose writes use the reserve file in `dir` when the disk is full; and
@@ -403,6 +414,7 @@ fn engine_options(settings: &Settings, on_fatal: OnFatal) -> Options {
         table_compression_level: table_compression_level.filter(|_| engine.compression),
         block_cache_bytes: engine.block_cache_bytes,
         value_cache_bytes: engine.value_cache_bytes,
+        change_list_bytes: engine.change_list_bytes,
         open_tables_max: usize::try_from(engine.open_tables_max).unwrap_or(usize::MAX),
         open_segments_max: usize::try_from(engine.open_segments_max).unwrap_or(usize::MAX),
         keep_versions: engine.keep_versions,

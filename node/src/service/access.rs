@@ -15,8 +15,9 @@ use kv_api::kv::{
     Check, Expect, GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteReply, WriteRequest,
 };
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
-use kv_api::transport::Connection;
+use kv_api::transport::{Connection, ConnectionSlot};
 use kv_api::users::{TokenHash, User, UserRole};
+use kv_api::watch::WatchRequest;
 use kv_lsm::{ScanOrder, ScanRange};
 use parking_lot::Mutex;
 use tarpc::{RequestName, ServerError};
@@ -35,7 +36,7 @@ const NOT_LOGGED: [&str; 2] = ["Admin.backup_files", "Admin.read_backup"];
 
 const NO_TOKEN: &str = "this node requires a token; an administrator creates one with `kvadmin user add`; \
      give it to `kvadmin --token-file`, or to `Builder::token` of the client";
-const UNKNOWN_TOKEN: &str = "no user has this token: the user was removed, or belongs to another cluster; \
+pub(crate) const UNKNOWN_TOKEN: &str = "no user has this token: the user was removed, or belongs to another cluster; \
      an administrator creates a new token with `kvadmin user add`";
 
 /// Result of looking up the user of a token.
@@ -60,6 +61,7 @@ pub(super) struct Guard {
     repetitions: Repetitions,
     /// Cancelled when the connection must end.
     stop: CancellationToken,
+    slot: Arc<ConnectionSlot>,
 }
 
 impl Guard {
@@ -79,6 +81,7 @@ impl Guard {
             has_logged_refusal: AtomicBool::new(false),
             repetitions: Repetitions::default(),
             stop: connection.stop.clone(),
+            slot: connection.slot.clone(),
         })
     }
 
@@ -97,12 +100,14 @@ impl Guard {
         if self.stop.is_cancelled() {
             return Ok(request.refuse(stopping::refusal(&request)));
         }
-        let (refusal, role) = (request.refusal(), request.role());
+        let (refusal, role, waits) = (request.refusal(), request.role(), request.waits());
+        // Otherwise watchers would keep new clients out.
+        let _idle = waits.then(|| self.slot.begin_inactivity());
         tokio::select! {
             // In this order, because most requests are answered at once.
             biased;
             response = self.check_and_handle(request, handle) => response,
-            error = stopping::interruption(&self.stop, role) => Ok(refusal(error)),
+            error = stopping::interruption(&self.stop, role, waits) => Ok(refusal(error)),
         }
     }
 
@@ -364,6 +369,8 @@ methods! {
             Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() }), "the range";
         Parts { name } needs Write, Keys::One(&name.key), "the key";
         EndUpload { name } needs Write, Keys::One(&name.key), "the key";
+        Watch { request } needs Read, watched(request), "the range";
+        WatchedKeys { request } needs Read, watched(request), "the range";
     }
 }
 
@@ -405,6 +412,10 @@ methods! {
 
 fn range(request: &ScanRequest, order: ScanOrder) -> Keys<'_> {
     Keys::Range(remaining_range(request, order))
+}
+
+fn watched(request: &WatchRequest) -> Keys<'_> {
+    Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() })
 }
 
 impl Keys<'_> {

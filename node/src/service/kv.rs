@@ -10,13 +10,15 @@ use kv_api::kv::{
 use kv_api::limits::MULTI_GET_MAX;
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
+use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_lsm::{ScanOrder, ScanRange, Snapshot};
+use kv_vfs::planted_bug;
 use tarpc::context::Context;
 
 use super::convert::to_wire;
 use super::reading::{self, PageRead};
 use super::shared::{Shared, check_keys};
-use super::{uploads, writing};
+use super::{uploads, watch, writing};
 
 /// Implementation of [`Kv`].
 #[derive(Clone, Debug)]
@@ -101,6 +103,24 @@ impl Kv for KvService {
 
     async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
         Box::pin(uploads::end(&self.0, name)).await
+    }
+
+    async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
+        watch::check(&self.0, &request)?;
+        if !planted_bug::is("watch without a barrier") {
+            barrier(&self.0, request.consistency).await?;
+        }
+        let page = Box::pin(watch::changes(&self.0, request)).await;
+        if let Err(KvError::Compacted { .. }) = page {
+            self.0.watchers.count_gap();
+        }
+        page
+    }
+
+    async fn watched_keys(self, _: Context, request: WatchRequest) -> Result<KeysPage, KvError> {
+        watch::check(&self.0, &request)?;
+        barrier(&self.0, request.consistency).await?;
+        Box::pin(watch::keys(&self.0, request)).await
     }
 }
 

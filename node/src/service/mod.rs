@@ -13,15 +13,19 @@ mod stopping;
 mod turns;
 mod upload_limits;
 mod uploads;
+mod watch;
+mod watchers;
 mod writing;
 
 use std::sync::Arc;
 
 use kv_api::admin::{Admin as _, AdminRequest};
 use kv_api::kv::{Kv as _, KvRequest};
-use kv_api::transport::{Connection, ServeOptions, Service, serve};
+use kv_api::members::BootstrapId;
+use kv_api::transport::{Connection, ServeOptions, Service, Welcome, serve};
+use kv_vfs::planted_bug;
 
-pub(crate) use access::warn_without_users;
+pub(crate) use access::{UNKNOWN_TOKEN, warn_without_users};
 pub use admin::AdminService;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;
@@ -46,6 +50,16 @@ pub struct Serving {
     pub clients: ServeOptions,
     /// Settings for connections of other nodes.
     pub peers: ServeOptions,
+}
+
+impl Shared {
+    /// Returns the first message of a new connection. A node learns the identity of its cluster while it runs.
+    pub(crate) fn welcome(&self) -> Welcome {
+        let BootstrapId { cluster_id, number } = self.raft.settled_cluster();
+        let founding_number = if planted_bug::is("welcome without the bootstrap") { 0 } else { number };
+        let (limits, sessions) = (self.limits.clone(), Some(self.raft.offer_sessions()));
+        Welcome { cluster_id, node_id: self.raft.id(), limits, founding_number, sessions }
+    }
 }
 
 /// Answers the requests of one connection until it ends.

@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 use super::convert;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
+use super::watchers::Watchers;
 use crate::disk::{DiskGuard, Keeps};
 use crate::metrics::requests::Requests;
 use crate::raft::{RaftNode, features};
@@ -54,6 +55,7 @@ pub struct Shared {
     pub(super) long_reads: LongReads,
     pub(super) turns: KeyTurns,
     pub(super) uploads: Uploads,
+    pub(super) watchers: Watchers,
     pub(super) maintenance: MaintenanceSlots,
     /// Results of the scrub since the start of the node. Its other fields are unused.
     pub(super) scrubbed: Mutex<ScrubReport>,
@@ -101,6 +103,7 @@ impl Shared {
             long_reads: LongReads::default(),
             turns: KeyTurns::default(),
             uploads: Uploads { limits: uploads, ..Uploads::default() },
+            watchers: Watchers::default(),
             maintenance,
             scrubbed: Mutex::default(),
             cached_stats,

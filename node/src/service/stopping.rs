@@ -3,6 +3,7 @@
 //! | request | answer |
 //! |---|---|
 //! | arrives after the stop began | `Unavailable`: the client repeats it elsewhere |
+//! | waits for a change | the same, at once |
 //! | reads, and is not answered [`READ_TIME_MAX`] after the stop began | the same. It may wait for a leader, for log entries or for the disk |
 //! | any other, not answered after [`WRITE_TIME_MAX`] | `Unknown`: it may have an effect |
 //! | continues a scan or a backup, which end with the node | an error that says so |
@@ -25,6 +26,11 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(super) trait Continues {
     /// Returns the error for a request that continues a scan or a backup.
     fn end(&self) -> Option<KvError>;
+
+    /// Returns true for a request that waits for a change.
+    fn waits(&self) -> bool {
+        false
+    }
 }
 
 impl Continues for KvRequest {
@@ -36,6 +42,10 @@ impl Continues for KvRequest {
             _ => false,
         };
         continues.then_some(KvError::SnapshotExpired)
+    }
+
+    fn waits(&self) -> bool {
+        matches!(self, Self::Watch { request } if request.wait_ms > 0)
     }
 }
 
@@ -55,10 +65,10 @@ pub(super) fn refusal(request: &impl Continues) -> KvError {
 }
 
 /// Waits until a request in progress has to end because the node stops. Returns its answer.
-pub(super) async fn interruption(stop: &CancellationToken, role: UserRole) -> KvError {
+pub(super) async fn interruption(stop: &CancellationToken, role: UserRole, waits: bool) -> KvError {
     stop.cancelled().await;
     if role == UserRole::Read {
-        sleep(READ_TIME_MAX).await;
+        sleep(if waits { Duration::ZERO } else { READ_TIME_MAX }).await;
         return unavailable();
     }
     sleep(WRITE_TIME_MAX).await;

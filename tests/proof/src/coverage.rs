@@ -73,6 +73,7 @@ fn kind_of_file(op: &Op) -> &'static str {
         Some(FileName::Lock) => "LOCK",
         Some(FileName::Place) => "PLACE",
         Some(FileName::Clock) => "CLOCK",
+        Some(FileName::Changes) => "CHANGES",
         Some(FileName::Reserve) => "RESERVE",
         None => "directory",
     }

@@ -4,6 +4,7 @@ use kv_api::KvError;
 use kv_api::kv::*;
 use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
+use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use tarpc::context::Context;
 
 use super::{Right, Services};
@@ -85,6 +86,14 @@ impl Kv for Services {
 
     async fn parts(self, _: Context, _: UploadName, _: u32) -> Result<Vec<PartSummary>, KvError> {
         Ok(vec![])
+    }
+
+    async fn watch(self, _: Context, _: WatchRequest) -> Result<WatchPage, KvError> {
+        Ok(WatchPage::default())
+    }
+
+    async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {
+        Ok(KeysPage::default())
     }
 
     async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {

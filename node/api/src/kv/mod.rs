@@ -7,6 +7,7 @@ pub use messages::*;
 use crate::KvError;
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
+use crate::watch::{KeysPage, WatchPage, WatchRequest};
 
 /// Reads and writes of keys.
 #[tarpc::service]
@@ -48,4 +49,9 @@ pub trait Kv {
     async fn parts(name: UploadName, first: u32) -> Result<Vec<PartSummary>, KvError>;
     /// Deletes an unfinished upload with its parts.
     async fn end_upload(name: UploadName) -> Result<(), KvError>;
+    /// Returns the next changes of a range, as soon as there is one. Fails with [`KvError::Compacted`] if the node no longer
+    /// has them. Older nodes do not know this call, nor the following one.
+    async fn watch(request: WatchRequest) -> Result<WatchPage, KvError>;
+    /// Lists the first keys of a range, as of [`WatchRequest::after`] or later. Does not wait.
+    async fn watched_keys(request: WatchRequest) -> Result<KeysPage, KvError>;
 }

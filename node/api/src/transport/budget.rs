@@ -439,9 +439,11 @@ impl fmt::Debug for Permit {
 }
 
 /// Watches the speed of frames in one direction of a connection.
-pub(super) struct Pace {
+pub struct Pace {
     /// Account of the connection in the memory budget of a node; `None` on a client.
     account: Option<Account>,
+    /// True if only a long pause is too slow, as long as nobody waits for the memory.
+    is_patient: bool,
     progress: Option<FrameProgress>,
 }
 
@@ -458,14 +460,17 @@ struct FrameProgress {
 
 impl Pace {
     pub(super) fn new(account: Option<Account>) -> Self {
-        Self { account, progress: None }
+        Self { is_patient: account.is_none(), account, progress: None }
+    }
+
+    /// Returns a watch that allows pauses of [`CLIENT_STILL_MAX`], unless others wait for the memory of this account.
+    #[must_use]
+    pub fn patient(account: Account) -> Self {
+        Self { account: Some(account), is_patient: true, progress: None }
     }
 
     /// Runs `work`, which reads or writes a part of a frame. Fails if the other side is too slow.
-    pub(super) async fn fail_if_slow<T>(
-        &mut self,
-        work: impl Future<Output = io::Result<T>>,
-    ) -> io::Result<T> {
+    pub async fn fail_if_slow<T>(&mut self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let mut work = pin!(work);
         poll_fn(|cx| match work.as_mut().poll(cx) {
             Poll::Ready(done) => Poll::Ready(done),
@@ -476,16 +481,15 @@ impl Pace {
 
     /// Called while this side waits for the other side. Ready with an error when the connection must end,
     /// because the other side is too slow.
-    pub(super) fn poll_too_slow(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+    pub fn poll_too_slow(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         let account = self.account.as_ref();
-        let is_node = account.is_some();
         let progress = self.progress.get_or_insert_with(|| {
             if let Some(account) = account {
                 account.note_step();
             }
             FrameProgress::new(account)
         });
-        let why = if progress.poll_late(cx, is_node).is_ready() {
+        let why = if progress.poll_late(cx, self.is_patient).is_ready() {
             "the other side is too slow"
         } else if progress.ended.as_mut().is_some_and(|ended| ended.as_mut().poll(cx).is_ready()) {
             "the other side is slow, and others wait for the memory that it takes"
@@ -496,7 +500,7 @@ impl Pace {
     }
 
     /// Records that `bytes` further bytes of a frame have passed.
-    pub(super) fn note_bytes(&mut self, bytes: usize) {
+    pub fn note_bytes(&mut self, bytes: usize) {
         let Some(progress) = &mut self.progress else { return };
         progress.last_byte = Instant::now();
         progress.since_step += bytes as u64;
@@ -511,7 +515,7 @@ impl Pace {
 
     /// Stops the watch until this side waits for the other side again. Called when no frame is in progress,
     /// or when the other side waits for this side.
-    pub(super) fn pause(&mut self) {
+    pub fn pause(&mut self) {
         if self.progress.take().is_some()
             && let Some(account) = &self.account
         {
@@ -539,11 +543,11 @@ impl FrameProgress {
     }
 
     /// Ready when the next byte or the next step is late.
-    fn poll_late(&mut self, cx: &mut Context<'_>, is_node: bool) -> Poll<()> {
-        let until = if is_node {
-            (self.last_byte + STALL_TIME_MAX).min(self.last_step + STEP_TIME_MAX)
-        } else {
+    fn poll_late(&mut self, cx: &mut Context<'_>, is_patient: bool) -> Poll<()> {
+        let until = if is_patient {
             self.last_byte + CLIENT_STILL_MAX
+        } else {
+            (self.last_byte + STALL_TIME_MAX).min(self.last_step + STEP_TIME_MAX)
         };
         if self.timer.deadline() != until {
             self.timer.as_mut().reset(until);

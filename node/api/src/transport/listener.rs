@@ -4,6 +4,7 @@
 use std::{convert::Infallible, future::Future, pin::pin, sync::Arc, time::Duration};
 
 use tokio::{
+    io::AsyncReadExt as _,
     sync::mpsc,
     task::JoinSet,
     time::{sleep, timeout},
@@ -12,8 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     closing::QUIET_TIME,
-    io::{Acceptor, BoxIo},
-    preamble::{self, ConnectionRefusal, HELLO_TIMEOUT, Hello, NEEDS_TLS, PreambleError, Service, Welcome},
+    io::{Acceptor, BoxIo, send_and_close},
+    preamble::{
+        self, ConnectionRefusal, HELLO_TIMEOUT, Hello, NEEDS_HTTPS, NEEDS_TLS, PreambleError, Service,
+        Welcome,
+    },
     server::Connection,
     slots::{ConnectionSlot, ConnectionSlots},
     tls::{AllowedNodes, TlsContext},
@@ -25,6 +29,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const IDLE_MIN: Duration = Duration::from_secs(1);
 /// Maximum time for requests of other nodes in progress to finish after the connections of all clients have ended.
 const LAST_DRAIN: Duration = Duration::from_millis(500);
+/// Answer to an HTTP request if the node has too many connections, or stops.
+const HTTP_UNAVAILABLE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nretry-after: 1\r\n\
+    connection: close\r\n\r\n{\"error\":\"this node has too many connections, or is stopping\",\"may_have_happened\":false}\n";
 
 /// Maximum number of connections for each purpose, so that clients never keep operators or other nodes out.
 /// Each connection uses a file descriptor.
@@ -64,7 +71,7 @@ impl ConnectionLimits {
 pub struct ListenOptions {
     /// Answer to the preamble of a client.
     pub welcome: Welcome,
-    /// Services that this node offers.
+    /// Services that this node offers. With [`Service::HTTP`], the handler also gets connections that speak HTTP.
     pub services: Vec<Service>,
     /// Maximum number of client connections. [`ConnectionLimits`] derives the limits for other connections
     /// from it. Default 1024.
@@ -110,7 +117,7 @@ impl ListenerSlots {
 
     fn of(&self, service: Service) -> &ConnectionSlots {
         match service {
-            Service::KV => &self.clients,
+            Service::KV | Service::HTTP => &self.clients,
             Service::ADMIN => &self.operators,
             _ => &self.peers,
         }
@@ -224,18 +231,23 @@ async fn admit<F, Fut>(
     let PendingConnection { io, tls, peer, slot: pending_slot, welcome } = pending;
     let (mut service_slot, mut client) = (None, None);
     let greeting = async {
+        let has_http = options.services.contains(&Service::HTTP);
+        let refusal =
+            |first: &[u8]| if has_http && preamble::is_http(first) { NEEDS_HTTPS } else { &NEEDS_TLS };
         let (mut io, nodes) = match tls {
             // In a box, because the handshake needs more memory than the rest of this task.
-            Some(tls) => Box::pin(tls.accept(io, &NEEDS_TLS)).await?,
+            Some(tls) => Box::pin(tls.accept_with(io, refusal)).await?,
             None => (io, AllowedNodes::Any),
         };
-        let decide = |service| {
-            let is_client = service < Service::PEER_FIRST;
+        let first = preamble::first_bytes(&mut io).await?;
+        let is_http = has_http && preamble::is_http(&first);
+        let mut decide = |service| {
+            let is_client = service < Service::PEER_FIRST || is_http;
             let stop = if is_client { &stops.clients } else { &stops.others };
             if stop.is_cancelled() {
                 return Err(ConnectionRefusal::Stopping);
             }
-            if !options.services.contains(&service) {
+            if !options.services.contains(&service) || is_http != (service == Service::HTTP) {
                 return Err(ConnectionRefusal::UnknownService);
             }
             if !is_client && nodes.is_empty() {
@@ -246,7 +258,16 @@ async fn admit<F, Fut>(
             client = stops.client.upgrade().filter(|_| is_client);
             if service_slot.is_some() { Ok(&welcome) } else { Err(ConnectionRefusal::Busy) }
         };
-        let hello = preamble::answer_hello(&mut io, decide).await?;
+        let hello = if !is_http {
+            preamble::answer_rest(&mut io, first, decide).await?
+        } else if decide(Service::HTTP).is_ok() {
+            let (reader, writer) = tokio::io::split(io);
+            io = Box::new(tokio::io::join(std::io::Cursor::new(first).chain(reader), writer));
+            Some(Hello { service: Service::HTTP, token: None })
+        } else {
+            send_and_close(&mut io, HTTP_UNAVAILABLE).await;
+            None
+        };
         Ok::<_, PreambleError>((hello, io, nodes))
     };
     // One time limit for the handshake and the preamble.

@@ -38,7 +38,7 @@ pub use io::{Acceptor, BoxIo, Dialer, Io, TcpDialer, TransferProgress};
 pub use listener::{ConnectionLimits, ListenOptions, ListenerSlots, listen, listen_as};
 pub use preamble::{ConnectionRefusal, Hello, PreambleError, Service, Welcome};
 pub use reply::{ReplyMemory, StreamedValue};
-pub use server::{Connection, RefusedRequests, ServeOptions, run_to_end, serve};
+pub use server::{Connection, RefusedRequests, ServeOptions, release_request_memory, run_to_end, serve};
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotStats};
 pub use tls::{AllowedNodes, Tls, TlsAcceptor, TlsContext, TlsDialer, TlsError};
 

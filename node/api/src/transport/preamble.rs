@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::{
-    io::send_and_close,
+    io::{BoxIo, send_and_close},
     message,
     tls::{HANDSHAKE, TlsError},
 };
@@ -28,6 +28,9 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Answer of a node that uses TLS to a client that does not. A client without support for TLS first reads
 /// `ANSWER_BYTES` bytes, which are this text, and shows them in its error message.
 pub const NEEDS_TLS: [u8; ANSWER_BYTES] = *b"port needs TLS\n";
+/// The same answer to a client that speaks HTTP.
+pub const NEEDS_HTTPS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
+    connection: close\r\n\r\nthis port needs TLS: use https://\n";
 /// Maximum size of a serialised [`Welcome`] that a client accepts, in bytes.
 pub const WELCOME_BYTES_MAX: u32 = 4096;
 
@@ -51,8 +54,10 @@ impl Service {
     pub const KV: Service = Service(0);
     /// [`crate::admin::Admin`].
     pub const ADMIN: Service = Service(1);
-    /// First service between the nodes of a cluster. All higher numbers are such services, too.
+    /// First service between the nodes of a cluster. All higher numbers except the last are such services, too.
     pub const PEER_FIRST: Service = Service(2);
+    /// HTTP, for clients. It has no preamble, and no preamble may name it.
+    pub const HTTP: Service = Service(255);
 }
 
 /// Preamble of a client.
@@ -238,12 +243,34 @@ pub async fn answer_hello<'a, S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + ?Sized,
 {
+    answer_rest(io, Vec::new(), decide).await
+}
+
+/// Reads the first bytes of a connection, but not more than a preamble has; none if the other side has closed it.
+pub(super) async fn first_bytes(io: &mut BoxIo) -> io::Result<Vec<u8>> {
+    let mut first = Vec::with_capacity(HELLO_BYTES);
+    io.take(HELLO_BYTES as u64).read_buf(&mut first).await?;
+    Ok(first)
+}
+
+/// Returns true if a connection begins with an HTTP method. None begins with the letter of [`MAGIC`].
+pub(super) fn is_http(first: &[u8]) -> bool {
+    first.first().is_some_and(|byte| byte.is_ascii_uppercase() && !MAGIC.starts_with(&[*byte]))
+}
+
+/// [`answer_hello`] for a preamble that begins with `hello`.
+pub(super) async fn answer_rest<'a, S>(
+    io: &mut S,
+    mut hello: Vec<u8>,
+    decide: impl FnOnce(Service) -> Verdict<'a>,
+) -> Result<Option<Hello>, PreambleError>
+where
+    S: AsyncRead + AsyncWrite + Unpin + ?Sized,
+{
     let exchange = async {
-        let mut hello = Vec::with_capacity(HELLO_BYTES);
         // Another kind of client may send fewer bytes and wait for an answer. So each part is checked when it
         // arrives.
-        while hello.len() < HELLO_BYTES {
-            let read = (&mut *io).take((HELLO_BYTES - hello.len()) as u64).read_buf(&mut hello).await?;
+        loop {
             if hello.first() == Some(&HANDSHAKE) {
                 // Any bytes that are not TLS make a TLS client report that this port does not use TLS.
                 send_and_close(io, &MAGIC).await;
@@ -252,7 +279,10 @@ where
             if !can_be_preamble(&hello) {
                 return Err(PreambleError::NotKvnode(format!("its first bytes are {:?}", printable(&hello))));
             }
-            if read == 0 {
+            if hello.len() == HELLO_BYTES {
+                break;
+            }
+            if (&mut *io).take((HELLO_BYTES - hello.len()) as u64).read_buf(&mut hello).await? == 0 {
                 return Err(PreambleError::Closed);
             }
         }

@@ -13,6 +13,7 @@ use std::{
 };
 
 use futures::{FutureExt, Sink, Stream, StreamExt, stream::BoxStream};
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tarpc::{
     ClientMessage, Request, RequestName, Response, ServerError,
@@ -37,7 +38,7 @@ use crate::{KvError, error::error_chain, users::Token};
 
 tokio::task_local! {
     /// Memory reserved for the request that this task serves. [`run_to_end`] keeps it reserved.
-    static HELD: Arc<Permit>;
+    static HELD: Arc<Mutex<Permit>>;
 }
 
 /// A connection whose preamble is done.
@@ -232,7 +233,7 @@ where
     drop(incoming.body);
     // In a box: the future has some KiB, which each function around it would copy.
     let work = Box::pin(async move { handler(context, request).await });
-    let work = HELD.scope(Arc::new(incoming.permit), work);
+    let work = HELD.scope(Arc::new(Mutex::new(incoming.permit)), work);
     let reply = AssertUnwindSafe(reply_memory.scope(work))
         .catch_unwind()
         .await
@@ -241,6 +242,13 @@ where
         EncodeError::TooLong(error) => failed(io::ErrorKind::FileTooLarge, format!("reply: {error}")),
         EncodeError::Serialize(error) => failed(io::ErrorKind::Other, format!("reply: {error}")),
     })
+}
+
+/// Gives back the memory that is reserved for the request which this task serves. For a handler that waits long, and
+/// limits its memory in another way.
+pub fn release_request_memory() {
+    // Fails outside of a request.
+    drop(HELD.try_with(|held| std::mem::take(&mut *held.lock())));
 }
 
 /// Runs `work` to its end, even if the handler that waits for it is dropped (deadline, cancellation, lost

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -51,8 +51,8 @@ pub struct SlotStats {
 /// Connection that has a slot.
 #[derive(Debug)]
 struct SlotHolder {
-    /// Number of [`Activity`] values that exist. 0: the connection is idle.
-    activities: AtomicUsize,
+    /// Number of [`Activity`] values that exist, minus that of [`Inactivity`] values. 0 or less: the connection is idle.
+    activities: AtomicIsize,
     /// Number of requests that are not answered yet.
     requests: AtomicUsize,
     /// Time at which the connection became idle, in milliseconds since `began`.
@@ -77,6 +77,16 @@ pub struct Activity {
     is_request: bool,
 }
 
+/// Cancels out one [`Activity`] until it is dropped.
+#[derive(Debug)]
+pub struct Inactivity(Arc<SlotHolder>);
+
+impl Drop for Inactivity {
+    fn drop(&mut self) {
+        self.0.activities.fetch_add(1, Ordering::AcqRel);
+    }
+}
+
 impl ConnectionSlots {
     /// Makes `max` slots. A connection that was active within `idle_min` keeps its slot.
     #[must_use]
@@ -93,7 +103,7 @@ impl ConnectionSlots {
         let mut taken = self.0.taken.lock();
         if taken.by_number.len() >= self.0.max {
             let idle =
-                taken.by_number.iter().filter(|(_, holder)| holder.activities.load(Ordering::Acquire) == 0);
+                taken.by_number.iter().filter(|(_, holder)| holder.activities.load(Ordering::Acquire) <= 0);
             let idle_since =
                 idle.map(|(number, holder)| (holder.idle_since.load(Ordering::Acquire), *number));
             let longest_idle = idle_since.min();
@@ -109,7 +119,7 @@ impl ConnectionSlots {
         }
         let end_token = stop.child_token();
         let holder = Arc::new(SlotHolder {
-            activities: AtomicUsize::new(0),
+            activities: AtomicIsize::new(0),
             requests: AtomicUsize::new(0),
             idle_since: AtomicU64::new(now),
             end_token,
@@ -155,6 +165,13 @@ impl ConnectionSlot {
     pub fn begin_activity(&self) -> Activity {
         let is_request = false;
         self.begin(is_request)
+    }
+
+    /// Lets the connection be idle although a request is in progress, because this request may wait long.
+    #[must_use]
+    pub fn begin_inactivity(&self) -> Inactivity {
+        self.holder.activities.fetch_sub(1, Ordering::AcqRel);
+        Inactivity(Arc::clone(&self.holder))
     }
 
     /// Marks the connection as active until the result is dropped, when a request is answered.

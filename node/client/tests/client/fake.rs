@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     admin::*,
@@ -168,6 +169,14 @@ impl Kv for Fake {
 
     async fn parts(self, _: Context, _: UploadName, _: u32) -> Result<Vec<PartSummary>, KvError> {
         Ok(vec![])
+    }
+
+    async fn watch(self, _: Context, _: WatchRequest) -> Result<WatchPage, KvError> {
+        Ok(WatchPage::default())
+    }
+
+    async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {
+        Ok(KeysPage::default())
     }
 
     async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {

@@ -45,7 +45,16 @@ impl TlsContext {
     ///
     /// # Errors
     /// The other side does not use TLS, or the handshake fails.
-    pub async fn accept(&self, mut io: BoxIo, refusal: &[u8]) -> io::Result<(BoxIo, AllowedNodes)> {
+    pub async fn accept(&self, io: BoxIo, refusal: &[u8]) -> io::Result<(BoxIo, AllowedNodes)> {
+        self.accept_with(io, |_| refusal).await
+    }
+
+    /// [`accept`](Self::accept) with a refusal that depends on the first bytes.
+    pub(crate) async fn accept_with<'a>(
+        &self,
+        mut io: BoxIo,
+        refusal: impl FnOnce(&[u8]) -> &'a [u8],
+    ) -> io::Result<(BoxIo, AllowedNodes)> {
         let config = self.server_config().ok_or_else(|| io::Error::other("a node needs a certificate"))?;
         // Reads only a part of the first message, which is always longer: `LazyConfigAcceptor` waits for more
         // bytes, even if it already has the whole message.
@@ -55,7 +64,7 @@ impl TlsContext {
         if first.first().is_some_and(|byte| *byte != HANDSHAKE) {
             let why =
                 format!("plaintext on a port with TLS: the first bytes are \"{}\"", first.escape_ascii());
-            send_and_close(&mut io, refusal).await;
+            send_and_close(&mut io, refusal(first)).await;
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         let mut hello = HelloReader::default();

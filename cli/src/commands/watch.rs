@@ -1,0 +1,98 @@
+//! `watch`: print each change of a range of keys.
+
+use futures::TryStreamExt as _;
+use kv_client::{Change, Error, WatchPosition};
+use serde::Serialize;
+
+use crate::args;
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::keys::{self, Range};
+use crate::output::Base64;
+use crate::progress::message;
+
+/// Runs the command.
+///
+/// # Errors
+/// The nodes no longer have the next changes, or do not answer.
+pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit, Failure> {
+    let bytes = |key: Option<args::Key>| key.map(|key| key.0);
+    let prefix = bytes(args.prefix).or(bytes(args.below)).unwrap_or_default();
+    let Some(mut range) = Range::prefix(&prefix).within(bytes(args.from), bytes(args.to)).scan() else {
+        return Err(Failure::new(Exit::Usage, "no key is in this range"));
+    };
+    if let Some(bytes) = args.values {
+        range = range.value_bytes_max(bytes);
+    }
+    if let Some(limit) = args.limit {
+        range = range.limit(limit);
+    }
+    let client = context.patient_client()?;
+    let mut changes = match args.after {
+        Some(position) => client.resume(range, position),
+        None => client.watch(range, None),
+    };
+    let mut position = changes.position().await.map_err(|error| failure(error, None))?;
+    message(&format!("watching after {position}"));
+    while !context.out.is_closed() {
+        let next = changes.try_next().await;
+        position = changes.position().await?;
+        let Some(change) = next.map_err(|error| failure(error, Some(position)))? else { break };
+        let position = WatchPosition { revision: change.revision, ..position };
+        let line = if context.out.is_json() { json_line(&change, position)? } else { text_line(&change) };
+        context.out.line(&line)?;
+        if !changes.has_next() {
+            context.out.finish()?;
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn failure(error: Error, position: Option<WatchPosition>) -> Failure {
+    match (error, position) {
+        (Error::Compacted { oldest }, _) => Failure::error(format!(
+            "changes are missing: the nodes have only those after {oldest} (engine.change_list_bytes); read the keys again, \
+             and continue with --after {oldest}"
+        )),
+        (error @ Error::ForeignCluster { .. }, _) => {
+            Failure::from(error).and(" than the position: read the keys again")
+        }
+        (error, Some(position)) => Failure::from(error).and(&format!("; continue with --after {position}")),
+        (error, None) => error.into(),
+    }
+}
+
+fn text_line(Change { key, revision, put }: &Change) -> String {
+    let key = keys::format(key);
+    let Some(put) = put else { return format!("{revision}\tdelete\t{key}") };
+    let value = put.value.as_ref().map(|value| format!("\t{}", keys::format(value)));
+    format!("{revision}\tput\t{key}\t{}{}", put.value_bytes, value.unwrap_or_default())
+}
+
+#[derive(Serialize)]
+struct JsonChange<'a> {
+    change: &'static str,
+    key: Base64<'a>,
+    revision: u64,
+    position: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Base64<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<u64>,
+}
+
+fn json_line(Change { key, revision, put }: &Change, position: WatchPosition) -> Result<String, Failure> {
+    let put = put.as_ref();
+    let line = serde_json::to_string(&JsonChange {
+        change: if put.is_some() { "put" } else { "delete" },
+        key: Base64(key),
+        revision: *revision,
+        position: position.to_string(),
+        value_bytes: put.map(|put| put.value_bytes),
+        value: put.and_then(|put| put.value.as_deref()).map(Base64),
+        expires_at: put.and_then(|put| put.expires_at),
+    });
+    line.map_err(|error| Failure::error(format!("cannot write a change as JSON: {error}")))
+}

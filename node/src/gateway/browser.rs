@@ -1,0 +1,186 @@
+//! Rules for browsers. Any web page can send requests to 127.0.0.1, and without tokens nothing else protects the data.
+//! `docs/http.md` names the attack that each rule prevents.
+
+use std::net::IpAddr;
+
+use axum::http::header::{self, HOST, ORIGIN};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+
+use super::reply::{HttpError, set};
+use super::request::header;
+use crate::config::Settings;
+
+/// Headers of each answer.
+const ALWAYS: [(&str, &str); 5] = [
+    ("content-security-policy", "sandbox; default-src 'none'"),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cache-control", "private, no-cache"),
+    ("vary", "origin"),
+];
+
+/// Types that cannot run as a page, by the ending of the key.
+const PASSIVE_TYPES: [(&str, &str); 14] = [
+    ("avif", "image/avif"),
+    ("gif", "image/gif"),
+    ("jpeg", "image/jpeg"),
+    ("jpg", "image/jpeg"),
+    ("png", "image/png"),
+    ("webp", "image/webp"),
+    ("flac", "audio/flac"),
+    ("m4a", "audio/mp4"),
+    ("mp3", "audio/mpeg"),
+    ("ogg", "audio/ogg"),
+    ("wav", "audio/wav"),
+    ("mp4", "video/mp4"),
+    ("webm", "video/webm"),
+    ("txt", "text/plain; charset=utf-8"),
+];
+
+pub(super) struct BrowserRules {
+    /// With TLS, the browser checks the name of the host.
+    has_tls: bool,
+    hosts: Vec<String>,
+    origins: Vec<String>,
+}
+
+impl BrowserRules {
+    pub(super) fn new(settings: &Settings) -> Self {
+        let hosts = settings.web.hosts.iter().flat_map(|hosts| hosts.0.clone());
+        let hosts = hosts.chain(["localhost".into(), settings.listen.host().into()]).collect();
+        let origins = settings.web.origins.iter().flat_map(|origins| origins.0.clone()).collect();
+        Self { has_tls: settings.tls.is_on(), hosts, origins }
+    }
+
+    /// Refuses a request that a page of another site may have sent. A token must be checked later.
+    pub(super) fn check(
+        &self,
+        headers: &HeaderMap,
+        has_token: bool,
+        member_addresses: impl FnOnce() -> Vec<String>,
+    ) -> Result<(), HttpError> {
+        // Browsers always send the host.
+        let host = header(headers, HOST);
+        if let Some(name) =
+            host.map(name_of).filter(|name| !self.has_tls && !has_token && name.parse::<IpAddr>().is_err())
+            && !self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name))
+            && !member_addresses().iter().any(|address| name_of(address).eq_ignore_ascii_case(name))
+        {
+            let why = format!(
+                "this node does not know the name {name:?}: use its IP address or a token, or add the name to web.hosts"
+            );
+            return Err(HttpError::new(StatusCode::MISDIRECTED_REQUEST, why));
+        }
+        // Both headers are needed: browsers send the first only to HTTPS and localhost, the second not with each request.
+        let is_own_site = matches!(header(headers, "sec-fetch-site"), None | Some("none" | "same-origin"));
+        let is_own = |origin: &str| {
+            origin.split_once("://").zip(host).is_some_and(|((_, own), host)| own.eq_ignore_ascii_case(host))
+        };
+        if is_own_site && header(headers, ORIGIN).is_none_or(is_own) || self.listed_origin(headers).is_some()
+        {
+            return Ok(());
+        }
+        Err(HttpError::new(
+            StatusCode::FORBIDDEN,
+            "the request comes from another web site, which is not in web.origins",
+        ))
+    }
+
+    fn listed_origin<'a>(&self, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
+        headers.get(ORIGIN).filter(|origin| self.origins.iter().any(|listed| listed == origin))
+    }
+
+    pub(super) fn add_headers(&self, request: &HeaderMap, answer: &mut HeaderMap) {
+        answer.extend(
+            ALWAYS.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))),
+        );
+        if let Some(origin) = self.listed_origin(request) {
+            answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+            answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
+        }
+    }
+}
+
+/// Returns the answer to `OPTIONS`. It allows nothing without the origin, which [`BrowserRules::add_headers`] adds.
+pub(super) fn preflight() -> Response {
+    let mut response = Response::default();
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    set(&mut response, header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, PUT, DELETE, POST");
+    set(&mut response, header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization, *");
+    set(&mut response, header::ACCESS_CONTROL_MAX_AGE, 600);
+    response
+}
+
+pub(super) fn content_type(key: &[u8]) -> &'static str {
+    let ending =
+        key.iter().rposition(|byte| *byte == b'.').and_then(|dot| key.get(dot + 1..)).unwrap_or_default();
+    let passive = PASSIVE_TYPES.iter().find(|(known, _)| ending.eq_ignore_ascii_case(known.as_bytes()));
+    passive.map_or("application/octet-stream", |(_, content_type)| content_type)
+}
+
+/// Returns the host of `HOST`, `HOST:PORT` or `[HOST]:PORT`.
+fn name_of(address: &str) -> &str {
+    match address.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None => address.split(':').next(),
+    }
+    .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(has_token: bool, lines: &[(&'static str, &str)]) -> u16 {
+        let mut settings = Settings::default();
+        (settings.web.hosts, settings.web.origins) =
+            ("kv.example".parse().ok(), "https://app.example".parse().ok());
+        let headers = lines
+            .iter()
+            .map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()))
+            .collect();
+        let checked = BrowserRules::new(&settings).check(&headers, has_token, || vec!["member:7400".into()]);
+        checked.map_or_else(|error| error.status.as_u16(), |()| 200)
+    }
+
+    /// Catches: a page whose own name points to this node, and which reads all keys.
+    #[test]
+    fn unknown_host_name_needs_a_token() {
+        for host in ["127.0.0.1:7400", "[::1]:7400", "10.0.0.1", "LocalHost:1", "member", "kv.example:80"] {
+            assert_eq!(status(false, &[("host", host)]), 200, "{host}");
+        }
+        for host in ["evil.example", "127.0.0.1.evil.example:7400", "localhost.evil.example", "", "ü"] {
+            assert_eq!(
+                [false, true].map(|has_token| status(has_token, &[("host", host)])),
+                [421, 200],
+                "{host}"
+            );
+        }
+    }
+
+    #[test]
+    fn other_sites_are_refused_unless_they_are_listed() {
+        let with = |name, value| status(true, &[("host", "localhost:7400"), (name, value)]);
+        assert_eq!(
+            ["none", "same-origin", "same-site", "cross-site"].map(|site| with("sec-fetch-site", site)),
+            [200, 200, 403, 403]
+        );
+        let origins = [
+            "http://localhost:7400",
+            "https://app.example",
+            "http://localhost:3000",
+            "http://app.example",
+            "null",
+        ];
+        assert_eq!(origins.map(|origin| with("origin", origin)), [200, 200, 403, 403, 403]);
+    }
+
+    #[test]
+    fn only_passive_types_are_named() {
+        assert_eq!(content_type(b"a.html/Cat.JPG"), "image/jpeg");
+        for key in ["a.html", "a.svg", "a.pdf", "a.js", "png", "a.png/b"] {
+            assert_eq!(content_type(key.as_bytes()), "application/octet-stream");
+        }
+    }
+}

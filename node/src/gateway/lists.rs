@@ -1,0 +1,122 @@
+//! Lists of keys, and their changes as server-sent events.
+
+use std::convert::Infallible;
+use std::fmt::Write as _;
+use std::future::ready;
+use std::ops::Bound;
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kv_api::transport::budget::Account;
+use kv_client::{Change, Client, Error, Item, Scan, Watch, WatchPosition, prefix_end};
+use serde_json::Value;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::pacing::holding;
+use super::reply::{HttpError, item, json_body, set};
+use super::request::{ListPage, header};
+
+/// Length of a list from which on further keys are left for the next page.
+const LIST_BYTES: usize = 2 << 20;
+/// Memory for a list, and for the page of the scan from which it is made.
+const LIST_MEMORY_BYTES: u32 = 4 << 20;
+/// Length from which on no further event is added to a piece of the stream.
+const EVENTS_BYTES: usize = 16 << 10;
+/// Time without a change after which the position is sent. This also shows that the connection works.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(10);
+const EVENTS: &str = "text/event-stream";
+
+pub(super) async fn list(
+    client: &Client,
+    prefix: Bytes,
+    page: ListPage,
+    memory: &Account,
+) -> Result<Response, HttpError> {
+    let (mut from, mut to) = (Bound::Included(prefix.clone()), prefix_end(&prefix));
+    match page.after.clone() {
+        Some(after) if page.is_reverse => to = to.into_iter().chain([after]).min(),
+        Some(after) if after >= prefix => from = Bound::Excluded(after),
+        _ => {}
+    }
+    // One more key shows whether there is another page.
+    let scan = Scan::range::<Bytes>((from, to.map_or(Bound::Unbounded, Bound::Excluded)))
+        .keys_only()
+        .limit(page.limit + 1);
+    let permit = memory.take(LIST_MEMORY_BYTES).await;
+    let mut items = pin!(client.list(if page.is_reverse { scan.reverse() } else { scan }));
+    let (mut text, mut count, mut last, mut next) = (String::new(), 0, Bytes::new(), None);
+    while let Some(Item { key, revision, value_bytes, expires_at, .. }) = items.try_next().await? {
+        if count == page.limit || text.len() >= LIST_BYTES {
+            next = Some(page.next(&prefix, &last));
+            break;
+        }
+        let separator = if count == 0 { "" } else { "," };
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{separator}{}", item(&key, revision, Some((value_bytes, expires_at))));
+        (count, last) = (count + 1, key);
+    }
+    Ok(json_body(holding(format!("{{\"items\":[{text}],\"next\":{}}}\n", Value::from(next)), permit).into()))
+}
+
+/// Sends events until `stop` is cancelled, or until an error. The next request then continues, or gets that error.
+pub(super) async fn watch(
+    client: &Client,
+    prefix: Bytes,
+    after: Option<WatchPosition>,
+    headers: &HeaderMap,
+    stop: CancellationToken,
+) -> Result<Response, HttpError> {
+    // A browser repeats the first URL, and adds this header.
+    let last_event =
+        header(headers, "last-event-id").map(str::parse).transpose().map_err(HttpError::invalid)?;
+    let mut changes = match last_event.or(after) {
+        Some(position) => client.resume(Scan::prefix(prefix), position),
+        None => client.watch(Scan::prefix(prefix), None),
+    };
+    let gone = |why| {
+        HttpError::new(StatusCode::GONE, format!("{why}: watch without a position, and list the keys again"))
+    };
+    let position = changes.position().await.map_err(|error| match error {
+        Error::Compacted { .. } => gone("the nodes no longer have the changes after this position"),
+        Error::ForeignCluster { .. } => gone("this position is of another cluster"),
+        error => error.into(),
+    })?;
+    let events =
+        stream::unfold(
+            changes,
+            |mut changes| async move { Some((next_events(&mut changes).await?, changes)) },
+        );
+    let events =
+        stream::once(ready(format!("id: {position}\n\n"))).chain(events).take_until(stop.cancelled_owned());
+    let mut response = Response::new(Body::from_stream(events.map(Ok::<_, Infallible>)));
+    set(&mut response, CONTENT_TYPE, EVENTS);
+    // Otherwise nginx would collect the events.
+    set(&mut response, HeaderName::from_static("x-accel-buffering"), "no");
+    Ok(response)
+}
+
+async fn next_events(changes: &mut Watch) -> Option<String> {
+    let mut text = String::new();
+    while text.is_empty() || changes.has_next() && text.len() < EVENTS_BYTES {
+        let next = timeout(CONFIRM_INTERVAL, changes.next()).await;
+        let position = changes.position().await.ok()?;
+        let Ok(next) = next else { return Some(format!("id: {position}\n\n")) };
+        let Change { key, revision, put } = next?.ok()?;
+        let (kind, position) =
+            (if put.is_some() { "put" } else { "delete" }, WatchPosition { revision, ..position });
+        let data = item(&key, revision, put.map(|put| (put.value_bytes, put.expires_at)));
+        writeln!(text, "id: {position}\nevent: {kind}\ndata: {data}\n").ok()?;
+    }
+    Some(text)
+}
+
+pub(super) fn has_events(response: &Response) -> bool {
+    header(response.headers(), CONTENT_TYPE) == Some(EVENTS)
+}

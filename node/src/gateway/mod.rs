@@ -1,0 +1,141 @@
+//! HTTP on the client port, as `docs/http.md` describes it.
+//!
+//! The gateway is an ordinary client of the cluster, with the token of each request. So any node accepts writes, and nothing
+//! here can bypass the check of rights.
+
+mod batches;
+mod browser;
+mod inside;
+mod lists;
+mod pacing;
+mod reply;
+mod request;
+mod values;
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{Method, Request, StatusCode};
+use axum::response::Response;
+use futures::StreamExt as _;
+use hyper::body::{Body as _, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use kv_api::transport::budget::Account;
+use kv_api::transport::{ByteBudget, Connection, ConnectionSlot};
+
+use self::browser::BrowserRules;
+use self::inside::Clients;
+pub(crate) use self::inside::Inside;
+use self::pacing::{PacedIo, RequestBody};
+use self::reply::HttpError;
+use self::request::{Action, Target};
+use crate::config::Settings;
+
+/// Maximum size of request line and headers together, in bytes.
+const HEAD_BYTES_MAX: usize = 80 << 10;
+/// Time after which a connection without a complete request is closed.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(75);
+/// Time for the request in progress when its connection must end.
+const DRAIN_TIME_MAX: Duration = Duration::from_millis(4_500);
+
+/// What all HTTP connections share.
+pub(crate) struct Gateway {
+    clients: Clients,
+    rules: BrowserRules,
+    /// Memory for the bodies of requests. With the budget of other clients, a request could wait for its own memory.
+    bodies: ByteBudget,
+    replies: ByteBudget,
+}
+
+/// One connection.
+struct Caller {
+    gateway: Arc<Gateway>,
+    bodies: Account,
+    replies: Account,
+    slot: Arc<ConnectionSlot>,
+}
+
+impl Gateway {
+    pub(crate) fn new(settings: &Settings, inside: Inside) -> Arc<Self> {
+        let budget =
+            || ByteBudget::new(u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX));
+        Arc::new(Self {
+            clients: Clients::new(inside),
+            rules: BrowserRules::new(settings),
+            bodies: budget(),
+            replies: budget(),
+        })
+    }
+
+    /// Answers the requests of one connection until it ends.
+    pub(crate) async fn answer(self: Arc<Self>, Connection { io, stop, slot, peer, .. }: Connection) {
+        let (bodies, replies) = (self.bodies.account(), self.replies.account());
+        let io = TokioIo::new(PacedIo::new(io, replies.clone()));
+        let caller = Caller { gateway: self, bodies, replies, slot };
+        let mut builder = http1::Builder::new();
+        builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
+        // So a request runs to its end, even if the other side has left: an interrupted upload must delete its parts.
+        builder.half_close(true);
+        let service =
+            service_fn(|request| async { Ok::<_, Infallible>(Box::pin(caller.respond(request)).await) });
+        let mut connection = pin!(builder.serve_connection(io, service));
+        let ended = match stop.run_until_cancelled(connection.as_mut()).await {
+            Some(ended) => ended,
+            None => {
+                connection.as_mut().graceful_shutdown();
+                tokio::time::timeout(DRAIN_TIME_MAX, connection).await.unwrap_or(Ok(()))
+            }
+        };
+        if let Err(error) = ended {
+            tracing::debug!(peer, %error, "HTTP connection ended");
+        }
+    }
+}
+
+impl Caller {
+    async fn respond(&self, request: Request<Incoming>) -> Response {
+        let busy = self.slot.begin_activity();
+        let (head, body) = request.into_parts();
+        let mut body = RequestBody::new(&head.headers, body, self.bodies.clone());
+        let mut response = self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response);
+        body.skip_rest().await;
+        self.gateway.rules.add_headers(&head.headers, response.headers_mut());
+        // Events only wait, so their connection may be replaced by a new one.
+        if response.body().size_hint().exact().is_some() || lists::has_events(&response) {
+            return response;
+        }
+        response.map(|body| Body::from_stream(body.into_data_stream().inspect(move |_| _ = &busy)))
+    }
+
+    async fn route(&self, head: &Parts, body: &mut RequestBody) -> Result<Response, HttpError> {
+        let Gateway { clients, rules, .. } = &*self.gateway;
+        let token = request::token(&head.headers)?;
+        rules.check(&head.headers, token.is_some(), || clients.member_addresses())?;
+        if head.method == Method::OPTIONS {
+            return Ok(browser::preflight());
+        }
+        let (Target { key, action }, client) =
+            (Target::parse(&head.method, &head.uri)?, clients.with_token(token)?);
+        let headers = &head.headers;
+        let answer = match action {
+            Action::Get => values::get(client, key, head, &self.replies).await,
+            Action::Put { ttl } => values::put(&client, key, ttl, headers, body).await,
+            Action::Delete => values::delete(&client, key, headers).await,
+            Action::List(page) => lists::list(&client, key, page, &self.replies).await,
+            Action::Watch { after } => {
+                lists::watch(&client, key, after, headers, self.slot.end_token().clone()).await
+            }
+            Action::Batch => batches::commit(&client, headers, body).await,
+        };
+        answer.map_err(|error| match error.status {
+            StatusCode::FORBIDDEN if token.is_none() => request::token_needed(),
+            _ => error,
+        })
+    }
+}

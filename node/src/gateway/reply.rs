@@ -1,0 +1,111 @@
+//! Answers in JSON, and the status of each error.
+
+use std::fmt::Display;
+
+use axum::body::Body;
+use axum::http::header::{CONTENT_TYPE, ETAG, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use kv_client::{Error, Limit, Revision};
+use serde_json::{Map, Value, json};
+
+use crate::service::UNKNOWN_TOKEN;
+
+/// Reason why a request has failed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct HttpError {
+    pub status: StatusCode,
+    message: String,
+    header: Option<(HeaderName, String)>,
+}
+
+impl HttpError {
+    pub(super) fn new(status: StatusCode, message: impl Display) -> Self {
+        Self { status, message: message.to_string(), header: None }
+    }
+
+    pub(super) fn invalid(message: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(super) fn with_header(self, name: HeaderName, value: impl Display) -> Self {
+        Self { header: Some((name, value.to_string())), ..self }
+    }
+
+    pub(super) fn into_response(self) -> Response {
+        let may_have_happened = self.status == StatusCode::GATEWAY_TIMEOUT;
+        let mut response = json(&json!({ "error": self.message, "may_have_happened": may_have_happened }));
+        *response.status_mut() = self.status;
+        match (self.header, self.status) {
+            (Some((name, value)), _) => set(&mut response, name, value),
+            (_, StatusCode::UNAUTHORIZED) => set(&mut response, WWW_AUTHENTICATE, "Bearer"),
+            (_, StatusCode::SERVICE_UNAVAILABLE) => set(&mut response, RETRY_AFTER, 1),
+            _ => {}
+        }
+        response
+    }
+}
+
+impl From<Error> for HttpError {
+    fn from(error: Error) -> Self {
+        let status = match &error {
+            _ if error.may_have_happened() => StatusCode::GATEWAY_TIMEOUT,
+            Error::Refused { current: Some(current), .. } => {
+                return Self::new(StatusCode::PRECONDITION_FAILED, &error).with_header(ETAG, etag(*current));
+            }
+            Error::Refused { .. } => StatusCode::PRECONDITION_FAILED,
+            Error::Denied(why) if why == UNKNOWN_TOKEN => StatusCode::UNAUTHORIZED,
+            Error::Denied(_) => StatusCode::FORBIDDEN,
+            Error::TooLarge { limit: Limit::Key, .. } => StatusCode::URI_TOO_LONG,
+            Error::TooLarge { limit: Limit::Ttl, .. } | Error::Invalid(_) | Error::Content(_) => {
+                StatusCode::BAD_REQUEST
+            }
+            Error::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Error::Failed(_) | Error::Corrupt(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error)
+    }
+}
+
+/// Sets a header. All values of this module are valid.
+pub(super) fn set(response: &mut Response, name: HeaderName, value: impl Display) {
+    if let Ok(value) = HeaderValue::try_from(value.to_string()) {
+        response.headers_mut().insert(name, value);
+    }
+}
+
+pub(super) fn etag(revision: Revision) -> String {
+    format!("\"{revision}\"")
+}
+
+pub(super) fn json(value: &Value) -> Response {
+    json_body(format!("{value}\n").into())
+}
+
+pub(super) fn json_body(body: Body) -> Response {
+    let mut response = Response::new(body);
+    set(&mut response, CONTENT_TYPE, "application/json");
+    response
+}
+
+/// Returns the answer to a write. Revisions are strings, because JavaScript rounds numbers above 2^53.
+pub(super) fn written(revision: Revision) -> Response {
+    json(&json!({ "revision": revision.to_string() }))
+}
+
+/// Returns a key as lists and events show it. `value`: its length and expiry; `None` for a delete.
+pub(super) fn item(key: &[u8], revision: Revision, value: Option<(u64, Option<u64>)>) -> Value {
+    let mut item = Map::new();
+    match str::from_utf8(key) {
+        Ok(key) => item.insert("key".into(), key.into()),
+        Err(_) => item.insert("key_base64".into(), BASE64_STANDARD.encode(key).into()),
+    };
+    item.insert("revision".into(), revision.to_string().into());
+    if let Some((value_bytes, expires_at)) = value {
+        item.extend([("value_bytes".into(), value_bytes.into()), ("expires_at".into(), expires_at.into())]);
+    }
+    item.into()
+}

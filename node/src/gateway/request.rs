@@ -1,0 +1,334 @@
+//! Meaning of the path, the query and the headers of a request.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use axum::http::header::{ALLOW, AUTHORIZATION, CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
+use bytes::Bytes;
+use kv_client::{Expect, Revision, WatchPosition};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
+use super::reply::{HttpError, etag};
+
+/// Number of keys in a list, by default and at most.
+const LISTED: u64 = 1_000;
+const LISTED_MAX: u64 = 10_000;
+/// Bytes that are encoded in a query.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
+
+/// What a request asks for.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Target {
+    /// The key, or the prefix.
+    pub key: Bytes,
+    pub action: Action,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Get,
+    Put { ttl: Option<Duration> },
+    Delete,
+    List(ListPage),
+    Watch { after: Option<WatchPosition> },
+    Batch,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ListPage {
+    pub limit: u64,
+    /// Last key of the page before.
+    pub after: Option<Bytes>,
+    pub is_reverse: bool,
+}
+
+impl Target {
+    pub(super) fn parse(method: &Method, uri: &Uri) -> Result<Self, HttpError> {
+        let mut query = Query::parse(uri.query().unwrap_or_default())?;
+        let key = match (decode(uri.path().strip_prefix('/').unwrap_or_default())?, query.take("key")) {
+            (path, None) => path,
+            (path, Some(key)) if path.is_empty() => key,
+            _ => return Err(HttpError::invalid("name the key in the path or with ?key=, not both")),
+        };
+        let action = match *method {
+            Method::GET | Method::HEAD if query.flag("list")? => Action::List(ListPage {
+                limit: query.text("limit", limit)?.unwrap_or(LISTED),
+                after: query.take("after"),
+                is_reverse: query.flag("reverse")?,
+            }),
+            Method::GET if query.flag("watch")? => Action::Watch { after: query.text("after", str::parse)? },
+            Method::GET | Method::HEAD => Action::Get,
+            Method::PUT => Action::Put { ttl: query.text("ttl", ttl)? },
+            Method::DELETE => Action::Delete,
+            Method::POST if key.is_empty() && query.flag("batch")? => Action::Batch,
+            _ => {
+                let why = "use PUT to store a value (curl -T FILE, or -X PUT); POST is only for /?batch";
+                return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, why)
+                    .with_header(ALLOW, "GET, HEAD, PUT, DELETE"));
+            }
+        };
+        if let Some(name) = query.0.keys().next() {
+            return Err(HttpError::invalid(format!(
+                "this request has no parameter {name:?}; write a ? in a key as %3F"
+            )));
+        }
+        if key.is_empty() && matches!(action, Action::Get | Action::Put { .. } | Action::Delete) {
+            return Err(HttpError::invalid(
+                "this is kvnode, and the path is the key: try /?list, or PUT /KEY",
+            ));
+        }
+        Ok(Self { key, action })
+    }
+}
+
+impl ListPage {
+    /// Returns path and query of the page after the key `last`.
+    pub(super) fn next(&self, prefix: &[u8], last: &[u8]) -> String {
+        let [prefix, last] = [prefix, last].map(|key| percent_encode(key, ENCODED));
+        format!(
+            "/?list&key={prefix}&after={last}&limit={}{}",
+            self.limit,
+            if self.is_reverse { "&reverse" } else { "" }
+        )
+    }
+}
+
+/// Parameters that were not used yet.
+struct Query<'a>(BTreeMap<&'a str, Bytes>);
+
+impl<'a> Query<'a> {
+    fn parse(text: &'a str) -> Result<Self, HttpError> {
+        let mut parameters = BTreeMap::new();
+        for parameter in text.split('&').filter(|parameter| !parameter.is_empty()) {
+            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+            if parameters.insert(name, decode(&value.replace('+', " "))?).is_some() {
+                return Err(HttpError::invalid(format!("the parameter {name:?} is given twice")));
+            }
+        }
+        Ok(Self(parameters))
+    }
+
+    fn take(&mut self, name: &str) -> Option<Bytes> {
+        self.0.remove(name)
+    }
+
+    fn text<T>(
+        &mut self,
+        name: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, HttpError> {
+        let parsed = self.take(name).map(|value| parse(&String::from_utf8_lossy(&value))).transpose();
+        parsed.map_err(|why| HttpError::invalid(format!("{name}: {why}")))
+    }
+
+    fn flag(&mut self, name: &str) -> Result<bool, HttpError> {
+        let parse = |text: &str| match text {
+            "" | "true" | "1" => Ok(true),
+            "false" | "0" => Ok(false),
+            _ => Err("this parameter has no value".into()),
+        };
+        Ok(self.text(name, parse)?.unwrap_or(false))
+    }
+}
+
+/// Refuses a `%` without two digits: whether the sender has encoded the key would be a guess.
+fn decode(text: &str) -> Result<Bytes, HttpError> {
+    let has_digits = |rest: &str| {
+        rest.as_bytes().first_chunk::<2>().is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
+    };
+    if !text.split('%').skip(1).all(has_digits) {
+        return Err(HttpError::invalid(
+            "two hexadecimal digits must follow each %; write the sign itself as %25",
+        ));
+    }
+    Ok(percent_decode_str(text).collect())
+}
+
+fn limit(text: &str) -> Result<u64, String> {
+    let limit = text.parse().ok().filter(|limit| (1..=LISTED_MAX).contains(limit));
+    limit.ok_or_else(|| format!("expected a number from 1 to {LISTED_MAX}"))
+}
+
+/// Parses a time to live. Refuses `M`, which means months: it is probably a mistake.
+pub(super) fn ttl(text: &str) -> Result<Duration, String> {
+    let time = humantime::parse_duration(text).ok().filter(|_| !text.ends_with('M'));
+    time.ok_or_else(|| format!("expected a time with a unit, such as 90s, 15m, 2h or 7d, found {text:?}"))
+}
+
+/// Returns the first header with this name. Other bytes than text give an empty text.
+pub(super) fn header(headers: &HeaderMap, name: impl axum::http::header::AsHeaderName) -> Option<&str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or_default())
+}
+
+/// Returns the token. Other credentials are an error, and not "no token".
+pub(super) fn token(headers: &HeaderMap) -> Result<Option<&str>, HttpError> {
+    let Some(text) = header(headers, AUTHORIZATION) else { return Ok(None) };
+    let bearer = text.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    bearer.map(|(_, token)| Some(token.trim())).ok_or_else(malformed_token)
+}
+
+pub(super) fn malformed_token() -> HttpError {
+    HttpError::new(
+        StatusCode::UNAUTHORIZED,
+        "expected `Authorization: Bearer TOKEN`, with the whole token from `kvadmin user add`",
+    )
+}
+
+pub(super) fn token_needed() -> HttpError {
+    let why = "this node requires a token: send `Authorization: Bearer TOKEN`; an administrator creates one with `kvadmin user add`";
+    HttpError::new(StatusCode::UNAUTHORIZED, why)
+}
+
+/// Returns the condition of a write. Refuses all that it cannot express: to ignore one could lose data.
+pub(super) fn condition(headers: &HeaderMap) -> Result<Option<Expect>, HttpError> {
+    if headers.contains_key(CONTENT_RANGE) {
+        return Err(HttpError::invalid("a write cannot have a Content-Range: send the whole value"));
+    }
+    let given =
+        [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE].map(|name| headers.get_all(name).iter().count());
+    let revision =
+        |tag: &str| tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')).unwrap_or(tag).parse().ok();
+    let expect = match given {
+        [0, 0, 0] => return Ok(None),
+        [1, 0, 0] => header(headers, IF_MATCH).and_then(revision).map(Expect::Revision),
+        [0, 1, 0] => (header(headers, IF_NONE_MATCH) == Some("*")).then_some(Expect::Absent),
+        _ => None,
+    };
+    expect.map(Some).ok_or_else(|| {
+        HttpError::invalid("a write can have one condition: `If-Match: \"REVISION\"`, or `If-None-Match: *`")
+    })
+}
+
+/// Returns true if this header lists the revision; `None` if there is no such header.
+pub(super) fn lists_revision(headers: &HeaderMap, name: HeaderName, revision: Revision) -> Option<bool> {
+    let (expected, accepts_weak) = (etag(revision), name == IF_NONE_MATCH);
+    let tags = headers.get_all(&name).iter().flat_map(|list| list.to_str().unwrap_or_default().split(','));
+    let mut tags =
+        tags.map(str::trim).map(|tag| tag.strip_prefix("W/").filter(|_| accepts_weak).unwrap_or(tag));
+    headers
+        .contains_key(&name)
+        .then(|| tags.any(|tag| tag == "*" || tag == expected || tag.parse() == Ok(revision)))
+}
+
+/// Part of a value that a request names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AskedRange {
+    /// From the first of these bytes to the second, inclusive.
+    Between(u64, u64),
+    Last(u64),
+}
+
+impl AskedRange {
+    /// Returns `None` for several ranges, and for an invalid one. RFC 9110 allows the whole value as the answer then.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (unit, range) = text.split_once('=')?;
+        let (first, last) = range.trim().split_once('-').filter(|_| unit.eq_ignore_ascii_case("bytes"))?;
+        let number = |text: &str| {
+            let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+            is_number.then(|| text.parse().unwrap_or(u64::MAX))
+        };
+        match (first, last) {
+            ("", last) => number(last).map(Self::Last),
+            (first, "") => Some(Self::Between(number(first)?, u64::MAX)),
+            _ => number(first)
+                .zip(number(last))
+                .filter(|(first, last)| first <= last)
+                .map(|(first, last)| Self::Between(first, last)),
+        }
+    }
+
+    /// Returns the bytes of a value with this length; none if the range is outside of it.
+    pub(super) fn within(self, value_bytes: u64) -> Range<u64> {
+        match self {
+            Self::Between(first, last) => first.min(value_bytes)..last.saturating_add(1).min(value_bytes),
+            Self::Last(bytes) => value_bytes.saturating_sub(bytes)..value_bytes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(method: Method, uri: &str) -> Result<Target, StatusCode> {
+        Target::parse(&method, &uri.parse().unwrap()).map_err(|error| error.status)
+    }
+
+    #[test]
+    fn key_is_the_decoded_path_without_any_normalisation() {
+        for (uri, key) in
+            [("/a//b", "a//b"), ("//a", "/a"), ("/a+b%20c", "a+b c"), ("/?key=a+%2F..%2Fb", "a /../b")]
+        {
+            assert_eq!(parse(Method::GET, uri), Ok(Target { key: key.into(), action: Action::Get }));
+        }
+    }
+
+    #[test]
+    fn next_page_names_each_byte() {
+        let key = Bytes::from_iter(0..=u8::MAX);
+        let page = ListPage { limit: LISTED_MAX, after: Some(key.clone()), is_reverse: true };
+        assert_eq!(
+            parse(Method::GET, &page.next(&key, &key)),
+            Ok(Target { key, action: Action::List(page) })
+        );
+    }
+
+    #[test]
+    fn mistakes_are_refused() {
+        let reads = [
+            "/",
+            "/a?key=b",
+            "/a?ttl=1h",
+            "/?list&list",
+            "/?list&limit=0",
+            "/?list&limit=10001",
+            "/?list&watch",
+        ];
+        for uri in reads.into_iter().chain(["/100%", "/a%zz", "/?watch&after=x", "/a?reverse"]) {
+            assert_eq!(parse(Method::GET, uri), Err(StatusCode::BAD_REQUEST), "{uri}");
+        }
+        for uri in ["/", "/a?ttl=60", "/a?ttl=1M", "/a?list"] {
+            assert_eq!(parse(Method::PUT, uri), Err(StatusCode::BAD_REQUEST), "{uri}");
+        }
+        assert_eq!(parse(Method::DELETE, "/a/?list"), Err(StatusCode::BAD_REQUEST));
+        assert_eq!(parse(Method::POST, "/a?batch"), Err(StatusCode::METHOD_NOT_ALLOWED));
+    }
+
+    #[test]
+    fn ranges_are_those_of_rfc_9110() {
+        let range = |text| AskedRange::parse(text).map(|range| range.within(10_000));
+        let texts =
+            ["bytes=0-499", "bytes=-500", "bytes=9500-", "bytes=9999-99999999999999999999", "bytes=-20000"];
+        assert_eq!(texts.map(range), [0..500, 9500..10_000, 9500..10_000, 9999..10_000, 0..10_000].map(Some));
+        assert!(
+            ["bytes=10000-", "bytes=-0"].map(range).iter().all(|range| range.as_ref().unwrap().is_empty())
+        );
+        assert_eq!(
+            ["bytes=0-0,-1", "bytes=5-4", "lines=1-2", "bytes=-"].map(range),
+            [None, None, None, None]
+        );
+    }
+
+    #[test]
+    fn write_has_at_most_one_simple_condition() {
+        let of = |lines: &[(HeaderName, &str)]| {
+            condition(&lines.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect())
+                .ok()
+        };
+        assert_eq!(of(&[]), Some(None));
+        assert_eq!(of(&[(IF_MATCH, "\"7\"")]), Some(Some(Expect::Revision(7))));
+        assert_eq!(of(&[(IF_NONE_MATCH, "*")]), Some(Some(Expect::Absent)));
+        for line in [
+            (IF_MATCH, "*"),
+            (IF_MATCH, "W/\"7\""),
+            (IF_MATCH, "\"7\", \"8\""),
+            (IF_NONE_MATCH, "\"7\""),
+            (IF_UNMODIFIED_SINCE, "x"),
+        ] {
+            assert_eq!(of(&[line]), None);
+        }
+        assert_eq!(of(&[(IF_MATCH, "\"7\""), (IF_MATCH, "\"8\"")]), None);
+    }
+}
