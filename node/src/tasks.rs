@@ -36,6 +36,7 @@ type Work = Box<dyn FnOnce() + Send>;
 
 /// Thread for work that must not wait for other work on the blocking pool, such as thousands of reads from a slow disk.
 /// The thread ends when this is dropped. It is kept, because a process at its limit of threads cannot start another one.
+#[derive(Debug)]
 pub(crate) struct OwnThread {
     /// `None`: a single-threaded runtime runs the work in place, as [`run_blocking`] does.
     queue: Option<mpsc::Sender<Work>>,

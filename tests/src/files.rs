@@ -156,3 +156,12 @@ pub fn peak_memory(process: u32) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
 }
+
+/// Returns the processor time that a process has used.
+#[must_use]
+pub fn processor_time(process: u32) -> std::time::Duration {
+    let stat = String::from_utf8(read(Path::new(&format!("/proc/{process}/stat")))).unwrap();
+    // In user mode and in the kernel, in ticks of 10 ms.
+    let ticks = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
+    std::time::Duration::from_millis(10 * ticks.map(|ticks| ticks.parse::<u64>().unwrap()).sum::<u64>())
+}

@@ -88,7 +88,7 @@ impl BrowserRules {
     }
 
     fn listed_origin<'a>(&self, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
-        headers.get(ORIGIN).filter(|origin| self.origins.iter().any(|listed| listed == origin))
+        headers.get(ORIGIN).filter(|origin| self.origins.iter().any(|listed| listed == *origin))
     }
 
     pub(super) fn add_headers(&self, request: &HeaderMap, answer: &mut HeaderMap) {

@@ -159,9 +159,10 @@ async fn put_parts(
 }
 
 pub(super) async fn delete(client: &Client, key: Bytes, headers: &HeaderMap) -> Result<Response, HttpError> {
-    let revision = client.commit(checking(&key, condition(headers)?).delete(&key)).await?;
-    client.delete_object_parts(&key, Expect::Absent).await;
-    Ok(written(revision))
+    Ok(written(match condition(headers)? {
+        None => client.delete_object(key).await?,
+        expect => client.commit(checking(&key, expect).delete(key)).await?,
+    }))
 }
 
 fn checking(key: &Bytes, expect: Option<Expect>) -> Batch {

@@ -8,7 +8,6 @@ use kv_api::stats::{
 };
 use kv_lsm::gc::{Candidate, Eligibility, FileDecision, Plan, Priority};
 use kv_lsm::{GcStats, PinOwner, PinnedFile, Store, StoreError};
-use tokio::task::JoinError;
 
 /// Converts an error of the store.
 pub(super) fn to_wire(error: &StoreError) -> KvError {
@@ -21,7 +20,9 @@ pub(super) fn to_wire(error: &StoreError) -> KvError {
 }
 
 /// Converts the result of a read on another thread. `Err`: the thread has failed.
-pub(super) fn read_result<T>(read: Result<Result<T, StoreError>, JoinError>) -> Result<T, KvError> {
+pub(super) fn read_result<T>(
+    read: Result<Result<T, StoreError>, impl std::fmt::Display>,
+) -> Result<T, KvError> {
     match read {
         Ok(result) => result.map_err(|error| to_wire(&error)),
         Err(error) => {

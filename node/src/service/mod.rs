@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod convert;
 mod kv;
+mod long_reads;
 mod maintenance;
 mod operations;
 mod reading;

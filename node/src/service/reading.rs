@@ -11,7 +11,8 @@ use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::{ReplyMemory, StreamedValue};
 use kv_lsm::{ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, StoreError};
 
-use super::shared::{Shared, hidden, yield_processor};
+use super::long_reads::yield_processor;
+use super::shared::{Shared, hidden};
 use crate::raft::Healing;
 
 /// Maximum length of a value that is read before its reply is sent. Longer values are read while they are

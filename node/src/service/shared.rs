@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::convert;
+use super::long_reads::LongReads;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
 use super::watchers::Watchers;
@@ -228,40 +229,6 @@ impl Default for MaintenanceSlots {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(JOBS_MAX)))
     }
-}
-
-/// Limit for parallel reads of long values: half of the processors, so that short reads find a free one.
-#[derive(Clone, Debug)]
-pub(super) struct LongReads(Arc<Semaphore>);
-
-impl Default for LongReads {
-    fn default() -> Self {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        Self(Arc::new(Semaphore::new(processors.div_ceil(2))))
-    }
-}
-
-impl LongReads {
-    /// Runs `read` on a separate thread when a slot is free.
-    pub(super) async fn run<T: Send + 'static>(
-        &self,
-        read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, KvError> {
-        // This never fails, because the semaphore is never closed.
-        let _slot = self.0.acquire().await.ok();
-        let ended = tasks::run_blocking(move || {
-            yield_processor();
-            read()
-        })
-        .await;
-        convert::read_result(ended)
-    }
-}
-
-/// Yields the processor to short requests that wait. Called before each part of long work, which could
-/// otherwise keep the processor for some milliseconds.
-pub(super) fn yield_processor() {
-    std::thread::yield_now();
 }
 
 /// Last use by a client.

@@ -84,6 +84,7 @@ fn the_commands_work_in_their_order() {
     // Replaces all digits of each port but the last one, which tells the nodes of the cluster apart.
     let script = commands
         .replace(build_command, "")
+        .replace("http://127.0.0.1:7400", "http://$KVNODE_LISTEN")
         .replace("127.0.0.1:740", &format!("127.0.0.1:{}", cluster_port / 10))
         .replace("127.0.0.1:748", &format!("127.0.0.1:{}", cluster_http_port / 10))
         .replace("/tmp/", &format!("{}/", dir.path().display()));
@@ -92,7 +93,7 @@ fn the_commands_work_in_their_order() {
     std::os::unix::fs::symlink(root.join("docs"), dir.path().join("docs")).unwrap();
     let mut bash = Command::new("bash");
     bash.args(["-e", "-c", &format!("{script}\nwait")]).current_dir(dir.path()).env("PATH", path);
-    bash.env("KVNODE_LISTEN", format!("127.0.0.1:{port}"));
+    bash.env("no_proxy", "*").env("KVNODE_LISTEN", format!("127.0.0.1:{port}"));
     bash.env("KVNODE_HTTP", format!("127.0.0.1:{http_port}"));
     bash.env("KVADMIN_ENDPOINTS", format!("127.0.0.1:{port}"));
     let ended: ProcessResult = bash.output().unwrap().into();

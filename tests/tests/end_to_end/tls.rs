@@ -50,7 +50,7 @@ impl Certificates {
         expiry
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         self.0.join(name).to_str().unwrap().to_owned()
     }
 
@@ -59,7 +59,7 @@ impl Certificates {
     }
 
     /// Adds the settings for the certificate `NAME.crt`.
-    fn configure(&self, launch: Launch, name: &str) -> Launch {
+    pub(crate) fn configure(&self, launch: Launch, name: &str) -> Launch {
         let launch = launch.setting("tls.cert", self.path(&format!("{name}.crt")));
         launch.setting("tls.key", self.path(&format!("{name}.key"))).setting("tls.ca", self.path("ca.crt"))
     }

@@ -64,7 +64,7 @@ impl Client {
     }
 
     /// Deletes the parts of the object that a key had before it got the version `now`. A failure does no harm.
-    pub async fn delete_object_parts(&self, key: &Bytes, now: Expect) {
+    pub(crate) async fn delete_object_parts(&self, key: &Bytes, now: Expect) {
         if let Err(error) = self.delete_parts_while(key, now).await {
             tracing::warn!(%error, "parts of an old value may remain until the next write of its key");
         }

@@ -46,7 +46,8 @@ impl Election {
 
     /// Returns the name of the leader now, and after each change. The stream ends as a [`mirror`](Client::mirror) does.
     pub fn leaders(&self) -> impl Stream<Item = Result<Option<Bytes>, Error>> + Send + Unpin + use<> {
-        let range = Scan::range(&self.key..=&self.key).value_bytes_max((ID_BYTES + NAME_BYTES_MAX) as u64);
+        let range =
+            Scan::range::<&Bytes>(&self.key..=&self.key).value_bytes_max((ID_BYTES + NAME_BYTES_MAX) as u64);
         let (mut leader, mut reported) = (None, None);
         self.client.mirror(range).try_filter_map(move |event| {
             let is_current = matches!(event, Mirrored::Current(_));

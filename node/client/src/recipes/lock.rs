@@ -72,7 +72,8 @@ impl Lock {
             if let Some(lock) = Self::take(client, key, name, ttl, Batch::new()).await? {
                 return Ok(lock);
             }
-            let (mut events, mut exists) = (client.linearizable().mirror(Scan::range(key..=key)), false);
+            let (mut events, mut exists) =
+                (client.linearizable().mirror(Scan::range::<&Bytes>(key..=key)), false);
             while let Some(event) = events.try_next().await? {
                 match event {
                     Mirrored::Current(_) if !exists => break,

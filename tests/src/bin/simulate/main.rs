@@ -12,6 +12,7 @@
 //! - `--lose-first-bootstrap` and `--lose-new-member`: see [`bootstrap`];
 //! - `--count` and `--lose-answers`: see [`once`];
 //! - `--upload`: see [`uploads`];
+//! - `--watch`: see [`watchers`];
 //! - `--flip-bits`: see [`bit_rot`];
 //! - `--two-sites`: see [`sites`].
 //!
@@ -43,6 +44,7 @@ mod stops;
 mod trace;
 mod uploads;
 mod values;
+mod watchers;
 mod workload;
 
 use std::process::ExitCode;
@@ -72,7 +74,7 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers | --upload | --flip-bits] [--show]"
+             --lose-answers | --upload | --watch | --flip-bits] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -120,6 +122,8 @@ fn main() -> ExitCode {
         runtime.block_on(once::lose_answers(seed));
     } else if given("--upload") {
         runtime.block_on(uploads::upload(seed));
+    } else if given("--watch") {
+        runtime.block_on(watchers::follow(seed));
     } else if given("--flip-bits") {
         println!("damaged={}", runtime.block_on(bit_rot::flip_bits(seed)));
     } else if given("--two-sites") {

@@ -1,12 +1,20 @@
 //! Messages of the `Kv` service: each method and variant, with each option set and not set.
 
 use bytes::Bytes;
+use kv_api::watch::{Change, ChangedValue, KeysPage, WatchPage, WatchRequest};
 use kv_api::{KvError, kv::*, once::*, uploads::*};
 
 use super::{Sample, errors, reply_of, request_of};
 
 pub fn samples() -> Vec<Sample> {
-    gets().into_iter().chain(writes()).chain(scans()).chain(writes_with_sessions()).chain(uploads()).collect()
+    gets()
+        .into_iter()
+        .chain(writes())
+        .chain(scans())
+        .chain(writes_with_sessions())
+        .chain(uploads())
+        .chain(watching())
+        .collect()
 }
 
 /// Returns a value that is part of the message, and one that is just long enough to be sent as an attachment
@@ -197,5 +205,35 @@ fn uploads() -> Vec<Sample> {
         ),
         request_of("end an upload", &KvRequest::EndUpload { name }),
         reply_of("end an upload", &KvResponse::EndUpload(Ok(()))),
+    ]
+}
+
+/// Messages of watchers.
+fn watching() -> Vec<Sample> {
+    let request = WatchRequest {
+        from: "a".into(),
+        to: Some("z".into()),
+        after: Some(70_000),
+        wait_ms: 300,
+        value_bytes_max: Some(301),
+        consistency: Consistency::Stale,
+    };
+    let put = ChangedValue {
+        value_bytes: 5,
+        expires_at: Some(300),
+        log_expiry: Some(301),
+        value: Some("value".into()),
+    };
+    let changes = vec![
+        Change { key: "b".into(), revision: 70_001, put: Some(put) },
+        Change { key: "c".into(), revision: 70_002, put: None },
+    ];
+    let keys = KeysPage { puts: changes[..1].to_vec(), next: Some("d".into()), revision: 70_003 };
+    let page = WatchPage { changes, through: 70_003, newest: 70_004, log_time: 200, log_clock: 201 };
+    vec![
+        request_of("watch", &KvRequest::Watch { request: request.clone() }),
+        reply_of("watch", &KvResponse::Watch(Ok(page))),
+        request_of("watched keys", &KvRequest::WatchedKeys { request }),
+        reply_of("watched keys", &KvResponse::WatchedKeys(Ok(keys))),
     ]
 }

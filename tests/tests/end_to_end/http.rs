@@ -1,0 +1,365 @@
+//! HTTP on the client port, with curl, Python and plain sockets.
+//!
+//! `KV_LONG_MB` sets the length of the long value.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use kv_tests::{
+    Cluster, IDS, Launch, Node, Process, ProcessResult, files, kvadmin, next_node, number_from_env, programs,
+};
+use serde_json::{Value, json};
+
+use crate::tls::Certificates;
+
+const MIB: usize = 1 << 20;
+
+/// Does with Python what [`Site::use_values`] does with curl. Arguments: URL, token, CA file, and files to store.
+const PYTHON: &str = r#"
+import hashlib, json, os, ssl, sys, urllib.error, urllib.request
+url, token, ca, *paths = sys.argv[1:]
+def call(method, path, data=None, **headers):
+    headers = {name.replace("_", "-"): value for name, value in headers.items()}
+    headers.update({"Authorization": "Bearer " + token} if token else {})
+    request = urllib.request.Request(url + path, data, headers, method=method)
+    try:
+        return urllib.request.urlopen(request, context=ssl.create_default_context(cafile=ca or None))
+    except urllib.error.HTTPError as error:
+        return error
+events = call("GET", "/py/?watch")
+for number, path in enumerate(paths):
+    key, size = f"/py/{number}", os.path.getsize(path)
+    tag = call("PUT", key, open(path, "rb"), Content_Length=size, If_None_Match="*").headers["ETag"]
+    assert hashlib.file_digest(call("GET", key), "md5").digest() == hashlib.file_digest(open(path, "rb"), "md5").digest()
+    assert call("GET", key, Range="bytes=-5").status == (206 if size else 416)
+    assert call("PUT", key, bytes(9_000_000), If_None_Match="*").status == 412
+    assert [(item["key"], item["value_bytes"]) for item in json.load(call("GET", "/py/?list"))["items"]] == [(key[1:], size)]
+    assert call("DELETE", key, If_Match=tag).status == 200
+    data = (json.loads(line[6:]) for line in events if line.startswith(b"data: "))
+    assert [next(data).get("value_bytes") for _ in "ab"] == [size, None]
+"#;
+
+/// A node as an HTTP client sees it.
+#[derive(Clone, Default)]
+struct Site {
+    url: String,
+    token: String,
+    ca: String,
+}
+
+/// Status, headers and body of an answer.
+struct Answer(u16, Value, Vec<u8>);
+
+impl Answer {
+    fn json(&self) -> Value {
+        serde_json::from_slice(&self.2).unwrap()
+    }
+
+    fn header(&self, name: &str) -> &str {
+        self.1[name][0].as_str().unwrap()
+    }
+}
+
+impl Site {
+    fn of(address: &str) -> Self {
+        Self { url: format!("http://{address}"), ..Self::default() }
+    }
+
+    fn command(&self, path: &str, args: &[&str]) -> Command {
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--no-buffer", "--noproxy", "*", "--max-time", "600"])
+            .args(args)
+            .arg(format!("{}{path}", self.url));
+        curl.args((!self.token.is_empty()).then_some(["--oauth2-bearer", &self.token]).into_iter().flatten());
+        curl.args((!self.ca.is_empty()).then_some(["--cacert", &self.ca]).into_iter().flatten());
+        curl
+    }
+
+    fn curl(&self, path: &str, args: &[&str]) -> Answer {
+        let output = self
+            .command(path, args)
+            .args(["--write-out", "%{stderr}%{http_code}%{header_json}"])
+            .output()
+            .unwrap();
+        let (status, headers) = str::from_utf8(&output.stderr).unwrap().split_at(3);
+        Answer(status.parse().unwrap(), serde_json::from_str(headers).unwrap(), output.stdout)
+    }
+
+    fn put(&self, path: &str, value: &str, args: &[&str]) -> Answer {
+        self.curl(path, &[&["-XPUT", "--data-raw", value], args].concat())
+    }
+
+    fn batch(&self, batch: &Value) -> Answer {
+        self.curl("/?batch", &["--json", &batch.to_string()])
+    }
+
+    /// Stores, reads, lists and deletes each file, and follows the events.
+    fn use_values(&self, paths: &[String]) {
+        let events = Process::spawn(&mut self.command("/v/?watch", &[]));
+        assert!(events.line().unwrap().starts_with("id: "));
+        for path in paths {
+            let (length, copy) = (Path::new(path).metadata().unwrap().len(), format!("{path}.copy"));
+            let stored = self.curl("/v/a", &["-T", path, "-HIf-None-Match: *"]);
+            assert_eq!(stored.0, 200, "{}", stored.json());
+            let tag = stored.header("etag");
+            assert_eq!(self.curl("/v/a", &["-o", &copy]).header("etag"), tag);
+            assert!(Command::new("cmp").args([path, &copy]).status().unwrap().success());
+            files::remove(Path::new(&copy));
+            for first in [0, length / 2, length.saturating_sub(1)].into_iter().filter(|_| length > 0) {
+                let part = self.curl("/v/a", &["--range", &format!("{first}-{}", first + 4_999_999)]);
+                let mut expected = Command::new("dd");
+                expected.args([
+                    "iflag=skip_bytes,count_bytes",
+                    "bs=1M",
+                    "count=5000000",
+                    &format!("skip={first}"),
+                    &format!("if={path}"),
+                ]);
+                assert!(part.0 == 206 && part.2 == expected.output().unwrap().stdout);
+            }
+            assert_eq!(self.curl("/v/a", &["--head"]).header("content-length"), length.to_string());
+            assert_eq!(self.curl("/v/a", &[&format!("-HIf-None-Match: {tag}")]).0, 304);
+            assert_eq!(self.curl("/v/a", &["-T", path, "-HIf-Match: \"1\""]).header("etag"), tag);
+            let item = json!({"key": "v/a", "revision": stored.json()["revision"], "value_bytes": length, "expires_at": null});
+            assert_eq!(self.curl("/v/?list", &[]).json(), json!({"items": [item], "next": null}));
+            let deleted = self.curl("/v/a", &["-XDELETE", &format!("-HIf-Match: {tag}")]).json();
+            assert_eq!(self.curl("/v/a", &[]).0, 404);
+            let data = std::iter::from_fn(|| events.line())
+                .filter_map(|line| line.strip_prefix("data: ")?.parse::<Value>().ok());
+            assert_eq!(
+                data.take(2).collect::<Vec<_>>(),
+                [item, json!({"key": "v/a", "revision": deleted["revision"]})]
+            );
+        }
+        let python = Command::new("python3")
+            .args(["-c", PYTHON, &self.url, &self.token, &self.ca])
+            .args(paths)
+            .env("no_proxy", "*")
+            .output();
+        ProcessResult::from(python.unwrap()).expect_code(0);
+    }
+}
+
+/// Writes an empty file, one of 1 MiB, and a long one.
+fn random_files(dir: &Path) -> Vec<String> {
+    let write = |bytes: u64| {
+        let path = dir.join(format!("{bytes}.bin")).to_str().unwrap().to_owned();
+        assert!(
+            Command::new("sh")
+                .args(["-c", &format!("head -c {bytes} /dev/urandom > {path}")])
+                .status()
+                .unwrap()
+                .success()
+        );
+        path
+    };
+    [0, MIB as u64, number_from_env("KV_LONG_MB", 9) * 1_000_000].map(write).into()
+}
+
+/// Catches: a follower that cannot pass writes on; a node that lends its certificate to a caller without a token.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_and_follower_serve_values_with_tls_and_tokens() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, paths) =
+        (Cluster::new(dir.path(), &programs().kvnode).start(), random_files(dir.path()));
+    let leader = cluster.leader().await;
+    Site::of(&cluster.addresses[&leader]).use_values(&paths);
+    let add = |args: &[&str]| {
+        kvadmin(&cluster.addresses[&leader], [&["user", "add"], args].concat())
+            .expect_code(0)
+            .trim()
+            .to_owned()
+    };
+    let (writer, reader) = (add(&["writer", "--role=write"]), add(&["reader", "--role=read", "--prefix=v/"]));
+    cluster.terminate();
+
+    let nodes: Vec<_> = cluster.addresses.iter().map(|(id, address)| format!("{id}={address}")).collect();
+    let certificates = Certificates::create(dir.path().join("certs"), &nodes);
+    let (ca, follower) = (certificates.path("ca.crt"), next_node(leader));
+    let launch = |id| {
+        certificates
+            .configure(cluster.prepare(id), &format!("node-{id}"))
+            .setting("require_tokens", id != follower)
+    };
+    let nodes: Vec<_> = IDS.map(|id| launch(id).start()).collect();
+    let site = |id, token: &str| Site {
+        url: format!("https://{}", cluster.addresses[&id]),
+        token: token.into(),
+        ca: ca.clone(),
+    };
+    let own = [certificates.path("node-1.crt"), certificates.path("node-1.key")];
+    let transfer = [
+        "--tls-ca",
+        &ca,
+        "--tls-cert",
+        &own[0],
+        "--tls-key",
+        &own[1],
+        "cluster",
+        "transfer-leader",
+        &leader.to_string(),
+    ];
+    while kvadmin(&nodes[0].listen, transfer).code != Some(0) {}
+    site(follower, &writer).use_values(&paths);
+    let unknown = format!("kvnode_{}", "0".repeat(64));
+    let status = |id, token| site(id, token).put("/v/b", "", &["--cert", &own[0], "--key", &own[1]]).0;
+    for id in [leader, follower] {
+        assert_eq!(
+            ["", "short", &unknown, &reader, &writer].map(|token| status(id, token)),
+            [401, 401, 401, 403, 200]
+        );
+        assert_eq!(
+            ["/v/b", "/w", "/?list", "/?watch"].map(|path| site(id, &reader).curl(path, &[]).0),
+            [200, 403, 403, 403]
+        );
+    }
+    assert_eq!(Site::of(&nodes[0].listen).curl("/v/b", &[]).2, b"this port needs TLS: use https://\n");
+}
+
+#[test]
+fn lists_batches_and_events_continue_where_they_ended() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(dir.path()).setting("engine.change_list_bytes", "1KiB").start();
+    let site = Site::of(&node.listen);
+    let ops = json!([{"put": "p/a b", "value": "1", "ttl": "1h"}, {"put_base64": "cC//", "value_base64": "AA=="}, {"add": "p/..", "by": 2}]);
+    let batch = json!({"checks": [{"key": "p/a b", "revision": null}], "ops": ops});
+    let first = site.put("/q", "", &[]).json()["revision"].as_str().unwrap().to_owned();
+    assert_eq!((site.batch(&batch).json()["sums"].clone(), site.batch(&batch).0), (json!(["2"]), 412));
+    assert_eq!(["/p/a%20b", "/p/%ff", "/?key=p/.."].map(|path| site.curl(path, &[]).2), [b"1", b"\0", b"2"]);
+    assert!(site.curl("/p/a%20b", &[]).header("kvnode-expires-at").parse::<u64>().is_ok());
+    let listed = |first: &str| {
+        let pages = std::iter::successors(Some(site.curl(first, &[]).json()), |page| {
+            Some(site.curl(page["next"].as_str()?, &[]).json())
+        });
+        pages.map(|page| page["items"][0]["key"].clone()).collect::<Value>()
+    };
+    assert_eq!(listed("/p/?list&limit=1"), json!(["p/..", "p/a b", null]));
+    assert_eq!(listed("/p/?list&limit=1&reverse&after=z"), json!([null, "p/a b", "p/.."]));
+
+    let event = |args: &[&str]| {
+        let events = Process::spawn(&mut site.command(&format!("/p/?watch&after={first}"), args));
+        std::iter::from_fn(|| events.line()).skip(2).take(3).collect::<Vec<_>>()
+    };
+    let resume = format!("-HLast-Event-ID:{}", &event(&[])[0][3..]);
+    assert!(event(&[&resume])[2].contains(r#""key_base64":"cC//""#));
+    site.batch(&json!({"ops": vec![json!({"delete": "q"}); 20]}));
+    assert_eq!(site.curl("/p/?watch", &[&resume]).0, 410);
+}
+
+#[test]
+fn wrong_requests_change_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(&dir.path().join("data")).setting("limits.key_bytes_max", 8).start();
+    let site = Site::of(&node.listen);
+    for (status, path, header) in [
+        (400, "/a?ttl=1ms", "X: y"),
+        (400, "/a", "If-Match: *"),
+        (400, "/a", "Content-Range: bytes 0-0/9"),
+        (400, "/%00kv/a", "X: y"),
+        (401, "/a", "Authorization: Basic YTpi"),
+        (403, "/a", "Origin: http://evil.example"),
+        (412, "/a", "If-Match: \"7\""),
+        (414, "/123456789", "X: y"),
+        (421, "/a", "Host: evil.example"),
+    ] {
+        let answer = site.put(path, "value", &["-H", header]);
+        assert_eq!(
+            (answer.0, &answer.json()["may_have_happened"]),
+            (status, &json!(false)),
+            "{path} {header}"
+        );
+    }
+    assert_eq!(["/a", "/?batch"].map(|path| site.curl(path, &["-d{}"]).0), [405, 415]);
+    let file = dir.path().join("batch");
+    for (bytes, status) in [(16 * MIB, 200), (16 * MIB + 1, 413)] {
+        files::write(&file, &[br#"{"ops": []}"#.as_slice(), &vec![b' '; bytes - 11]].concat());
+        for header in ["X: y", "Transfer-Encoding: chunked"] {
+            assert_eq!(
+                site.curl("/?batch", &["--json", &format!("@{}", file.display()), "-H", header]).0,
+                status
+            );
+        }
+    }
+    // A body that ends early, before and after its first part.
+    for sent in [10, 9 * MIB] {
+        let mut socket = request(&node, &format!("PUT /a HTTP/1.1\r\ncontent-length: {}", 10 * MIB));
+        socket.write_all(&vec![1; sent]).unwrap();
+        socket.shutdown(std::net::Shutdown::Write).unwrap();
+        assert!(std::io::read_to_string(socket).unwrap().starts_with("HTTP/1.1 400"));
+    }
+    assert_eq!(site.curl("/?list", &[]).json()["items"], json!([]));
+    assert_eq!(node.kvadmin(["-o=json", "uploads"]).json_with_code(0), json!([]));
+    node.terminate().expect_code(0);
+    let node = Launch::new(&dir.path().join("data")).setting("web.enabled", false).start();
+    assert_eq!(Site::of(&node.listen).curl("/?list", &[]).0, 0);
+}
+
+fn request(node: &Node, head: &str) -> TcpStream {
+    let mut socket = TcpStream::connect(&node.listen).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(50))).unwrap();
+    write!(socket, "{head}\r\nconnection: close\r\n\r\n").unwrap();
+    socket
+}
+
+/// Catches: an answer with bytes of two versions; stalled clients that take unlimited memory, or keep it from others.
+#[test]
+fn stalled_clients_hold_up_nobody_and_never_get_a_mix_of_versions() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(&dir.path().join("data")).setting("limits.in_flight_bytes_max", "32MiB").start();
+    let (site, file) = (Site::of(&node.listen), dir.path().join("value"));
+    let store = |byte| {
+        files::write(&file, &vec![byte; 24 * MIB]);
+        assert_eq!(site.curl("/a", &["-T", file.to_str().unwrap()]).0, 200);
+    };
+    store(1);
+    let mut reader = request(&node, "GET /a HTTP/1.1");
+    reader.read_exact(&mut [0; 1000]).unwrap();
+    store(2);
+    let mut received = Vec::new();
+    reader.read_to_end(&mut received).unwrap();
+    assert!(received.len() < 23 * MIB && received.iter().all(|byte| *byte == 1));
+
+    let before = files::peak_memory(node.process.id());
+    let readers: Vec<_> = (0..50).map(|_| request(&node, "GET /a HTTP/1.1")).collect();
+    let writers: Vec<_> = (0..20)
+        .map(|_| request(&node, &format!("PUT /b HTTP/1.1\r\ncontent-length: {}", 10 * MIB)))
+        .collect();
+    assert_eq!((site.put("/short", "x", &[]).0, site.curl("/short", &[]).0), (200, 200));
+    store(3);
+    assert!(site.curl("/a", &[]).2 == vec![3; 24 * MIB]);
+    let more_mib = (files::peak_memory(node.process.id()) - before) >> 20;
+    assert!(more_mib < 96, "{more_mib} MiB");
+    drop((readers, writers));
+}
+
+/// Catches: an example of `docs/http.md` that fails, or prints something else than the page shows.
+#[test]
+fn examples_of_the_manual_work() {
+    let page = String::from_utf8(files::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/http.md")))
+        .unwrap();
+    let block = |text: &str, kind: &str| {
+        let (code, rest) = text.split_once(&format!("\n```{kind}\n")).unwrap().1.split_once("\n```").unwrap();
+        (code.to_owned(), rest.to_owned())
+    };
+    let without_digits = |text: &str| text.trim().replace(|letter: char| letter.is_ascii_digit(), "");
+    for (language, program) in [
+        ("sh", &["bash", "-ec"][..]),
+        ("python", &["python3", "-c"]),
+        ("js", &["node", "--input-type=module", "-e"]),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let (node, (code, rest)) = (Node::start(&dir.path().join("data")), block(&page, language));
+        files::write(&dir.path().join("cat.jpg"), &[7; 5_000_000]);
+        let mut command = Command::new(program[0]);
+        command
+            .args(&program[1..])
+            .arg(code.replace("127.0.0.1:7400", &node.listen))
+            .current_dir(dir.path())
+            .env("no_proxy", "*");
+        let printed = ProcessResult::from(command.output().unwrap()).expect_code(0);
+        assert_eq!(without_digits(&printed), without_digits(&block(&rest, "text").0), "{language}");
+    }
+}

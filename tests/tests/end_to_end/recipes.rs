@@ -1,0 +1,145 @@
+//! Locks, elections, work queues and caches, with real nodes.
+//!
+//! `KV_KILLS` sets the number of leaders that are killed or paused.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
+use std::time::Duration;
+
+use futures::{FutureExt as _, TryStreamExt as _};
+use kv_client::recipes::{Lock, PrefixCache, WorkQueue};
+use kv_client::{Batch, Client, Error, Revision, Scan};
+use kv_tests::{Cluster, Node, ProcessResult, example, number_from_env, programs};
+use rustix::process::Signal;
+use tokio::sync::watch;
+use tokio::task::{JoinSet, block_in_place};
+
+const TTL: Duration = Duration::from_secs(1);
+
+/// Writes under a lock.
+#[derive(Default)]
+struct Guarded {
+    /// Token of each write, by its revision.
+    tokens: BTreeMap<Revision, Revision>,
+    refused: u64,
+    is_over: bool,
+}
+
+/// Takes the lock again and again. Sometimes the whole program pauses, or dies without a release.
+#[tokio::main(flavor = "current_thread")]
+async fn compete(endpoints: Vec<String>, guarded: &watch::Sender<Guarded>) {
+    let client = Client::builder().endpoints(endpoints).deadline(Duration::from_secs(60)).build().unwrap();
+    for round in (0..).take_while(|_| !guarded.borrow().is_over) {
+        let lock = Lock::acquire(&client, "lock", TTL).await.unwrap();
+        for step in 0..3 {
+            if (round % 8, step) == (1, 1) {
+                std::thread::sleep(TTL * 4);
+                assert!(lock.lost().now_or_never().is_some());
+            }
+            match lock.commit(Batch::new().put("guarded", "")).await {
+                Ok(revision) => {
+                    guarded.send_modify(|guarded| _ = guarded.tokens.insert(revision, lock.token()))
+                }
+                Err(Error::Refused { key, .. }) if key == "lock" => {
+                    guarded.send_modify(|guarded| guarded.refused += 1)
+                }
+                Err(error) => unreachable!("{error}"),
+            }
+        }
+        if round % 8 != 5 {
+            assert!(matches!(lock.release().await, Ok(()) | Err(Error::Refused { .. })));
+        }
+    }
+}
+
+/// Catches: a write of a holder that has lost the lock.
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_has_one_holder_while_nodes_and_holders_are_killed_and_paused() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, guarded) =
+        (Cluster::new(dir.path(), &programs().kvnode).start(), watch::Sender::<Guarded>::default());
+    let mut holders = JoinSet::new();
+    for _ in 0..3 {
+        let (endpoints, guarded) = (cluster.addresses.values().cloned().collect(), guarded.clone());
+        holders.spawn_blocking(move || compete(endpoints, &guarded));
+    }
+    let progress = async || {
+        let (mut changes, before) = (guarded.subscribe(), guarded.borrow().tokens.len());
+        changes.wait_for(|guarded| guarded.tokens.len() > before + 6 && guarded.refused > 0).await.unwrap();
+    };
+    for fault in 0..number_from_env("KV_KILLS", 2) {
+        progress().await;
+        let leader = cluster.leader().await;
+        if fault % 2 == 0 {
+            block_in_place(|| (cluster.kill(leader), cluster.launch(leader)));
+        } else {
+            cluster.nodes[&leader].process.signal(Signal::STOP);
+            progress().await;
+            cluster.nodes[&leader].process.signal(Signal::CONT);
+        }
+    }
+    guarded.send_modify(|guarded| guarded.is_over = true);
+    holders.join_all().await;
+    let Guarded { tokens, refused, .. } = &*guarded.borrow();
+    assert!(tokens.values().is_sorted(), "{tokens:?}");
+    eprintln!(
+        "{} writes of {} holders; {refused} refused",
+        tokens.len(),
+        tokens.values().collect::<BTreeSet<_>>().len()
+    );
+}
+
+/// Catches: a lock that is not kept alive; a job that is lost with its worker, or done twice; a cache that keeps a key.
+#[tokio::test(flavor = "multi_thread")]
+async fn job_of_a_dead_worker_goes_to_another_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let (queue, cache) =
+        (WorkQueue::new(&client, "queue/"), PrefixCache::open(&client, "queue/").await.unwrap());
+    let held = Lock::acquire(&client, "held", TTL * 3).await.unwrap();
+    queue.push("0").await.unwrap();
+    drop(queue.take(TTL * 4).await.unwrap());
+    let mut workers = JoinSet::new();
+    for queue in [queue.clone(), queue.clone(), queue.clone()] {
+        workers.spawn(async move {
+            for _ in 0..10 {
+                let job = queue.take(TTL * 10).await.unwrap();
+                let results = Batch::new().add([b"done/", &job.content[..]].concat(), 1);
+                job.finish(results).await.unwrap();
+            }
+        });
+    }
+    for number in 1..30 {
+        queue.push(number.to_string()).await.unwrap();
+    }
+    workers.join_all().await;
+    let done: Vec<_> =
+        client.scan(Scan::prefix("done/")).map_ok(|item| item.value.unwrap()).try_collect().await.unwrap();
+    assert_eq!(done, ["1"; 30]);
+    assert!(Lock::try_acquire(&client, "held", TTL).await.unwrap().is_none());
+    held.release().await.unwrap();
+
+    let long = vec![7; (1 << 20) + 1];
+    cache.wait_for(client.put("queue/long", long.clone()).await.unwrap()).await.unwrap();
+    assert_eq!(cache.get("queue/long").await, Ok(Some(long.into())));
+    drop(node.kill());
+    assert_eq!(cache.get("queue/next").await, Ok(Some("30".into())));
+    assert_eq!(cache.get(format!("queue/job/{:019}", 1)).await, Ok(None));
+}
+
+#[test]
+fn examples_do_what_they_say() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    for (name, expected) in [
+        ("lock", "eve has built the report"),
+        ("election", "leader: Some(b\"10.0.0.7:80\")\nleader: None\n"),
+        ("workers", "finishing b\"dog.jpg\""),
+        ("cache", "colour: Some(b\"red\")\ncolour: Some(b\"blue\")\n"),
+    ] {
+        let printed = ProcessResult::from(Command::new(example(name)).arg(&node.listen).output().unwrap())
+            .expect_code(0);
+        assert!(printed.contains(expected), "{name}: {printed}");
+    }
+}
