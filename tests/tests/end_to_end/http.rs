@@ -176,7 +176,11 @@ async fn leader_and_follower_serve_values_with_tls_and_tokens() {
     let (writer, reader) = (add(&["writer", "--role=write"]), add(&["reader", "--role=read", "--prefix=v/"]));
     cluster.terminate();
 
-    let nodes: Vec<_> = cluster.addresses.iter().map(|(id, address)| format!("{id}={address}")).collect();
+    let nodes: Vec<_> = cluster
+        .addresses
+        .iter()
+        .map(|(id, address)| format!("{id}={}", address.split_once(':').unwrap().0))
+        .collect();
     let certificates = Certificates::create(dir.path().join("certs"), &nodes);
     let (ca, follower) = (certificates.path("ca.crt"), next_node(leader));
     let launch = |id| {

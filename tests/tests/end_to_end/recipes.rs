@@ -63,9 +63,15 @@ async fn lock_has_one_holder_while_nodes_and_holders_are_killed_and_paused() {
         let (endpoints, guarded) = (cluster.addresses.values().cloned().collect(), guarded.clone());
         holders.spawn_blocking(move || compete(endpoints, &guarded));
     }
-    let progress = async || {
+    let mut progress = async || {
         let (mut changes, before) = (guarded.subscribe(), guarded.borrow().tokens.len());
-        changes.wait_for(|guarded| guarded.tokens.len() > before + 6 && guarded.refused > 0).await.unwrap();
+        tokio::select! {
+            _ = changes.wait_for(|now| now.tokens.len() > before + 6 && now.refused > 0) => {}
+            ended = holders.join_next() => {
+                guarded.send_modify(|guarded| guarded.is_over = true);
+                unreachable!("{ended:?}")
+            }
+        }
     };
     for fault in 0..number_from_env("KV_KILLS", 2) {
         progress().await;

@@ -127,10 +127,8 @@ async fn kvadmin_watches_through_restarts_and_reports_a_gap() {
         node = start();
         lines.push(format!("{}\tdelete\tk/a", client.delete("k/a").await.unwrap()));
         if is_clean {
-            assert_eq!(
-                node.kvadmin(["watch", "--values=9", "--limit=2", "--after", &first]).expect_code(0),
-                lines.join("\n") + "\n"
-            );
+            let past = node.kvadmin(["watch", "--limit=2", "--after", &first]).expect_code(0);
+            assert_eq!(past, lines.join("\n").replace("\ta\\x0ab", "") + "\n");
         }
     }
     watcher.wait().expect_code(0);

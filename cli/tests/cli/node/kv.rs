@@ -4,7 +4,7 @@ use kv_api::KvError;
 use kv_api::kv::*;
 use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
-use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
+use kv_api::watch::{Change, ChangedValue, KeysPage, WatchPage, WatchRequest};
 use tarpc::context::Context;
 
 use super::{Right, Services};
@@ -88,8 +88,13 @@ impl Kv for Services {
         Ok(vec![])
     }
 
-    async fn watch(self, _: Context, _: WatchRequest) -> Result<WatchPage, KvError> {
-        Ok(WatchPage::default())
+    async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
+        let value = Some("red".into());
+        let puts = [Some(ChangedValue { value_bytes: 3, expires_at: None, log_expiry: None, value }), None];
+        let (after, key) = (request.after.unwrap_or(0), || "fruit/apple".into());
+        let changes =
+            (after + 1..).zip(puts).map(|(revision, put)| Change { key: key(), revision, put }).collect();
+        Ok(WatchPage { changes, through: after + 2, newest: after + 2, ..WatchPage::default() })
     }
 
     async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {

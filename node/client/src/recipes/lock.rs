@@ -123,7 +123,9 @@ impl Lock {
         let mut held_until = self.held_until.clone();
         loop {
             let until = *held_until.borrow_and_update();
-            if !matches!(timeout_at(until, held_until.changed()).await, Ok(Ok(()))) {
+            // After a pause of the process, the timer may not have fired yet.
+            if Instant::now() >= until || !matches!(timeout_at(until, held_until.changed()).await, Ok(Ok(())))
+            {
                 return;
             }
         }
