@@ -235,6 +235,20 @@ fn joined_values_stay_whole_under_faults() {
     }
 }
 
+/// Catches: a change that a watcher misses without a gap, or gets twice; a mirror that differs; two holders of a lock.
+#[test]
+fn watchers_and_locks_stay_exact_under_faults() {
+    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
+    for seed in seeds().take(count) {
+        let output = simulate(&[&seed.to_string(), "--watch"]);
+        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    assert_finds("refused write reported as a change", &["4", "--watch"], "changes that nobody made");
+    assert_finds("changes kept over a snapshot", &["4", "--watch"], "a watcher lacks");
+    assert_finds("page claims too much", &["4", "--watch"], "a watcher lacks");
+    assert_finds("watch without a barrier", &["4", "--watch"], "the newest revision of this cluster");
+}
+
 /// Catches: a session that a restart, a flush or a snapshot forgets. In builds with debug assertions, the second part
 /// makes these mistakes on purpose.
 #[test]

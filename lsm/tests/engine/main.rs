@@ -1,6 +1,7 @@
 //! The embedded database, its limits and its directory, each from one point of view.
 
 mod arguments;
+mod changes;
 mod committed;
 mod db;
 mod durability;

@@ -239,7 +239,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(self.log().term_starts(index, index).first().copied().map(log_id))
     }
 
-    /// The entries are readable on return. The writer thread calls `callback` after the sync.
+    /// The entries are readable on return. The thread that syncs them then calls `callback`.
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = RaftEntry> + openraft::OptionalSend,

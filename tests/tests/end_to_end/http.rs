@@ -185,7 +185,7 @@ async fn leader_and_follower_serve_values_with_tls_and_tokens() {
     let (ca, follower) = (certificates.path("ca.crt"), next_node(leader));
     let launch = |id| {
         certificates
-            .configure(cluster.prepare(id), &format!("node-{id}"))
+            .configure(cluster.prepare(id), &format!("node{id}"))
             .setting("require_tokens", id != follower)
     };
     let nodes: Vec<_> = IDS.map(|id| launch(id).start()).collect();
@@ -194,7 +194,7 @@ async fn leader_and_follower_serve_values_with_tls_and_tokens() {
         token: token.into(),
         ca: ca.clone(),
     };
-    let own = [certificates.path("node-1.crt"), certificates.path("node-1.key")];
+    let own = [certificates.path("node1.crt"), certificates.path("node1.key")];
     let transfer = [
         "--tls-ca",
         &ca,

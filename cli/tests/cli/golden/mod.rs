@@ -38,7 +38,7 @@ const NODE: &[&str] = &[
     "add fruit/count 2",
     "touch fruit/apple --ttl 1h",
     "uploads",
-    "watch fruit/ --after 5 --values 9 --limit 2",
+    "watch fruit/ --after 5 --values 9 --limit 1",
     "delete fruit/pear",
     "delete --prefix fruit/",
     "delete --prefix fruit/ --yes",
