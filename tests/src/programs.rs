@@ -18,6 +18,10 @@ pub struct Programs {
 pub fn programs() -> &'static Programs {
     static BUILT: OnceLock<Programs> = OnceLock::new();
     BUILT.get_or_init(|| {
+        // Such as `target/release`, for long runs without a release build of all tests.
+        if let Some(dir) = std::env::var_os("KV_PROGRAMS").map(PathBuf::from) {
+            return Programs { kvnode: dir.join("kvnode"), kvadmin: dir.join("kvadmin") };
+        }
         let messages = build(&["--bin=kvnode", "--bin=kvadmin"]);
         Programs { kvnode: executable(&messages, "kvnode"), kvadmin: executable(&messages, "kvadmin") }
     })

@@ -40,7 +40,7 @@ pub fn literal(value: OsString) -> Vec<u8> {
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     match text.parse::<f64>() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string()),
-        Err(_) if text.ends_with('M') => Err("M stands for months: write m for minutes, or months".into()),
+        Err(_) if text.contains('M') => Err("M stands for months: write m for minutes, or months".into()),
         Err(_) => humantime::parse_duration(text).map_err(|error| error.to_string()),
     }
 }

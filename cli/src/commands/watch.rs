@@ -32,6 +32,8 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
         Some(position) => client.resume(range, position),
         None => client.watch(range, None),
     };
+    // Counts as output, so that no error follows as a JSON document of several lines.
+    context.out.finish()?;
     let mut position = changes.position().await.map_err(|error| failure(error, None))?;
     message(&format!("watching after {position}"));
     while !context.out.is_closed() {
@@ -51,11 +53,11 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
 fn failure(error: Error, position: Option<WatchPosition>) -> Failure {
     match (error, position) {
         (Error::Compacted { oldest }, _) => Failure::error(format!(
-            "changes are missing: the nodes have only those after {oldest} (engine.change_list_bytes); read the keys again, \
+            "changes are missing: the nodes have only those after {oldest} (after a crash, or beyond engine.change_list_bytes); read the keys again, \
              and continue with --after {oldest}"
         )),
         (error @ Error::ForeignCluster { .. }, _) => {
-            Failure::from(error).and(" than the position: read the keys again")
+            Failure::error(format!("{error} than the position: read the keys again"))
         }
         (error, Some(position)) => Failure::from(error).and(&format!("; continue with --after {position}")),
         (error, None) => error.into(),

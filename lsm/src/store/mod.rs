@@ -10,6 +10,7 @@
 //! their task.
 
 mod apply;
+mod change_list;
 mod changes;
 mod checkpoint;
 mod clock;
@@ -56,7 +57,8 @@ use crate::store::manifest::SharedManifest;
 use crate::store::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use crate::store::tree::Applier;
 
-pub use changes::{ChangeListStats, StoredChange};
+pub use change_list::StoredChange;
+pub use changes::ChangeListStats;
 pub use checkpoint::{ExportedFile, FilesExport};
 pub use contents::RangeHash;
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};

@@ -154,7 +154,7 @@ impl Sessions {
             }
             Some(last) if number < last.number => Some(EntryEffect::Overtaken),
             Some(_) => None,
-            None if planted_bug::is("expired session opened again") => None,
+            None if planted_bug::is("expired session opened again") && issued(&id) > 0 => None,
             None => (issued(&id) <= floor || issued(&id) > time.saturating_add(IDLE_MAX))
                 .then_some(EntryEffect::Dead),
         }

@@ -12,7 +12,7 @@ use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Entry, LogTime, Payload, Position, Vlog};
 use parking_lot::{Mutex, RwLock};
 
-use super::changes::ChangeList;
+use super::change_list::ChangeList;
 use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert};
 use super::join::joined_keys;
 use super::log_checksum::{self, KeptChecksums};

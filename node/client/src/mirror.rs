@@ -130,7 +130,7 @@ impl Mirror {
         self.feed.after = None;
         let mut page = self.feed.next_page(Duration::ZERO).await?;
         // A node that is behind must not take the mirror back.
-        let mut revision = self.state.current.unwrap_or(0);
+        let mut revision = self.state.current.filter(|_| self.feed.is_stale()).unwrap_or(0);
         let (mut newest, mut from) = (BTreeMap::<Bytes, Change>::new(), None);
         let mut keep = |changes: Vec<Change>| {
             for change in changes {

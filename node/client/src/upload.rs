@@ -33,6 +33,8 @@ const PARTS_USUAL: u64 = 32_768;
 pub(crate) const IN_FLIGHT_MAX: usize = 3;
 /// Time without a new part after which another writer continues an upload.
 const IDLE_TIME: Duration = Duration::from_secs(10);
+/// The same for a writer that does not expect an earlier attempt. It does not wait, and leaves slow writers alone.
+const ABANDONED_TIME: Duration = Duration::from_secs(600);
 /// Time between two checks whether an upload is idle.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Length of the pieces in which a reader is read.
@@ -69,6 +71,7 @@ impl PutOptions {
     }
 
     /// Deletes the parts if the content ends with an error. By default they stay, so that another call can continue.
+    /// With this setting, the call itself continues only an upload that has been idle for 10 minutes.
     pub fn discard_on_error(self) -> Self {
         Self { is_last_try: true, ..self }
     }
@@ -291,7 +294,7 @@ impl Client {
             }
         }
         let parts = stream::once(std::future::ready(Ok(first))).chain(rest);
-        let why = match self.idle_upload(key).await? {
+        let why = match self.idle_upload(key, is_last_try).await? {
             _ if is_like_header => "the content looks like the header of an object".into(),
             Ok(idle) => {
                 return stored(Content::Parts(self.store_parts(key, idle, parts, is_last_try).await?));
@@ -303,7 +306,11 @@ impl Client {
 
     /// Returns the newest upload of a key that has parts, if nobody writes it. The inner error says why the cluster
     /// has no uploads.
-    async fn idle_upload(&self, key: &Bytes) -> Result<Result<Option<UnfinishedUpload>, String>, Error> {
+    async fn idle_upload(
+        &self,
+        key: &Bytes,
+        is_last_try: bool,
+    ) -> Result<Result<Option<UnfinishedUpload>, String>, Error> {
         let request = uploads_of(key);
         let (begun, mut first_seen) = (Instant::now(), None);
         loop {
@@ -317,6 +324,11 @@ impl Client {
             else {
                 return Ok(Ok(None));
             };
+            if is_last_try {
+                return Ok(
+                    Ok((Duration::from_secs(newest.idle_seconds) >= ABANDONED_TIME).then_some(newest)),
+                );
+            }
             if Duration::from_secs(newest.idle_seconds).max(begun.elapsed()) >= IDLE_TIME {
                 return Ok(Ok(Some(newest)));
             }

@@ -15,7 +15,7 @@ use futures::{
     stream::FuturesUnordered,
 };
 use kv_api::{
-    kv::{KvRequest, KvResponse, Revision},
+    kv::{Consistency, KvRequest, KvResponse, Revision},
     members::BootstrapId,
     watch::{Change, KeysPage, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchPosition, WatchRequest},
 };
@@ -49,6 +49,11 @@ impl ChangeFeed {
     pub(crate) fn new(client: &Client, range: Scan, after: Option<WatchPosition>) -> Self {
         let (after, cluster) = (after.map(|at| at.revision), after.and_then(|at| at.cluster));
         Self { client: client.clone(), range, after, cluster }
+    }
+
+    /// Returns true if a node may answer although it is behind.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.client.consistency == Consistency::Stale
     }
 
     fn request(&self) -> Result<WatchRequest, Error> {

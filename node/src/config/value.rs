@@ -175,7 +175,7 @@ pub(super) fn quoted(text: impl Into<String>) -> String {
 
 /// Parses a time with its unit. Refuses `M`, which means months: it is probably a mistake.
 fn parse_millis(text: &str) -> Option<u64> {
-    let time = humantime::parse_duration(text).ok().filter(|_| !text.ends_with('M'))?;
+    let time = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'))?;
     u64::try_from(time.as_millis()).ok()
 }
 

@@ -74,8 +74,8 @@ pub(super) async fn watch(
     stop: CancellationToken,
 ) -> Result<Response, HttpError> {
     // A browser repeats the first URL, and adds this header.
-    let last_event =
-        header(headers, "last-event-id").map(str::parse).transpose().map_err(HttpError::invalid)?;
+    let last_event = header(headers, "last-event-id").filter(|id| !id.is_empty()).map(str::parse).transpose();
+    let last_event = last_event.map_err(|why| HttpError::invalid(format!("Last-Event-ID: {why}")))?;
     let mut changes = match last_event.or(after) {
         Some(position) => client.resume(Scan::prefix(prefix), position),
         None => client.watch(Scan::prefix(prefix), None),
@@ -84,7 +84,7 @@ pub(super) async fn watch(
         HttpError::new(StatusCode::GONE, format!("{why}: watch without a position, and list the keys again"))
     };
     let position = changes.position().await.map_err(|error| match error {
-        Error::Compacted { .. } => gone("the nodes no longer have the changes after this position"),
+        Error::Compacted { .. } => gone("no node that answers has the changes after this position"),
         Error::ForeignCluster { .. } => gone("this position is of another cluster"),
         error => error.into(),
     })?;

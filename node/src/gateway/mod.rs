@@ -34,7 +34,7 @@ use self::inside::Clients;
 pub(crate) use self::inside::Inside;
 use self::pacing::{PacedIo, RequestBody};
 use self::reply::HttpError;
-use self::request::{Action, Target};
+use self::request::{Action, Resource};
 use crate::config::Settings;
 
 /// Maximum size of request line and headers together, in bytes.
@@ -120,8 +120,8 @@ impl Caller {
         if head.method == Method::OPTIONS {
             return Ok(browser::preflight());
         }
-        let (Target { key, action }, client) =
-            (Target::parse(&head.method, &head.uri)?, clients.with_token(token)?);
+        let (Resource { key, action }, client) =
+            (Resource::parse(&head.method, &head.uri)?, clients.with_token(token)?);
         let headers = &head.headers;
         let answer = match action {
             Action::Get => values::get(client, key, head, &self.replies).await,

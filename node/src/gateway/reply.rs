@@ -52,10 +52,14 @@ impl From<Error> for HttpError {
     fn from(error: Error) -> Self {
         let status = match &error {
             _ if error.may_have_happened() => StatusCode::GATEWAY_TIMEOUT,
-            Error::Refused { current: Some(current), .. } => {
-                return Self::new(StatusCode::PRECONDITION_FAILED, &error).with_header(ETAG, etag(*current));
+            Error::Refused { key, current } => {
+                let now =
+                    current.map_or("does not exist".into(), |current| format!("has revision {current}"));
+                let why =
+                    format!("a condition does not hold: the key {} {now}", String::from_utf8_lossy(key));
+                let header = current.map(|current| (ETAG, etag(current)));
+                return Self { header, ..Self::new(StatusCode::PRECONDITION_FAILED, why) };
             }
-            Error::Refused { .. } => StatusCode::PRECONDITION_FAILED,
             Error::Denied(why) if why == UNKNOWN_TOKEN => StatusCode::UNAUTHORIZED,
             Error::Denied(_) => StatusCode::FORBIDDEN,
             Error::TooLarge { limit: Limit::Key, .. } => StatusCode::URI_TOO_LONG,

@@ -20,7 +20,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'
 
 /// What a request asks for.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Target {
+pub(super) struct Resource {
     /// The key, or the prefix.
     pub key: Bytes,
     pub action: Action,
@@ -44,7 +44,7 @@ pub(super) struct ListPage {
     pub is_reverse: bool,
 }
 
-impl Target {
+impl Resource {
     pub(super) fn parse(method: &Method, uri: &Uri) -> Result<Self, HttpError> {
         let mut query = Query::parse(uri.query().unwrap_or_default())?;
         let key = match (decode(uri.path().strip_prefix('/').unwrap_or_default())?, query.take("key")) {
@@ -71,7 +71,7 @@ impl Target {
         };
         if let Some(name) = query.0.keys().next() {
             return Err(HttpError::invalid(format!(
-                "this request has no parameter {name:?}; write a ? in a key as %3F"
+                "this request has no parameter {name:?} (docs/http.md); a ? in a key is written %3F"
             )));
         }
         if key.is_empty() && matches!(action, Action::Get | Action::Put { .. } | Action::Delete) {
@@ -153,7 +153,7 @@ fn limit(text: &str) -> Result<u64, String> {
 
 /// Parses a time to live. Refuses `M`, which means months: it is probably a mistake.
 pub(super) fn ttl(text: &str) -> Result<Duration, String> {
-    let time = humantime::parse_duration(text).ok().filter(|_| !text.ends_with('M'));
+    let time = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));
     time.ok_or_else(|| format!("expected a time with a unit, such as 90s, 15m, 2h or 7d, found {text:?}"))
 }
 
@@ -252,8 +252,8 @@ impl AskedRange {
 mod tests {
     use super::*;
 
-    fn parse(method: Method, uri: &str) -> Result<Target, StatusCode> {
-        Target::parse(&method, &uri.parse().unwrap()).map_err(|error| error.status)
+    fn parse(method: Method, uri: &str) -> Result<Resource, StatusCode> {
+        Resource::parse(&method, &uri.parse().unwrap()).map_err(|error| error.status)
     }
 
     #[test]
@@ -261,7 +261,7 @@ mod tests {
         for (uri, key) in
             [("/a//b", "a//b"), ("//a", "/a"), ("/a+b%20c", "a+b c"), ("/?key=a+%2F..%2Fb", "a /../b")]
         {
-            assert_eq!(parse(Method::GET, uri), Ok(Target { key: key.into(), action: Action::Get }));
+            assert_eq!(parse(Method::GET, uri), Ok(Resource { key: key.into(), action: Action::Get }));
         }
     }
 
@@ -271,7 +271,7 @@ mod tests {
         let page = ListPage { limit: LISTED_MAX, after: Some(key.clone()), is_reverse: true };
         assert_eq!(
             parse(Method::GET, &page.next(&key, &key)),
-            Ok(Target { key, action: Action::List(page) })
+            Ok(Resource { key, action: Action::List(page) })
         );
     }
 
@@ -289,7 +289,7 @@ mod tests {
         for uri in reads.into_iter().chain(["/100%", "/a%zz", "/?watch&after=x", "/a?reverse"]) {
             assert_eq!(parse(Method::GET, uri), Err(StatusCode::BAD_REQUEST), "{uri}");
         }
-        for uri in ["/", "/a?ttl=60", "/a?ttl=1M", "/a?list"] {
+        for uri in ["/", "/a?ttl=60", "/a?ttl=1M1s", "/a?list"] {
             assert_eq!(parse(Method::PUT, uri), Err(StatusCode::BAD_REQUEST), "{uri}");
         }
         assert_eq!(parse(Method::DELETE, "/a/?list"), Err(StatusCode::BAD_REQUEST));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH, IF_RANGE,
-    RANGE,
+    RANGE, TRANSFER_ENCODING,
 };
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
@@ -15,8 +15,9 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use kv_api::transport::budget::{Account, SMALL_BYTES};
+use kv_api::uploads::PARTS_MAX;
 use kv_client::object::{REPLACED, needs_parts};
-use kv_client::{Batch, Client, Error, Expect, PutOptions, Revision, Value};
+use kv_client::{Batch, Client, Error, Expect, Limit, PutOptions, Revision, Value};
 
 use super::browser::content_type;
 use super::pacing::{RequestBody, holding};
@@ -120,6 +121,19 @@ pub(super) async fn put(
     body: &mut RequestBody,
 ) -> Result<Response, HttpError> {
     let expect = condition(headers)?;
+    // Otherwise a client that sends its body nevertheless would store an empty value.
+    if !headers.contains_key(CONTENT_LENGTH) && !headers.contains_key(TRANSFER_ENCODING) {
+        return Err(HttpError::new(
+            StatusCode::LENGTH_REQUIRED,
+            "a PUT needs a Content-Length or a chunked body",
+        ));
+    }
+    let bytes_max = u64::from(client.limits().await?.value_bytes_max);
+    if let Some(actual) = body.length.filter(|length| *length > bytes_max * u64::from(PARTS_MAX)) {
+        return Err(
+            Error::TooLarge { limit: Limit::Value, max: bytes_max * u64::from(PARTS_MAX), actual }.into()
+        );
+    }
     if body.is_held_back {
         // A wrong token or a false condition need not cost the upload.
         let current = client.get_range(&key, 0, 0).await?.map(|found| found.revision);
@@ -128,7 +142,7 @@ pub(super) async fn put(
         }
     }
     let first = body.read(PART_BYTES).await.map_err(|error| Error::Content(error.to_string()))?;
-    let is_whole = first.len() < PART_BYTES.min(client.limits().await?.value_bytes_max) as usize;
+    let is_whole = (first.len() as u64) < bytes_max.min(PART_BYTES.into());
     let revision = match (expect, ttl) {
         _ if !is_whole || needs_parts(&first) => put_parts(client, key, first, body, expect, ttl).await?,
         (None, None) => client.put(key, first).await?,

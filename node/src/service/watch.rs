@@ -51,9 +51,8 @@ pub(super) async fn changes(shared: &Arc<Shared>, request: WatchRequest) -> Resu
         };
         let through = after.unwrap_or(newest);
         if through > newest && request.consistency == Consistency::Linearizable && after == request.after {
-            return Err(KvError::Invalid(format!(
-                "the newest revision of this cluster is {newest}, so {through} is of another cluster, or from before a restore"
-            )));
+            // The revision is of another cluster, or from before a restore.
+            return Err(KvError::Compacted { oldest: newest });
         }
         // The user may have lost the right to see these changes. The next call checks it.
         if shared.raft.system_changes() != system_changes {

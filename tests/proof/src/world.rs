@@ -20,6 +20,7 @@ pub fn dir() -> &'static Path {
 #[must_use]
 pub fn options() -> Options {
     Options {
+        change_list_bytes: 1 << 10,
         separate_bytes_min: 1 << 10,
         part_bytes: 2 << 10,
         memtable_bytes_max: 8 << 10,

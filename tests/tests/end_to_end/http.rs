@@ -276,6 +276,15 @@ fn wrong_requests_change_nothing() {
             "{path} {header}"
         );
     }
+    assert_eq!(site.curl("/a", &["-XPUT"]).0, 411);
+    assert_eq!(
+        site.curl(
+            "/a",
+            &["-XPUT", "-HExpect: 100-continue", &format!("-HContent-Length: {}", (1_u64 << 43) + 1)]
+        )
+        .0,
+        413
+    );
     assert_eq!(["/a", "/?batch"].map(|path| site.curl(path, &["-d{}"]).0), [405, 415]);
     let file = dir.path().join("batch");
     for (bytes, status) in [(16 * MIB, 200), (16 * MIB + 1, 413)] {
@@ -306,6 +315,21 @@ fn request(node: &Node, head: &str) -> TcpStream {
     socket.set_read_timeout(Some(Duration::from_secs(50))).unwrap();
     write!(socket, "{head}\r\nconnection: close\r\n\r\n").unwrap();
     socket
+}
+
+/// Catches: a second upload of a key that takes a slow one for interrupted, and ends it.
+#[test]
+fn slow_upload_outlasts_a_faster_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let (head, half) = (format!("PUT /a HTTP/1.1\r\ncontent-length: {}", 10 * MIB), vec![1; 5 * MIB]);
+    let mut slow = request(&node, &head);
+    slow.write_all(&half).unwrap();
+    while node.kvadmin(["-o=json", "uploads"]).json_with_code(0)[0]["parts"] != 1 {}
+    for (mut socket, halves) in [(request(&node, &head), 2), (slow, 1)] {
+        socket.write_all(&half.repeat(halves)).unwrap();
+        assert!(std::io::read_to_string(socket).unwrap().starts_with("HTTP/1.1 200"));
+    }
 }
 
 /// Catches: an answer with bytes of two versions; stalled clients that take unlimited memory, or keep it from others.

@@ -91,10 +91,12 @@ async fn each_kind_of_write_is_one_change() {
         client.resume(Scan::all(), foreign).try_next().await,
         Err(Error::ForeignCluster { .. })
     ));
-    for (range, after) in
-        [(Scan::all().value_bytes_max(MIB + 1), 0), (Scan::all().reverse(), 0), (Scan::all(), u64::MAX)]
-    {
-        let mut changes = client.watch(range, Some(after));
+    assert!(matches!(
+        client.watch(Scan::all(), Some(u64::MAX)).try_next().await,
+        Err(Error::Compacted { .. })
+    ));
+    for range in [Scan::all().value_bytes_max(MIB + 1), Scan::all().reverse()] {
+        let mut changes = client.watch(range, Some(0));
         assert!(
             matches!(changes.next().await, Some(Err(Error::Invalid(_)))) && changes.next().await.is_none()
         );

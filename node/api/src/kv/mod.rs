@@ -50,7 +50,7 @@ pub trait Kv {
     /// Deletes an unfinished upload with its parts.
     async fn end_upload(name: UploadName) -> Result<(), KvError>;
     /// Returns the next changes of a range, as soon as there is one. Fails with [`KvError::Compacted`] if the node no longer
-    /// has them. Older nodes do not know this call, nor the following one.
+    /// has them, or has never reached this revision. Older nodes do not know this call, nor the following one.
     async fn watch(request: WatchRequest) -> Result<WatchPage, KvError>;
     /// Lists the first keys of a range, as of [`WatchRequest::after`] or later. Does not wait.
     async fn watched_keys(request: WatchRequest) -> Result<KeysPage, KvError>;

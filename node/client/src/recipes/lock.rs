@@ -26,7 +26,7 @@ pub struct Lock {
     token: Revision,
     /// Time until which the key certainly exists. The channel is closed when the lock is lost.
     held_until: watch::Receiver<Instant>,
-    renewing: JoinSet<()>,
+    _renewing: JoinSet<()>,
 }
 
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl Lock {
         });
         let ((until, held_until), mut renewing) = (watch::channel(began + ttl), JoinSet::new());
         renewing.spawn(Arc::clone(&holder).renew(until));
-        Ok(Some(Self { holder, token, held_until, renewing }))
+        Ok(Some(Self { holder, token, held_until, _renewing: renewing }))
     }
 
     /// Returns the fencing token: each later holder has a higher one. Another system is safe if it refuses a token below the
@@ -148,8 +148,7 @@ impl Lock {
     }
 
     /// Writes a batch, and frees the lock in the same write.
-    pub(super) async fn release_with(mut self, batch: Batch) -> Result<Revision, Error> {
-        self.renewing.shutdown().await;
+    pub(super) async fn release_with(self, batch: Batch) -> Result<Revision, Error> {
         self.holder.commit(batch.delete(&self.holder.key)).await
     }
 }

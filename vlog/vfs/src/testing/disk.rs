@@ -54,7 +54,7 @@ pub(super) struct SimulatedDisk {
     pub(super) off_after: Option<u64>,
     pub(super) log: VecDeque<Op>,
     /// Called before each mutating operation.
-    pub(super) watch: Option<Watch>,
+    pub(super) watch: Option<Observer>,
     /// Holder of each lock file.
     pub(super) locks: BTreeMap<PathBuf, String>,
     /// True if there is no direct I/O.
@@ -67,11 +67,11 @@ pub(super) struct SimulatedDisk {
 type BeforeOp = dyn FnMut(&SimulatedDisk, &Op) + Send;
 
 /// Function that is called before each mutating operation.
-pub(super) struct Watch(pub Box<BeforeOp>);
+pub(super) struct Observer(pub Box<BeforeOp>);
 
-impl fmt::Debug for Watch {
+impl fmt::Debug for Observer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Watch")
+        f.write_str("Observer")
     }
 }
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::crash::{Survival, fork, survivors};
 use super::disk::{
-    Content, DirNode, FileNode, Names, Node, Op, SharedDisk, SimulatedDisk, SimulatedSpace, Watch, names,
+    Content, DirNode, FileNode, Names, Node, Observer, Op, SharedDisk, SimulatedDisk, SimulatedSpace, names,
 };
 use super::fault::OpKind;
 use super::mem_file::{MemFile, MemLock};
@@ -506,10 +506,13 @@ fn with_tree(
     MemVfs { shared: Arc::new(SharedDisk { disk: Mutex::new(disk), space }) }
 }
 
-/// Returns a [`Watch`] that passes the state of the disk to `call`.
-fn watch(space: &Arc<SimulatedSpace>, mut call: impl FnMut(&PendingOperation<'_>) + Send + 'static) -> Watch {
+/// Returns an [`Observer`] that passes the state of the disk to `call`.
+fn watch(
+    space: &Arc<SimulatedSpace>,
+    mut call: impl FnMut(&PendingOperation<'_>) + Send + 'static,
+) -> Observer {
     let space = space.clone();
-    Watch(Box::new(move |disk, op| call(&PendingOperation { disk, space: &space, op })))
+    Observer(Box::new(move |disk, op| call(&PendingOperation { disk, space: &space, op })))
 }
 
 #[cfg(test)]
