@@ -246,7 +246,7 @@ fn watchers_and_locks_stay_exact_under_faults() {
     assert_finds("refused write reported as a change", &["4", "--watch"], "changes that nobody made");
     assert_finds("changes kept over a snapshot", &["4", "--watch"], "a watcher lacks");
     assert_finds("page claims too much", &["4", "--watch"], "a watcher lacks");
-    assert_finds("watch without a barrier", &["4", "--watch"], "begins before a write");
+    assert_finds("watch without a barrier", &["1", "--watch"], "begins before a write");
 }
 
 /// Catches: a session that a restart, a flush or a snapshot forgets. In builds with debug assertions, the second part
