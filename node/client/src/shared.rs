@@ -8,7 +8,7 @@ use kv_api::{
     users::Token,
 };
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{
     Error,
@@ -27,6 +27,8 @@ const QUESTION_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Deadline for asking a node for the addresses of the cluster's nodes.
 const LEARN_DEADLINE: Duration = Duration::from_secs(5);
+/// Number of watchers of a client that ask again at short intervals.
+pub(crate) const SHORT_WAITS_MAX: usize = 128;
 
 /// State that all clones of a client share.
 pub(crate) struct ClientInner {
@@ -42,6 +44,7 @@ pub(crate) struct ClientInner {
     process: u32,
     pub(crate) short_writes: ShortWrites,
     pub(crate) value_sizes: ValueSizePredictor,
+    pub(crate) short_waits: Semaphore,
     /// What is known about the cluster. Attempts to connect share it.
     cluster: Arc<Mutex<KnownCluster>>,
 }
@@ -66,6 +69,7 @@ impl ClientInner {
             process: std::process::id(),
             short_writes: ShortWrites::default(),
             value_sizes: ValueSizePredictor::default(),
+            short_waits: Semaphore::new(SHORT_WAITS_MAX),
             cluster: Arc::default(),
         }
     }
@@ -94,7 +98,7 @@ impl ClientInner {
             .await
     }
 
-    /// Runs a read that a node may keep until `wait_end`.
+    /// Runs a read during which a node may be silent until `wait_end`.
     pub(crate) async fn run_waiting<T, F, Fut>(
         &self,
         route: &Route,

@@ -32,6 +32,9 @@ use crate::{
 
 /// Time for which a node keeps a call without a change. A node that has died silently is noticed so much later.
 pub(crate) const WAIT: Duration = Duration::from_secs(10);
+/// The same for the calls of a client beyond [`SHORT_WAITS_MAX`](crate::shared::SHORT_WAITS_MAX). Each call costs a node
+/// as much as five short puts, and the answers to the first calls show that it lives.
+const LONG_WAIT: Duration = Duration::from_secs(50);
 /// Pause after a page with the newest changes, so that a busy range has pages with several.
 pub(crate) const PAGE_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -74,8 +77,11 @@ impl ChangeFeed {
         })
     }
 
-    /// Returns the next page, after at most `wait` if nothing changes.
+    /// Returns the next page, after `wait` if nothing changes. [`WAIT`] may become [`LONG_WAIT`].
     pub(crate) async fn next_page(&mut self, wait: Duration) -> Result<WatchPage, Error> {
+        let inner = Arc::clone(&self.client.inner);
+        let short_wait = (wait == WAIT).then(|| inner.short_waits.try_acquire());
+        let wait = if matches!(short_wait, Some(Err(_))) { LONG_WAIT } else { wait };
         let (mut page, cluster) =
             match self.ask(&self.client.read_route(), wait, self.client.until() + wait).await {
                 Err(Error::Compacted { oldest }) => self.ask_all(oldest).await?,
@@ -129,7 +135,7 @@ impl ChangeFeed {
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
-        self.client.inner.run_waiting(route, wait_end, until, attempt).await
+        self.client.inner.run_waiting(route, wait_end.min(Instant::now() + WAIT), until, attempt).await
     }
 
     /// Lists the keys from `from` on, as of the position or later.

@@ -1,9 +1,9 @@
 //! Calls that wait for a change, and the task that wakes them. Writes never wait for it.
 //!
-//! The ranges are sorted by their prefix. So a changed key needs one look-up for each length of a prefix that is in use,
+//! The ranges are grouped by their prefix. So a changed key needs one look-up for each length of a prefix that is in use,
 //! however many calls wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -39,7 +39,7 @@ pub(super) struct Watchers {
 struct WaitingCalls {
     position: Revision,
     /// Calls by length of their prefix, prefix, and number. No inner map is empty.
-    by_prefix: BTreeMap<usize, BTreeMap<Bytes, BTreeMap<u64, WaitingCall>>>,
+    by_prefix: BTreeMap<usize, HashMap<Bytes, BTreeMap<u64, WaitingCall>>>,
     next_number: u64,
     count: u64,
     units: usize,
@@ -127,18 +127,20 @@ impl Watchers {
 impl WaitingCalls {
     /// Dispatches the next changes. Returns false if there are more.
     fn advance(&mut self, store: &Store) -> bool {
-        let (newest, mut changes) = (store.newest_revision(), Vec::new());
+        let (newest, mut changes, mut examined, mut last) = (store.newest_revision(), Vec::new(), 0, 0);
         let visited = store.visit_changes(self.position, |change| {
-            changes.extend((change.revision <= newest).then(|| (change.key.clone(), change.revision)));
-            changes.len() < EXAMINED_MAX
+            if change.revision <= newest && self.candidates(&change.key).next().is_some() {
+                changes.push((change.key.clone(), change.revision));
+            }
+            (examined, last) = (examined + 1, change.revision);
+            examined < EXAMINED_MAX
         });
         if visited.is_err() {
             self.wake_all();
         }
         changes.iter().for_each(|(key, revision)| self.wake(key, *revision));
-        let unfinished = changes.last().filter(|_| changes.len() == EXAMINED_MAX);
-        self.position = unfinished.map_or(newest, |(_, revision)| *revision);
-        unfinished.is_none()
+        self.position = if examined == EXAMINED_MAX { last.min(newest) } else { newest };
+        self.position == newest
     }
 
     fn wake(&mut self, key: &Bytes, revision: Revision) {
@@ -166,8 +168,9 @@ impl WaitingCalls {
     }
 
     fn wake_all(&mut self) {
-        let prefixes = std::mem::take(&mut self.by_prefix).into_values().flat_map(BTreeMap::into_values);
-        for call in prefixes.flat_map(BTreeMap::into_values) {
+        let prefixes = std::mem::take(&mut self.by_prefix).into_values().flat_map(HashMap::into_values);
+        // In the order of their numbers, so that simulations are reproducible.
+        for call in prefixes.flatten().collect::<BTreeMap<_, _>>().into_values() {
             let _ = call.wake.send(Woken { through: call.after.max(self.position), is_late: true });
         }
         (self.count, self.units) = (0, 0);

@@ -189,7 +189,7 @@ async fn many_watchers_wait_beside_writes() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path());
     let (client, count) = (node.client(), number_from_env("KV_WATCHERS", 600));
-    let (rounds, seconds) = if count > 600 { (6, "10") } else { (1, "1") };
+    let (rounds, seconds) = if count > 600 { (3, "50") } else { (1, "1") };
     let measure = || {
         let (before, bench) = (
             files::processor_time(node.process.id()),

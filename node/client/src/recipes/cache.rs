@@ -54,7 +54,7 @@ impl PrefixCache {
         }
     }
 
-    /// Waits until the cache has the write with this revision. For a write of other keys, this can take 10 s.
+    /// Waits until the cache has the write with this revision. For a write of other keys, this can take up to 50 s.
     ///
     /// # Errors
     /// The error that has ended the mirror.
