@@ -159,7 +159,8 @@ fn random_files(dir: &Path) -> Vec<String> {
     [0, MIB as u64, number_from_env("KV_LONG_MB", 9) * 1_000_000].map(write).into()
 }
 
-/// Catches: a follower that cannot pass writes on; a node that lends its certificate to a caller without a token.
+/// Catches: a follower that cannot pass writes on; a node that lends its certificate to a caller without a token; a
+/// node that requires tokens, and passes a write without one to a leader that does not.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_and_follower_serve_values_with_tls_and_tokens() {
     let dir = tempfile::tempdir().unwrap();
@@ -195,29 +196,29 @@ async fn leader_and_follower_serve_values_with_tls_and_tokens() {
         ca: ca.clone(),
     };
     let own = [certificates.path("node1.crt"), certificates.path("node1.key")];
-    let transfer = [
-        "--tls-ca",
-        &ca,
-        "--tls-cert",
-        &own[0],
-        "--tls-key",
-        &own[1],
-        "cluster",
-        "transfer-leader",
-        &leader.to_string(),
-    ];
-    while kvadmin(&nodes[0].listen, transfer).code != Some(0) {}
+    let status = |id, token| site(id, token).put("/b", "", &["--cert", &own[0], "--key", &own[1]]).0;
+    let lead = |id: u64| {
+        // Before the first write, the nodes still name the leader of their last run.
+        while status(id, &writer) != 200 {}
+        let tls = ["--tls-ca", &ca, "--tls-cert", &own[0], "--tls-key", &own[1]];
+        let transfer = ["cluster", "transfer-leader", &id.to_string()];
+        while kvadmin(&nodes[0].listen, tls.iter().chain(&transfer)).code != Some(0) {}
+    };
+    lead(leader);
+    // The follower itself requires no token, but the leader does.
+    assert_eq!(status(follower, ""), 401);
     site(follower, &writer).use_values(&paths);
+    lead(follower);
     let unknown = format!("kvnode_{}", "0".repeat(64));
-    let status = |id, token| site(id, token).put("/v/b", "", &["--cert", &own[0], "--key", &own[1]]).0;
+    assert_eq!(status(leader, ""), 401);
     for id in [leader, follower] {
         assert_eq!(
-            ["", "short", &unknown, &reader, &writer].map(|token| status(id, token)),
-            [401, 401, 401, 403, 200]
+            ["short", &unknown, &reader, &writer].map(|token| status(id, token)),
+            [401, 401, 403, 200]
         );
         assert_eq!(
-            ["/v/b", "/w", "/?list", "/?watch"].map(|path| site(id, &reader).curl(path, &[]).0),
-            [200, 403, 403, 403]
+            ["/v/b", "/b", "/?list", "/?watch"].map(|path| site(id, &reader).curl(path, &[]).0),
+            [404, 403, 403, 403]
         );
     }
     assert_eq!(Site::of(&nodes[0].listen).curl("/v/b", &[]).2, b"this port needs TLS: use https://\n");
