@@ -159,8 +159,7 @@ fn random_files(dir: &Path) -> Vec<String> {
     [0, MIB as u64, number_from_env("KV_LONG_MB", 9) * 1_000_000].map(write).into()
 }
 
-/// Catches: a follower that cannot pass writes on; a node that lends its certificate to a caller without a token; a
-/// node that requires tokens, and passes a write without one to a leader that does not.
+/// Catches: a follower that cannot pass writes on; a node that lends its certificate to a caller without a token.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_and_follower_serve_values_with_tls_and_tokens() {
     let dir = tempfile::tempdir().unwrap();
