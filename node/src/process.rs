@@ -47,6 +47,11 @@ pub fn exit_on_fatal_error(why: &str) {
     std::process::exit(i32::from(Code::Refused as u8));
 }
 
+/// Returns the reason for the end of the process after a failed write or sync.
+pub(crate) fn cannot_write(why: &str) -> String {
+    format!("cannot write: {why}; no write was acknowledged after this error")
+}
+
 /// Reason why the program ends early: an exit code for scripts, and a message that says what happened and
 /// what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]

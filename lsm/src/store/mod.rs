@@ -333,6 +333,15 @@ impl Store {
         self.torn.as_deref()
     }
 
+    /// Returns the failure after which the store takes no writes any more, as [`Options::on_fatal`] gets it.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        match self.check().and_then(|()| Ok(self.shared.log.check()?)) {
+            Err(StoreError::Poisoned { why }) if !self.shared.is_stopping() => Some(why),
+            _ => None,
+        }
+    }
+
     /// Returns an error if the store takes no writes any more.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         self.shared.check()

@@ -1,9 +1,9 @@
 //! Starts the Raft member of a node.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kv_api::combining::Combiner;
@@ -261,7 +261,8 @@ impl RaftNode {
             tasks::spawn_vital("the repair of damage", on_fatal, node.clone().repair_in_background()),
         ];
         node.workers.lock().extend(workers.map(|worker| worker.abort_handle()));
-        tokio::spawn(watch_raft(node.raft.clone(), node.elections.clone(), on_fatal.clone()));
+        let store = Arc::downgrade(node.store());
+        tokio::spawn(watch_raft(node.raft.clone(), store, node.elections.clone(), on_fatal.clone()));
         let recovering = node.raft.clone();
         tokio::spawn(async move {
             match wait_for_recovery(&recovering).await {
@@ -326,7 +327,12 @@ fn read_lease(config: &NodeConfig) -> Duration {
 }
 
 /// Counts elected leaders until Raft stops, and then calls `on_fatal` unless the reason is a shutdown.
-async fn watch_raft(raft: Raft<TypeConfig, StateMachine>, elections: Arc<AtomicU64>, on_fatal: OnFatal) {
+async fn watch_raft(
+    raft: Raft<TypeConfig, StateMachine>,
+    store: Weak<Store>,
+    elections: Arc<AtomicU64>,
+    on_fatal: OnFatal,
+) {
     // `metrics` change several times with each write, `server_metrics` only with the leader or the members.
     let (metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
     drop(raft); // The core runs as long as a `Raft` exists.
@@ -353,6 +359,10 @@ async fn watch_raft(raft: Raft<TypeConfig, StateMachine>, elections: Arc<AtomicU
     let state = metrics.borrow_watched().running_state.clone();
     match state {
         Ok(()) | Err(Fatal::Stopped) => {}
-        Err(failure) => on_fatal(&format!("Raft has failed: {failure}")),
+        // The store reports its own failure, too. Either thread may be the first, so both say the same.
+        Err(failure) => match store.upgrade().and_then(|store| store.failure()) {
+            Some(why) => on_fatal(&crate::process::cannot_write(&why)),
+            None => on_fatal(&format!("Raft has failed: {failure}")),
+        },
     }
 }

@@ -343,9 +343,7 @@ pub(super) async fn open_store(
     let identity_if_new =
         StoreIdentity { cluster_id, node_id: settings.node_id, incarnation: rand::random() };
     let on_fatal = world.on_fatal.clone();
-    let cannot_write: OnFatal = Arc::new(move |why: &str| {
-        on_fatal(&format!("cannot write: {why}; no write was acknowledged after this error"))
-    });
+    let cannot_write: OnFatal = Arc::new(move |why: &str| on_fatal(&process::cannot_write(why)));
     let (path, mut options) = (dir.path().to_path_buf(), engine_options(settings, cannot_write));
     if world.features.contains(&SESSIONS) {
         options.separate_bytes_min = options.separate_bytes_min.max(kv_lsm::COUNTER_BYTES_END);
