@@ -24,7 +24,7 @@ use tarpc::{RequestName, ServerError};
 use tokio_util::sync::CancellationToken;
 
 use super::kv::remaining_range;
-use super::shared::{Shared, USER_PREFIX, UserRecord, Users};
+use super::shared::{Shared, USER_PREFIX, UserRecord, Users, healing};
 use super::stopping::{self, Continues};
 use super::writing::write;
 
@@ -524,13 +524,7 @@ pub(super) async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, Kv
         return Ok(users);
     }
     let read = || shared.blocking(move |shared| Users::read(&shared.store, changes));
-    let users = Arc::new(match read().await {
-        Err(KvError::Corrupt(_)) => {
-            shared.raft.heal().await;
-            read().await?
-        }
-        users => users?,
-    });
+    let users = Arc::new(healing(shared, read).await?);
     *access.users.lock() = Some(users.clone());
     Ok(users)
 }

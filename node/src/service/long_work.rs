@@ -1,4 +1,4 @@
-//! Threads that read long values.
+//! Threads that read or compress long values.
 
 use std::sync::Arc;
 
@@ -10,41 +10,41 @@ use tokio::sync::Semaphore;
 use super::convert;
 use crate::tasks::{self, OwnThread};
 
-/// Limit for parallel reads of long values: half of the processors, so that short reads find a free one.
+/// Limit for parallel work of one kind on long values: half of the processors, so that short requests find a free one.
 ///
-/// They have threads of their own. The allocator keeps about 10 MiB for each thread that has read pieces of a value, and
+/// It has threads of its own. The allocator keeps about 10 MiB for each thread that has handled pieces of a value, and
 /// the pool for blocking work would use all its threads in turn.
 #[derive(Clone, Debug)]
-pub(super) struct LongReads {
+pub(super) struct LongWork {
     slots: Arc<Semaphore>,
     /// The last used thread comes last.
     idle: Arc<Mutex<Vec<OwnThread>>>,
 }
 
-impl Default for LongReads {
+impl Default for LongWork {
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self { slots: Arc::new(Semaphore::new(processors.div_ceil(2))), idle: Arc::default() }
     }
 }
 
-impl LongReads {
-    /// Runs `read` on a separate thread when a slot is free.
+impl LongWork {
+    /// Runs `work` on a separate thread when a slot is free.
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+        work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, KvError> {
         // This never fails, because the semaphore is never closed.
         let _slot = self.slots.acquire().await.ok();
-        let read = move || {
+        let work = move || {
             yield_processor();
-            read()
+            work()
         };
         let idle = self.idle.lock().pop();
-        let Ok(thread) = idle.map_or_else(|| OwnThread::start("long-reads"), Ok) else {
-            return convert::read_result(tasks::run_blocking(read).await);
+        let Ok(thread) = idle.map_or_else(|| OwnThread::start("long-values"), Ok) else {
+            return convert::read_result(tasks::run_blocking(work).await);
         };
-        let ended = thread.run(read).await;
+        let ended = thread.run(work).await;
         self.idle.lock().push(thread);
         convert::read_result(ended)
     }
@@ -54,4 +54,20 @@ impl LongReads {
 /// otherwise keep the processor for some milliseconds.
 pub(super) fn yield_processor() {
     std::thread::yield_now();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: memory that grows with the length of a value, because its pieces visit more and more threads.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn one_piece_after_the_other_uses_one_thread() {
+        let (work, mut threads) = (LongWork::default(), Vec::new());
+        for _ in 0..20 {
+            threads.push(work.run(|| Ok(std::thread::current())).await.unwrap());
+        }
+        assert!(threads.iter().all(|thread| thread.id() == threads[0].id()));
+        assert_eq!(threads[0].name(), Some("long-values"));
+    }
 }

@@ -16,7 +16,7 @@ use kv_vfs::Vfs;
 use kv_vlog::seq_of;
 use tokio::sync::Semaphore;
 
-use super::long_reads::yield_processor;
+use super::long_work::yield_processor;
 use super::shared::{LastUse, Shared};
 
 /// Delay after which a refused caller may try again.

@@ -4,7 +4,7 @@ mod access;
 mod admin;
 mod convert;
 mod kv;
-mod long_reads;
+mod long_work;
 mod maintenance;
 mod operations;
 mod reading;

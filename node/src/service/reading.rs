@@ -11,7 +11,7 @@ use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::{ReplyMemory, StreamedValue};
 use kv_lsm::{ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, StoreError};
 
-use super::long_reads::yield_processor;
+use super::long_work::yield_processor;
 use super::shared::{Shared, hidden};
 use crate::raft::Healing;
 

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::convert;
-use super::long_reads::LongReads;
+use super::long_work::LongWork;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
 use super::watchers::Watchers;
@@ -53,7 +53,8 @@ pub struct Shared {
     pub(super) access: Access,
     pub(super) scans: OpenScans,
     pub(super) backups: OpenBackups,
-    pub(super) long_reads: LongReads,
+    pub(super) long_reads: LongWork,
+    pub(super) part_compression: LongWork,
     pub(super) turns: KeyTurns,
     pub(super) uploads: Uploads,
     pub(super) watchers: Watchers,
@@ -101,7 +102,8 @@ impl Shared {
             access: Access::new(require_tokens),
             scans,
             backups: OpenBackups::default(),
-            long_reads: LongReads::default(),
+            long_reads: LongWork::default(),
+            part_compression: LongWork::default(),
             turns: KeyTurns::default(),
             uploads: Uploads { limits: uploads, ..Uploads::default() },
             watchers: Watchers::default(),
@@ -547,6 +549,14 @@ pub(super) async fn read_healing<T: Send + 'static>(
         let read = read.clone();
         shared.blocking(move |shared| read(&shared.store))
     };
+    healing(shared, attempt).await
+}
+
+/// Makes an attempt to read. After damage, makes another one with copies from other members.
+pub(super) async fn healing<T, F: Future<Output = Result<T, KvError>>>(
+    shared: &Shared,
+    attempt: impl Fn() -> F,
+) -> Result<T, KvError> {
     match attempt().await {
         Err(KvError::Corrupt(_)) => {
             shared.raft.heal().await;

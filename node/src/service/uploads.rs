@@ -17,7 +17,7 @@ use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::shared::{Shared, check_keys, read_healing};
+use super::shared::{Shared, check_keys, healing, read_healing};
 use super::upload_limits::UploadSums;
 use crate::raft::features::PARTS;
 
@@ -243,7 +243,11 @@ pub(super) async fn parts(
         }
         Ok(listed)
     };
-    read_healing(shared, read).await
+    let attempt = || {
+        let (read, store) = (read.clone(), shared.store.clone());
+        shared.long_reads.run(move || read(&store))
+    };
+    healing(shared, attempt).await
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.

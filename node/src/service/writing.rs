@@ -170,12 +170,14 @@ async fn propose(
         if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
             context.now = shared.raft.log_time().await?;
         }
-        let ops = if write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX {
-            let converting =
-                crate::tasks::run_blocking(move || to_ops(write, session, &context, &compression));
-            converting.await.map_err(not_started)?
-        } else {
-            to_ops(write, session, &context, &compression)
+        let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
+        let convert = move || to_ops(write, session, &context, &compression);
+        let ops = match (is_long, has_parts) {
+            (false, _) => convert(),
+            (true, false) => crate::tasks::run_blocking(convert).await.map_err(not_started)?,
+            (true, true) => {
+                Box::pin(shared.part_compression.run(|| Ok(convert()))).await.map_err(not_started)?
+            }
         };
         shared.raft.write(ops?).await
     })
