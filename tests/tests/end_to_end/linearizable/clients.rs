@@ -12,6 +12,7 @@ use rand::{Rng as _, RngCore as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use super::history::{Call, Outcome, Record, Seen};
+use super::http::HttpClient;
 
 /// Number of keys. There are so few that the clients often use the same key at the same time.
 pub const KEYS: usize = 5;
@@ -74,6 +75,18 @@ impl Shared {
     }
 }
 
+/// Failure of a call.
+pub struct CallError {
+    pub may_have_happened: bool,
+    pub why: String,
+}
+
+impl From<Error> for CallError {
+    fn from(error: Error) -> Self {
+        Self { may_have_happened: error.may_have_happened(), why: error.to_string() }
+    }
+}
+
 /// One client. Its calls do not overlap.
 pub struct Worker {
     number: u32,
@@ -83,6 +96,8 @@ pub struct Worker {
     /// One client for each node, whose reads this node must answer itself. These clients never write: a write
     /// would show them the leader, and then they would read there.
     readers: Vec<Client>,
+    /// Replaces the other clients. Has the addresses of the nodes.
+    http: Option<(HttpClient, Vec<String>)>,
     history: Vec<Record>,
 }
 
@@ -95,7 +110,12 @@ impl Worker {
     pub fn new(number: u32, addresses: &BTreeMap<u64, String>, rng: StdRng, shared: Arc<Shared>) -> Self {
         let writer = client(addresses.values(), WRITE_DEADLINE);
         let readers = addresses.values().map(|address| client([address], READ_DEADLINE)).collect();
-        Self { number, rng, shared, writer, readers, history: Vec::new() }
+        Self { number, rng, shared, writer, readers, http: None, history: Vec::new() }
+    }
+
+    /// Makes all calls over HTTP, each to any node.
+    pub fn over_http(self, addresses: &BTreeMap<u64, String>) -> Self {
+        Self { http: Some((HttpClient::new(), addresses.values().cloned().collect())), ..self }
     }
 
     /// Sets deadlines that are as long as those of an application.
@@ -154,17 +174,21 @@ impl Worker {
         };
         let node = self.rng.random_range(0..self.readers.len());
         let called = self.shared.now();
-        let outcome = match call {
-            Call::Get => self.get(node, key).await,
-            _ => self.write(key, call).await,
+        let outcome = match (&self.http, call) {
+            (Some((client, nodes)), _) => {
+                let deadline = if call == Call::Get { READ_DEADLINE } else { WRITE_DEADLINE };
+                client.call(&nodes[node], &key_name(key), call, deadline).await
+            }
+            (None, Call::Get) => self.get(node, key).await.map_err(CallError::from),
+            (None, _) => self.write(key, call).await.map_err(CallError::from),
         };
         match outcome {
             Ok(outcome) => self.record(key, called, call, outcome),
-            Err(error) if call != Call::Get && error.may_have_happened() => {
+            Err(error) if call != Call::Get && error.may_have_happened => {
                 self.record(key, called, call, Outcome::Unknown);
             }
             Err(error) => {
-                eprintln!("{:.3} s: {call:?}: {error}", self.shared.now() as f64 / 1e9);
+                eprintln!("{:.3} s: {call:?}: {}", self.shared.now() as f64 / 1e9, error.why);
                 self.shared.failed.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -213,14 +237,14 @@ fn key_name(key: usize) -> String {
 }
 
 /// Returns the value with this number: the number itself, followed by incompressible bytes that depend on it.
-fn bytes(number: u64) -> Vec<u8> {
+pub fn bytes(number: u64) -> Vec<u8> {
     let mut bytes = vec![0; VALUE_BYTES[number as usize % VALUE_BYTES.len()]];
     StdRng::seed_from_u64(number).fill_bytes(&mut bytes);
     bytes[..8].copy_from_slice(&number.to_le_bytes());
     bytes
 }
 
-fn number(value: &[u8]) -> u64 {
+pub fn number(value: &[u8]) -> u64 {
     let number = u64::from_le_bytes(value[..8].try_into().unwrap());
     assert!(value == bytes(number), "the value with number {number} was changed");
     number

@@ -2,6 +2,7 @@
 
 mod clients;
 mod history;
+mod http;
 mod known;
 mod model;
 mod nemesis;
@@ -21,11 +22,16 @@ use crate::membership::{joining, wait_for_voters};
 
 const CLIENTS: u32 = 8;
 
+fn uses_http(client: u32) -> bool {
+    client % 2 == 1
+}
+
 /// Catches: a follower or a deposed leader that answers reads from an old state; an acknowledged write that
 /// a new leader does not have; a write that is applied twice; a refused write that takes effect; a killed
 /// node that forgets its vote or its log.
 ///
-/// `KV_LIN_OPS` sets the minimum number of answered calls. Every fault happens at least once.
+/// `KV_LIN_OPS` sets the minimum number of answered calls. Every fault happens at least once. Half of the clients
+/// use HTTP.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn every_answer_fits_one_order_of_all_calls() {
     let calls = number_from_env("KV_LIN_OPS", 2_000);
@@ -39,6 +45,7 @@ async fn every_answer_fits_one_order_of_all_calls() {
     for number in 0..CLIENTS {
         let rng = StdRng::from_rng(&mut rng);
         let worker = Worker::new(number, &cluster.addresses, rng, shared.clone());
+        let worker = if uses_http(number) { worker.over_http(&cluster.addresses) } else { worker };
         clients.spawn(worker.run(stopped.clone()));
     }
     loop {
@@ -52,7 +59,9 @@ async fn every_answer_fits_one_order_of_all_calls() {
     let reader = Worker::new(CLIENTS, &cluster.addresses, StdRng::from_rng(&mut rng), shared.clone());
     history.extend(reader.read_all().await);
     block_in_place(|| cluster.terminate());
-    assert_has_each_kind_of_call(&history);
+    let (over_http, others): (Vec<_>, Vec<_>) = history.iter().partition(|record| uses_http(record.client));
+    assert_has_each_kind_of_call(&others);
+    assert_has_each_kind_of_call(&over_http);
     if let Err(why) = model::check(&history) {
         let saved = save(&history, seed);
         let data = dir.keep();
