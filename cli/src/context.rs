@@ -27,6 +27,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Deadline of a request to one of several nodes, so that a node that does not answer costs little time.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Time that an endpoint has for its answer before the next one is asked, too.
+const TURN: Duration = Duration::from_secs(1);
+
 /// Default deadline for import and export: long enough for a node to restart.
 const PATIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -46,6 +49,8 @@ pub struct Context {
     pub global: Global,
     /// Output of the result.
     pub out: Output,
+    /// Number and address of the node that [`Context::chosen_node`] returns; `None`: not chosen yet.
+    pub node: Option<(u64, String)>,
 }
 
 impl Context {
@@ -98,6 +103,37 @@ impl Context {
         Ok(first)
     }
 
+    /// Returns the node for a command that concerns one node, and its number: the first endpoint that answers. Later
+    /// calls, and [`Self::long_request`], use the same node.
+    ///
+    /// # Errors
+    /// No node answers, or the certificates or the token cannot be used.
+    pub async fn chosen_node(&mut self) -> Result<(u64, Admin), Failure> {
+        let client = self.client()?;
+        let (id, address) = match self.node.take() {
+            Some(chosen) => chosen,
+            None => {
+                // Later endpoints begin later, and then all wait for their node.
+                let ask = |(turn, endpoint): (u32, &String)| {
+                    let (node, endpoint) = (client.admin().on(endpoint), endpoint.clone());
+                    Box::pin(async move {
+                        tokio::time::sleep(TURN * turn).await;
+                        let id = match node.cluster_health().await {
+                            // An older node does not have this call.
+                            Err(Error::Protocol { .. }) => node.stats().await?.node_id,
+                            health => health?.node_id,
+                        };
+                        Ok::<_, Error>((id, endpoint))
+                    })
+                };
+                futures::future::select_ok((0..).zip(&self.global.endpoints).map(ask)).await?.0
+            }
+        };
+        let node = client.admin().on(&address);
+        self.node = Some((id, address));
+        Ok((id, node))
+    }
+
     /// Makes a request that may take hours. The inner result is that of the request, or an error if no node answers
     /// short requests meanwhile.
     ///
@@ -108,16 +144,18 @@ impl Context {
         request: impl AsyncFnOnce(Admin) -> Result<T, Error>,
     ) -> Result<Result<T, Error>, Failure> {
         let (short, long) = (self.client()?, build(builder(&self.global, Some(LONG_TIMEOUT))?)?);
+        let admin =
+            |client: &Client| self.node.iter().fold(client.admin(), |admin, (_, address)| admin.on(address));
         let unreachable = async {
             loop {
-                if let Err(error) = short.admin().cluster_status().await {
+                if let Err(error) = admin(&short).cluster_status().await {
                     return error;
                 }
                 tokio::time::sleep(SHORT_REQUEST_INTERVAL).await;
             }
         };
         Ok(tokio::select! {
-            done = request(long.admin()) => done,
+            done = request(admin(&long)) => done,
             error = unreachable => Err(error),
         })
     }
@@ -203,7 +241,7 @@ fn read_token(file: &Path) -> Result<String, String> {
     }
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
     text.parse::<Token>().map_err(|error| cannot(error.to_string()))?;
-    if local::others_can_read(file) {
+    if local::others_can_read(file) && local::can_change_mode(file) {
         message(&format!("other users can read the token in {name}: run chmod 600 {name}"));
     }
     Ok(text)

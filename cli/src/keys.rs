@@ -29,6 +29,12 @@ pub fn format(bytes: &[u8]) -> String {
     symbols(bytes).collect()
 }
 
+/// Returns a text form that a command reads as this key: it has no blanks, and does not look like an option.
+pub fn as_argument(key: &[u8]) -> String {
+    let text = format(key).replace(' ', r"\x20");
+    text.strip_prefix('-').map_or_else(|| text.clone(), |rest| format!(r"\x2d{rest}"))
+}
+
 /// Returns the text form of `bytes`, cut to at most `width_max` characters. `...` at the end shows that
 /// something is left out.
 pub fn preview(bytes: &[u8], width_max: usize) -> String {

@@ -10,11 +10,13 @@ mod backup;
 mod commands;
 mod context;
 mod exit;
+mod interruption;
 mod keys;
 mod local;
 mod offline;
 mod output;
 mod progress;
+mod terminal;
 mod tree;
 mod views;
 mod workload;
@@ -43,7 +45,7 @@ fn main() -> ExitCode {
         error.exit()
     });
     match run(cli) {
-        Ok(exit) => exit.into(),
+        Ok(exit) => interruption::signal().map_or(exit.into(), |signal| ExitCode::from(128 + signal)),
         Err(failure) => {
             progress::message(&failure.to_string());
             failure.exit.into()
@@ -69,8 +71,13 @@ async fn end_on_signal() {
         };
         kind.as_raw_value()
     };
-    let (number, ..) = futures::future::select_all(kinds.into_iter().map(|kind| Box::pin(wait(kind)))).await;
+    let next = || futures::future::select_all(kinds.iter().map(|kind| Box::pin(wait(*kind))));
+    let (mut number, ..) = next().await;
+    if interruption::is_left_to_command(number) {
+        number = next().await.0;
+    }
     local::delete_unfinished();
+    terminal::restore();
     std::process::exit(128 + number);
 }
 

@@ -82,6 +82,15 @@ pub fn require_existing(path: &Path) -> Result<(), Failure> {
     if matches!(RealVfs.exists(path), Ok(false)) {
         return Err(Failure::error(format!("{}: there is no such directory", path.display())));
     }
+    let read = RealVfs.open_read(&path.join(names::CURRENT), kv_vfs::IoMode::Buffered);
+    if let Some(owner) =
+        local::owner(path).filter(|_| read.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied))
+    {
+        let (path, user) = (path.display(), rustix::process::geteuid().as_raw());
+        return Err(Failure::error(format!(
+            "{path} belongs to user {owner}, and user {user} may not read its files: run the command with sudo -u '#{owner}'"
+        )));
+    }
     Ok(())
 }
 

@@ -154,7 +154,10 @@ pub fn edit_json(edit: &Edit) -> Value {
         Edit::PurgeFloor(at) => ("PurgeFloor", json!({ "position": position_json(at) })),
         Edit::NextFile(number) => ("NextFile", json!({ "number": number })),
         Edit::Epoch(number) => ("Epoch", json!({ "number": number })),
-        Edit::LogTime(step) => ("LogTime", json!({ "index": step.index, "unix_s": step.time })),
+        Edit::LogTime(step) => (
+            "LogTime",
+            json!({ "index": step.index, "unix_s": step.time, "unix_ms": u64::from(step.time) * 1000 }),
+        ),
         Edit::Sessions(sessions) => ("Sessions", json!({ "bytes": sessions.len() })),
         Edit::KeySpace { number, name } => ("KeySpace", json!({ "number": number, "name": name })),
         Edit::HistoryFloor(floor) => ("HistoryFloor", json!({ "index": floor })),
@@ -168,12 +171,12 @@ pub fn edit_json(edit: &Edit) -> Value {
     fields
 }
 
-/// Describes an edit in one line.
+/// Describes an edit.
 pub fn edit_text(edit: &Edit) -> String {
     match edit {
         Edit::Identity(identity) => {
             let Identity { node_id, incarnation, .. } = identity;
-            format!("cluster {}, node {node_id}, incarnation {incarnation}", hex(&identity.cluster_id))
+            format!("cluster {}, node {node_id},\n    incarnation {incarnation}", hex(&identity.cluster_id))
         }
         Edit::AddTable(table) => {
             let TableMeta { id, level, bytes, entries, .. } = table;

@@ -229,12 +229,13 @@ pub use read::scan::{Scan, ScanOrder};
 pub use read::snapshot::{Entries, Snapshot};
 pub use read::value_cache::ValueCacheStats;
 pub use read::values::{Found, ScanItem, ScanRange, ScanStep};
+pub use read::versions::{KeptVersion, VersionUse};
 pub use store::{
-    COUNTER_BYTES_END, ChangeListStats, DiskSpace, EntryEffect, Environment, Evaluation, ExportPosition,
-    ExportRecord, ExportValue, ExportedFile, FilesExport, LevelStats, PinOwner, PinnedFile, RangeHash,
-    ReadStats, SESSION_ID_BYTES, SegmentInfo, StallStats, StateExport, StateImport, Stats, Store,
-    StoreIdentity, StoredChange, Sum, VerifiableFile, Verification, WriteOutcome, WriteStats, list_segments,
-    parse_counter, verify_segment,
+    COUNTER_BYTES_END, Census, ChangeListStats, DiskMap, DiskPart, DiskParts, DiskSpace, EntryEffect,
+    Environment, Evaluation, ExportPosition, ExportRecord, ExportValue, ExportedFile, FileParts, FilesExport,
+    LevelStats, PinOwner, PinnedFile, RangeHash, ReadStats, SESSION_ID_BYTES, SegmentInfo, StallStats,
+    StateExport, StateImport, Stats, Store, StoreIdentity, StoredChange, Sum, VerifiableFile, Verification,
+    WorkProgress, WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
 };
 pub use table::CacheStats;
 

@@ -1,4 +1,4 @@
-//! HTTP server for monitoring: `/livez`, `/readyz`, `/metrics`.
+//! HTTP server for monitoring: `/livez`, `/readyz`, `/metrics`, and the status page with its `/status.json`.
 //!
 //! The server answers even when the node is overloaded, and its clients cannot overload the node. So requests
 //! are small and have no body, headers must arrive in time, and the number of connections is limited.
@@ -13,6 +13,8 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -36,12 +38,20 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 /// is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// The status page loads nothing but its JSON.
+const PAGE_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; style-src 'unsafe-inline'; \
+     script-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
 /// Source of readiness and metrics. Its methods are called for each request, and must not block.
 pub trait HealthSource: Send + Sync + Debug {
     /// Returns the reason if the node is not ready, for example because there is no leader.
     fn ready(&self) -> Result<(), String>;
     /// Appends metrics in Prometheus' text format.
     fn metrics(&self, out: &mut String);
+    /// Returns a future for the JSON of the status page; or the reason why there is no page.
+    fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
+        Err("this server has no status page".into())
+    }
 }
 
 /// Returns slots for at most this many connections. An idle connection can be replaced at any time.
@@ -65,7 +75,7 @@ pub async fn serve(
         // At a shutdown, `graceful` ends the connections, not this token.
         let never_cancelled = CancellationToken::new();
         // No slot: all connections are busy, so the new one is closed. This is rare, because no request
-        // waits for anything.
+        // waits for long.
         let Some(slot) = slots.enter(&never_cancelled) else { continue };
         let slot = Arc::new(slot);
         let service = RouterService { router: router.clone(), slot: slot.clone() };
@@ -138,10 +148,38 @@ fn builder() -> http1::Builder {
 /// Returns the router for all paths.
 pub fn router(health: Arc<dyn HealthSource>) -> Router {
     Router::new()
+        .route("/", get(page))
+        .route("/status.json", get(status))
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .with_state(health)
+}
+
+async fn page(State(health): State<Arc<dyn HealthSource>>) -> Response {
+    let page = health.status().map(|_| Bytes::from_static(kv_api::overview::PAGE.as_bytes()));
+    page_response("text/html; charset=utf-8", page)
+}
+
+async fn status(State(health): State<Arc<dyn HealthSource>>) -> Response {
+    let json = match health.status() {
+        Ok(json) => Ok(json.await),
+        Err(why) => Err(why),
+    };
+    page_response("application/json", json)
+}
+
+fn page_response(content_type: &'static str, content: Result<Bytes, String>) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, content_type),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::CONTENT_SECURITY_POLICY, PAGE_POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    match content {
+        Ok(content) => (headers, content).into_response(),
+        Err(why) => (StatusCode::FORBIDDEN, format!("{why}\n")).into_response(),
+    }
 }
 
 async fn readyz(State(health): State<Arc<dyn HealthSource>>) -> Response {
@@ -170,7 +208,7 @@ struct RouterService {
 impl hyper::service::Service<hyper::Request<Incoming>> for RouterService {
     type Response = Response;
     type Error = Infallible;
-    type Future = futures::future::BoxFuture<'static, Result<Response, Infallible>>;
+    type Future = BoxFuture<'static, Result<Response, Infallible>>;
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
         if !request.body().is_end_stream() {

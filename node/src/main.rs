@@ -48,7 +48,12 @@ fn start(args: &Args) -> Result<(), ExitError> {
     match args.task {
         Task::Print | Task::Manual => Ok(()),
         Task::Check => {
-            tls::load(&loaded.settings)?;
+            let certificates = if tls::load(&loaded.settings)?.is_some() { ", certificates" } else { "" };
+            let file = args
+                .config
+                .as_ref()
+                .map_or("no file (see --config)".into(), |file| file.display().to_string());
+            write_last_message(&format!("kvnode: checked {file}, environment, flags{certificates}\n"));
             write_stdout("configuration is valid\n")
         }
         Task::Run => {

@@ -106,6 +106,25 @@ pub struct Compact {
     /// Also delete all unfinished uploads, those of earlier versions included. Running ones fail.
     #[arg(long)]
     pub unfinished_uploads: bool,
+    /// Nodes.
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+/// Choice of the nodes for a command that concerns one node.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Nodes {
+    /// Run the command on each member in turn, not only on the first endpoint that answers.
+    #[arg(long)]
+    pub all_nodes: bool,
+}
+
+/// Options of `top`.
+#[derive(Debug, Args)]
+pub struct Top {
+    /// Print the screen once. This is the default unless the output is a terminal.
+    #[arg(long)]
+    pub once: bool,
 }
 
 /// Options of `checkpoint`.
@@ -289,6 +308,7 @@ pub enum Backup {
         at: Option<String>,
     },
     /// Delete old backups, and the files that no other backup needs.
+    #[command(override_usage = "kvadmin backup prune [OPTIONS] --keep[-daily|-weekly|-monthly] <N> <URL>")]
     Prune {
         /// Where the backups are.
         #[command(flatten)]

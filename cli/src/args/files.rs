@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
 
+use super::cluster::Nodes;
 use super::keys::{DataDir, Key, key};
 
 /// Commands for the manifest. They work while the node runs.
@@ -144,18 +145,29 @@ pub enum Gc {
     },
     /// Show why a segment is, or is not, eligible.
     Explain {
-        /// Number of the segment, as `vlog list` shows it.
+        /// Number of the segment, as `vlog list` and `vlog gc plan` show it.
         segment: u64,
         /// Read this data directory instead of asking a node.
         #[arg(long, value_name = "DIR")]
         data_dir: Option<PathBuf>,
     },
     /// Collect all files of a node with at least 2 % garbage now.
-    Run,
+    Run(Nodes),
     /// Pause automatic garbage collection on a node, until `resume` or a restart.
-    Pause,
+    Pause(Nodes),
     /// Resume automatic garbage collection on a node.
-    Resume,
+    Resume(Nodes),
+}
+
+/// Options of `report`.
+#[derive(Debug, Args)]
+pub struct Report {
+    /// Directory.
+    #[command(flatten)]
+    pub at: DataDir,
+    /// The new file.
+    #[arg(long, value_name = "FILE", default_value = "kvnode-report.html")]
+    pub out: PathBuf,
 }
 
 /// Commands for tables. They work while the node runs.

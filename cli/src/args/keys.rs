@@ -178,9 +178,18 @@ pub struct Scan {
     /// Maximum number of keys.
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
-    /// Show only the keys.
+    /// Leave out the values. This is the default of `ls -o json`.
     #[arg(long)]
     pub keys_only: bool,
+    /// With `ls -o json`: include the values, as `scan -o json` does.
+    #[arg(long, conflicts_with = "keys_only")]
+    pub values: bool,
+    /// Print nothing but one key on each line, for `xargs -d '\n'` or `read -r`.
+    #[arg(long, conflicts_with_all = ["values", "count"])]
+    pub plain: bool,
+    /// True if the user has typed `ls` or `list`.
+    #[arg(skip)]
+    pub is_listing: bool,
     /// Also list the keys under which earlier versions have stored parts of long values.
     #[arg(long)]
     pub parts: bool,
@@ -193,6 +202,32 @@ pub struct Scan {
     /// List the keys at this past revision, if the node keeps it.
     #[arg(long, value_name = "N")]
     pub revision: Option<u64>,
+}
+
+/// Options of `du`.
+#[derive(Debug, Args)]
+pub struct Du {
+    /// Only keys with this prefix. Each row ends at the next `/` after it.
+    #[arg(value_parser = key())]
+    pub prefix: Option<Key>,
+    /// Maximum number of rows, up to 1000. One more row has the sum of the others.
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = rows())]
+    pub limit: u32,
+}
+
+/// Options of `history`.
+#[derive(Debug, Args)]
+pub struct History {
+    /// The key.
+    #[arg(value_parser = key())]
+    pub key: Key,
+    /// Maximum number of revisions, up to 1000.
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = rows())]
+    pub limit: u32,
+}
+
+fn rows() -> impl clap::builder::TypedValueParser<Value = u32> {
+    clap::value_parser!(u32).range(1..=i64::from(kv_api::overview::ROWS_MAX))
 }
 
 /// Print changes.

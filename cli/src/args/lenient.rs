@@ -1,11 +1,12 @@
 //! Guesses what the user means by an invalid command line, and says so in the error.
 
 use std::ffi::{OsStr, OsString};
+use std::num::{IntErrorKind, ParseIntError};
 
-use clap::error::ErrorKind;
-use clap::{Arg, CommandFactory as _, Parser as _};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, CommandFactory as _, FromArgMatches as _};
 
-use super::{Cli, Command, Global, Put, endpoint};
+use super::{Cli, Command, Global, Put, endpoint, help};
 use crate::output::Format;
 
 impl Cli {
@@ -17,7 +18,10 @@ impl Cli {
         let line: Vec<OsString> = line.into_iter().collect();
         // After `--`, a value may look like an option.
         let has_double_hyphen = line.iter().any(|argument| argument == "--");
-        let mut cli = match Self::try_parse_from(&line) {
+        let mut cli = match help::with_groups(Self::command())
+            .try_get_matches_from(&line)
+            .and_then(|matches| Self::from_arg_matches(&matches))
+        {
             Err(error) if error.kind() == ErrorKind::DisplayHelp && is_help_of_offline_command(&error) => {
                 // These commands contact no node, so their help leaves out the options for connections.
                 let hide = |argument: Arg| argument.hide(true);
@@ -42,8 +46,11 @@ impl Cli {
                 let why = "-h asks for help\n\n  tip: to name a node, use --endpoints HOST:PORT";
                 return Err(Self::command().error(ErrorKind::UnknownArgument, why));
             }
-            parsed => parsed?,
+            parsed => parsed.map_err(|error| with_slip_named(&line, error))?,
         };
+        if let Command::Scan(scan) = &mut cli.command {
+            scan.is_listing = typed_command(&line).is_some_and(|name| name != "scan");
+        }
         if cli.global.json {
             cli.global.output = Format::Json;
         }
@@ -67,8 +74,50 @@ impl Cli {
     }
 }
 
+/// Returns the name of the command as the user has typed it: clap does not tell it from its aliases.
+fn typed_command(line: &[OsString]) -> Option<String> {
+    let options = Cli::command().get_arguments().cloned().collect::<Vec<_>>();
+    let command = clap::Command::new("kvadmin").args(options).allow_external_subcommands(true);
+    command.try_get_matches_from(line).ok()?.subcommand_name().map(str::to_owned)
+}
+
+/// Commands that users expect, and what does their job.
+const EXPECTED: [(&str, &str); 8] = [
+    ("health", "cluster health"),
+    ("version", "--version"),
+    ("members", "cluster status"),
+    ("nodes", "cluster status"),
+    ("users", "user list"),
+    ("gc", "vlog gc"),
+    ("df", "stats"),
+    ("count", "scan --count"),
+];
+
+/// Replaces errors whose text does not help.
+fn with_slip_named(line: &[OsString], error: clap::Error) -> clap::Error {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (argument, value) = (context(ContextKind::InvalidArg), context(ContextKind::InvalidValue));
+    let cause = std::error::Error::source(&error).and_then(|cause| cause.downcast_ref::<ParseIntError>());
+    let unknown = context(ContextKind::InvalidSubcommand);
+    let expected = EXPECTED
+        .iter()
+        .find(|(typed, _)| *typed == unknown && typed_command(line).as_ref() == Some(&unknown));
+    let why = match (cause.map(ParseIntError::kind), expected) {
+        (Some(_), _) if argument.starts_with('<') && endpoint(&value).is_ok() => {
+            format!("the number of the node is missing before '{value}'")
+        }
+        (Some(IntErrorKind::PosOverflow), _) => format!("'{value}' is too large for '{argument}'"),
+        (Some(_), _) => format!("'{value}' is not a number for '{argument}': write digits only"),
+        (None, Some((typed, command))) => {
+            format!("there is no command '{typed}'\n\n  tip: run kvadmin {command}")
+        }
+        (None, None) => return error,
+    };
+    Cli::command().error(error.kind(), why)
+}
+
 /// Commands that never contact a node.
-const OFFLINE: [&str; 13] = [
+const OFFLINE: [&str; 14] = [
     "backup list",
     "backup prune",
     "backup verify",
@@ -79,6 +128,7 @@ const OFFLINE: [&str; 13] = [
     "manifest",
     "recover",
     "repair",
+    "report",
     "restore",
     "sst",
     "vlog inspect",

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod files;
+mod help;
 mod keys;
 mod lenient;
 
@@ -14,13 +15,13 @@ use clap::{Args, Parser, Subcommand};
 use crate::output::Format;
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
-    ManPages, Restore, Stats, SupportBundle, User,
+    ManPages, Nodes, Restore, Stats, SupportBundle, Top, User,
 };
-pub use files::{Find, Gc, HistoryFilter, InspectFilter, Manifest, Recover, Repair, Sst, Vlog};
+pub use files::{Find, Gc, HistoryFilter, InspectFilter, Manifest, Recover, Repair, Report, Sst, Vlog};
 use keys::positive_duration;
 pub use keys::{
-    Add, Bench, DataDir, Delete, Export, Get, Import, Key, Put, Scan, Touch, Uploads, WatchChanges, Workload,
-    literal,
+    Add, Bench, DataDir, Delete, Du, Export, Get, History, Import, Key, Put, Scan, Touch, Uploads,
+    WatchChanges, Workload, literal,
 };
 pub use lenient::asks_for_json;
 
@@ -33,7 +34,7 @@ pub use lenient::asks_for_json;
 /// `cluster health`; 4 key, segment, table or user not found; 5 needs --yes, or a right that the user lacks;
 /// 6 damaged or lost data; 7 no answer in time, or no leader.
 #[derive(Debug, Parser)]
-#[command(name = "kvadmin", version, max_term_width = 100, arg_required_else_help = true)]
+#[command(name = "kvadmin", version, max_term_width = help::WIDTH, arg_required_else_help = true)]
 pub struct Cli {
     /// Options of every command.
     #[command(flatten)]
@@ -77,7 +78,7 @@ pub struct Global {
 
     /// Deadline of one request, retries and a change of leader included: seconds, or a time such as 500ms or
     /// 5m. [default: 10s, and 1s more for each MiB of a value; import and export: 60s; flush, compact,
-    /// checkpoint, verify, scrub run, cluster compare, cluster rebuild-node, vlog verify and vlog gc run: a week]
+    /// checkpoint, du, verify, scrub run, cluster compare, cluster rebuild-node, vlog verify and vlog gc run: a week]
     #[arg(
         long,
         global = true,
@@ -152,6 +153,12 @@ pub enum Command {
     /// List keys in order.
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
+    /// List the revisions of a key that can be read.
+    History(History),
+    /// Show the sizes of the keys by prefix, and the largest keys.
+    Du(Du),
+    /// Show problems, members, load and disk, and renew the screen every 2 s.
+    Top(Top),
     /// Print each put and delete as it happens.
     Watch(WatchChanges),
     /// List or abort the uploads of long values that are not finished.
@@ -171,10 +178,10 @@ pub enum Command {
     /// Show the cluster, as `cluster status` does.
     #[command(hide = true)]
     Status,
-    /// Show storage statistics of a node: sizes, reads, writes, disk usage.
+    /// Show what fills the disk of a node, and its storage statistics.
     Stats(Stats),
     /// Flush the memtables of a node to disk.
-    Flush,
+    Flush(Nodes),
     /// Compact the tables of a node, all or those of a key range.
     ///
     /// Earlier versions store a long value under several keys. This command first makes each such value one key, with a
@@ -190,7 +197,7 @@ pub enum Command {
     /// Verify all tables and segments of a running node. Exit 6 on damage.
     ///
     /// On a stopped node, `check` also verifies that each pointer leads to its value.
-    Verify,
+    Verify(Nodes),
     /// Find damaged files of a running node, and repair them with copies from other nodes.
     #[command(subcommand)]
     Scrub(Scrub),
@@ -210,6 +217,10 @@ pub enum Command {
     /// Reads manifest, tables, segments, pointers and values. Unfinished writes of a killed process are
     /// reported as notes, not as damage. Changes only the content of the lock file.
     Check(DataDir),
+    /// Write a web page that shows a stopped data directory and its history. Exit 6 on damage.
+    ///
+    /// Runs `check` first. The page has no keys and no values.
+    Report(Report),
     /// Copy all intact data of a damaged directory to a new one. Exit 6 if data is lost.
     ///
     /// Restores the newest version of each key whose checksums are valid. Lists lost keys, and keys that may
@@ -236,9 +247,9 @@ pub enum Command {
 #[derive(Debug, Subcommand)]
 pub enum Scrub {
     /// Show how many files the node has verified since its start, and what is damaged. Exit 6 on damage.
-    Status,
+    Status(Nodes),
     /// Verify all files now, and repair them. Exit 6 if damage remains.
-    Run,
+    Run(Nodes),
 }
 
 fn endpoint(text: &str) -> Result<String, String> {

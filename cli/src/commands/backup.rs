@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::admin::{BackupFile, PinnedBackup, READ_BYTES_MAX};
+use kv_api::overview::short_size;
 use kv_client::Admin;
 use object_store::PutPayload;
 use serde_json::{Value, json};
@@ -265,7 +266,9 @@ async fn create(url: &str, rate: Option<u64>, init: bool, context: &mut Context)
     });
     let files = count(files, "file");
     let text = format!(
-        "backup {backup} of node {node_id}, up to revision {revision}\n{files}, {bytes} bytes; {copied} bytes copied"
+        "backup {backup} of node {node_id}, up to revision {revision}\n{files}, {}; {} copied",
+        short_size(bytes),
+        short_size(copied)
     );
     context.out.result(&json, &text)?;
     Ok(Exit::Ok)
@@ -468,7 +471,7 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     let json = json!({ "backups": number, "objects": objects, "bytes": bytes, "damages": damages });
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
     let (backups, objects) = (count(number, "backup"), count(objects, "object"));
-    lines.push(format!("{backups}, {objects}, {bytes} bytes: {} damaged", damages.len()));
+    lines.push(format!("{backups}, {objects}, {}: {} damaged", short_size(bytes), damages.len()));
     context.out.result(&json, &lines.join("\n"))?;
     if damages.is_empty() {
         return Ok(Exit::Ok);

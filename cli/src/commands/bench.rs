@@ -17,11 +17,11 @@ use tokio::task::JoinSet;
 use crate::args::{self, Global, Workload};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::keys;
 use crate::progress::{ProgressLine, Style, Unit, message};
 use crate::workload::report::{self, LatencyCounts, Run};
 use crate::workload::values::{self, ValueSize, Values};
 use crate::workload::{BenchCall, CallKind, CallPlan, Gaps, Ycsb};
+use crate::{interruption, keys};
 
 /// Default duration.
 const DURATION: Duration = Duration::from_secs(10);
@@ -175,6 +175,7 @@ async fn measure(
         phase.first = answered(clients.run(job, warm_up).await?)?.next;
     }
     let before = written_by_node(client, &global.endpoints).await;
+    interruption::handle();
     let outcome = clients.run(job, phase).await?;
     if outcome.silence.is_some() {
         return Ok((outcome, None));
@@ -336,7 +337,7 @@ impl Running {
         // Time at which this client became free for a call, since the start of the phase.
         let free_at = self.started.elapsed();
         let is_over = |time: Duration| self.phase.time_limit.is_some_and(|time_limit| time >= time_limit);
-        if is_over(free_at) || self.has_ended_early() {
+        if is_over(free_at) || self.has_ended_early() || interruption::signal().is_some() {
             return None;
         }
         let number = self.begun_ops.fetch_add(1, Ordering::Relaxed);

@@ -164,7 +164,7 @@ async fn health(context: &mut Context) -> Result<Exit, Failure> {
             context.out.line("healthy")?;
         }
         for notice in &notices {
-            context.out.line(&format!("note: {}", notice.message))?;
+            context.out.text(&format!("note: {}", notice.message))?;
         }
     }
     Ok(if healthy { Exit::Ok } else { Exit::Unhealthy })
@@ -204,7 +204,7 @@ fn problems_of(status: &ClusterStatus) -> Vec<Problem> {
 
 fn show_problems(problems: &[Problem], context: &mut Context) -> Result<(), Failure> {
     for Problem { kind, message, command, .. } in problems {
-        context.out.line(&format!("{kind}: {message}"))?;
+        context.out.text(&format!("{kind}: {message}"))?;
         if let Some(command) = command {
             context.out.line(&format!("    run: {command}"))?;
         }
@@ -219,31 +219,23 @@ fn head(cluster_id: &str, leader_id: Option<u64>) -> String {
 
 fn show_nodes(status: &ClusterStatus, context: &mut Context) -> Result<(), Failure> {
     context.out.line(&head(&status.cluster_id, status.leader_id))?;
-    let numbers = ["TERM", "FIRST LOG", "LAST LOG", "COMMITTED", "APPLIED", "FLUSHED"];
+    let numbers = ["TERM", "FIRST", "LAST", "COMMITTED", "APPLIED", "FLUSHED"];
     let numbers = numbers.map(|name| (name, Align::Right));
     let columns = [("ID", Align::Right), ("ADDR", Align::Left), ("ROLE", Align::Left)];
     let mut table = TextTable::new(&[&columns[..], &numbers[..]].concat());
     for node in &status.nodes {
-        table.row(&mut context.out, row(node))?;
+        table.row(&mut context.out, row(node, status.leader_id))?;
     }
     table.end(&mut context.out)
 }
 
-fn row(node: &NodeStatus) -> Vec<String> {
+fn row(node: &NodeStatus, leader_id: Option<u64>) -> Vec<String> {
     let NodeStatus { id, addr, role, term, first_log, last_log, committed, applied, flushed, .. } = node;
-    let mut cells = vec![id.to_string(), addr.clone(), role_name(*role).to_owned()];
+    // A node learns only from the next leader that it no longer leads.
+    let role = if *role == Role::Leader && leader_id != Some(*id) { "leader, cut off" } else { role.name() };
+    let mut cells = vec![id.to_string(), addr.clone(), role.to_owned()];
     cells.extend([term, first_log, last_log, committed, applied, flushed].map(u64::to_string));
     cells
-}
-
-fn role_name(role: Role) -> &'static str {
-    match role {
-        Role::Leader => "leader",
-        Role::Follower => "follower",
-        Role::Candidate => "candidate",
-        Role::Learner => "learner",
-        Role::Down => "down",
-    }
 }
 
 /// Interval at which `--wait` reads the members.
@@ -416,14 +408,14 @@ fn show(
         .line(&format!("number of voters that may fail: {spare_before} before, {spare_after} after"))?;
     match change {
         _ if dry_run => Ok(()),
-        MemberChange::Add { id, .. } if before == after => context.out.line(&format!(
+        MemberChange::Add { id, .. } if before == after => context.out.text(&format!(
             "node {id} is a member already: if it does not run, start it with its data directory"
         )),
-        MemberChange::Add { id, addr, learner: true } => context.out.line(&format!(
+        MemberChange::Add { id, addr, learner: true } => context.out.text(&format!(
             "if node {id} at {addr} does not run yet, start it with an empty data directory and --join"
         )),
         MemberChange::Add { id, addr, .. } | MemberChange::Replace { new: id, addr, .. } => {
-            context.out.line(&format!(
+            context.out.text(&format!(
                 "if node {id} at {addr} does not run yet, start it with an empty data directory and --join, \
                  or with its old flags; it gets its vote once it has caught up"
             ))
@@ -453,7 +445,7 @@ mod tests {
     #[test]
     fn names_of_roles_are_those_of_the_json_form() {
         for role in [Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Down] {
-            assert_eq!(serde_json::to_value(role).expect("JSON"), role_name(role));
+            assert_eq!(serde_json::to_value(role).expect("JSON"), role.name());
         }
     }
 

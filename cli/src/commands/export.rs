@@ -7,6 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
+use kv_api::overview::short_size;
 use kv_client::{Item, Scan};
 use serde::Serialize;
 
@@ -257,9 +258,9 @@ impl Summary {
 fn print(summary: &Summary, context: &mut Context) -> Result<(), Failure> {
     let Summary { files, bytes, seconds, mb_per_second, skipped, damaged, failed } = summary;
     let Skipped { unsafe_keys, below_files } = skipped;
-    let files = views::count(*files, "file");
+    let (files, size) = (views::count(*files, "file"), short_size(*bytes));
     let text = format!(
-        "exported {files}, {bytes} bytes in {seconds:.2} s, {mb_per_second:.2} MB/s\n\
+        "exported {files}, {size} in {seconds:.2} s, {mb_per_second:.2} MB/s\n\
          skipped {unsafe_keys} keys that are not safe paths, {below_files} keys below the file of another \
          key; {damaged} damaged, {failed} failed"
     );

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use kv_api::overview::short_size;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
@@ -214,9 +215,9 @@ fn print(summary: &Summary, context: &mut Context) -> Result<(), Failure> {
         0 => String::new(),
         count => format!(", {count} unfinished files"),
     };
-    let files = views::count(*files, "file");
+    let (files, size) = (views::count(*files, "file"), short_size(*bytes));
     let text = format!(
-        "imported {files} ({files_in_parts} in parts), {bytes} bytes in {seconds:.2} s, {mb_per_second:.2} MB/s\n\
+        "imported {files} ({files_in_parts} in parts), {size} in {seconds:.2} s, {mb_per_second:.2} MB/s\n\
          skipped {symbolic_links} symbolic links, {empty_directories} empty directories, \
          {special_files} special files{unfinished}; {failed} failed"
     );

@@ -179,11 +179,11 @@ impl Listing {
         }
         let (identity, log_state) = (&header.identity, &header.log_state);
         let file = names::segment_name(identity.file);
-        out.line(&format!(
+        out.text(&format!(
             "segment {}  {file}  generation {}  epoch {}",
             identity.segment, identity.generation, identity.epoch
         ))?;
-        out.line(&format!(
+        out.text(&format!(
             "begins {}, committed below {}, change-set {}, vote {}",
             log_state.last.map_or_else(|| "with the log".into(), |at| format!("after entry {}", at.index)),
             log_state.committed_next,

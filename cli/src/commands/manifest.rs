@@ -93,16 +93,14 @@ fn show(dump: &ManifestDump, changes: bool, context: &mut Context) -> Result<Exi
         context.out.json(&dump_json(dump, changes))?;
         return Ok(Exit::Ok);
     }
-    for line in head(dump) {
-        context.out.line(&line)?;
-    }
+    context.out.text(&head(dump).join("\n"))?;
     context.out.line("")?;
     sst::table(dump.state.tables.values(), &mut context.out)?;
     context.out.line("")?;
     segments(&dump.state, &mut context.out)?;
     if changes {
         context.out.line("")?;
-        dump.change_sets.iter().flat_map(change_lines).try_for_each(|line| context.out.line(&line))?;
+        dump.change_sets.iter().flat_map(change_lines).try_for_each(|line| context.out.text(&line))?;
     }
     Ok(Exit::Ok)
 }
@@ -171,14 +169,14 @@ fn head(dump: &ManifestDump) -> Vec<String> {
     let options = identity.options.iter().map(|(name, value)| format!("{name} = {value}"));
     let mut lines = vec![
         format!(
-            "cluster {}  node {}  incarnation {}  group {}",
+            "cluster {}  node {}\nincarnation {}  group {}",
             views::hex(&identity.cluster_id),
             identity.node_id,
             identity.incarnation,
             identity.group_id
         ),
         format!(
-            "created {}  {}",
+            "created {}\n{}",
             views::time(identity.created_unix_ms),
             options.collect::<Vec<_>>().join("  ")
         ),
@@ -187,7 +185,7 @@ fn head(dump: &ManifestDump) -> Vec<String> {
             dump.file, state.number, state.epoch, state.next_file
         ),
         format!(
-            "last entry in tables: {flushed}  last purged entry: {floor}  replay from segment: {}",
+            "last entry in tables: {flushed}  last purged entry: {floor}\nreplay from segment: {}",
             state.replay_from.map_or_else(none, |segment| segment.to_string())
         ),
     ];
@@ -239,7 +237,7 @@ fn history(dir: &Path, filter: &HistoryFilter, context: &mut Context) -> Result<
         let changes: Vec<_> = shown.map(change_json).collect();
         context.out.json(&json!({ "file": dump.file, "changes": changes }))?;
     } else {
-        shown.flat_map(change_lines).try_for_each(|line| context.out.line(&line))?;
+        shown.flat_map(change_lines).try_for_each(|line| context.out.text(&line))?;
     }
     Ok(Exit::Ok)
 }

@@ -10,16 +10,19 @@ mod find;
 mod get;
 mod import;
 mod inspect;
+mod inventory;
 mod manifest;
 mod node;
 mod put;
 mod recover;
 mod repair;
+mod report;
 mod restore;
 mod restore_keys;
 mod scan;
 mod sst;
 mod stats;
+mod top;
 mod uploads;
 mod users;
 mod vlog;
@@ -40,7 +43,7 @@ use crate::output::Output;
 /// function returns another [`Exit`] than [`Exit::Ok`].
 pub async fn run(cli: Cli) -> Result<Exit, Failure> {
     let out = Output::new(cli.global.output);
-    let mut context = Context { global: cli.global, out };
+    let mut context = Context { global: cli.global, out, node: None };
     let result = dispatch(cli.command, &mut context).await;
     match &result {
         Ok(_) => context.out.finish()?,
@@ -57,6 +60,10 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Add(args) => put::add(&args, context).await,
         Command::Touch(args) => put::touch(&args, context).await,
         Command::Scan(args) => scan::run(args, context).await,
+        Command::History(args) => inventory::history(&args, context).await,
+        Command::Du(args) => inventory::du(&args, context).await,
+        Command::Top(args) => top::run(&args, context).await,
+        Command::Report(args) => report::run(&args, context),
         Command::Watch(args) => watch::run(args, context).await,
         Command::Uploads(args) => uploads::run(&args, context).await,
         Command::Import(args) => import::run(args, context).await,
@@ -70,13 +77,13 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Completions(args) => completions(&args, context),
         Command::Certs(command) => certs::run(&command, context),
         Command::ManPages(args) => man_pages(&args),
-        Command::Flush => node::flush(context).await,
+        Command::Flush(nodes) => node::on_nodes(nodes, context, node::flush).await,
         Command::Compact(args) => node::compact(args, context).await,
         Command::Checkpoint(args) => node::checkpoint(&args, context).await,
         Command::Backup(args) => backup::run(args, context).await,
         Command::Restore(args) if args.prefix.is_some() => restore_keys::run(args, context).await,
         Command::Restore(args) => restore::run(args, context).await,
-        Command::Verify => node::verify(context).await,
+        Command::Verify(nodes) => node::on_nodes(nodes, context, node::verify).await,
         Command::Scrub(command) => node::scrub(&command, context).await,
         Command::Manifest(args) => manifest::run(&args, context),
         Command::Vlog(args) => vlog::run(&args, context).await,

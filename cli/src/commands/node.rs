@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kv_api::admin::{CheckpointReport, CompactReport, ScrubReport, TableSum, TablesReport, VerifyReport};
+use kv_api::admin::{
+    CheckpointReport, CompactReport, NodeStatus, ScrubReport, TableSum, TablesReport, VerifyReport,
+};
+use kv_api::overview::short_size;
 use kv_client::{Admin, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -30,14 +33,64 @@ pub fn failure_with_advice(error: kv_client::Error, advice: &str) -> Failure {
     if may_go_on { Failure::new(failure.exit, format!("{text}; {advice}")) } else { failure }
 }
 
+/// Converts the error of a call that older nodes do not have.
+pub fn failure_of_new_call(error: Error) -> Failure {
+    match error {
+        Error::Protocol { .. } => {
+            Failure::from(error).and("; the node is older than this command: upgrade it")
+        }
+        error => error.into(),
+    }
+}
+
+/// Runs a command on the first endpoint that answers, or on each member. The command gets the number of the node.
+///
+/// # Errors
+/// No node answers, or the command fails on its only node. With several, the exit code is that of the first failure.
+pub async fn on_nodes(
+    nodes: args::Nodes,
+    context: &mut Context,
+    command: impl AsyncFn(u64, &mut Context) -> Result<Exit, Failure>,
+) -> Result<Exit, Failure> {
+    if !nodes.all_nodes {
+        let (id, _) = context.chosen_node().await?;
+        return command(id, context).await;
+    }
+    let (members, mut exit) = (context.client()?.admin().cluster_status().await?.nodes, Exit::Ok);
+    let is_json = context.out.is_json();
+    for (position, NodeStatus { id, addr, .. }) in members.into_iter().enumerate() {
+        if is_json {
+            context.out.line(if position == 0 { "[" } else { "," })?;
+        }
+        context.node = Some((id, addr));
+        let ended = match command(id, context).await {
+            Ok(ended) => ended,
+            Err(failure) => {
+                message(&format!("node {id}: {failure}"));
+                if is_json {
+                    context.out.json(&json!({ "node_id": id, "error": failure.to_string(), "exit_code": failure.exit as u8 }))?;
+                }
+                failure.exit
+            }
+        };
+        context.out.finish()?;
+        exit = if exit == Exit::Ok { ended } else { exit };
+    }
+    if is_json {
+        context.out.line(if context.node.is_some() { "]" } else { "[]" })?;
+    }
+    Ok(exit)
+}
+
 /// Runs `flush`.
 ///
 /// # Errors
 /// No node answers, or the command fails on the node.
-pub async fn flush(context: &mut Context) -> Result<Exit, Failure> {
+pub async fn flush(id: u64, context: &mut Context) -> Result<Exit, Failure> {
     let flushed = context.long_request(async |admin| admin.flush().await).await?;
     flushed.map_err(|error| failure_with_advice(error, REPEAT))?;
-    context.out.result(&json!({ "flushed": true }), "flushed: all earlier writes are in tables")?;
+    let text = format!("node {id} has flushed: all earlier writes are in tables");
+    context.out.result(&json!({ "node_id": id, "flushed": true }), &text)?;
     Ok(Exit::Ok)
 }
 
@@ -56,16 +109,20 @@ pub async fn compact(args: args::Compact, context: &mut Context) -> Result<Exit,
         ));
     };
     let exit = super::uploads::convert_objects(keys, args.unfinished_uploads, context).await?;
-    let compact = async |admin: Admin| admin.compact(from.into(), to.map(Into::into)).await;
-    let done = context.long_request(compact).await?;
-    let report = done.map_err(|error| failure_with_advice(error, REPEAT))?;
-    context.out.result(&report, &compacted(&report))?;
-    Ok(exit)
+    let compact = async |_, context: &mut Context| {
+        let compact =
+            async |admin: Admin| admin.compact(from.clone().into(), to.clone().map(Into::into)).await;
+        let done = context.long_request(compact).await?;
+        let report = done.map_err(|error| failure_with_advice(error, REPEAT))?;
+        context.out.result(&report, &compacted(&report))?;
+        Ok(exit)
+    };
+    on_nodes(args.nodes, context, compact).await
 }
 
 fn compacted(report: &CompactReport) -> String {
     let sum = |TableSum { tables, bytes, entries }: TableSum| {
-        format!("{}, {bytes} bytes, {}", count(tables, "table"), count(entries, "version"))
+        format!("{}, {}, {}", count(tables, "table"), short_size(bytes), count(entries, "version"))
     };
     format!("node {}: before {}; after {}", report.node_id, sum(report.before), sum(report.after))
 }
@@ -85,7 +142,7 @@ pub async fn checkpoint(args: &args::Checkpoint, context: &mut Context) -> Resul
     let report = made.map_err(|error| failure_with_advice(error, advice))?;
     let CheckpointReport { node_id, files, bytes, .. } = &report;
     let (files, dir) = (count(*files, "file"), keys::format(report.dir.as_bytes()));
-    context.out.result(&report, &format!("node {node_id}: {files}, {bytes} bytes in {dir}"))?;
+    context.out.result(&report, &format!("node {node_id}: {files}, {} in {dir}", short_size(*bytes)))?;
     Ok(Exit::Ok)
 }
 
@@ -94,7 +151,12 @@ pub async fn checkpoint(args: &args::Checkpoint, context: &mut Context) -> Resul
 /// # Errors
 /// No node answers, or its version does not know the call.
 pub async fn scrub(command: &args::Scrub, context: &mut Context) -> Result<Exit, Failure> {
-    let run = matches!(command, args::Scrub::Run);
+    let (args::Scrub::Status(nodes) | args::Scrub::Run(nodes)) = command;
+    let run = matches!(command, args::Scrub::Run(_));
+    on_nodes(*nodes, context, async |_, context: &mut Context| scrub_node(run, context).await).await
+}
+
+async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
     let report = context.long_request(async |admin: Admin| admin.scrub(run).await).await??;
     let ScrubReport { node_id, days, files, bytes, damaged, damages } = &report;
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
@@ -102,8 +164,9 @@ pub async fn scrub(command: &args::Scrub, context: &mut Context) -> Result<Exit,
     let repaired = if *damaged > 0 && damages.is_empty() { ", all repaired" } else { "" };
     let since = if run { "" } else { " since its start" };
     lines.push(format!(
-        "node {node_id}: {}, {bytes} bytes verified{since}, {damaged} damaged{repaired}",
-        count(*files, "file")
+        "node {node_id}: {}, {} verified{since}, {damaged} damaged{repaired}",
+        count(*files, "file"),
+        short_size(*bytes)
     ));
     lines.push(match days {
         0 => "the node verifies files on request only (engine.scrub_days = 0)".into(),
@@ -123,6 +186,7 @@ pub async fn scrub(command: &args::Scrub, context: &mut Context) -> Result<Exit,
 /// Result of a full verification.
 #[derive(Serialize)]
 struct Verified {
+    node_id: u64,
     tables: TablesReport,
     segments: VerifyReport,
 }
@@ -131,9 +195,9 @@ struct Verified {
 ///
 /// # Errors
 /// No node answers.
-pub async fn verify(context: &mut Context) -> Result<Exit, Failure> {
+pub async fn verify(node_id: u64, context: &mut Context) -> Result<Exit, Failure> {
     let verify = async |admin: Admin| {
-        Ok(Verified { tables: admin.verify_tables().await?, segments: admin.verify().await? })
+        Ok(Verified { node_id, tables: admin.verify_tables().await?, segments: admin.verify().await? })
     };
     let found = context.long_request(verify).await??;
     let damages = found.tables.damages.iter().chain(&found.segments.damages);
@@ -154,14 +218,14 @@ pub fn exit_after_verification(is_damaged: bool) -> Exit {
 }
 
 fn verified(found: &Verified) -> String {
-    let Verified { tables, segments } = found;
+    let Verified { node_id, tables, segments } = found;
     format!(
-        "{}, {} bytes: {} damaged; {}, {} bytes: {} intact, {} damaged",
+        "node {node_id}: {}, {}: {} damaged; {}, {}: {} intact, {} damaged",
         count(tables.tables, "table"),
-        tables.bytes,
+        short_size(tables.bytes),
         tables.damages.len(),
         count(segments.segments, "segment"),
-        segments.bytes,
+        short_size(segments.bytes),
         count(segments.records, "record"),
         segments.damages.len()
     )
@@ -209,12 +273,13 @@ pub async fn support_bundle(args: &args::SupportBundle, context: &mut Context) -
 /// Collects all reports of a node. A request that fails is represented by its error.
 async fn ask(node: &Admin) -> BTreeMap<&'static str, Value> {
     let as_if_disk_space_were_low = false;
-    let (status, health, stats, gc, segments) = tokio::join!(
+    let (status, health, stats, gc, segments, overview) = tokio::join!(
         node.cluster_status(),
         node.cluster_health(),
         node.stats(),
         node.gc_status(as_if_disk_space_were_low),
-        node.segments()
+        node.segments(),
+        node.overview(false)
     );
     BTreeMap::from([
         ("status", to_json(status)),
@@ -222,6 +287,7 @@ async fn ask(node: &Admin) -> BTreeMap<&'static str, Value> {
         ("stats", to_json(stats)),
         ("gc", to_json(gc)),
         ("segments", to_json(segments)),
+        ("overview", to_json(overview.map(|json| serde_json::from_str::<Value>(&json).ok()))),
     ])
 }
 

@@ -350,7 +350,7 @@ fn plan(mut surveys: Vec<Survey>, context: &mut Context) -> Result<Exit, Failure
         "Never start the old directories again beside the new cluster; keep them until you are sure that no data is missing."
             .into(),
     ];
-    lines.iter().try_for_each(|line| context.out.line(line))?;
+    context.out.text(&lines.join("\n"))?;
     Ok(Exit::Ok)
 }
 

@@ -21,12 +21,17 @@ const PREVIEW_WIDTH: usize = 40;
 ///
 /// # Errors
 /// The scan fails.
-pub async fn run(args: args::Scan, context: &mut Context) -> Result<Exit, Failure> {
+pub async fn run(mut args: args::Scan, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     if args.count {
         return count(&client, &args, context).await;
     }
-    let mut listing = Listing::begin(&mut context.out, args.keys_only)?;
+    if args.is_listing && context.out.is_json() && !args.values && !args.keys_only {
+        message("`ls -o json` leaves out the values: add --values for them, or --keys-only");
+        args.keys_only = true;
+    }
+    args.keys_only |= args.plain;
+    let mut listing = Listing::begin(&context.out, &args);
     // A character has up to 4 bytes. The additional byte shows that the value is longer.
     let value_bytes_max = (!context.out.is_json()).then_some(4 * PREVIEW_WIDTH as u64 + 1);
     // `None` if the range is empty: then the stream of items is empty, too.
@@ -110,19 +115,23 @@ struct JsonItem<'a> {
 /// Output of the command.
 enum Listing {
     Json(JsonArray),
+    Plain,
     Table { table: TextTable, keys_only: bool },
 }
 
 impl Listing {
-    fn begin(out: &mut Output, keys_only: bool) -> Result<Self, Failure> {
+    fn begin(out: &Output, &args::Scan { keys_only, plain, .. }: &args::Scan) -> Self {
         if out.is_json() {
-            return Ok(Self::Json(JsonArray::new()));
+            return Self::Json(JsonArray::new());
+        }
+        if plain {
+            return Self::Plain;
         }
         let mut columns = vec![("KEY", Align::Left), ("REVISION", Align::Right), ("BYTES", Align::Right)];
         if !keys_only {
             columns.push(("VALUE", Align::Left));
         }
-        Ok(Self::Table { table: TextTable::new(&columns), keys_only })
+        Self::Table { table: TextTable::new(&columns), keys_only }
     }
 
     fn item(&mut self, out: &mut Output, item: &Item) -> Result<(), Failure> {
@@ -138,11 +147,14 @@ impl Listing {
                     expires_at: *expires_at,
                 },
             ),
+            Self::Plain => out.line(&keys::as_argument(key)),
             Self::Table { table, keys_only } => {
                 let mut cells = vec![keys::format(key), revision.to_string(), value_bytes.to_string()];
                 if !*keys_only {
                     let value = value.as_deref().unwrap_or_default();
-                    cells.push(keys::preview(value, PREVIEW_WIDTH));
+                    // Half of a narrow terminal is for the key.
+                    let width = out.width().map_or(PREVIEW_WIDTH, |width| (width / 2).saturating_sub(24));
+                    cells.push(keys::preview(value, width.clamp(8, PREVIEW_WIDTH)));
                 }
                 table.row(out, cells)
             }
@@ -152,6 +164,7 @@ impl Listing {
     fn end(self, out: &mut Output) -> Result<(), Failure> {
         match self {
             Self::Json(array) => array.end(out),
+            Self::Plain => Ok(()),
             Self::Table { table, .. } => table.end(out),
         }
     }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use kv_api::overview::short_size;
 use kv_lsm::cursor::Cursor as _;
 use kv_lsm::key::InternalValue;
 use kv_lsm::offline::table_identity;
@@ -114,7 +115,7 @@ fn show(reader: &Arc<TableReader>, versions_max: Option<u64>, out: &mut Output) 
         return Ok(Exit::Ok);
     }
     for line in property_lines(reader) {
-        out.line(&line)?;
+        out.text(&line)?;
     }
     out.line("")?;
     refs_table(&refs, out)?;
@@ -157,7 +158,7 @@ fn property_lines(reader: &TableReader) -> Vec<String> {
     let p: &Properties = reader.properties();
     let cause = keys::format(p.cause.as_bytes());
     let mut lines = vec![
-        format!("table {}  {} bytes  made by {cause}", reader.identity().table_id, reader.bytes()),
+        format!("table {}  {}  made by {cause}", reader.identity().table_id, short_size(reader.bytes())),
         format!(
             "{}, {}: {}, {}, {} inline",
             views::count(p.keys, "key"),
@@ -169,10 +170,12 @@ fn property_lines(reader: &TableReader) -> Vec<String> {
         format!("revisions {} to {}", p.seq_min, p.seq_max),
         format!("keys {} to {}", keys::format(&p.smallest), keys::format(&p.largest)),
         format!(
-            "bytes: keys {}, inline values {}, values pointed to {}",
-            p.key_bytes, p.inline_bytes, p.value_bytes
+            "size: keys {}, inline values {}, values pointed to {}",
+            short_size(p.key_bytes),
+            short_size(p.inline_bytes),
+            short_size(p.value_bytes)
         ),
-        format!("{}, {} bytes before compression", views::count(p.blocks, "data block"), p.block_bytes),
+        format!("{}, {} before compression", views::count(p.blocks, "data block"), short_size(p.block_bytes)),
     ];
     if let (Some(first), Some(last)) = (p.expiries.bounds.first(), p.expiries.bounds.last()) {
         let [first, last] = [*first, *last].map(|time| views::seconds(time.into()));

@@ -1,7 +1,7 @@
 //! `stats`: storage statistics of a node: sizes, reads, writes, disk usage.
 
-use indicatif::HumanBytes;
 use kv_api::admin::KeptData;
+use kv_api::overview::{DiskOverview, part_title, short_size};
 use kv_api::stats::{Level, Stats, Waits};
 use serde::Serialize;
 
@@ -15,17 +15,23 @@ use crate::output::{Align, Output, TextTable};
 /// # Errors
 /// No node answers.
 pub async fn run(args: &args::Stats, context: &mut Context) -> Result<Exit, Failure> {
-    let client = context.client()?;
-    let stats = client.admin().stats().await?;
-    let kept = client.admin().kept_data().await.ok();
+    let (_, node) = context.chosen_node().await?;
+    let stats = node.stats().await?;
+    // An older node does not have these calls.
+    let (kept, recount) = (node.kept_data().await.ok(), true);
+    let disk_use = super::top::overview(&node, recount).await.ok().and_then(|(overview, _)| overview.disk);
     if context.out.is_json() {
-        context.out.json(&StatsJson { stats: &stats, kept: kept.as_deref() })?;
+        context.out.json(&StatsJson { stats: &stats, kept: kept.as_deref(), disk_use: disk_use.as_ref() })?;
         return Ok(Exit::Ok);
+    }
+    if let Some(disk) = &disk_use {
+        context.out.text(&format!("{}\n", disk.summary))?;
+        parts(disk, &mut context.out)?;
+        context.out.line("")?;
     }
     levels(&stats.levels, &mut context.out)?;
     context.out.line("")?;
     figures(&stats, args.all, &mut context.out)?;
-    // An older node does not have this call.
     if let Some(kept) = kept.filter(|kept| !kept.is_empty()) {
         context.out.line("")?;
         kept_data(&kept, &mut context.out)?;
@@ -44,13 +50,36 @@ struct StatsJson<'a> {
     stats: &'a Stats,
     /// `None` if the node is of a version that does not tell this.
     kept: Option<&'a [KeptData]>,
+    disk_use: Option<&'a DiskOverview>,
+}
+
+fn parts(disk: &DiskOverview, out: &mut Output) -> Result<(), Failure> {
+    let mut table =
+        TextTable::new(&[("PART", Align::Left), ("SIZE", Align::Right), ("TO FREE IT", Align::Left)]);
+    let mut parts: Vec<_> = disk.parts.iter().collect();
+    parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(**bytes));
+    for (part, bytes) in parts {
+        let remedy = match (part.as_str(), &disk.keep) {
+            ("live", _) => "delete keys: see kvadmin du".into(),
+            ("past", Some(keep)) => format!("lower {keep}"),
+            ("followers", _) => "lower raft.retained_log_bytes".into(),
+            ("garbage", _) => "kvadmin compact, then kvadmin vlog gc run".into(),
+            _ => String::new(),
+        };
+        table.row(out, vec![part_title(part).to_owned(), short_size(*bytes), remedy])?;
+    }
+    table.row(
+        out,
+        vec!["(free on the disk)".into(), disk.free_bytes.map_or("-".into(), short_size), String::new()],
+    )?;
+    table.end(out)
 }
 
 fn kept_data(kept: &[KeptData], out: &mut Output) -> Result<(), Failure> {
     let mut table =
         TextTable::new(&[("KEPT FOR", Align::Left), ("NUMBER", Align::Right), ("SIZE", Align::Right)]);
     for KeptData { kept_for, count, bytes } in kept {
-        let size = bytes.map_or_else(|| "-".into(), |bytes| HumanBytes(bytes).to_string());
+        let size = bytes.map_or_else(|| "-".into(), short_size);
         table.row(out, vec![kept_for.clone(), count.to_string(), size])?;
     }
     table.end(out)
@@ -61,7 +90,7 @@ fn levels(levels: &[Level], out: &mut Output) -> Result<(), Failure> {
     let mut table = TextTable::new(&columns.map(|name| (name, Align::Right)));
     for level in levels {
         let Level { level, tables, bytes, entries, tombstones, values, value_bytes } = level;
-        let size = |bytes: &u64| HumanBytes(*bytes).to_string();
+        let size = |bytes: &u64| short_size(*bytes);
         let cells = vec![
             level.to_string(),
             tables.to_string(),
@@ -108,7 +137,7 @@ fn rows(stats: &Stats) -> Vec<(Detail, &'static str, String)> {
     let Stats { node_id, memory, segments, disk, written, reads, stalls, .. } = stats;
     let Stats { block_cache: blocks, value_cache: values, flushes, compactions, gc, .. } = stats;
     let number = |detail, name, number: u64| (detail, name, number.to_string());
-    let size = |detail, name, bytes: u64| (detail, name, HumanBytes(bytes).to_string());
+    let size = |detail, name, bytes: u64| (detail, name, short_size(bytes));
     // The log is preallocated, so an almost empty store has a high ratio, which says nothing.
     let space = disk.amplification.filter(|ratio| *ratio < 10.0 || disk.needed_bytes >= 1 << 20);
     vec![
@@ -119,15 +148,15 @@ fn rows(stats: &Stats) -> Vec<(Detail, &'static str, String)> {
         size(Further, "log not synced yet", memory.waiting_bytes),
         number(Further, "open snapshots", memory.snapshots),
         number(Further, "number of segments", segments.count),
-        size(Main, "segments", segments.bytes),
-        size(Further, "segments, live", segments.live_bytes),
-        size(Main, "segments, garbage", segments.garbage_bytes),
+        size(Further, "segments", segments.bytes),
+        size(Further, "segments, in use by tables", segments.live_bytes),
+        size(Further, "segments, not in use by tables", segments.garbage_bytes),
         number(Further, "number of recycled segment files", segments.recycled_files),
         size(Further, "recycled segment files", segments.recycled_bytes),
         size(Further, "obsolete files still read", segments.held_bytes),
         size(Main, "disk usage", disk.bytes),
-        size(Main, "minimum disk usage", disk.needed_bytes),
-        (Main, "space amplification", ratio(space)),
+        size(Further, "disk usage before a compaction, at least", disk.needed_bytes),
+        (Further, "space amplification", ratio(space)),
         size(Main, "written by users", written.user_bytes),
         size(Further, "written to segments", written.segment_bytes),
         size(Further, "... of these by value GC", written.gc_bytes),

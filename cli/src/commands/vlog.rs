@@ -104,7 +104,10 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
         Vlog::Verify { data_dir } => {
             let report = match data_dir {
                 Some(dir) => verify_directory(dir, context)?,
-                None => context.long_request(async |admin| admin.verify().await).await??,
+                None => {
+                    context.chosen_node().await?;
+                    context.long_request(async |admin| admin.verify().await).await??
+                }
             };
             verified(&report, context)
         }
@@ -120,7 +123,7 @@ fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<Exit, Failur
     }
     let right = |name| (name, Align::Right);
     let mut columns =
-        ["SEGMENT", "FILE", "BYTES", "LIVE", "GARBAGE", "GARBAGE %", "AGE S"].map(right).to_vec();
+        ["SEGMENT", "FILE", "BYTES", "LIVE", "GARBAGE", "GARBAGE %", "MIN AGE S"].map(right).to_vec();
     columns.push(("STATE", Align::Left));
     columns.extend(["FIRST", "LAST"].map(right));
     columns.extend(["PINS", "GC"].map(|name| (name, Align::Left)));
@@ -139,7 +142,7 @@ fn row(segment: &SegmentRow) -> Vec<String> {
     let mut cells = vec![if *free { "-".to_owned() } else { segment.to_string() }];
     cells.extend([file, bytes, live_bytes].map(u64::to_string));
     let percent = u128::from(*garbage_bytes) * 100 / u128::from(*bytes).max(1);
-    cells.extend(match moved {
+    cells.extend(match *moved || gc.as_deref().is_some_and(vlog_gc::is_in_log) {
         true => ["-".to_owned(), "-".to_owned()],
         false => [garbage_bytes.to_string(), percent.to_string()],
     });
@@ -162,9 +165,11 @@ fn state_text(state: &str) -> String {
 fn verified(report: &VerifyReport, context: &mut Context) -> Result<Exit, Failure> {
     let VerifyReport { segments, records, bytes, damages } = report;
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
+    let node = context.node.as_ref().map(|(id, _)| format!("node {id}: ")).unwrap_or_default();
     lines.push(format!(
-        "{}, {bytes} bytes: {} intact, {} damaged",
+        "{node}{}, {}: {} intact, {} damaged",
         views::count(*segments, "segment"),
+        kv_api::overview::short_size(*bytes),
         views::count(*records, "record"),
         damages.len()
     ));

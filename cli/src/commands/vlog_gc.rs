@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals};
+use kv_api::overview::short_size;
 use kv_lsm::Options;
 use kv_lsm::gc::{Candidate, FileDecision, Plan, Priority};
 use kv_lsm::offline::gc_report;
 use serde::Serialize;
 use serde_json::json;
 
+use super::node::on_nodes;
 use crate::args::Gc;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -31,12 +33,12 @@ pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
             let status = status(data_dir.as_deref(), as_if_disk_space_were_low, context).await?;
             explain(*segment, &status, context)
         }
-        Gc::Run => {
-            let runs = context.long_request(async |admin| admin.gc_run().await).await??;
-            show_runs(&runs, context)
+        Gc::Run(nodes) => on_nodes(*nodes, context, collect).await,
+        Gc::Pause(nodes) | Gc::Resume(nodes) => {
+            let paused = matches!(command, Gc::Pause(_));
+            on_nodes(*nodes, context, async |_, context: &mut Context| set_paused(paused, context).await)
+                .await
         }
-        Gc::Pause => set_paused(true, context).await,
-        Gc::Resume => set_paused(false, context).await,
     }
 }
 
@@ -94,13 +96,10 @@ fn show_plan(status: &GcStatus, context: &mut Context) -> Result<Exit, Failure> 
         context.out.json(status)?;
         return Ok(Exit::Ok);
     }
-    for line in head(status) {
-        context.out.line(&line)?;
-    }
-    context.out.line("")?;
-    let right = |name| (name, Align::Right);
-    let mut columns = ["FILE", "BYTES", "LIVE", "GARBAGE %", "VALUES", "AGE S"].map(right).to_vec();
-    columns.extend([("SEGMENTS", Align::Left), ("WHY", Align::Left)]);
+    context.out.text(&format!("{}\n", head(status).join("\n")))?;
+    let mut columns =
+        ["SEGMENT", "SIZE", "LIVE", "GARBAGE %", "MIN AGE S"].map(|name| (name, Align::Right)).to_vec();
+    columns.push(("WHY", Align::Left));
     let mut table = TextTable::new(&columns);
     for file in &status.files {
         table.row(&mut context.out, row(file))?;
@@ -132,14 +131,28 @@ fn head(status: &GcStatus) -> Vec<String> {
         lines.push(format!("last attempt postponed: {why}"));
     }
     if status.totals.runs > 0 {
-        lines.push(format!("done so far: {}", done_text(&status.totals)));
+        lines.push(format!("since the start: {}", done_text(&status.totals)));
     }
     lines
 }
 
-fn held_text(GcHeld { file, bytes, pins, .. }: &GcHeld) -> String {
+fn held_text(GcHeld { segments, bytes, pins, .. }: &GcHeld) -> String {
     let by = if pins.is_empty() { "a read".into() } else { pins_text(pins) };
-    format!("file {file} ({bytes} bytes) is obsolete; still in use by {by}")
+    format!(
+        "an old file of segment {} ({}) is obsolete; still in use by {by}",
+        listed(segments),
+        short_size(*bytes)
+    )
+}
+
+fn listed<'a>(segments: impl IntoIterator<Item = &'a u64>) -> String {
+    segments.into_iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns true if GC leaves a file alone because it is still a part of the log. Tables may not point to all of its live
+/// values yet, so its garbage is not known.
+pub fn is_in_log(why: &str) -> bool {
+    ["active:", "has log entries", "recovery reads"].iter().any(|start| why.starts_with(start))
 }
 
 /// Lists the kinds of readers, each with the number of its readers.
@@ -153,23 +166,22 @@ fn snapshots_text(count: u64) -> String {
 }
 
 fn plan_text(plan: &GcPlan) -> String {
-    let GcPlan { files, values, read_bytes, written_bytes, reclaimed_bytes, peak_bytes, .. } = plan;
     format!(
-        "collect {}: read {read_bytes} bytes of {}, write {written_bytes} bytes, reclaim {reclaimed_bytes} bytes; needs \
-         {peak_bytes} bytes of free disk space meanwhile",
-        views::count(files.len() as u64, "file"),
-        views::count(*values, "value")
+        "collect {}: copy {} ({}), and free {}",
+        views::count(plan.files.len() as u64, "file"),
+        views::count(plan.values, "value"),
+        short_size(plan.written_bytes),
+        short_size(plan.reclaimed_bytes.max(0).unsigned_abs())
     )
 }
 
 fn done_text(done: &GcTotals) -> String {
-    let GcTotals { runs, files, values, read_bytes, written_bytes, freed_bytes } = done;
     format!(
-        "{} of {}: read {read_bytes} bytes of {}, wrote {written_bytes} bytes, freed {freed_bytes} bytes, reclaimed {} bytes",
-        views::count(*runs, "collection"),
-        views::count(*files, "file"),
-        views::count(*values, "value"),
-        reclaimed_bytes(done)
+        "collected {}: copied {} ({}), and freed {}",
+        views::count(done.files, "file"),
+        views::count(done.values, "value"),
+        short_size(done.written_bytes),
+        short_size(done.freed_bytes.saturating_sub(done.written_bytes))
     )
 }
 
@@ -182,16 +194,18 @@ fn reclaimed_bytes(done: &GcTotals) -> i64 {
 fn row(file: &GcFile) -> Vec<String> {
     let garbage = file.bytes.saturating_sub(file.live_bytes);
     let percent = u128::from(garbage) * 100 / u128::from(file.bytes).max(1);
-    let segments: Vec<String> = file.segments.iter().map(u64::to_string).collect();
+    let moved = listed(file.segments.iter().filter(|segment| **segment != file.owner));
     vec![
-        file.file.to_string(),
-        file.bytes.to_string(),
-        file.live_bytes.to_string(),
-        percent.to_string(),
-        file.live_values.to_string(),
+        file.owner.to_string(),
+        if file.bytes == 0 { "-".into() } else { short_size(file.bytes) },
+        short_size(file.live_bytes),
+        if is_in_log(&file.why) { "-".into() } else { percent.to_string() },
         views::or_dash(file.age_ms.map(|age| age / 1000)),
-        segments.join(","),
-        file.why.clone(),
+        if moved.is_empty() {
+            file.why.clone()
+        } else {
+            format!("{}; also has the values of {moved}", file.why)
+        },
     ]
 }
 
@@ -218,7 +232,9 @@ fn explain_lines(segment: u64, file: Option<&GcFile>, held: &[&GcHeld], status: 
     let mut lines = Vec::new();
     match file {
         Some(GcFile { file, owner, bytes, live_bytes, why, .. }) => {
-            lines.push(format!("segment {segment}, file {file}: {live_bytes} of {bytes} bytes are live"));
+            let (name, live) = (kv_manifest::names::segment_name(*file), short_size(*live_bytes));
+            let size = if *bytes == 0 { String::new() } else { format!(" of {}", short_size(*bytes)) };
+            lines.push(format!("segment {segment}, in {name}: tables point to {live}{size}"));
             if *owner != segment {
                 lines.push(format!(
                     "moved: garbage collection has copied its values into the file of segment \
@@ -245,13 +261,19 @@ fn explain_lines(segment: u64, file: Option<&GcFile>, held: &[&GcHeld], status: 
     lines
 }
 
-fn show_runs(runs: &[GcRun], context: &mut Context) -> Result<Exit, Failure> {
-    let text = |run: &GcRun| format!("planned: {}\ndone:    {}", plan_text(&run.plan), done_text(&run.done));
-    let text = match runs {
-        [] => "nothing to collect".to_owned(),
-        runs => runs.iter().map(text).collect::<Vec<_>>().join("\n"),
+async fn collect(id: u64, context: &mut Context) -> Result<Exit, Failure> {
+    let runs = context.long_request(async |admin| admin.gc_run().await).await??;
+    let sum = |of: fn(&GcTotals) -> u64| runs.iter().map(|run| of(&run.done)).sum();
+    let all = GcTotals {
+        files: sum(|done| done.files),
+        values: sum(|done| done.values),
+        written_bytes: sum(|done| done.written_bytes),
+        freed_bytes: sum(|done| done.freed_bytes),
+        ..GcTotals::default()
     };
-    context.out.result(&json!({ "runs": runs.iter().map(run_json).collect::<Vec<_>>() }), &text)?;
+    let text = if runs.is_empty() { "nothing to collect".to_owned() } else { done_text(&all) };
+    let json = json!({ "node_id": id, "runs": runs.iter().map(run_json).collect::<Vec<_>>() });
+    context.out.result(&json, &format!("node {id}: {text}"))?;
     Ok(Exit::Ok)
 }
 
@@ -274,10 +296,24 @@ fn run_json(run: &GcRun) -> Ran<'_> {
 }
 
 async fn set_paused(paused: bool, context: &mut Context) -> Result<Exit, Failure> {
-    context.client()?.admin().gc_pause(paused).await?;
-    context.out.result(
-        &json!({ "paused": paused }),
-        if paused { "paused until `vlog gc resume` or a restart of the node" } else { "resumed" },
-    )?;
+    let (id, node) = context.chosen_node().await?;
+    node.gc_pause(paused).await?;
+    let text = if paused { "paused until `vlog gc resume` or a restart of the node" } else { "resumed" };
+    context.out.result(&json!({ "node_id": id, "paused": paused }), &format!("node {id}: {text}"))?;
     Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_lsm::gc::Eligibility;
+
+    use super::*;
+
+    /// Catches: new values that are shown as garbage, after a change of these texts.
+    #[test]
+    fn files_of_the_log_are_known_by_their_reason() {
+        let needed = [Eligibility::Active, Eligibility::AboveFloor { last_index: 3 }, Eligibility::Replayed];
+        assert!(needed.iter().all(|why| is_in_log(&FileDecision::Needed(*why).to_string())));
+        assert!(!is_in_log(&FileDecision::Chosen.to_string()));
+    }
 }

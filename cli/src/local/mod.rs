@@ -141,6 +141,20 @@ pub fn others_can_read(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.mode() & 0o044 != 0)
 }
 
+/// Returns false for a file of another user, and on a read-only file system, such as a secret in Kubernetes.
+pub fn can_change_mode(path: &Path) -> bool {
+    let is_read_only =
+        |found: rustix::fs::StatVfs| found.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY);
+    let (user, is_read_only) =
+        (rustix::process::geteuid(), rustix::fs::statvfs(path).is_ok_and(is_read_only));
+    !is_read_only && (user.is_root() || owner(path) == Some(user.as_raw()))
+}
+
+/// Returns the number of the user who owns a file.
+pub fn owner(path: &Path) -> Option<u32> {
+    fs::metadata(path).ok().map(|metadata| metadata.uid())
+}
+
 /// Returns the path of a file with all links resolved, and its length. For a pipe or a device, returns the
 /// path unchanged, and 0.
 ///

@@ -15,6 +15,7 @@ use super::outputs::OutputTables;
 use super::pick::{CompactionKind, CompactionPlan};
 use crate::error::StoreError;
 use crate::gc::state::PointerRewriter;
+use crate::store::progress::WorkProgress;
 use crate::store::view::{Table, TreeView};
 use crate::table::TableError;
 
@@ -32,6 +33,7 @@ pub(crate) struct CompactionJob {
     pub skips_damage: bool,
     /// Set if the compaction repairs a damaged table.
     pub repair: Option<Arc<RequestedRepair>>,
+    pub(super) progress: Arc<WorkProgress>,
     /// True if a part has failed. The other parts then stop.
     pub(super) cancelled: AtomicBool,
 }

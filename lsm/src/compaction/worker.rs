@@ -79,6 +79,8 @@ impl Compactor {
         mut merge: Subcompaction,
     ) -> Result<(), StoreError> {
         if merge.advance(STEP_VERSIONS)? {
+            job.progress
+                .advance_by_share(STEP_VERSIONS, job.inputs.iter().map(|table| table.meta.entries).sum());
             self.active = Some(ActiveWork::Merge { job: job.clone(), part, merge: Box::new(merge) });
             return Ok(());
         }
@@ -263,7 +265,17 @@ impl StoreInner {
                 }
             };
             let (pointer_rewriter, cancelled) = (Arc::new(self.pointer_rewriter()), AtomicBool::new(false));
-            CompactionJob { plan, inputs, parts: specs, pointer_rewriter, skips_damage, repair, cancelled }
+            let progress = self.begin_work("compaction", inputs.iter().map(|table| table.meta.bytes).sum());
+            CompactionJob {
+                plan,
+                inputs,
+                parts: specs,
+                pointer_rewriter,
+                skips_damage,
+                repair,
+                progress,
+                cancelled,
+            }
         });
         compactions.manual_waiters.retain(|waiter| {
             let waits = !is_satisfied(&picker_input, &options, &waiter.wanted);

@@ -25,6 +25,7 @@ use super::usage::{Eligibility, eligibility};
 use crate::error::StoreError;
 use crate::key::{InternalValue, ValuePointer};
 use crate::store::StoreInner;
+use crate::store::progress::WorkProgress;
 use crate::store::view::{Levels, ObsoleteFile, PendingDeletion, Pin, PinOwner};
 
 /// Maximum memory for keys while values are sorted by key. If there are more bytes of keys, only the
@@ -60,6 +61,7 @@ pub struct GcJob {
     /// Path of the new file, which is deleted on drop. `None` once the manifest may name it.
     path: Option<PathBuf>,
     done: GcStats,
+    progress: Arc<WorkProgress>,
 }
 
 /// A file that the job collects.
@@ -133,6 +135,9 @@ impl GcJob {
         }
         let segments = victims.iter().flat_map(|victim| victim.segments.iter().copied()).collect();
         let live_references = LiveReferences::of(&tables, &segments)?;
+        let references = tables.iter().flat_map(|table| &table.meta.refs);
+        let live_bytes =
+            references.filter(|refs| segments.contains(&refs.segment)).map(|refs| refs.bytes).sum();
         let mut job = Self {
             shared: shared.clone(),
             _pin: pin,
@@ -147,6 +152,7 @@ impl GcJob {
             writer: None,
             path: None,
             done: GcStats { runs: 1, ..GcStats::default() },
+            progress: shared.begin_work("garbage collection", live_bytes),
         };
         job.locate()?;
         Ok(job)
@@ -241,6 +247,7 @@ impl GcJob {
         }
         self.done.values += (at - next) as u64;
         self.done.read_bytes += copied;
+        self.progress.advance(copied);
         self.phase = if at == self.values.len() { JobPhase::Copied } else { JobPhase::Copy(at) };
         Ok(())
     }

@@ -8,16 +8,18 @@ use kv_vfs::Vfs;
 use kv_vlog::{LogTime, SegmentFiles, VlogError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::DirectoryCheck;
 use super::files::missing_change_sets;
+use super::{DirectoryCheck, OF_KEY, problem_of};
 use crate::error::StoreError;
-use crate::key::{InternalValue, Seq, ValuePointer, pointer};
+use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, pointer};
 use crate::key_space;
 use crate::options::Options;
 use crate::parts::PartPointers;
 use crate::read::scan::{ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
-use crate::store::{LsmTree, recover};
+use crate::read::versions::PassState;
+use crate::store::disk_map::{Census, DiskMap, OpenEnd};
+use crate::store::{LsmTree, recover, visible_after};
 use crate::table::CacheUse;
 
 /// Segment files that are open at a time.
@@ -79,6 +81,27 @@ pub fn unflushed_key(
     let has_uncommitted_change =
         pending.flat_map(|entry| entry.payload.ops()).any(|op| op.is_change() && op.key() == key);
     Ok(UnflushedKey { version, parts, time: tree.progress().time, has_uncommitted_change })
+}
+
+/// Returns the use of a directory that is not open. Past revisions are those that its manifest records as readable.
+///
+/// # Errors
+/// Damage; a failed read.
+pub fn disk_map(vfs: &Arc<dyn Vfs>, dir: &Path, state: &ManifestState) -> Result<DiskMap, StoreError> {
+    let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, Options::default(), state)?;
+    let manifest_to_change = None;
+    let (recovered, _) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
+    let (view, newest) = tree.current_read();
+    let oldest =
+        state.history_floor.map(|floor| ReadPoint { seq: visible_after(floor), time: tree.time_at(floor) });
+    let mut census = Census::default();
+    PassState { view, newest, oldest }.visit(&ScanRange::default(), u64::MAX, &mut |version| {
+        census.add(version);
+        true
+    })?;
+    // Without a running log, preallocated space counts as written.
+    let open_end = |_| OpenEnd { bytes: u64::MAX, last_index: recovered.end.last.map(|at| at.index) };
+    Ok(DiskMap::of(state, &vfs.list(dir)?, &census, open_end))
 }
 
 impl DirectoryCheck<'_> {
@@ -156,6 +179,7 @@ impl DirectoryCheck<'_> {
             if item.as_ref().is_ok_and(|item| key_space::is_dropped(&state.key_spaces, &item.key)) {
                 continue;
             }
+            let key = item.as_ref().ok().map(|item| item.key.clone());
             let read = item.and_then(|item| {
                 let value_bytes = item.slot.value_bytes();
                 hash.add_key(&item.key, item.revision, value_bytes);
@@ -174,7 +198,15 @@ impl DirectoryCheck<'_> {
                 }
                 Err(error) => {
                     are_all_readable = false;
-                    self.report_damage("a value", error)?;
+                    let mut problem = problem_of("a value", error)?;
+                    if let Some(key) = key {
+                        // The check of the segment has found the same damage, but knows no key.
+                        self.report
+                            .problems
+                            .retain(|found| (&found.file, found.offset) != (&problem.file, problem.offset));
+                        problem.why = format!("{}{OF_KEY}{}", problem.why, key.escape_ascii());
+                    }
+                    self.report.add_problem(problem);
                 }
             }
         }

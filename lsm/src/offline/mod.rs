@@ -26,7 +26,7 @@ use kv_vfs::{ManualClock, Vfs};
 use kv_vlog::{Position, SegmentDescriptor, VlogError};
 
 pub(crate) use contents::ContentHash;
-pub use contents::{UnflushedKey, unflushed_key};
+pub use contents::{UnflushedKey, disk_map, unflushed_key};
 pub use files::table_identity;
 
 use crate::error::StoreError;
@@ -218,6 +218,9 @@ fn total_bytes(state: &ManifestState) -> u64 {
 
 /// Maximum number of problems in a report. Further ones are only counted.
 const PROBLEMS_MAX: usize = 10_000;
+
+/// Text between the description of a [`Problem`] and the key whose value is damaged.
+pub const OF_KEY: &str = "; it is the value of the key ";
 
 /// Damage in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

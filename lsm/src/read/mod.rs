@@ -7,6 +7,7 @@ pub(crate) mod scope;
 pub(crate) mod snapshot;
 pub(crate) mod value_cache;
 pub(crate) mod values;
+pub(crate) mod versions;
 
 use std::ops::Range;
 

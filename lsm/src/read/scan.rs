@@ -103,6 +103,23 @@ impl KeyCopies {
     }
 }
 
+/// Returns cursors over all memtables and tables.
+pub(super) fn cursors(view: &TreeView, cache: CacheUse) -> Vec<Box<dyn BidirectionalCursor + Send>> {
+    let mut cursors: Vec<Box<dyn BidirectionalCursor + Send>> = vec![Box::new(view.active.cursor())];
+    for frozen in view.frozen.iter().rev() {
+        cursors.push(Box::new(frozen.memtable.cursor()));
+    }
+    let [level0, deeper @ ..] = &view.tables.levels;
+    for table in level0 {
+        cursors.push(Box::new(table.reader.cursor_with(cache)));
+    }
+    for level in deeper.iter().filter(|level| !level.is_empty()) {
+        let tables = level.iter().map(|table| table.reader.clone()).collect();
+        cursors.push(Box::new(LevelCursor::with(tables, cache)));
+    }
+    cursors
+}
+
 /// Cursor over the existing keys of a range. Pins the tables that it reads and the segments that they point
 /// to, but keeps no long values in memory.
 ///
@@ -131,21 +148,9 @@ impl UserKeyCursor {
         read_point: ReadPoint,
         cache: CacheUse,
     ) -> Self {
-        let mut cursors: Vec<Box<dyn BidirectionalCursor + Send>> = vec![Box::new(view.active.cursor())];
-        for frozen in view.frozen.iter().rev() {
-            cursors.push(Box::new(frozen.memtable.cursor()));
-        }
-        let [level0, deeper @ ..] = &view.tables.levels;
-        for table in level0 {
-            cursors.push(Box::new(table.reader.cursor_with(cache)));
-        }
-        for level in deeper.iter().filter(|level| !level.is_empty()) {
-            let tables = level.iter().map(|table| table.reader.clone()).collect();
-            cursors.push(Box::new(LevelCursor::with(tables, cache)));
-        }
         Self {
             pin: view.pin.registered_for(PinOwner::Iterator),
-            merge: BidirectionalMergeCursor::new(cursors),
+            merge: BidirectionalMergeCursor::new(cursors(view, cache)),
             read_point,
             range: scope.keys.stored_range(range),
             last_key: Vec::new(),

@@ -46,6 +46,19 @@ impl Store {
         let (read_point, replaced_state) = self.shared.tree.pin_snapshot_at(revision)?;
         Ok(Snapshot { read_point, replaced_state, store: self.clone(), scope: ReadScope::default() })
     }
+
+    /// Returns a snapshot of the oldest state that is kept; without past revisions, of the current one.
+    #[must_use]
+    pub fn oldest_snapshot(self: &Arc<Self>) -> Snapshot {
+        loop {
+            match self.oldest_revision().map(|oldest| self.snapshot_at(oldest)) {
+                Some(Ok(oldest)) => return oldest,
+                // A write came in between.
+                Some(Err(StoreError::Compacted { .. })) => {}
+                _ => return self.snapshot(),
+            }
+        }
+    }
 }
 
 impl Snapshot {

@@ -13,6 +13,7 @@ use kv_vlog::{GroupHeader, SegmentHeader};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::manifest::ManifestCopy;
+use super::progress::WorkProgress;
 use super::view::{Levels, Pin, PinOwner, TreeView};
 use super::{Store, StoreInner};
 use crate::error::StoreError;
@@ -170,6 +171,7 @@ pub struct FilesExport {
     copied: BTreeMap<String, Bytes>,
     /// Index of the last log entry that a copy includes.
     last: Option<u64>,
+    progress: Arc<WorkProgress>,
     /// Keeps the table files.
     _tables: Arc<Levels>,
     /// Keeps the segment files.
@@ -224,6 +226,7 @@ impl Store {
             identity: xxh3_64(bytes),
         }));
         Ok(FilesExport {
+            progress: self.begin_work("backup", files.iter().map(|file| file.bytes).sum()),
             vfs,
             dir,
             files: files.into_iter().map(|file| (file.name.clone(), file)).collect(),
@@ -279,6 +282,7 @@ impl FilesExport {
         let Some(end) = end else {
             return Err(StoreError::Invalid(format!("{name} has no {length} bytes at offset {offset}")));
         };
+        self.progress.advance(length.into());
         if let Some(copied) = self.copied.get(name) {
             return Ok(copied.slice(offset as usize..end as usize));
         }

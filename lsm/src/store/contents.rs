@@ -87,6 +87,18 @@ impl StateExport {
         Ok(page)
     }
 
+    /// Returns the size of all pages in bytes, more exactly than [`StateExport::bytes`]. Reads all tables.
+    ///
+    /// # Errors
+    /// Damage; a failed read.
+    pub fn count_bytes(&self) -> Result<u64, StoreError> {
+        self.scan(ScanRange::default())?.try_fold(0, |sum, item| {
+            let item = item?;
+            let parts = item.parts().into_iter().flat_map(|parts| parts.iter());
+            Ok(sum + item_bytes(&item) as u64 + parts.map(|part| u64::from(part.pointer.length)).sum::<u64>())
+        })
+    }
+
     /// Returns the existing keys of a range, in order.
     pub(crate) fn scan(&self, range: ScanRange) -> Result<Scan, StoreError> {
         // The active memtable of the view can still grow. The read point hides newer versions.

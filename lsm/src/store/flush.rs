@@ -8,6 +8,7 @@ use kv_manifest::Edit;
 use kv_vfs::{Step, Worker, planted_bug};
 
 use super::StoreInner;
+use super::progress::WorkProgress;
 use super::tree::LsmTree;
 use super::view::ImmutableMemtable;
 use crate::compaction::VersionFilter;
@@ -20,6 +21,9 @@ const RETRY: Duration = Duration::from_millis(2);
 
 /// Delay until the next attempt if the disk was full.
 const NO_ROOM_RETRY: Duration = Duration::from_secs(1);
+
+/// Number of versions between two reports of progress.
+const PROGRESS_VERSIONS: u64 = 4096;
 
 /// Worker that flushes memtables, and detects an idle store.
 pub(crate) struct Flusher {
@@ -57,13 +61,15 @@ impl Flusher {
         let replay_from = Edit::ReplayFrom { segment: self.shared.log.replay_segment(first_unflushed) };
         let (manifest, counters) = (&self.shared.manifest, &self.shared.counters);
         counters.is_flushing.store(true, Ordering::Relaxed);
-        let flushed = flush(&self.shared.tree, &oldest, manifest.allocate_file_number(), |mut edits| {
-            if planted_bug::is("position of a flush ahead of its table") {
-                manifest.commit("flush", edits.split_off(edits.len() - 1))?;
-            }
-            edits.push(replay_from);
-            manifest.commit("flush", edits).map(drop)
-        });
+        let progress = self.shared.begin_work("flush", oldest.memtable.approximate_bytes() as u64);
+        let flushed =
+            flush(&self.shared.tree, &oldest, manifest.allocate_file_number(), &progress, |mut edits| {
+                if planted_bug::is("position of a flush ahead of its table") {
+                    manifest.commit("flush", edits.split_off(edits.len() - 1))?;
+                }
+                edits.push(replay_from);
+                manifest.commit("flush", edits).map(drop)
+            });
         counters.is_flushing.store(false, Ordering::Relaxed);
         counters.flushes.fetch_add(u64::from(flushed.is_ok()), Ordering::Relaxed);
         match flushed {
@@ -144,9 +150,10 @@ pub(crate) fn flush(
     tree: &LsmTree,
     frozen: &Arc<ImmutableMemtable>,
     number: u64,
+    progress: &WorkProgress,
     commit: impl FnOnce(Vec<Edit>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let summary = write_table(tree, frozen, number)?;
+    let summary = write_table(tree, frozen, number, progress)?;
     // Sync order: table (synced already), its name, change-set. A crash in between leaves an orphan, and
     // recovery replays the log from the previous position.
     planted_bug::unless("name of a flushed table not synced", || tree.vfs.sync_dir(&tree.dir))
@@ -173,6 +180,7 @@ fn write_table(
     tree: &LsmTree,
     frozen: &ImmutableMemtable,
     number: u64,
+    progress: &WorkProgress,
 ) -> Result<Option<TableSummary>, StoreError> {
     if frozen.memtable.entries() == 0 {
         return Ok(None);
@@ -180,7 +188,7 @@ fn write_table(
     let identity = tree.table_identity(number);
     let writer = TableWriter::create(&tree.vfs, &tree.dir, &identity, &tree.table_options())?;
     let path = writer.path().to_path_buf();
-    let written = write_versions(tree, frozen, writer);
+    let written = write_versions(tree, frozen, writer, progress);
     if written.is_err()
         && let Err(error) = tree.vfs.remove(&path)
     {
@@ -193,6 +201,7 @@ fn write_versions(
     tree: &LsmTree,
     frozen: &ImmutableMemtable,
     mut writer: TableWriter,
+    progress: &WorkProgress,
 ) -> Result<TableSummary, StoreError> {
     let mut cursor = frozen.memtable.cursor();
     cursor.seek_first()?;
@@ -200,7 +209,12 @@ fn write_versions(
     // All tombstones stay, because older tables may hold versions that they hide.
     let may_drop_tombstone = |_: &[u8]| planted_bug::is("tombstones dropped by a flush");
     let mut filter = VersionFilter::new(horizon, may_drop_tombstone);
+    let mut versions = 0;
     while cursor.valid() {
+        versions += 1;
+        if versions % PROGRESS_VERSIONS == 0 {
+            progress.advance_by_share(PROGRESS_VERSIONS, frozen.memtable.entries() as u64);
+        }
         if let Some(value) = filter.keep(cursor.key(), cursor.seq(), &cursor.slot()) {
             writer.add_with_parts(cursor.key(), cursor.seq(), value, cursor.parts())?;
         }

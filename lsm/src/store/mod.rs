@@ -16,6 +16,7 @@ mod checkpoint;
 mod clock;
 mod contents;
 mod deletion;
+pub(crate) mod disk_map;
 pub(crate) mod entry;
 mod flush;
 mod import;
@@ -24,6 +25,7 @@ pub(crate) mod key_spaces;
 mod log_checksum;
 mod manifest;
 mod open;
+pub(crate) mod progress;
 pub(crate) mod purge;
 pub(crate) mod read_points;
 mod replication;
@@ -61,11 +63,13 @@ pub use change_list::StoredChange;
 pub use changes::ChangeListStats;
 pub use checkpoint::{ExportedFile, FilesExport};
 pub use contents::RangeHash;
+pub use disk_map::{Census, DiskMap, DiskPart, DiskParts, FileParts};
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};
 pub use import::StateImport;
 pub(crate) use manifest::{decode_membership, segment_input};
 pub use open::{Environment, StoreIdentity};
 pub(crate) use open::{later_change_set, recover};
+pub use progress::WorkProgress;
 pub(crate) use read_points::visible_after;
 pub use replication::{ExportPosition, ExportRecord, ExportValue, StateExport};
 pub use sessions::{EntryEffect, SESSION_ID_BYTES};
@@ -120,6 +124,7 @@ pub(crate) struct StoreInner {
     pub compactors: OnceLock<Vec<Arc<dyn WorkerHandle>>>,
     pub stalls: StallState,
     pub counters: Counters,
+    pub work: progress::WorkList,
     /// Bytes written to the data directory, by kind of file.
     pub written: Arc<FileWriteCounters>,
     pub clock_record: ClockRecord,

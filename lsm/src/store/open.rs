@@ -167,6 +167,7 @@ impl Store {
             compactions_out_of_space: OutOfSpaceErrors::default(),
             changed_at_ns: 0.into(),
             idle_at: 0.into(),
+            work: Mutex::default(),
             stopping: is_read_only.into(),
             poisoned: Mutex::new(is_read_only.then(|| StoreError::ReadOnly.to_string())),
         });
@@ -376,7 +377,7 @@ impl Replayer<'_> {
             if let Some(frozen) = frozen {
                 // This flush does not advance the replay position; the next flush of the running store does.
                 let number = manifest.allocate_file_number();
-                flush::flush(self.tree, &frozen, number, |edits| {
+                flush::flush(self.tree, &frozen, number, &super::WorkProgress::default(), |edits| {
                     manifest.commit("flush in recovery", edits).map(drop)
                 })?;
             }

@@ -70,9 +70,9 @@ impl SnapshotTracker {
         let newest = self.visible.seq >> 16;
         let is_empty = self.visible.seq == 0;
         if is_empty || index > newest {
+            let newest = self.visible.seq;
             return Err(StoreError::Invalid(format!(
-                "a state as of revision {revision}; the newest is of entry {newest}, this one would be of \
-                 entry {index}"
+                "there is no revision {revision} yet: the newest state has the revisions up to {newest}"
             )));
         }
         let oldest = self.history.floor().unwrap_or(newest);

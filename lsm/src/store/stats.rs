@@ -249,6 +249,18 @@ impl Store {
         })
     }
 
+    /// Returns the levels of tables, from level 0 on.
+    #[must_use]
+    pub fn levels(&self) -> Vec<LevelStats> {
+        levels(&self.shared.tree.view().tables)
+    }
+
+    /// Returns the time by the clock of the store, in ms since 1970.
+    #[must_use]
+    pub fn unix_ms(&self) -> u64 {
+        self.shared.clock.unix_ms()
+    }
+
     /// Returns the number of files that can still be created on the file system of the data directory. `None`: it has no
     /// fixed number.
     ///

@@ -4,6 +4,7 @@ mod arguments;
 mod changes;
 mod committed;
 mod db;
+mod disk_map;
 mod durability;
 mod expiry;
 mod full_disk;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     KvError,
     members::{Member, MemberChange, MembersChange},
+    overview::{KeyHistory, PrefixUsage},
     stats::Stats,
     users::{TokenHash, User},
 };
@@ -29,6 +30,20 @@ pub enum Role {
     Learner,
     /// Stopped or failed.
     Down,
+}
+
+impl Role {
+    /// Returns the name in text and in JSON.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Candidate => "candidate",
+            Self::Learner => "learner",
+            Self::Down => "down",
+        }
+    }
 }
 
 /// One node of the cluster.
@@ -359,6 +374,13 @@ pub trait Admin {
     /// Replaces the contents of the running member `id` by those of this node, which must be the leader. Nodes of commit
     /// 9768bfed do not support it.
     async fn rebuild_node(id: u64) -> Result<(), KvError>;
+    /// Returns an [`Overview`](crate::overview::Overview) as JSON. With `recount`, the node counts its live data first,
+    /// if that is quick. Nodes of commit 9768bfed do not support it.
+    async fn overview(recount: bool) -> Result<String, KvError>;
+    /// Returns the sizes of the keys with a prefix, in at most `limit` groups. Nodes of commit 9768bfed do not support it.
+    async fn prefix_usage(prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError>;
+    /// Returns the newest `limit` revisions of a key. Nodes of commit 9768bfed do not support it.
+    async fn key_history(key: Bytes, limit: u32) -> Result<KeyHistory, KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

@@ -77,7 +77,10 @@ pub enum KvError {
     #[error("failed: {0}")]
     Failed(String),
     /// Read a newer revision: this node has compacted the requested one.
-    #[error("this revision is compacted; the oldest readable revision is {oldest}")]
+    #[error(
+        "this revision is compacted; the oldest readable revision is {oldest}. The settings \
+         engine.keep_versions and engine.keep_age_ms keep past revisions"
+    )]
     Compacted {
         /// Oldest revision that this node can read.
         oldest: u64,

@@ -10,6 +10,7 @@ pub mod limits;
 pub mod members;
 mod old_names;
 pub mod once;
+pub mod overview;
 pub mod stats;
 pub mod transport;
 pub mod units;

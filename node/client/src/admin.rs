@@ -10,6 +10,7 @@ use kv_api::{
         SegmentStatus, TablesReport, VerifyReport,
     },
     members::{Member, MemberChange, MembersChange},
+    overview::{KeyHistory, PrefixUsage},
     stats::Stats,
     users::{Token, User},
 };
@@ -88,6 +89,35 @@ impl Admin {
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn kept_data(&self) -> Result<Vec<KeptData>, Error> {
         self.call(|| AdminRequest::KeptData {}, reply!(KeptData)).await
+    }
+
+    /// Returns the [`Overview`](kv_api::overview::Overview) of the node as JSON, as its status page has it. With
+    /// `recount`, the node counts its live data first, if that is quick.
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    pub async fn overview(&self, recount: bool) -> Result<String, Error> {
+        self.call(|| AdminRequest::Overview { recount }, reply!(Overview)).await
+    }
+
+    /// Returns the sizes of the keys with a prefix, in at most `limit` groups, and at most 1,000. The node reads all
+    /// these keys, which may take long: see [`Client::with_deadline`].
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    pub async fn prefix_usage(&self, prefix: &[u8], limit: u32) -> Result<PrefixUsage, Error> {
+        let request = || AdminRequest::PrefixUsage { prefix: Bytes::copy_from_slice(prefix), limit };
+        // With `Repeat::Read`, the other nodes would begin, too.
+        self.ask(&self.route(), Repeat::WriteAgain, request, reply!(PrefixUsage)).await
+    }
+
+    /// Returns the newest `limit` revisions of a key that the node can read, at most 1,000.
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    pub async fn key_history(&self, key: &[u8], limit: u32) -> Result<KeyHistory, Error> {
+        self.call(|| AdminRequest::KeyHistory { key: Bytes::copy_from_slice(key), limit }, reply!(KeyHistory))
+            .await
     }
 
     /// Returns what the verification of stored files has found since the start of the node. With `run`, the node

@@ -89,7 +89,10 @@ pub enum Error {
     #[error("damaged data: {0}")]
     Corrupt(String),
     /// The node that was asked no longer keeps this revision.
-    #[error("this revision is compacted; the oldest readable revision is {oldest}")]
+    #[error(
+        "this revision is compacted; the oldest readable revision is {oldest}. The settings \
+         engine.keep_versions and engine.keep_age_ms keep past revisions"
+    )]
     Compacted {
         /// Oldest revision that this node can read.
         oldest: Revision,

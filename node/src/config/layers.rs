@@ -276,6 +276,7 @@ fn command() -> Command {
         .value_parser(value_parser!(PathBuf));
     Command::new("kvnode")
         .version(env!("CARGO_PKG_VERSION"))
+        .max_term_width(80)
         .about("A node of the replicated key-value store for large values")
         .after_help(
             "All settings: kvnode --print-config. Exit codes: 0 stopped by a signal; 1 cannot start \

@@ -131,7 +131,7 @@ section! {
     listen: Address = Address::local(7400), SettingKind::Address, flag "listen";
     /// Address at which clients and other nodes reach this node, if it differs from `listen`.
     advertise: Option<Address> = None, SettingKind::Address, flag "advertise";
-    /// Address of the HTTP server with `/livez`, `/readyz` and `/metrics`. Port 0 chooses a free port.
+    /// Address of the HTTP server with the status page, `/livez`, `/readyz` and `/metrics`. Port 0 chooses a free port.
     http: Address = Address::local(7480), SettingKind::Address, flag "http";
     /// Number of this node in its cluster.
     node_id: u64 = 1, SettingKind::count(1, i64::MAX as u64), flag "node-id";
@@ -149,6 +149,9 @@ section! {
     /// Refuse clients without a token. Create users and give their tokens to the programs first: see
     /// `docs/security.md`.
     require_tokens: bool = false, SettingKind::Switch;
+    /// Serve the status page although `require_tokens` is set and other machines can reach `http`. The page needs no
+    /// token. It shows addresses, sizes and problems, but no keys and no values.
+    public_status_page: bool = false, SettingKind::Switch;
     /// Amount of logging on standard error: off, error, warn, info, debug or trace. The environment variable
     /// RUST_LOG overrides it.
     log_level: LogLevel = LogLevel::Info, SettingKind::Level;

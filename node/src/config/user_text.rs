@@ -119,6 +119,14 @@ pub(super) fn advice(line: &str) -> Option<String> {
     if let Some(end) = line.chars().last().filter(|end| [',', ';'].contains(end)) {
         return Some(format!("remove the {end} at the end of the line"));
     }
+    let is_unquoted = |value: &str| !value.is_empty() && !value.contains(['"', '\'', '[', '{', '=']);
+    if let Some((name, value)) = line.split_once('=').map(|(name, value)| (name.trim(), value.trim()))
+        && let Some(text) = value.split(" #").next().map(str::trim).filter(|text| is_unquoted(text))
+        && !["true", "false"].contains(&text)
+        && text.parse::<i64>().is_err()
+    {
+        return Some(format!("put the text in quotes: {name} = \"{text}\""));
+    }
     let is_yaml = !line.contains('=') && line.contains(':');
     is_yaml.then(|| "write NAME = VALUE".to_owned())
 }
@@ -132,6 +140,15 @@ mod tests {
         let (path, warning) = directory(Path::new(typed), Some(Path::new("/home/ann")), holds_store)?;
         assert_eq!(warning, None);
         Ok(path.to_str().unwrap().to_owned())
+    }
+
+    #[test]
+    fn text_without_quotes_is_shown_with_them() {
+        assert_eq!(
+            advice("listen = 127.0.0.1:7400 # here").unwrap(),
+            r#"put the text in quotes: listen = "127.0.0.1:7400""#
+        );
+        assert_eq!([advice("node_id = 2"), advice("listen = \"a"), advice("listen =")], [None, None, None]);
     }
 
     #[test]

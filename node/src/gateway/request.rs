@@ -76,7 +76,8 @@ impl Resource {
         }
         if key.is_empty() && matches!(action, Action::Get | Action::Put { .. } | Action::Delete) {
             return Err(HttpError::invalid(
-                "this is kvnode, and the path is the key: try /?list, or PUT /KEY",
+                "this is kvnode, and the path is the key: try /?list, or PUT /KEY. The status page is on the \
+                 monitoring port, by default 7480",
             ));
         }
         Ok(Self { key, action })

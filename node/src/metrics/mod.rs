@@ -66,7 +66,14 @@ impl<'a> Metrics<'a> {
     }
 
     /// Adds one metric with one line for each value of `label`.
-    fn by_label(&mut self, name: &str, help: &str, metric_type: &str, label: &str, values: &[(&str, u64)]) {
+    pub(crate) fn by_label(
+        &mut self,
+        name: &str,
+        help: &str,
+        metric_type: &str,
+        label: &str,
+        values: &[(&str, u64)],
+    ) {
         self.head(name, help, metric_type);
         for (label_value, value) in values {
             self.line(&format!("{name}{{{label}=\"{label_value}\"}}"), value);

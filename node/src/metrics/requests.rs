@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::io::{InspectReader, InspectWriter};
 
 use super::{MICROS, Metrics};
+use crate::raft::features::LoadCounts;
 use crate::raft::peer::wire::{Declined, PeerResponse};
 
 /// Maximum number of methods of a service. Further ones are not recorded.
@@ -28,6 +29,9 @@ pub struct Requests {
     kv: Arc<ServiceRequests>,
     admin: Arc<ServiceRequests>,
     peer: Arc<ServiceRequests>,
+    /// Operations of clients. A request may have many.
+    reads: AtomicU64,
+    writes: AtomicU64,
 }
 
 /// Requests of one service. All its connections share this.
@@ -68,17 +72,27 @@ pub struct Call {
 pub trait Reply {
     /// Returns the kind of error that the reply contains; `ok`: none.
     fn outcome(&self) -> &'static str;
+
+    /// Describes a reply without an error, for the audit log.
+    fn success(&self) -> &'static str {
+        "done"
+    }
 }
 
-/// Implements [`Reply`] for the replies of a service with these methods.
+/// Implements [`Reply`] for the replies of a service with these methods. One reply may follow that does not mean
+/// "done".
 macro_rules! replies {
-    ($replies:ident, $error_kind:ident: $($method:ident)+) => {
+    ($replies:ident, $error_kind:ident: $($method:ident)+ $(; $undone:pat => $text:literal)?) => {
         impl Reply for $replies {
             fn outcome(&self) -> &'static str {
                 match self {
                     $(Self::$method(reply) => reply.as_ref().err().map_or("ok", $error_kind),)+
                 }
             }
+
+            $(fn success(&self) -> &'static str {
+                if matches!(self, $undone) { $text } else { "done" }
+            })?
         }
     };
 }
@@ -89,7 +103,8 @@ replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
-    CompareContents RebuildNode);
+    CompareContents RebuildNode Overview PrefixUsage KeyHistory;
+    Self::RemoveUser(Ok(false)) => "no such user");
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare);
@@ -120,7 +135,8 @@ fn kind_of_refusal(declined: &Declined) -> &'static str {
 impl Default for Requests {
     fn default() -> Self {
         let service = |name| Arc::new(ServiceRequests::new(name));
-        Self { kv: service("kv"), admin: service("admin"), peer: service("peer") }
+        let (reads, writes) = Default::default();
+        Self { kv: service("kv"), admin: service("admin"), peer: service("peer"), reads, writes }
     }
 }
 
@@ -132,6 +148,46 @@ impl Requests {
             Service::KV => &self.kv,
             Service::ADMIN => &self.admin,
             _ => &self.peer,
+        }
+    }
+
+    /// Counts keys that were read, or pages of scans.
+    pub(crate) fn count_reads(&self, reads: usize) {
+        self.reads.fetch_add(reads as u64, Relaxed);
+    }
+
+    /// Counts changes of keys.
+    pub(crate) fn count_writes(&self, writes: usize) {
+        self.writes.fetch_add(writes as u64, Relaxed);
+    }
+
+    /// Returns the load of clients since the start of the node.
+    pub(crate) fn load_counts(&self) -> LoadCounts {
+        let micros = |names: &[&str]| {
+            let methods = self.kv.methods.iter().filter(|method| names.contains(&&*method.name));
+            let answered =
+                methods.flat_map(|method| method.outcomes.iter()).filter(|(name, _)| *name == "ok");
+            let mut sums = [0; 32];
+            for (_, micros) in answered {
+                sums.iter_mut().zip(micros.counts().buckets).for_each(|(sum, count)| *sum += count);
+            }
+            sums
+        };
+        LoadCounts {
+            ms: 0,
+            reads: self.reads.load(Relaxed),
+            writes: self.writes.load(Relaxed),
+            received_bytes: self.kv.received_bytes.load(Relaxed),
+            sent_bytes: self.kv.sent_bytes.load(Relaxed),
+            read_micros: micros(&[
+                "Kv.get",
+                "Kv.multi_get",
+                "Kv.get_many",
+                "Kv.scan",
+                "Kv.preview",
+                "Kv.reverse",
+            ]),
+            write_micros: micros(&["Kv.write"]),
         }
     }
 }

@@ -431,13 +431,18 @@ impl RaftNode {
             Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id: *based_on.log_id() };
         let changing = self.raft().change_membership_if(Step::Batch(steps), retain, [unchanged]);
         let new_log_id = match timeout(FIRST_WRITE_DEADLINE, changing).await {
-            Ok(changed) => Some(*changed.map_err(|error| error.to_string())?.log_id()),
+            Ok(Ok(changed)) => Some(*changed.log_id()),
+            Ok(Err(error)) if error.forward_to_leader().is_some() => {
+                return Err("this node no longer leads; see `kvadmin cluster health`".into());
+            }
+            Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => return Err("no majority has taken the new membership in time".into()),
         };
         // Wait until the new membership is in force, so that the next round does not see the old one.
         let wait = self.raft().wait(Some(FIRST_WRITE_DEADLINE));
         let in_force = |now: &RaftMetrics<TypeConfig>| *now.membership_config.log_id() >= new_log_id;
-        wait.metrics(in_force, "the new membership").await.map(drop).map_err(|error| error.to_string())
+        let late = |_| "the new membership has not come into force in time".into();
+        wait.metrics(in_force, "the new membership").await.map(drop).map_err(late)
     }
 
     fn own_member_status(&self) -> MemberStatus {

@@ -18,7 +18,7 @@ use kv_api::members::MemberChange;
 use kv_vlog::{Compression, Op, OpValue, StoredValue};
 use tokio::time::{sleep, timeout};
 
-use super::features::{Facts, Feature, LOG_CHECKSUM, Told};
+use super::features::{Facts, Feature, Figures, LOG_CHECKSUM, Told};
 use super::identity::{BootstrapPhase, Stage};
 use super::node::RaftNode;
 use super::peer::CallError;
@@ -41,7 +41,35 @@ impl RaftNode {
             features: self.features().supported_names(),
             checksums: self.store().log_checksums(),
             gc_paused: self.store().gc_is_paused(),
+            figures: self.figures.lock().clone().map(|figures| {
+                let free_bytes = Some(self.disk.bytes().0).filter(|free| *free != u64::MAX);
+                Box::new(Figures { free_bytes, ..figures })
+            }),
         }
+    }
+
+    /// Sets the figures that this node tells the other members.
+    pub(crate) fn set_figures(&self, figures: Figures) {
+        *self.figures.lock() = Some(figures);
+    }
+
+    /// Returns the last facts of each member; `None` if it has not answered.
+    pub(super) fn last_facts(&self) -> BTreeMap<u64, Option<Facts>> {
+        let mut told = self.features().told();
+        let facts = |(id, _)| match told.remove(&id) {
+            _ if id == self.id() => (id, Some(self.facts())),
+            Some(Told::Facts(facts)) => (id, Some(facts)),
+            _ => (id, None),
+        };
+        self.addresses().into_iter().map(facts).collect()
+    }
+
+    /// Returns the last figures of each member.
+    pub(crate) fn figures(&self) -> BTreeMap<u64, Option<Figures>> {
+        self.last_facts()
+            .into_iter()
+            .map(|(id, facts)| (id, facts.and_then(|facts| Some(*facts.figures?))))
+            .collect()
     }
 
     /// Asks all members for their facts, in parallel, and remembers the answers.
@@ -252,7 +280,7 @@ impl RaftNode {
     }
 
     /// Returns the members whose value GC is paused.
-    fn paused_gc(&self) -> Vec<Problem> {
+    pub(super) fn paused_gc(&self) -> Vec<Problem> {
         let own = (self.id(), self.store().gc_is_paused());
         let told = self.features().told().into_iter();
         let others = told.map(|(id, told)| (id, matches!(told, Told::Facts(Facts { gc_paused: true, .. }))));

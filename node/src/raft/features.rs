@@ -182,6 +182,57 @@ pub(super) struct Facts {
     /// True while value GC is paused.
     #[serde(skip_serializing_if = "is_false")]
     pub gc_paused: bool,
+    /// Figures for the status page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub figures: Option<Box<Figures>>,
+}
+
+/// Figures of a node for the status pages of all members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Figures {
+    /// Start of the node, in ms since 1970.
+    pub started_ms: u64,
+    pub disk_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
+    /// URL of its status page.
+    pub page: Option<String>,
+    /// Load between its last two samples.
+    pub load: LoadCounts,
+}
+
+/// Work for clients during some time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct LoadCounts {
+    /// Length of this time.
+    pub ms: u64,
+    pub reads: u64,
+    pub writes: u64,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+    /// Buckets of a [`Histogram`](kv_vfs::Histogram) of the durations of requests.
+    pub read_micros: [u64; 32],
+    pub write_micros: [u64; 32],
+}
+
+impl LoadCounts {
+    /// Returns the increase since earlier counts.
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
+        let increase = |mut now: [u64; 32], before: [u64; 32]| {
+            now.iter_mut().zip(before).for_each(|(now, before)| *now -= before);
+            now
+        };
+        Self {
+            ms: self.ms - earlier.ms,
+            reads: self.reads - earlier.reads,
+            writes: self.writes - earlier.writes,
+            received_bytes: self.received_bytes - earlier.received_bytes,
+            sent_bytes: self.sent_bytes - earlier.sent_bytes,
+            read_micros: increase(self.read_micros, earlier.read_micros),
+            write_micros: increase(self.write_micros, earlier.write_micros),
+        }
+    }
 }
 
 fn is_false(value: &bool) -> bool {
@@ -246,8 +297,13 @@ mod tests {
     fn unknown_fields_are_ignored_and_missing_ones_have_defaults() {
         let later = br#"{"version":"9.9.9","features":["x"],"checksums":[[1024,7]],"gc_paused":true,"disk":{"free":[1,2]}}"#;
         let checksums = vec![(1024, 7)];
-        let facts =
-            Facts { version: "9.9.9".into(), features: ["x".to_owned()].into(), checksums, gc_paused: true };
+        let facts = Facts {
+            version: "9.9.9".into(),
+            features: ["x".to_owned()].into(),
+            checksums,
+            gc_paused: true,
+            figures: None,
+        };
         assert_eq!(Facts::decode(later), Ok(facts.clone()));
         assert_eq!(Facts::decode(b"{}"), Ok(Facts::default()));
         assert_eq!(Facts::decode(&facts.encode().unwrap()), Ok(facts));

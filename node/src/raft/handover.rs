@@ -124,7 +124,11 @@ impl RaftNode {
         self.raft().trigger().transfer_leader(to).await.map_err(|error| failed(&error))?;
         let wait = self.raft().wait(Some(TRANSFER_DEADLINE));
         let changed = wait.current_leader(to, "leadership was transferred").await;
-        changed.map(drop).map_err(|error| failed(&error))
+        let late = format!(
+            "it has not taken over within {} s; see `kvadmin cluster health`",
+            TRANSFER_DEADLINE.as_secs()
+        );
+        changed.map(drop).map_err(|_| failed(&late))
     }
 
     /// Returns an error if member `id` could not take over at once: the cluster would have no leader in the

@@ -60,6 +60,8 @@ impl QuorumAge {
 pub(crate) struct Health(pub(super) Arc<Inner>);
 
 pub(super) struct Inner {
+    /// Start of the node.
+    pub(super) started: Instant,
     /// Value of `raft.election_timeout_ms_max`.
     pub(super) timeout: Duration,
     /// Time of the last quorum acknowledgement that a leader has reported to this node.
@@ -87,7 +89,15 @@ impl Health {
         let round_trip_max = Duration::from_millis(round_trip_ms_max(election_timeout_ms.start));
         let (members, watchdog) = (Members::new(timeout, round_trip_max), Watchdog::default());
         let (acked, snapshot, problems) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { timeout, acked, snapshot, problems, members, watchdog }))
+        Self(Arc::new(Inner {
+            started: Instant::now(),
+            timeout,
+            acked,
+            snapshot,
+            problems,
+            members,
+            watchdog,
+        }))
     }
 
     /// Records the age of the last quorum acknowledgement, which a leader sends with each request.

@@ -152,7 +152,12 @@ impl RaftNode {
     /// never.
     #[must_use]
     pub fn expires_at(&self, expires: Expiry) -> Option<u64> {
-        expires.time().map(|time| self.time().to_wall_clock(time))
+        expires.time().map(|time| self.wall_clock_at(time))
+    }
+
+    /// Converts a log time to the wall clock of this node, in seconds since 1970.
+    pub(crate) fn wall_clock_at(&self, time: LogTime) -> u64 {
+        self.time().to_wall_clock(time)
     }
 
     /// Returns the log time by the clock of this node. The log may be behind it, because it only advances with entries.

@@ -26,6 +26,7 @@ const UNREACHABLE_AFTER: Duration = Duration::from_millis(2_500);
 const STUCK_TIMEOUTS: u32 = 10;
 
 /// Answer of a member to a poll, or the reason why there is none.
+#[derive(Clone)]
 pub(super) struct Answer {
     pub id: u64,
     pub addr: String,
@@ -215,11 +216,18 @@ pub(super) struct Members {
     /// Longest round trip at which heartbeats still prevent elections.
     round_trip_max: Duration,
     seen: Mutex<BTreeMap<u64, ObservedMember>>,
+    /// Answers to the last poll.
+    pub(super) answers: Mutex<Vec<Answer>>,
 }
 
 impl Members {
     pub(super) fn new(election_timeout_max: Duration, round_trip_max: Duration) -> Self {
-        Self { stuck_after: election_timeout_max * STUCK_TIMEOUTS, round_trip_max, seen: Mutex::default() }
+        Self {
+            stuck_after: election_timeout_max * STUCK_TIMEOUTS,
+            round_trip_max,
+            seen: Mutex::default(),
+            answers: Mutex::default(),
+        }
     }
 
     /// Updates the state of all members from their answers, and logs the changes.
@@ -348,7 +356,7 @@ pub(super) fn command(what: &str, endpoints: impl Iterator<Item = String>) -> St
 }
 
 /// Returns the last entry that any member knows to be committed.
-fn committed(answers: &[Answer]) -> u64 {
+pub(super) fn committed(answers: &[Answer]) -> u64 {
     let reports = answers.iter().filter_map(|answer| answer.report.as_ref().ok());
     reports.map(|report| report.status.committed).max().unwrap_or_default()
 }

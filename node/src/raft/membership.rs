@@ -270,7 +270,7 @@ impl CurrentMembership<'_> {
             if 2 * silent.len() >= group.len() {
                 return Err(KvError::Failed(format!(
                     "the change needs a majority of nodes {group:?}, and {silent:?} do not answer: start \
-                     them, or remove or replace them first"
+                     them, or remove or replace them first. If a majority is lost for good, see `kvadmin recover`"
                 )));
             }
         }

@@ -110,6 +110,8 @@ pub struct RaftNodeInner {
     pub(super) applied: Arc<tokio::sync::Notify>,
     pub(super) outcomes: Outcomes,
     pub(super) features: Features,
+    /// Figures that this node tells the other members.
+    pub(super) figures: Mutex<Option<super::features::Figures>>,
 }
 
 impl RaftNode {
@@ -134,7 +136,7 @@ impl RaftNode {
 
     /// Returns the address of this node from its settings; empty if the settings only contain a wildcard
     /// address.
-    pub(super) fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         let configured = self
             .peers
             .addresses

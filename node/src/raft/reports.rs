@@ -7,13 +7,15 @@
 use std::time::Duration;
 
 use kv_api::KvError;
-use kv_api::admin::{ClusterHealth, NodeStatus, Problem};
+use kv_api::admin::{ClusterHealth, NodeStatus, Problem, Role};
+use kv_api::members::{Member, MemberRole};
+use kv_api::overview::MemberOverview;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::health::{Inner, View};
-use super::members::{Answer, INTERVAL, MemberMetrics, Members};
+use super::members::{Answer, INTERVAL, MemberMetrics, Members, committed};
 use super::node::RaftNode;
 use super::peer::wire::StatusReport;
 
@@ -24,6 +26,7 @@ impl RaftNode {
             sleep(INTERVAL).await;
             let answers = self.ask_all().await;
             self.health().members().update(&answers, self.contacts());
+            *self.health().members().answers.lock() = answers;
             let differing = self.health().members().differing().into_iter();
             self.set_problems(
                 "members",
@@ -89,6 +92,8 @@ impl RaftNode {
 /// `raft.election_timeout_ms_max`. In an ordinary change of leader, the first of these timeouts passes before
 /// the election starts. The second one covers the election.
 const QUORUM_TIMEOUTS: u32 = 2;
+/// For this many of these timeouts after the start, it is normal that there is no leader.
+const START_TIMEOUTS: u32 = 5;
 
 impl RaftNode {
     /// Returns the leader if a majority of the voters has acknowledged it recently, and if Raft works on this
@@ -141,9 +146,11 @@ impl RaftNode {
         let previous = self.health().0.problems.lock().insert(part, problems.clone()).unwrap_or_default();
         let is_new =
             |now: &&Problem| !previous.iter().any(|old| (old.node, &old.kind) == (now.node, &now.kind));
-        for Problem { message, command, .. } in problems.iter().filter(is_new) {
+        for Problem { kind, message, command, .. } in problems.iter().filter(is_new) {
             match command {
                 Some(command) => tracing::warn!("{message}; if this is intended, run: {command}"),
+                // Each new cluster and each new member has this problem for a while.
+                None if kind == "joining" => tracing::info!("{message}"),
                 None => tracing::warn!("{message}"),
             }
         }
@@ -165,32 +172,77 @@ impl RaftNode {
 
     /// Asks all members, and returns the problems of the cluster.
     pub async fn cluster_health(&self) -> ClusterHealth {
-        let answers = self.ask_all().await;
-        let quorum = self.quorum();
+        self.health_by(&self.ask_all().await)
+    }
+
+    /// Returns the problems and the members as of the last poll. Asks nobody.
+    pub(crate) fn last_health(&self) -> (ClusterHealth, Vec<MemberOverview>) {
+        let mut answers = self.health().members().answers.lock().clone();
+        if answers.is_empty() {
+            let (id, addr, report) = (self.id(), self.address(), Ok(self.report()));
+            answers.push(Answer { id, addr, report, took: Duration::ZERO });
+        }
+        let (committed, mut facts) = (committed(&answers), self.last_facts());
+        let member = |Member { id, addr, role }| {
+            let status = answers.iter().find(|answer| answer.id == id).cloned().map(Answer::status);
+            let running = status.as_ref().filter(|status| status.role != Role::Down);
+            let facts = facts.remove(&id).flatten().filter(|_| running.is_some());
+            let figures = facts.as_ref().and_then(|facts| facts.figures.as_deref());
+            MemberOverview {
+                id,
+                addr,
+                role: status.as_ref().map_or("unknown", |status| status.role.name()).into(),
+                votes: role == MemberRole::Voter,
+                lag_entries: running.map(|status| committed.saturating_sub(status.applied)),
+                version: facts.as_ref().map(|facts| facts.version.clone()),
+                started_ms: figures.map(|figures| figures.started_ms),
+                disk_bytes: figures.and_then(|figures| figures.disk_bytes),
+                free_bytes: figures.and_then(|figures| figures.free_bytes),
+                page: figures.and_then(|figures| figures.page.clone()).filter(|url| url.starts_with("http")),
+            }
+        };
+        let members = self.members().into_iter().map(member).collect();
+        let mut health = self.health_by(&answers);
+        health.problems.extend(self.paused_gc());
+        (health, members)
+    }
+
+    fn health_by(&self, answers: &[Answer]) -> ClusterHealth {
+        let (quorum, Inner { started, timeout, .. }) = (self.quorum(), &*self.health().0);
+        let is_starting =
+            started.elapsed() < *timeout * START_TIMEOUTS && self.metrics().current_leader.is_none();
+        let no_quorum = quorum.as_ref().err().map(|why| {
+            let message = match is_starting {
+                true => "this node has just started, and waits for its first leader".into(),
+                false => format!(
+                    "{why}; writes and linearizable reads fail until a majority of the members runs; if that is lost \
+                     for good, see `kvadmin recover`"
+                ),
+            };
+            Problem { node: None, kind: "no-quorum".into(), message, command: None }
+        });
         ClusterHealth {
             cluster_id: self.cluster_id().iter().map(|byte| format!("{byte:02x}")).collect(),
             node_id: self.id(),
             leader_id: quorum.clone().ok(),
-            problems: assess(quorum, &answers, self.health().members()),
+            problems: assess(no_quorum, quorum.ok(), answers, self.health().members()),
         }
     }
 }
 
 /// Combines the problems that members report with those that this node sees. Keeps one problem for each kind
 /// and node, so that their number is bounded.
-fn assess(quorum: Result<u64, String>, answers: &[Answer], members: &Members) -> Vec<Problem> {
-    let no_quorum = quorum.as_ref().err().map(|why| Problem {
-        node: None,
-        kind: "no-quorum".into(),
-        message: format!(
-            "{why}; writes and linearizable reads fail until a majority of the members runs; if that is lost \
-             for good, see `kvadmin recover`"
-        ),
-        command: None,
-    });
-    let reports = answers.iter().filter_map(|answer| answer.report.as_ref().ok());
-    let reported = reports.flat_map(|report| report.problems.iter().cloned());
-    let seen = answers.iter().filter_map(|answer| members.problem(answer, answers, quorum.as_ref().ok()));
+fn assess(
+    no_quorum: Option<Problem>,
+    leader: Option<u64>,
+    answers: &[Answer],
+    members: &Members,
+) -> Vec<Problem> {
+    let mut reports: Vec<_> = answers.iter().filter_map(|answer| answer.report.as_ref().ok()).collect();
+    // The leader knows most, such as the progress of a transfer.
+    reports.sort_by_key(|report| report.status.role != Role::Leader);
+    let reported = reports.into_iter().flat_map(|report| report.problems.iter().cloned());
+    let seen = answers.iter().filter_map(|answer| members.problem(answer, answers, leader.as_ref()));
     let mut problems: Vec<Problem> = Vec::new();
     for problem in no_quorum.into_iter().chain(reported).chain(seen) {
         if !problems.iter().any(|other| other.node == problem.node && other.kind == problem.kind) {

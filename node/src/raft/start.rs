@@ -198,6 +198,7 @@ impl RaftNode {
             healer,
             contents: Arc::default(),
             purge_floor: floor.clone(),
+            figures: None.into(),
             last_handover: Arc::default(),
             writing: Arc::default(),
             disk: config.disk.clone(),

@@ -7,8 +7,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
+use kv_manifest::names::LOCK;
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
 
@@ -42,13 +45,24 @@ pub async fn run_in(
     }
     let clock = world.environment.clock.clone();
     let started_ms = clock.unix_ms();
-    // Lock the directory before the ports are bound: a second node with the same settings must report the
-    // directory in use, not the port. On a full disk, the lock file needs the reserve. `RunningNode::start`
-    // opens the reserve again.
+    let bound = async {
+        Ok((
+            bind("listen", &settings.listen, &settings).await?,
+            bind("http", &settings.http, &settings).await?,
+        ))
+    };
+    let bound: Result<_, ExitError> = match bound.await {
+        // A first start that fails leaves nothing. Otherwise, a second node with the same settings must report the
+        // directory in use, not the port.
+        Err(error) if matches!(world.environment.vfs.exists(&settings.data_dir.join(LOCK)), Ok(false)) => {
+            return Err(error);
+        }
+        bound => bound,
+    };
+    // On a full disk, the lock file needs the reserve. `RunningNode::start` opens the reserve again.
     let (vfs, _) = with_reserve(&world.environment.vfs, &settings.data_dir, &settings);
     let dir = datadir::open(&vfs, &settings.data_dir, &settings.listen)?;
-    let (listener, address) = bind("listen", &settings.listen, &settings).await?;
-    let (http_listener, http_address) = bind("http", &settings.http, &settings).await?;
+    let ((listener, address), (http_listener, http_address)) = bound?;
     let on_fatal = world.on_fatal.clone();
     let systemd = Systemd::from_env();
     tracing::info!("kvnode {} starts as node {}", env!("CARGO_PKG_VERSION"), settings.node_id);
@@ -62,8 +76,18 @@ pub async fn run_in(
     let http_slots = http::slots(crate::process::http_connections_max(settings.limits.connections_max));
     let (shared, connections) = (node.shared.clone(), node.connections.clone());
     let (http, shutdown_of_node) = (http_slots.clone(), shutdown.clone());
-    let health =
-        NodeHealth { shared, connections, http, tls: tls.clone(), started_ms, shutdown: shutdown_of_node };
+    let has_page = has_page(&settings, http_address);
+    let page = has_page.then(|| page_url(&settings, &shared.raft.address(), http_address)).flatten();
+    let sampling = shared.clone().sample_load(clock.clone(), page);
+    let health = NodeHealth {
+        shared,
+        connections,
+        http,
+        has_page,
+        tls: tls.clone(),
+        started_ms,
+        shutdown: shutdown_of_node,
+    };
     let http_shutdown = Shutdown::new();
     let serving_http =
         http::serve(http_listener, http_slots, tls.clone(), Arc::new(health), http_shutdown.clone());
@@ -87,6 +111,7 @@ pub async fn run_in(
         () = shutdown.wait() => None,
         why = node.dismissed() => Some(why),
         () = announcing => None,
+        () = sampling => None,
         () = follow_files(tls, &settings.tls, clock, &node.shared.raft) => None,
         why = node.directory_lost() => {
             // Without its directory, the node cannot store anything, so there is no clean stop.
@@ -104,6 +129,22 @@ pub async fn run_in(
     closed?;
     tracing::info!("stopped in {:.1} s", stopping_since.elapsed().as_secs_f64());
     dismissed.map_or(Ok(()), Err)
+}
+
+/// Returns true if the status page may be served at this address. It asks for no token.
+fn has_page(settings: &Settings, http: SocketAddr) -> bool {
+    !settings.require_tokens || settings.public_status_page || http.ip().to_canonical().is_loopback()
+}
+
+/// Returns the URL at which those who know this node as `address` reach its status page.
+fn page_url(settings: &Settings, address: &str, http: SocketAddr) -> Option<String> {
+    let known: Address = address.parse().ok()?;
+    if known.is_wildcard() || http.ip().to_canonical().is_loopback() && !known.is_loopback() {
+        return None;
+    }
+    let host = if http.ip().is_unspecified() { known.host() } else { settings.http.host() };
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    Some(format!("{}://{host}:{}/", if settings.tls.is_on() { "https" } else { "http" }, http.port()))
 }
 
 /// Reads changed files again while the node runs, and checks that the other nodes accept the new
@@ -188,6 +229,7 @@ struct NodeHealth {
     connections: ListenerSlots,
     /// Slots for connections to the HTTP server.
     http: ConnectionSlots,
+    has_page: bool,
     /// Certificates of the node; `None`: it does not use TLS.
     tls: Option<TlsContext>,
     /// Start of the process, in milliseconds since 1970.
@@ -202,6 +244,12 @@ impl HealthSource for NodeHealth {
             return Err("the node is stopping".into());
         }
         self.shared.raft.ready().map(drop)
+    }
+
+    fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
+        let off = "the status page is off, because this node requires tokens, and other machines can reach this \
+                   port: use `kvadmin top`, or set public_status_page = true";
+        if self.has_page { Ok(Box::pin(self.shared.clone().status_json())) } else { Err(off.into()) }
     }
 
     fn metrics(&self, out: &mut String) {
@@ -228,5 +276,43 @@ impl HealthSource for NodeHealth {
         if let Some(stats) = self.shared.stats() {
             metrics.store(&stats);
         }
+        let parts = self.shared.disk_parts();
+        let parts: Vec<_> = parts.iter().map(|(part, bytes)| (&**part, *bytes)).collect();
+        metrics.by_label(
+            "kvnode_disk_part_bytes",
+            "Disk usage of the data directory, by use.",
+            "gauge",
+            "part",
+            &parts,
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_is_off_where_it_would_bypass_tokens() {
+        let (local, public) = ("127.0.0.1:7480".parse().unwrap(), "0.0.0.0:7480".parse().unwrap());
+        let mut settings = Settings::default();
+        assert!(has_page(&settings, public));
+        settings.require_tokens = true;
+        assert!(has_page(&settings, local) && !has_page(&settings, public));
+        settings.public_status_page = true;
+        assert!(has_page(&settings, public));
+    }
+
+    #[test]
+    fn link_to_a_page_has_a_host_that_others_reach() {
+        let url = |address, http: &str| {
+            let settings = Settings { http: http.parse().unwrap(), ..Settings::default() };
+            page_url(&settings, address, http.parse().unwrap())
+        };
+        assert_eq!(url("db1:7400", "0.0.0.0:7480").unwrap(), "http://db1:7480/");
+        assert_eq!(url("[fd00::1]:7400", "[::]:7480").unwrap(), "http://[fd00::1]:7480/");
+        assert_eq!(url("db1:7400", "10.0.0.9:80").unwrap(), "http://10.0.0.9:80/");
+        assert_eq!(url("127.0.0.1:7400", "127.0.0.1:7480").unwrap(), "http://127.0.0.1:7480/");
+        assert_eq!([url("db1:7400", "127.0.0.1:7480"), url("0.0.0.0:7400", "0.0.0.0:7480")], [None, None]);
     }
 }

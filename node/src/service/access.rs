@@ -27,6 +27,7 @@ use super::kv::remaining_range;
 use super::shared::{Shared, USER_PREFIX, UserRecord, Users, healing};
 use super::stopping::{self, Continues};
 use super::writing::write;
+use crate::metrics::requests::Reply;
 
 /// Maximum length of a request in a line of the audit log, in bytes.
 const LOGGED_BYTES_MAX: usize = 500;
@@ -145,7 +146,7 @@ impl Guard {
         let error = response.as_ref().ok().and_then(R::error);
         line.is_repetition = self.repetitions.record(&line.request, error);
         line.result = match &response {
-            Ok(_) => error.map_or_else(|| "done".into(), ToString::to_string),
+            Ok(response) => error.map_or_else(|| response.success().into(), ToString::to_string),
             Err(error) => error.detail.clone(),
         };
         response
@@ -288,7 +289,7 @@ enum Keys<'a> {
 
 /// A request of a service.
 pub(super) trait Method: RequestName + std::fmt::Debug + Continues {
-    type Response;
+    type Response: Reply;
 
     /// Method, role and keys, as the documentation shows them.
     #[cfg(test)]
@@ -407,6 +408,9 @@ methods! {
         Scrub { } needs Admin, Keys::None, "";
         CompareContents { } needs Admin, Keys::All, "all keys";
         RebuildNode { } needs Admin, Keys::All, "all keys";
+        Overview { } needs Read, Keys::None, "";
+        PrefixUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
+        KeyHistory { key } needs Read, Keys::One(key), "the key";
     }
 }
 

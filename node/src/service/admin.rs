@@ -10,6 +10,7 @@ use kv_api::admin::{
     TablesReport, VerifyReport,
 };
 use kv_api::members::{Member, MemberChange, MembersChange};
+use kv_api::overview::{KeyHistory, PrefixUsage};
 use kv_api::stats::Stats;
 use kv_api::users::{TokenHash, User};
 use kv_lsm::ScanRange;
@@ -17,7 +18,7 @@ use tarpc::context::Context;
 
 use super::maintenance::{self, WithoutLinks};
 use super::shared::Shared;
-use super::{access, convert, scrub};
+use super::{access, convert, inventory, scrub};
 
 /// Implementation of [`Admin`].
 #[derive(Clone, Debug)]
@@ -126,6 +127,18 @@ impl Admin for AdminService {
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {
         self.0.blocking(|shared| convert::kept_data(&shared.store)).await
+    }
+
+    async fn overview(self, _: Context, recount: bool) -> Result<String, KvError> {
+        Ok(self.0.overview_json(recount).await)
+    }
+
+    async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {
+        inventory::prefix_usage(&self.0, prefix, limit).await
+    }
+
+    async fn key_history(self, _: Context, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
+        inventory::key_history(&self.0, key, limit).await
     }
 
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {

@@ -92,7 +92,7 @@ pub fn stats(node_id: u64, stats: &kv_lsm::Stats) -> Stats {
     }
 }
 
-fn level((number, level): (u64, &kv_lsm::LevelStats)) -> Level {
+pub(super) fn level((number, level): (u64, &kv_lsm::LevelStats)) -> Level {
     let kv_lsm::LevelStats { tables, bytes, entries, tombstones, values, value_bytes } = *level;
     Level { level: number, tables, bytes, entries, tombstones, values, value_bytes }
 }

@@ -30,7 +30,7 @@ impl Kv for KvService {
         check_keys([&request.key])?;
         shared.limits.check_stored_key(&request.key)?;
         barrier(&shared, request.consistency).await?;
-        reading::get(&shared, request).await
+        reading::get(&shared, request).await.inspect(|_| shared.requests.count_reads(1))
     }
 
     async fn write(self, _: Context, request: WriteRequest) -> Result<WriteReply, KvError> {
@@ -84,12 +84,12 @@ impl Kv for KvService {
 
     async fn multi_get(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
         let gets = admit_gets(&self.0, request).await?;
-        Ok(reading::read_short(&self.0, &gets))
+        Ok(counted(&self.0, reading::read_short(&self.0, &gets)))
     }
 
     async fn get_many(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
         let gets = admit_gets(&self.0, request).await?;
-        reading::read_many(&self.0, gets).await
+        reading::read_many(&self.0, gets).await.map(|reads| counted(&self.0, reads))
     }
 
     // These calls are rare. Their futures are in boxes, because the future of each call is as large as the largest one.
@@ -122,6 +122,12 @@ impl Kv for KvService {
         barrier(&self.0, request.consistency).await?;
         Box::pin(watch::keys(&self.0, request)).await
     }
+}
+
+/// Counts the gets that are answered. The client repeats the others.
+fn counted(shared: &Shared, reads: Vec<ShortRead>) -> Vec<ShortRead> {
+    shared.requests.count_reads(reads.iter().filter(|read| !matches!(read, ShortRead::NotRead)).count());
+    reads
 }
 
 /// Checks the gets of a request, and returns them once this node can answer them.
@@ -168,6 +174,7 @@ async fn scan(
     let scan_number = request.cursor.as_ref().map(|cursor| cursor.snapshot);
     let page = PageRead { range, order, keys_only: request.keys_only, limit: request.limit, value_bytes_max };
     let (items, next) = reading::page(&shared, snapshot.clone(), page).await?;
+    shared.requests.count_reads(1);
     let next = match (next, scan_number) {
         (Some(from), Some(scan_number)) => Some(Cursor { snapshot: scan_number, from }),
         (Some(from), None) => Some(Cursor { snapshot: shared.open_scan(snapshot), from }),

@@ -3,10 +3,13 @@
 mod access;
 mod admin;
 mod convert;
+mod inventory;
 mod kv;
+mod load;
 mod long_work;
 mod maintenance;
 mod operations;
+mod overview;
 mod reading;
 mod scrub;
 mod shared;

@@ -226,7 +226,7 @@ fn read_value(
 ) -> Result<Read<Option<GetReply>>, StoreError> {
     let found = match request.at_revision {
         None => shared.store.find(&request.key)?,
-        Some(revision) => shared.store.snapshot_at(revision)?.find(&request.key)?,
+        Some(revision) => find_at(shared, &request.key, revision)?,
     };
     let Some(item) = found else { return Ok(Read::Done(None)) };
     let (revision, value_bytes, expires) = (item.revision, item.slot.value_bytes(), item.slot.expires());
@@ -251,6 +251,18 @@ fn read_value(
         return Ok(Read::Refused(needed));
     }
     Ok(Read::Done(reply(shared.store.read(&item, Some(part))?.value)))
+}
+
+/// Returns the version that a key had at a past revision.
+fn find_at(shared: &Shared, key: &Bytes, revision: u64) -> Result<Option<ScanItem>, StoreError> {
+    match shared.store.snapshot_at(revision) {
+        // That state is gone. But a version that is at least as old, and can still be read, was part of it.
+        Err(compacted @ StoreError::Compacted { .. }) => {
+            let is_old = |item: &ScanItem| item.revision >> 16 <= revision >> 16;
+            shared.store.oldest_snapshot().find(key)?.filter(is_old).map(Some).ok_or(compacted)
+        }
+        snapshot => snapshot?.find(key),
+    }
 }
 
 /// Verifies a long part of a value, and then sends it after the reply. Verifies all of it first, because sent

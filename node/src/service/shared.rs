@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 
 use super::convert;
 use super::long_work::LongWork;
+use super::overview::Overviews;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
 use super::watchers::Watchers;
@@ -59,6 +60,9 @@ pub struct Shared {
     pub(super) uploads: Uploads,
     pub(super) watchers: Watchers,
     pub(super) maintenance: MaintenanceSlots,
+    pub(super) overviews: Overviews,
+    /// Held during a pass over the keys of a prefix.
+    pub(super) inventory_turn: tokio::sync::Mutex<()>,
     /// Results of the scrub since the start of the node. Its other fields are unused.
     pub(super) scrubbed: Mutex<ScrubReport>,
     /// Cached statistics of the store.
@@ -108,6 +112,8 @@ impl Shared {
             uploads: Uploads { limits: uploads, ..Uploads::default() },
             watchers: Watchers::default(),
             maintenance,
+            overviews: Overviews::default(),
+            inventory_turn: tokio::sync::Mutex::default(),
             scrubbed: Mutex::default(),
             cached_stats,
             last_round: Mutex::new(tokio::time::Instant::now()),

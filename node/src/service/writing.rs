@@ -170,6 +170,7 @@ async fn propose(
         if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
             context.now = shared.raft.log_time().await?;
         }
+        let changes = write.changes.len();
         let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
         let convert = move || to_ops(write, session, &context, &compression);
         let ops = match (is_long, has_parts) {
@@ -179,7 +180,7 @@ async fn propose(
                 Box::pin(shared.part_compression.run(|| Ok(convert()))).await.map_err(not_started)?
             }
         };
-        shared.raft.write(ops?).await
+        shared.raft.write(ops?).await.inspect(|_| shared.requests.count_writes(changes))
     })
     .await
 }

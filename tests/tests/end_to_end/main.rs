@@ -35,6 +35,7 @@ mod monitoring;
 mod mounts;
 mod name_servers;
 mod once;
+mod operator;
 mod port_mappings;
 mod proxy;
 mod recipes;

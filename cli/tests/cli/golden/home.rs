@@ -140,7 +140,7 @@ impl Home {
 
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvadmin"));
-        command.args(line.split(' ')).current_dir(self.dir.path()).stdin(Stdio::null());
+        command.args(line.split(' ')).current_dir(self.dir.path()).env("COLUMNS", "80").stdin(Stdio::null());
         command
     }
 
@@ -192,6 +192,14 @@ impl Home {
         // A completion script contains the help of all commands, which has its own record.
         let lines_max = if line.starts_with("completions") { 2 } else { usize::MAX };
         let is_bundle = line.starts_with("support-bundle");
+        if !line.ends_with("json") && !line.starts_with("completions") && !line.starts_with("recover collect")
+        {
+            let has_command = |text: &&str| {
+                !line.ends_with("--help") && (text.contains("kvadmin ") || text.contains("kvnode "))
+            };
+            let too_wide = stdout.lines().filter(|text| text.chars().count() > 80 && !has_command(text));
+            assert_eq!(too_wide.collect::<Vec<_>>(), [""; 0], "{line}");
+        }
         for line in stdout.lines().take(lines_max) {
             let line = if is_bundle && line.contains("\"bytes\"") { "  \"bytes\": N," } else { line };
             text.extend([&*self.masked(line), "\n"]);

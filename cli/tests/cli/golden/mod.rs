@@ -4,6 +4,8 @@
 //! writes them anew. Read their diff as a user would. A command that is missing in [`NODE`] and [`FILES`]
 //! fails the test.
 //!
+//! The terminal has 80 columns. Only JSON, messages, and commands for the user may be wider.
+//!
 //! Data directories are created with a fixed clock. The texts have placeholders for all that differs between
 //! runs:
 //!
@@ -35,6 +37,12 @@ const NODE: &[&str] = &[
     "scan",
     "scan --keys-only --reverse",
     "scan --count",
+    "scan --plain",
+    "ls --limit 1",
+    "ls --limit 1 --values",
+    "history fruit/apple",
+    "du --limit 1",
+    "top --once",
     "add fruit/count 2",
     "touch fruit/apple --ttl 1h",
     "uploads",
@@ -72,6 +80,7 @@ const NODE: &[&str] = &[
     "stats --all",
     "support-bundle --out bundle.json",
     "flush",
+    "flush --all-nodes",
     "compact",
     "checkpoint /backup/1",
     "backup create backups",
@@ -96,6 +105,7 @@ const NODE: &[&str] = &[
 /// Commands for data directories, in the order in which they run.
 const FILES: &[&str] = &[
     "check --data-dir data",
+    "report --data-dir data --out NEW",
     "find fruit/apple --data-dir data",
     "find fruit/pear --data-dir data",
     "find fruit/plum --data-dir data",
@@ -123,6 +133,7 @@ const FILES: &[&str] = &[
 const NODE_FAILURES: &[&str] = &[
     "get fruit/kiwi",
     "get fruit/kiwi --revision 1",
+    "history fruit/kiwi",
     "delete --all",
     "delete --prefix fruit/",
     "import nowhere",
@@ -156,6 +167,8 @@ const FILES_FAILURES: &[&str] = &[
     "check --data-dir nowhere",
     "find fruit/kiwi --data-dir data",
     "find noise/07 --data-dir data",
+    "report --data-dir data --out tree/one",
+    "report --data-dir data --out data/page.html",
     "check --data-dir tree",
     "manifest inspect --data-dir nowhere",
     "manifest rewrite --data-dir tree",
@@ -183,6 +196,11 @@ const USAGE: &[&str] = &[
     "put fruit/apple --help",
     "delete",
     "scan --limit many",
+    "scan --limit 99999999999999999999",
+    "du --limit 1001",
+    "cluster add-node 127.0.0.1:7404",
+    "health",
+    "version",
     "stats --timeout 0",
     "stats --endpoints localhost",
     "user add ann",
@@ -218,11 +236,11 @@ fn assert_recorded(file: &str, text: &str) {
 
 /// Names of the commands that a help text lists.
 fn listed(help: &str) -> Vec<String> {
-    let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let commands = commands.take_while(|line| !line.is_empty());
+    let sections = help.split("\n\n").filter_map(|section| section.split_once("ommands:\n"));
+    let commands = sections.filter(|(title, _)| !title.contains('\n')).flat_map(|(_, list)| list.lines());
     let names = commands.filter_map(|line| line.strip_prefix("  ").filter(|line| !line.starts_with(' ')));
     names
-        .filter_map(|line| line.split(' ').next())
+        .filter_map(|line| line.split([' ', ',']).next())
         .filter(|name| *name != "help")
         .map(str::to_owned)
         .collect()
@@ -282,7 +300,7 @@ fn failures_print_what_is_recorded() {
     text.extend(["cluster status", "cluster health"].map(|line| home.both(line)));
     let home = home.without_node();
     text.extend(["get fruit/apple --timeout 0.2", "flush --timeout 0.2"].map(|line| home.both(line)));
-    let in_use = ["find fruit/apple", "check", "manifest rewrite"];
+    let in_use = ["find fruit/apple", "check", "report", "manifest rewrite"];
     text.extend(in_use.map(|line| home.both(&format!("{line} --data-dir data"))));
     db.close().unwrap();
     text.extend(FILES_FAILURES.iter().map(|line| home.both(line)));

@@ -11,6 +11,7 @@ use kv_api::admin::{
     ScrubReport, SegmentStatus, TableSum, TablesReport, VerifyReport,
 };
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
+use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage};
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
 use kv_api::users::{TokenHash, User};
 use kv_lsm::{Db, Environment, FilesExport, Options};
@@ -265,6 +266,35 @@ impl Admin for Services {
 
     async fn rebuild_node(self, _: Context, _: u64) -> Result<(), KvError> {
         Ok(())
+    }
+
+    async fn overview(self, _: Context, _: bool) -> Result<String, KvError> {
+        Ok(include_str!("overview.json").into())
+    }
+
+    async fn prefix_usage(self, _: Context, _: Bytes, _: u32) -> Result<PrefixUsage, KvError> {
+        let photos =
+            KeyGroup { prefix: "photos/".into(), keys: 160, live_bytes: 145 << 20, past_bytes: 379 << 20 };
+        let total =
+            KeyGroup { prefix: Bytes::new(), keys: 6081, live_bytes: 377 << 20, past_bytes: 666 << 20 };
+        let largest = vec![("movies/harbour.mkv".into(), 88 << 20), ("photos/0157.jpg".into(), 1800 << 10)];
+        Ok(PrefixUsage { groups: vec![photos], other_groups: 4, total, largest })
+    }
+
+    async fn key_history(self, _: Context, key: Bytes, _: u32) -> Result<KeyHistory, KvError> {
+        let newest = KeyRevision {
+            revision: 9 << 16,
+            written_at: Some(1_700_000_000),
+            value_bytes: Some(5),
+            current: true,
+        };
+        let revisions = vec![newest, KeyRevision { revision: 7 << 16, ..KeyRevision::default() }];
+        let keep = Some("engine.keep_versions = 100".into());
+        Ok(if key == "fruit/apple" {
+            KeyHistory { revisions, count: 15, value_bytes: 70, keep }
+        } else {
+            KeyHistory::default()
+        })
     }
 
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {

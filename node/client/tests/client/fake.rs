@@ -397,6 +397,28 @@ impl Admin for Fake {
         self.begin("rebuild_node", id.to_string().as_bytes()).await
     }
 
+    async fn overview(self, _: Context, _: bool) -> Result<String, KvError> {
+        self.begin("overview", b"").await.map(|()| String::new())
+    }
+
+    async fn prefix_usage(
+        self,
+        _: Context,
+        prefix: Bytes,
+        _: u32,
+    ) -> Result<kv_api::overview::PrefixUsage, KvError> {
+        self.begin("prefix_usage", &prefix).await.map(|()| Default::default())
+    }
+
+    async fn key_history(
+        self,
+        _: Context,
+        key: Bytes,
+        _: u32,
+    ) -> Result<kv_api::overview::KeyHistory, KvError> {
+        self.begin("key_history", &key).await.map(|()| Default::default())
+    }
+
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
         self.begin("scrub", run.to_string().as_bytes()).await.map(|()| ScrubReport::default())
     }

@@ -121,6 +121,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
             control: self.control(member),
             entries: PeerConnection::new(target.clone(), ENTRIES),
             snapshots: TransferTarget {
+                member,
                 connection: PeerConnection::new(target, SNAPSHOTS),
                 contact: leader.contact.clone(),
                 bytes_per_second_max: self.snapshot_bytes_per_second_max,

@@ -84,6 +84,8 @@ impl Drop for UnderWay {
 /// Connection and limits of a transfer.
 #[derive(Clone)]
 pub(super) struct TransferTarget {
+    /// Number of the receiving member.
+    pub member: u64,
     pub connection: PeerConnection,
     pub contact: Contact,
     /// Maximum rate in bytes per second; 0: unlimited.
@@ -106,6 +108,10 @@ pub(super) async fn send_snapshot(
         peer.space_for_snapshot(context, from, total).await
     });
     checking_space.await?;
+    // Damage shows in a page, where it is repaired.
+    let counting = export.clone();
+    let total =
+        crate::tasks::run_blocking(move || counting.count_bytes().ok()).await.ok().flatten().unwrap_or(total);
     let begun = connection.call(PAGE_DEADLINE, |peer, context, from| async move {
         peer.begin_snapshot(context, from, head).await
     });
@@ -115,6 +121,7 @@ pub(super) async fn send_snapshot(
     };
     send_log_checksum(connection, transfer, &export).await?;
     send_sessions(connection, transfer, export.sessions()).await?;
+    let progress = target.store.begin_work(&format!("transfer to node {}", target.member), total);
     let started = Instant::now();
     let mut sent_bytes = 0;
     let mut sent_pages = 0;
@@ -133,6 +140,7 @@ pub(super) async fn send_snapshot(
         // Read the next page while this one is being sent.
         let (sent, next) = tokio::join!(deliver(connection, request), read_page(target, &export, after));
         sent?;
+        progress.advance(page_bytes);
         target.contact.set_snapshot_progress(Some(SnapshotProgress {
             began: started,
             bytes: sent_bytes,

@@ -116,7 +116,12 @@ impl Pem {
         Self::Memory(text.into())
     }
 
+    /// Returns the text, without the byte order marks that some editors put at the start of each file.
     fn read(&self) -> Result<Vec<u8>, String> {
+        Ok(String::from_utf8_lossy(&self.read_bytes()?).replace('\u{feff}', "").into_bytes())
+    }
+
+    fn read_bytes(&self) -> Result<Vec<u8>, String> {
         match self {
             Self::File { path, once } if is_special(path) => {
                 once.get_or_init(|| self.read_file(path)).clone()
@@ -160,7 +165,15 @@ impl Pem {
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
-        PrivateKeyDer::from_pem_slice(&self.read()?).map_err(|error| match error {
+        let text = self.read()?;
+        let is_encrypted =
+            |line: &str| line.contains("BEGIN ENCRYPTED") || line.starts_with("Proc-Type: 4,ENCRYPTED");
+        if String::from_utf8_lossy(&text).lines().any(is_encrypted) {
+            return Err(format!(
+                "{self} is encrypted: remove the password with `openssl pkey -in FILE -out NEW`"
+            ));
+        }
+        PrivateKeyDer::from_pem_slice(&text).map_err(|error| match error {
             pem::Error::NoItemsFound => format!("{self} has no private key (-----BEGIN PRIVATE KEY-----)"),
             error => self.unusable(&error),
         })
@@ -231,6 +244,9 @@ mod tests {
             ("-----BEGIN PRIVATE KEY-----c2VjcmV0-----END PRIVATE KEY-----", "with its line breaks"),
             ("-----BEGIN PRIVATE KEY-----c2VjcmV0", "with its line breaks"),
             ("", "has no private key"),
+            ("-----BEGIN ENCRYPTED PRIVATE KEY-----\nc2VjcmV0\n", "is encrypted: remove"),
+            ("-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nc2VjcmV0\n", "is encrypted: remove"),
+            ("\u{feff}-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n", "is incomplete"),
         ] {
             let error = Pem::memory(text).private_key().err().unwrap();
             assert!(error.contains(why) && !error.contains("c2VjcmV0"), "{text:?}: {error}");

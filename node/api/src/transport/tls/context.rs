@@ -27,6 +27,8 @@ use super::{
 /// Minimum time between two checks for changed files.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+const USABLE_KEYS: &str = "use RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519";
+
 /// Certificates in use. Clones share them. Connections that are open keep the certificates with which they
 /// began.
 #[derive(Clone)]
@@ -188,6 +190,8 @@ impl Configs {
         let unusable = |why: String| format!("{}: {why}", source.own_name());
         let (mut server, mut expiry, mut ca_expiry) = (None, None, None);
         if let Some(own) = &own {
+            let unknown_key = |_| unusable(format!("its private key cannot be used; {USABLE_KEYS}"));
+            provider.key_provider.load_private_key(own.1.clone_key()).map_err(unknown_key)?;
             let verifier = client_verifier(provider.clone(), roots.clone())?;
             if let Some(node_id) = node_id {
                 check_own(&*verifier, &own.0, node_id).map_err(unusable)?;
@@ -223,8 +227,28 @@ fn check_own(
         return Err(match TlsError::from(&error) {
             TlsError::UnknownCa => "was not issued by the CA in --tls-ca".into(),
             TlsError::Expired => "has expired or is not valid yet: replace it, or correct the clock".into(),
+            _ if matches!(
+                error,
+                Error::InvalidCertificate(
+                    CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+                        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+                )
+            ) =>
+            {
+                format!(
+                    "the key or the hash of its CA is not supported; {USABLE_KEYS}, with SHA-256 or SHA-384"
+                )
+            }
             _ => error.to_string(),
         });
+    }
+    let is_for_clients_only = x509_parser::parse_x509_certificate(own).is_ok_and(|(_, parsed)| {
+        parsed.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| !usage.value.server_auth))
+    });
+    if is_for_clients_only {
+        return Err(
+            "is for clients only: the extended key usage of a node needs serverAuth and clientAuth".into()
+        );
     }
     let name = node_name(node_id);
     if !named_nodes(own).contains(&node_id) {

@@ -95,12 +95,13 @@ pub enum TlsError {
     /// This side uses TLS, and the node does not.
     #[error(
         "the node does not use TLS: connect without --tls-ca, or start the node with --tls-cert, --tls-key \
-         and --tls-ca"
+         and --tls-ca (a program: leave out Builder::tls)"
     )]
     NotOffered,
     /// No trusted CA has issued the certificate of the node.
     #[error(
-        "the certificate of the node was not issued by the CA in --tls-ca: pass the ca.crt of this cluster"
+        "the certificate of the node was not issued by the CA in --tls-ca: pass the ca.crt of this cluster \
+         (a program: Builder::tls)"
     )]
     UnknownCa,
     /// The certificate of the node is not valid at this time.

@@ -1,6 +1,7 @@
 //! Messages of the `Admin` service. The fields of a message have different numbers, so that the test notices if
 //! two fields change places.
 
+use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage};
 use kv_api::{KvError, admin::*, members::*, stats::*, users::*};
 
 use super::{Sample, reply_of, request_of};
@@ -38,6 +39,9 @@ fn requests() -> Vec<Sample> {
         request_of("scrub", &AdminRequest::Scrub { run: true }),
         request_of("compare contents", &AdminRequest::CompareContents {}),
         request_of("rebuild a node", &AdminRequest::RebuildNode { id: 300 }),
+        request_of("overview", &AdminRequest::Overview { recount: true }),
+        request_of("usage of a prefix", &AdminRequest::PrefixUsage { prefix: "a/".into(), limit: 300 }),
+        request_of("history of a key", &AdminRequest::KeyHistory { key: "a".into(), limit: 300 }),
     ]
     .into_iter()
     .chain(member_changes())
@@ -153,6 +157,9 @@ fn replies() -> Vec<Sample> {
         reply_of("scrub", &AdminResponse::Scrub(Ok(scrubbed))),
         reply_of("compare contents", &AdminResponse::CompareContents(Ok(compared))),
         reply_of("rebuild a node", &AdminResponse::RebuildNode(Ok(()))),
+        reply_of("overview", &AdminResponse::Overview(Ok(r#"{"node_id":1}"#.into()))),
+        reply_of("usage of a prefix", &AdminResponse::PrefixUsage(Ok(prefix_usage()))),
+        reply_of("history of a key", &AdminResponse::KeyHistory(Ok(key_history()))),
     ]
 }
 
@@ -335,4 +342,19 @@ fn stats() -> Stats {
         },
         gc: totals(110),
     }
+}
+
+fn prefix_usage() -> PrefixUsage {
+    let group = KeyGroup { prefix: "a/".into(), keys: 1, live_bytes: 2, past_bytes: 3 };
+    PrefixUsage {
+        groups: vec![group.clone()],
+        other_groups: 4,
+        total: group,
+        largest: vec![("a/b".into(), 2)],
+    }
+}
+
+fn key_history() -> KeyHistory {
+    let revision = KeyRevision { revision: 300, written_at: Some(1), value_bytes: Some(2), current: true };
+    KeyHistory { revisions: vec![revision], count: 3, value_bytes: 4, keep: Some("why".into()) }
 }

@@ -1,9 +1,13 @@
 //! Standard output: only the result of a command, as text, as a table or as one JSON document.
 
+mod table;
+
 use std::io::{BufWriter, ErrorKind, IsTerminal as _, Stdout, Write as _};
 
 use base64::Engine as _;
 use serde::{Serialize, Serializer};
+
+pub use table::{Align, TextTable, wrap};
 
 use crate::exit::Failure;
 
@@ -25,9 +29,26 @@ pub struct Output {
     closed: bool,
     /// True if a part of the result was written.
     begun: bool,
+    /// Columns into which text must fit; `None`: any number.
+    width: Option<usize>,
+}
+
+/// Returns the columns and lines of the terminal that is the standard output.
+pub fn terminal_size() -> Option<(usize, usize)> {
+    let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok().filter(|size| size.ws_col > 0)?;
+    Some((size.ws_col.into(), size.ws_row.into()))
+}
+
+fn columns_variable() -> Option<usize> {
+    std::env::var("COLUMNS").ok()?.parse().ok().filter(|columns| *columns > 0)
 }
 
 impl Output {
+    /// Returns the number of columns into which text must fit: the variable `COLUMNS`, or the width of the terminal.
+    pub fn width(&self) -> Option<usize> {
+        self.width
+    }
+
     /// Opens the standard output of the process.
     pub fn new(format: Format) -> Self {
         Self {
@@ -35,6 +56,7 @@ impl Output {
             out: BufWriter::with_capacity(64 << 10, std::io::stdout()),
             closed: false,
             begun: false,
+            width: columns_variable().or(terminal_size().map(|(columns, _)| columns)),
         }
     }
 
@@ -69,6 +91,20 @@ impl Output {
         self.attempt(|out| writeln!(out, "{line}"))
     }
 
+    /// Writes lines of text, and breaks the long ones between words.
+    ///
+    /// # Errors
+    /// As [`Self::bytes`].
+    pub fn text(&mut self, text: &str) -> Result<(), Failure> {
+        // The user may want to copy a command.
+        let has_command = |line: &str| {
+            line.contains(" --") && ["kvadmin ", "kvnode "].iter().any(|name| line.contains(name))
+        };
+        let width = self.width;
+        let fitted = |line: &str| wrap(line, width.filter(|_| !has_command(line)).unwrap_or(usize::MAX), 2);
+        text.split('\n').flat_map(fitted).try_for_each(|line| self.line(&line))
+    }
+
     /// Writes a value as JSON, and a line break.
     ///
     /// # Errors
@@ -84,7 +120,7 @@ impl Output {
     /// # Errors
     /// As [`Self::bytes`].
     pub fn result(&mut self, json: &impl Serialize, text: &str) -> Result<(), Failure> {
-        if self.is_json() { self.json(json) } else { self.line(text) }
+        if self.is_json() { self.json(json) } else { self.text(text) }
     }
 
     /// Writes a failure as the JSON document, unless the output is text or already has a part of a result.
@@ -173,89 +209,6 @@ impl Serialize for Base64<'_> {
     }
 }
 
-/// Alignment of the cells of a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Align {
-    /// Text.
-    Left,
-    /// Numbers.
-    Right,
-}
-
-/// Number of rows that are buffered to find the column widths.
-const ROWS_AHEAD: usize = 200;
-
-/// A table. The first rows determine the column widths. A wider cell in a later row shifts only the rest of
-/// its row. Each character of a cell counts as one column of the terminal.
-pub struct TextTable {
-    columns: Vec<(&'static str, Align)>,
-    /// Rows that are not written yet, because the column widths are unknown.
-    waiting: Vec<Vec<String>>,
-    /// Column widths; empty until the first rows are written.
-    widths: Vec<usize>,
-}
-
-impl TextTable {
-    /// Creates a table with these headings.
-    pub fn new(columns: &[(&'static str, Align)]) -> Self {
-        Self { columns: columns.to_vec(), waiting: Vec::new(), widths: Vec::new() }
-    }
-
-    /// Adds a row of as many cells as there are columns.
-    ///
-    /// # Errors
-    /// Standard output cannot be written to.
-    pub fn row(&mut self, out: &mut Output, cells: Vec<String>) -> Result<(), Failure> {
-        debug_assert_eq!(cells.len(), self.columns.len());
-        if !self.widths.is_empty() {
-            return out.line(&self.render(&cells));
-        }
-        self.waiting.push(cells);
-        if self.waiting.len() >= ROWS_AHEAD { self.write_waiting(out) } else { Ok(()) }
-    }
-
-    /// Writes the rows that are still buffered. A table without rows consists of its headings.
-    ///
-    /// # Errors
-    /// Standard output cannot be written to.
-    pub fn end(mut self, out: &mut Output) -> Result<(), Failure> {
-        if self.widths.is_empty() { self.write_waiting(out) } else { Ok(()) }
-    }
-
-    fn write_waiting(&mut self, out: &mut Output) -> Result<(), Failure> {
-        for line in self.lay_out() {
-            out.line(&line)?;
-        }
-        Ok(())
-    }
-
-    fn lay_out(&mut self) -> Vec<String> {
-        let headings: Vec<String> = self.columns.iter().map(|(heading, _)| (*heading).to_owned()).collect();
-        let rows: Vec<_> = std::iter::once(headings).chain(std::mem::take(&mut self.waiting)).collect();
-        self.widths = vec![0; self.columns.len()];
-        for row in &rows {
-            for (width, cell) in self.widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.chars().count());
-            }
-        }
-        rows.iter().map(|row| self.render(row)).collect()
-    }
-
-    fn render(&self, cells: &[String]) -> String {
-        let mut line = String::new();
-        for ((cell, width), (_, align)) in cells.iter().zip(&self.widths).zip(&self.columns) {
-            let padding = " ".repeat(width.saturating_sub(cell.chars().count()));
-            match align {
-                Align::Left => line.extend([cell, padding.as_str()]),
-                Align::Right => line.extend([padding.as_str(), cell]),
-            }
-            line.push_str("  ");
-        }
-        line.truncate(line.trim_end().len());
-        line
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -264,23 +217,5 @@ mod tests {
     fn bytes_are_standard_base64_with_padding() {
         let json = serde_json::to_string(&[Base64(b"\xff\xfe\xfd\xfc"), Base64(b"")]).expect("JSON");
         assert_eq!(json, r#"["//79/A==",""]"#);
-    }
-
-    #[test]
-    fn columns_line_up() {
-        let mut table =
-            TextTable::new(&[("KEY", Align::Left), ("BYTES", Align::Right), ("VALUE", Align::Left)]);
-        for (key, bytes, value) in [("a", "1", "x"), ("longer", "1234567", "")] {
-            table.waiting.push([key, bytes, value].map(str::to_owned).to_vec());
-        }
-        let lines = table.lay_out();
-        assert_eq!(lines, ["KEY       BYTES  VALUE", "a             1  x", "longer  1234567"]);
-        let later = ["wider than before", "5", "y"].map(str::to_owned);
-        assert_eq!(table.render(&later), "wider than before        5  y");
-    }
-
-    #[test]
-    fn a_table_without_rows_has_its_headings() {
-        assert_eq!(TextTable::new(&[("ID", Align::Right)]).lay_out(), ["ID"]);
     }
 }

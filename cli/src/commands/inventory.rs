@@ -1,0 +1,96 @@
+//! `du`: sizes of the keys below a prefix. `history`: revisions of a key.
+
+use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, short_size};
+use serde_json::json;
+
+use super::node::failure_of_new_call;
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::output::{Align, Base64, TextTable};
+use crate::views::{self, count};
+use crate::{args, keys};
+
+const NOT_KEPT: &str = "this node keeps no past revisions: set engine.keep_versions or engine.keep_age_ms";
+
+/// Runs `du`.
+///
+/// # Errors
+/// No node answers, or the user lacks the right.
+pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure> {
+    let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
+    // A read with the short default deadline, so that the command fails soon if there is no leader.
+    keys::none_with_prefix(&context.client()?, prefix).await?;
+    let usage = context.long_request(async |admin| admin.prefix_usage(prefix, args.limit).await).await?;
+    let PrefixUsage { groups, other_groups, total, largest } = usage.map_err(failure_of_new_call)?;
+    if context.out.is_json() {
+        let group = |KeyGroup { prefix, keys, live_bytes, past_bytes }: &KeyGroup| json!({ "prefix": Base64(prefix), "keys": keys, "live_bytes": live_bytes, "past_bytes": past_bytes });
+        let largest = largest.iter().map(|(key, bytes)| json!({ "key": Base64(key), "value_bytes": bytes }));
+        context.out.json(&json!({
+            "groups": groups.iter().map(group).collect::<Vec<_>>(),
+            "other_groups": other_groups,
+            "total": group(&KeyGroup { prefix: prefix.to_vec().into(), ..total }),
+            "largest": largest.collect::<Vec<_>>(),
+        }))?;
+        return Ok(Exit::Ok);
+    }
+    let sizes = ["LIVE", "KEYS", "PAST REVISIONS"].map(|name| (name, Align::Right));
+    let mut table = TextTable::new(&[&sizes[..], &[("PREFIX", Align::Left)]].concat());
+    let row = |group: &KeyGroup, name| {
+        vec![short_size(group.live_bytes), group.keys.to_string(), short_size(group.past_bytes), name]
+    };
+    let mut others = total.clone();
+    for group in &groups {
+        table.row(&mut context.out, row(group, keys::format(&group.prefix)))?;
+        others.keys = others.keys.saturating_sub(group.keys);
+        others.live_bytes = others.live_bytes.saturating_sub(group.live_bytes);
+        others.past_bytes = others.past_bytes.saturating_sub(group.past_bytes);
+    }
+    if other_groups > 0 {
+        table.row(&mut context.out, row(&others, format!("({other_groups} more)")))?;
+    }
+    table.row(&mut context.out, row(&total, "(in all)".into()))?;
+    table.end(&mut context.out)?;
+    let largest =
+        largest.iter().map(|(key, bytes)| format!("{} ({})", keys::format(key), short_size(*bytes)));
+    if let Some(list) = largest.reduce(|list, key| format!("{list}, {key}")) {
+        context.out.text(&format!("Largest keys: {list}"))?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// Runs `history`.
+///
+/// # Errors
+/// No node answers, the user lacks the right, or the key has no revision that can be read.
+pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit, Failure> {
+    let history = context.client()?.admin().key_history(&args.key.0, args.limit).await;
+    let history = history.map_err(failure_of_new_call)?;
+    let KeyHistory { revisions, count: all, value_bytes, keep } = &history;
+    if revisions.is_empty() {
+        let why = keep.as_ref().map_or(NOT_KEPT.into(), |keep| format!("{keep} has kept none"));
+        let key = keys::format(&args.key.0);
+        return Err(Failure::new(Exit::NotFound, format!("the key {key} has no revisions; {why}")));
+    }
+    if context.out.is_json() {
+        context.out.json(&history)?;
+        return Ok(Exit::Ok);
+    }
+    let columns =
+        [("REVISION", Align::Right), ("WRITTEN", Align::Left), ("SIZE", Align::Right), ("", Align::Left)];
+    let mut table = TextTable::new(&columns);
+    for KeyRevision { revision, written_at, value_bytes, current } in revisions {
+        let written = written_at.map_or("-".into(), views::seconds);
+        let size = value_bytes.map_or("deleted".into(), short_size);
+        table.row(
+            &mut context.out,
+            vec![revision.to_string(), written, size, if *current { "current" } else { "" }.into()],
+        )?;
+    }
+    table.end(&mut context.out)?;
+    let sum =
+        format!("{} of {}, {} in all", revisions.len(), count(*all, "revision"), short_size(*value_bytes));
+    context
+        .out
+        .text(&keep.as_ref().map_or(NOT_KEPT.into(), |keep| format!("{sum}, kept because of {keep}")))?;
+    Ok(Exit::Ok)
+}

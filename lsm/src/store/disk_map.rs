@@ -1,0 +1,274 @@
+//! Use of each byte in a data directory.
+
+use std::collections::BTreeMap;
+
+use kv_manifest::ManifestState;
+use kv_manifest::names::{self, FileName};
+use kv_vfs::DirEntry;
+use kv_vlog::UploadId;
+
+use super::Store;
+use crate::error::StoreError;
+use crate::gc::{FileDecision, FileUsage, IneligibleReason, Priority, file_usage};
+use crate::key::{InternalValue, Seq, ValuePointer};
+use crate::read::values::ScanRange;
+use crate::read::versions::{KeptVersion, VersionUse};
+
+/// Use of some bytes on the disk. The first one that fits counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskPart {
+    /// Flushed values in segments that are the newest ones of their keys.
+    Live,
+    /// Flushed values in segments that are kept for past revisions.
+    Past,
+    /// Values to which tables point, and which the last [`Census`] has not seen in this file.
+    Used,
+    /// Other bytes of segments that have entries after the last flush.
+    New,
+    /// Other bytes of segments whose entries are not purged.
+    Followers,
+    /// All other bytes of segments, including values that only a compaction will find.
+    Garbage,
+    /// Tables.
+    Tables,
+    /// Segment files that the manifest does not name: recycled ones, obsolete ones, and the output of a running GC job.
+    Recycled,
+    /// The rest: the reserve for a full disk, preallocated space, the manifest.
+    Reserved,
+}
+
+impl DiskPart {
+    /// Returns the name in JSON and in metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Live => "live",
+            Self::Past => "past",
+            Self::Used => "used",
+            Self::New => "new",
+            Self::Followers => "followers",
+            Self::Garbage => "garbage",
+            Self::Tables => "tables",
+            Self::Recycled => "recycled",
+            Self::Reserved => "reserved",
+        }
+    }
+}
+
+/// Bytes by their use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskParts(BTreeMap<DiskPart, u64>);
+
+impl DiskParts {
+    /// Returns the bytes of a part.
+    #[must_use]
+    pub fn get(&self, part: DiskPart) -> u64 {
+        self.0.get(&part).copied().unwrap_or_default()
+    }
+
+    /// Returns the bytes of the parts that have any, by name.
+    #[must_use]
+    pub fn by_name(&self) -> BTreeMap<String, u64> {
+        self.0.iter().map(|(part, bytes)| (part.name().to_owned(), *bytes)).collect()
+    }
+
+    fn add(&mut self, part: DiskPart, bytes: u64) {
+        if bytes > 0 {
+            *self.0.entry(part).or_default() += bytes;
+        }
+    }
+}
+
+/// Result of a pass over all versions: the use of the values in each segment.
+#[derive(Clone, Debug, Default)]
+pub struct Census {
+    segments: BTreeMap<u64, Counted>,
+    /// Revision of the first part of the last counted value. After a `touch`, two versions have the same parts.
+    last_parts: Option<Seq>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counted {
+    live: u64,
+    past: u64,
+    /// Bytes of all pointers in tables, as the manifest counts them.
+    referenced: u64,
+}
+
+impl Census {
+    pub(crate) fn add(&mut self, version: &KeptVersion<'_>) {
+        let InternalValue::Pointer(pointer, _) = &version.value else { return };
+        let is_in_table = version.revision <= version.flushed;
+        let mut count = |at: &ValuePointer, usage| {
+            let (counted, bytes) = (self.segments.entry(at.segment).or_default(), u64::from(at.length));
+            counted.referenced += if is_in_table { bytes } else { 0 };
+            match usage {
+                VersionUse::Live => counted.live += bytes,
+                VersionUse::Past => counted.past += bytes,
+                VersionUse::Dead => {}
+            }
+        };
+        if is_in_table {
+            // A part whose key is deleted counts with its joined value.
+            let is_joined = version.usage == VersionUse::Past && UploadId::of_key(version.key).is_some();
+            count(pointer, if is_joined { VersionUse::Dead } else { version.usage });
+        }
+        let Some(parts) = version.parts else { return };
+        let first = parts.iter().next().map(|part| part.seq);
+        let usage = if self.last_parts == first { VersionUse::Dead } else { version.usage };
+        parts.iter().filter(|part| part.seq <= version.flushed).for_each(|part| count(&part.pointer, usage));
+        if usage != VersionUse::Dead {
+            self.last_parts = first;
+        }
+    }
+}
+
+/// Contents of a segment file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileParts {
+    /// Segment for which the file was created.
+    pub segment: u64,
+    /// Number of the file.
+    pub file: u64,
+    /// Its bytes, without preallocated space.
+    pub parts: DiskParts,
+    /// `open` while the log writes into it; `next` or `collected` if GC has chosen it or is copying it.
+    pub state: Option<&'static str>,
+}
+
+/// Use of a data directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DiskMap {
+    /// All bytes. The sum is the disk usage of the directory.
+    pub parts: DiskParts,
+    /// The files of segments, oldest first.
+    pub files: Vec<FileParts>,
+}
+
+/// End of the open segment.
+pub(crate) struct OpenEnd {
+    pub bytes: u64,
+    pub last_index: Option<u64>,
+}
+
+impl DiskMap {
+    /// Returns the map of the files that a manifest names, without a look at the directory. Its values are all
+    /// [`DiskPart::Used`].
+    #[must_use]
+    pub fn of_manifest(state: &ManifestState) -> Self {
+        let mut map = Self::default();
+        map.parts.add(DiskPart::Tables, state.tables.values().map(|table| table.bytes).sum());
+        let unknown = |_| OpenEnd { bytes: 0, last_index: None };
+        for usage in file_usage(state) {
+            map.add_file(state, &usage, u64::MAX, &Census::default(), unknown);
+        }
+        map
+    }
+
+    /// Returns the map of a directory with these files.
+    pub(crate) fn of(
+        state: &ManifestState,
+        listed: &[DirEntry],
+        census: &Census,
+        open_end: impl Fn(u64) -> OpenEnd,
+    ) -> Self {
+        let named: BTreeMap<u64, FileUsage> =
+            file_usage(state).into_iter().map(|usage| (usage.file, usage)).collect();
+        let mut map = Self::default();
+        for DirEntry { name, disk_bytes, .. } in listed {
+            let (part, taken) = match names::parse(name) {
+                Some(FileName::Segment(file)) => match named.get(&file) {
+                    Some(usage) => {
+                        (DiskPart::Reserved, map.add_file(state, usage, *disk_bytes, census, &open_end))
+                    }
+                    None => (DiskPart::Recycled, 0),
+                },
+                Some(FileName::Recycled(_) | FileName::Obsolete(_)) => (DiskPart::Recycled, 0),
+                Some(FileName::Table(_)) => (DiskPart::Tables, 0),
+                _ => (DiskPart::Reserved, 0),
+            };
+            map.parts.add(part, disk_bytes - taken);
+        }
+        map.files.sort_by_key(|file| file.file);
+        map
+    }
+
+    /// Adds a segment file. Returns its bytes in use, at most `disk_bytes`: a file system may compress.
+    fn add_file(
+        &mut self,
+        state: &ManifestState,
+        usage: &FileUsage,
+        disk_bytes: u64,
+        census: &Census,
+        open_end: impl Fn(u64) -> OpenEnd,
+    ) -> u64 {
+        let sealed = state.segments.get(&usage.owner).and_then(|owner| owner.sealed.as_ref());
+        let (bytes, last_index) = match sealed {
+            Some(sealed) => (usage.file_bytes, sealed.last_index),
+            None => {
+                let OpenEnd { bytes, last_index } = open_end(usage.owner);
+                (if bytes == 0 { usage.live_bytes } else { bytes }, last_index)
+            }
+        };
+        let rest = match last_index {
+            Some(last) if state.flushed.is_none_or(|flushed| last > flushed.index) => DiskPart::New,
+            Some(last) if state.purge_floor.is_none_or(|floor| last > floor.index) => DiskPart::Followers,
+            _ => DiskPart::Garbage,
+        };
+        let counted = usage.segments.iter().filter_map(|segment| census.segments.get(segment));
+        let sum = |of: fn(&Counted) -> u64| counted.clone().map(of).sum::<u64>();
+        // Since the census, compactions may have removed values, and flushes added some.
+        let live = sum(|counted| counted.live).min(usage.live_bytes);
+        let past = sum(|counted| counted.past).min(usage.live_bytes - live);
+        let unseen = usage.live_bytes.saturating_sub(sum(|counted| counted.referenced));
+        let (mut parts, all) = (DiskParts::default(), bytes.min(disk_bytes));
+        let mut left = all;
+        for (part, bytes) in
+            [(DiskPart::Live, live), (DiskPart::Past, past), (DiskPart::Used, unseen), (rest, all)]
+        {
+            let bytes = bytes.min(left);
+            parts.add(part, bytes);
+            self.parts.add(part, bytes);
+            left -= bytes;
+        }
+        let state = sealed.is_none().then_some("open");
+        self.files.push(FileParts { segment: usage.owner, file: usage.file, parts, state });
+        all
+    }
+}
+
+impl Store {
+    /// Finds out which values are live, and which are kept for past revisions. Reads all tables, and no values.
+    ///
+    /// # Errors
+    /// Those of [`Store::visit_versions`].
+    pub fn census(&self) -> Result<Census, StoreError> {
+        let mut census = Census::default();
+        self.visit_versions(ScanRange::default(), |version| {
+            census.add(version);
+            true
+        })?;
+        Ok(census)
+    }
+
+    /// Returns the use of the data directory now. The census may be old, or empty. Reads no file.
+    ///
+    /// # Errors
+    /// The directory cannot be listed.
+    pub fn disk_map(&self, census: &Census) -> Result<DiskMap, StoreError> {
+        let (vfs, dir) = self.data_dir();
+        let (listed, log) = (vfs.list(dir)?, self.log());
+        let last_index = log.state().last.map(|last| last.index);
+        let open_end = |segment| OpenEnd { bytes: log.written(segment).unwrap_or_default(), last_index };
+        let mut map = DiskMap::of(&self.state(), &listed, census, open_end);
+        let decisions: BTreeMap<_, _> = self.gc_decision(Priority::Normal)?.verdicts.into_iter().collect();
+        for file in &mut map.files {
+            match decisions.get(&file.file) {
+                Some(FileDecision::Chosen) => file.state = Some("next"),
+                Some(FileDecision::Obstacle(IneligibleReason::Claimed)) => file.state = Some("collected"),
+                _ => {}
+            }
+        }
+        Ok(map)
+    }
+}

@@ -1,0 +1,202 @@
+//! What an operator looks at: the figures of the status page, of `kvadmin top`, `stats` and `report`, and the answers to
+//! `kvadmin du` and `history`. `docs/operating.md` describes the fields.
+//!
+//! An [`Overview`] travels as JSON, so that later versions can add fields. It has no keys and no values.
+
+mod disk;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub use disk::{DiskOverview, PartBytes, SEGMENTS_MAX, SegmentOverview, part_title, short_size};
+
+use crate::admin::Problem;
+use crate::stats::Level;
+
+/// The status page. It asks for `status.json`, unless [`page_with`] has given it data.
+pub const PAGE: &str = include_str!("page.html");
+
+/// Returns the page with this JSON document in it.
+#[must_use]
+pub fn page_with(json: &str) -> String {
+    // JSON has `<` only in strings. There, it could end the element.
+    PAGE.replacen(r#"id="data">null<"#, &format!(r#"id="data">{}<"#, json.replace('<', "\\u003c")), 1)
+}
+
+/// State of a cluster and of one of its nodes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Overview {
+    /// Time of the figures, in ms since 1970.
+    pub at_ms: u64,
+    /// Number of the node.
+    pub node_id: u64,
+    /// Cluster identity, hexadecimal.
+    pub cluster_id: String,
+    /// The leader, if a majority has acknowledged it lately.
+    pub leader_id: Option<u64>,
+    /// Problems of the cluster, and paused GC.
+    pub problems: Vec<Problem>,
+    /// All members.
+    pub members: Vec<MemberOverview>,
+    /// Load of all nodes together.
+    pub load: LoadHistory,
+    /// Disk of this node; `None` until it has answered.
+    pub disk: Option<DiskOverview>,
+    /// Levels of tables of this node.
+    pub levels: Vec<Level>,
+    /// Segment files of this node, oldest first.
+    pub segments: Vec<SegmentOverview>,
+    /// Long work of this node.
+    pub jobs: Vec<JobOverview>,
+}
+
+/// A member. Figures are `None` if it does not answer, or is of a version that does not tell them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemberOverview {
+    /// Number of the node.
+    pub id: u64,
+    /// `host:port` for clients.
+    pub addr: String,
+    /// Name of its [`Role`](crate::admin::Role); `unknown` before it was asked.
+    pub role: String,
+    /// True for a voter, also if it is down.
+    pub votes: bool,
+    /// Number of committed entries that it has not applied.
+    pub lag_entries: Option<u64>,
+    /// Version of its program.
+    pub version: Option<String>,
+    /// Start of its process, in ms since 1970.
+    pub started_ms: Option<u64>,
+    /// Disk usage of its data directory.
+    pub disk_bytes: Option<u64>,
+    /// Free space on its disk.
+    pub free_bytes: Option<u64>,
+    /// URL of its status page.
+    pub page: Option<String>,
+}
+
+/// Samples of the load, oldest first. All lists of numbers have the same length.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LoadHistory {
+    /// Time between two samples.
+    pub step_ms: u64,
+    /// Keys read by gets, and pages of scans.
+    pub reads_per_s: Vec<f64>,
+    /// Puts, deletes and other changes; each part of a long value counts.
+    pub writes_per_s: Vec<f64>,
+    /// Median duration of requests that read, in microseconds; `None` without such a request.
+    pub read_p50_us: Vec<Option<u64>>,
+    /// Their 99th percentile.
+    pub read_p99_us: Vec<Option<u64>>,
+    /// Median duration of requests that write.
+    pub write_p50_us: Vec<Option<u64>>,
+    /// Their 99th percentile.
+    pub write_p99_us: Vec<Option<u64>>,
+    /// Bytes from clients.
+    pub received_bytes_per_s: Vec<f64>,
+    /// Bytes to clients.
+    pub sent_bytes_per_s: Vec<f64>,
+    /// Changes of the leader, and restarts.
+    pub marks: Vec<LoadMark>,
+}
+
+/// An event that may explain a sample.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadMark {
+    /// Position of the sample, from 0 on.
+    pub sample: usize,
+    /// The event, such as `node 2 leads`.
+    pub text: String,
+}
+
+/// Long work in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobOverview {
+    /// Kind, for people: `flush`, `compaction`, `garbage collection`, `backup`, `transfer to node 3`.
+    pub kind: String,
+    /// Its start, in ms since 1970.
+    pub started_ms: u64,
+    /// Bytes that are done.
+    pub done_bytes: u64,
+    /// Estimate of all bytes.
+    pub total_bytes: u64,
+}
+
+/// Maximum number of groups in a [`PrefixUsage`], and of revisions in a [`KeyHistory`].
+pub const ROWS_MAX: u32 = 1_000;
+
+/// Keys with a common prefix. Sizes are those of the values before compression.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyGroup {
+    /// The prefix, or a whole key.
+    pub prefix: Bytes,
+    /// Number of existing keys.
+    pub keys: u64,
+    /// Length of their values.
+    pub live_bytes: u64,
+    /// Length of the values that are kept for past revisions.
+    pub past_bytes: u64,
+}
+
+impl KeyGroup {
+    /// Adds the figures of another group.
+    pub fn add(&mut self, other: &Self) {
+        self.keys += other.keys;
+        self.live_bytes += other.live_bytes;
+        self.past_bytes += other.past_bytes;
+    }
+}
+
+/// Sizes of the keys below a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrefixUsage {
+    /// The largest groups, largest first. A group ends at the next `/` after the prefix.
+    pub groups: Vec<KeyGroup>,
+    /// Number of further groups.
+    pub other_groups: u64,
+    /// All keys.
+    pub total: KeyGroup,
+    /// The keys with the longest values, longest first, each with this length.
+    pub largest: Vec<(Bytes, u64)>,
+}
+
+/// A revision of a key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRevision {
+    /// Number of the write.
+    pub revision: u64,
+    /// Time of the write, in seconds since 1970; `None`: no longer known.
+    pub written_at: Option<u64>,
+    /// Length of the value; `None`: the key was deleted.
+    pub value_bytes: Option<u64>,
+    /// True for the value that a get returns now.
+    pub current: bool,
+}
+
+/// Revisions of a key that a node can read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyHistory {
+    /// The newest revisions, newest first.
+    pub revisions: Vec<KeyRevision>,
+    /// Number of all revisions.
+    pub count: u64,
+    /// Length of all their values.
+    pub value_bytes: u64,
+    /// Settings that keep past revisions; `None`: the node keeps none.
+    pub keep: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a file name or a message that ends the data of a report, and runs as a script.
+    #[test]
+    fn data_stays_inside_its_element() {
+        let page = page_with(r#"{"message":"</script><!--"}"#);
+        assert!(page.contains(r#"id="data">{"message":"\u003c/script>\u003c!--"}</script>"#));
+    }
+}

@@ -1,0 +1,136 @@
+//! Sizes of the keys below a prefix, and revisions of one key. Both read keys only.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX};
+use kv_lsm::key::InternalValue;
+use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
+use tokio_util::sync::CancellationToken;
+
+use super::shared::{Shared, check_keys, healing, hidden, read_healing};
+
+/// Number of the largest keys in an answer.
+const LARGEST_KEYS: usize = 3;
+/// Length of the prefixes after which an answer has no further groups.
+const PREFIX_BYTES_MAX: usize = 1 << 20;
+
+/// Returns the sizes of the keys with a prefix. Such requests take turns, and end when their caller gives up.
+pub(super) async fn prefix_usage(
+    shared: &Arc<Shared>,
+    prefix: Bytes,
+    limit: u32,
+) -> Result<PrefixUsage, KvError> {
+    shared.raft.read_barrier().await?;
+    let (_turn, given_up) = (shared.inventory_turn.lock().await, CancellationToken::new());
+    let _gives_up = given_up.clone().drop_guard();
+    let attempt = || {
+        let (prefix, given_up) = (prefix.clone(), given_up.clone());
+        shared.blocking(move |shared| count(&shared.store, &prefix, limit, &given_up))
+    };
+    healing(shared, attempt).await
+}
+
+fn count(
+    store: &Store,
+    prefix: &[u8],
+    limit: u32,
+    given_up: &CancellationToken,
+) -> Result<PrefixUsage, StoreError> {
+    let mut groups = Groups { limit: limit.min(ROWS_MAX) as usize, ..Groups::default() };
+    let mut versions = 0u64;
+    store.visit_versions(ScanRange::prefix(prefix), |version| {
+        let is_value = version.usage != VersionUse::Dead && version.value != InternalValue::Tombstone;
+        if is_value && hidden(version.key).is_none() {
+            groups.add(prefix.len(), version);
+        }
+        versions += 1;
+        !versions.is_multiple_of(1024) || !given_up.is_cancelled()
+    })?;
+    Ok(groups.finish())
+}
+
+/// Sums up versions that come in the order of their keys.
+#[derive(Default)]
+struct Groups {
+    limit: usize,
+    current: Option<KeyGroup>,
+    /// The largest groups, in the order of the answer.
+    largest: BTreeMap<(Reverse<u64>, Bytes), KeyGroup>,
+    prefix_bytes: usize,
+    usage: PrefixUsage,
+}
+
+impl Groups {
+    fn add(&mut self, prefix_bytes: usize, version: &KeptVersion<'_>) {
+        let (key, bytes) = (version.key, version.value.value_bytes());
+        let slash = key.iter().skip(prefix_bytes).position(|byte| *byte == b'/');
+        let name = slash.and_then(|at| key.get(..=prefix_bytes + at)).unwrap_or(key);
+        if self.current.as_ref().is_some_and(|group| group.prefix != name) {
+            self.end_group();
+        }
+        let new = || KeyGroup { prefix: Bytes::copy_from_slice(name), ..KeyGroup::default() };
+        let group = self.current.get_or_insert_with(new);
+        if version.usage == VersionUse::Past {
+            group.past_bytes += bytes;
+            return;
+        }
+        group.keys += 1;
+        group.live_bytes += bytes;
+        let largest = &mut self.usage.largest;
+        let rank = largest.partition_point(|(_, longer)| *longer >= bytes);
+        if rank < LARGEST_KEYS {
+            largest.insert(rank, (Bytes::copy_from_slice(key), bytes));
+            largest.truncate(LARGEST_KEYS);
+        }
+    }
+
+    fn end_group(&mut self) {
+        let Some(group) = self.current.take() else { return };
+        self.usage.total.add(&group);
+        self.prefix_bytes += group.prefix.len();
+        self.largest.insert((Reverse(group.live_bytes + group.past_bytes), group.prefix.clone()), group);
+        while (self.largest.len() > self.limit || self.prefix_bytes > PREFIX_BYTES_MAX)
+            && let Some((_, smallest)) = self.largest.pop_last()
+        {
+            self.prefix_bytes -= smallest.prefix.len();
+            self.usage.other_groups += 1;
+        }
+    }
+
+    fn finish(mut self) -> PrefixUsage {
+        self.end_group();
+        PrefixUsage { groups: self.largest.into_values().collect(), ..self.usage }
+    }
+}
+
+/// Returns the revisions of a key that this node can read.
+pub(super) async fn key_history(shared: &Arc<Shared>, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
+    check_keys([&key])?;
+    shared.raft.read_barrier().await?;
+    let range = ScanRange { to: Some([&key, &b"\0"[..]].concat().into()), from: key };
+    let node = shared.clone();
+    let read = move |store: &Arc<Store>| {
+        let mut history = KeyHistory { keep: node.keep_settings(), ..KeyHistory::default() };
+        store.visit_versions(range.clone(), |KeptVersion { revision, value, usage, .. }| {
+            if *usage != VersionUse::Dead {
+                history.count += 1;
+                history.value_bytes += value.value_bytes();
+                history.revisions.extend((history.count <= limit.min(ROWS_MAX).into()).then(|| {
+                    KeyRevision {
+                        revision: *revision,
+                        written_at: store.time_of(*revision).map(|time| node.raft.wall_clock_at(time)),
+                        value_bytes: (*value != InternalValue::Tombstone).then(|| value.value_bytes()),
+                        current: *usage == VersionUse::Live,
+                    }
+                }));
+            }
+            true
+        })?;
+        Ok(history)
+    };
+    read_healing(shared, read).await
+}

@@ -1,0 +1,145 @@
+//! Load of a node between two samples, and the last samples of the whole cluster.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use kv_api::overview::{LoadHistory, LoadMark};
+
+use crate::raft::features::{Figures, LoadCounts};
+
+/// Time between two samples.
+pub(super) const STEP: Duration = Duration::from_secs(5);
+/// Number of kept samples: 15 minutes.
+const SAMPLES_MAX: usize = 180;
+
+/// Load of all nodes during one step.
+#[derive(Debug, Default)]
+struct Sample {
+    reads: f64,
+    writes: f64,
+    received_bytes: f64,
+    sent_bytes: f64,
+    /// Median and 99th percentile, in microseconds.
+    read_micros: [Option<u64>; 2],
+    write_micros: [Option<u64>; 2],
+    events: Vec<String>,
+}
+
+/// The last samples, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Samples {
+    samples: VecDeque<Sample>,
+    /// Last known leader, and start of each member.
+    leader: Option<u64>,
+    started_ms: BTreeMap<u64, u64>,
+}
+
+impl Samples {
+    /// Adds the last load of all members. `None`: a member that has not told it.
+    pub(super) fn add(&mut self, leader: Option<u64>, members: &BTreeMap<u64, Option<Figures>>) {
+        let mut events = Vec::new();
+        self.started_ms.retain(|id, _| members.contains_key(id));
+        for (id, figures) in members {
+            let Some(Figures { started_ms, .. }) = figures else { continue };
+            if self.started_ms.insert(*id, *started_ms).is_some_and(|before| before != *started_ms) {
+                events.push(format!("node {id} has restarted"));
+            }
+        }
+        if let Some(leader) = leader
+            && self.leader.replace(leader).is_some_and(|before| before != leader)
+        {
+            events.push(format!("node {leader} leads"));
+        }
+        let loads = || members.values().flatten().map(|figures| &figures.load).filter(|load| load.ms > 0);
+        let rate = |of: fn(&LoadCounts) -> u64| {
+            let per_second = loads().fold(0.0, |sum, load| sum + of(load) as f64 * 1000.0 / load.ms as f64);
+            (per_second * 10.0).round() / 10.0
+        };
+        let percentiles = |of: fn(&LoadCounts) -> &[u64; 32]| {
+            let sum =
+                |bucket| loads().filter_map(|load| of(load).get(bucket)).map(|count| *count as f64).sum();
+            let buckets: Vec<f64> = (0..32).map(sum).collect();
+            [0.5, 0.99].map(|share| percentile(&buckets, share))
+        };
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(Sample {
+            reads: rate(|load| load.reads),
+            writes: rate(|load| load.writes),
+            received_bytes: rate(|load| load.received_bytes).round(),
+            sent_bytes: rate(|load| load.sent_bytes).round(),
+            read_micros: percentiles(|load| &load.read_micros),
+            write_micros: percentiles(|load| &load.write_micros),
+            events,
+        });
+    }
+
+    pub(super) fn history(&self) -> LoadHistory {
+        let mut history = LoadHistory { step_ms: STEP.as_millis() as u64, ..LoadHistory::default() };
+        for (number, sample) in self.samples.iter().enumerate() {
+            let ([read_p50, read_p99], [write_p50, write_p99]) = (sample.read_micros, sample.write_micros);
+            history.reads_per_s.push(sample.reads);
+            history.writes_per_s.push(sample.writes);
+            history.received_bytes_per_s.push(sample.received_bytes);
+            history.sent_bytes_per_s.push(sample.sent_bytes);
+            history.read_p50_us.push(read_p50);
+            history.read_p99_us.push(read_p99);
+            history.write_p50_us.push(write_p50);
+            history.write_p99_us.push(write_p99);
+            history
+                .marks
+                .extend(sample.events.iter().map(|text| LoadMark { sample: number, text: text.clone() }));
+        }
+        history
+    }
+}
+
+/// Returns the number below which this share of a [`Histogram`](kv_vfs::Histogram) is, interpolated within its bucket.
+fn percentile(buckets: &[f64], share: f64) -> Option<u64> {
+    let mut left = buckets.iter().sum::<f64>() * share;
+    for (bits, count) in (0..).zip(buckets) {
+        if *count > 0.0 && left <= *count {
+            return Some((2f64.powi(bits - 1) * (1.0 + left / count)) as u64);
+        }
+        left -= count;
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a member whose reads have all taken 2^(`bucket` - 1) to 2^`bucket` µs.
+    fn member(started_ms: u64, ms: u64, reads: u64, bucket: usize) -> Option<Figures> {
+        let mut load = LoadCounts { ms, reads, ..LoadCounts::default() };
+        load.read_micros[bucket] = reads;
+        Some(Figures { started_ms, load, ..Figures::default() })
+    }
+
+    #[test]
+    fn sample_is_the_sum_of_all_members_that_answer() {
+        let mut samples = Samples::default();
+        samples.add(None, &[(1, member(0, 5000, 98, 7)), (2, member(0, 4000, 2, 11)), (3, None)].into());
+        let load = samples.history();
+        assert_eq!((load.reads_per_s, load.writes_per_s), (vec![20.1], vec![0.0]));
+        assert_eq!(
+            [load.read_p50_us[0], load.read_p99_us[0], load.write_p50_us[0]],
+            [Some(96), Some(1536), None]
+        );
+    }
+
+    #[test]
+    fn marks_move_with_their_samples() {
+        let mut samples = Samples::default();
+        let mut add = |leader, second| samples.add(leader, &[(1, member(7, 0, 0, 0)), (2, second)].into());
+        add(Some(2), member(7, 0, 0, 0));
+        add(None, None);
+        (1..SAMPLES_MAX).for_each(|_| add(Some(1), member(8, 0, 0, 0)));
+        let load = samples.history();
+        let marks: Vec<_> = load.marks.iter().map(|mark| (mark.sample, &*mark.text)).collect();
+        assert_eq!(marks, [(1, "node 2 has restarted"), (1, "node 1 leads")]);
+        assert_eq!(load.reads_per_s.len(), SAMPLES_MAX);
+    }
+}
