@@ -88,9 +88,6 @@ impl From<Error> for Failure {
             Error::TooLarge { limit: Limit::Value, .. } => {
                 "; `kvadmin put` and `kvadmin import` store values of any length"
             }
-            Error::Compacted { .. } => {
-                " (what is kept: engine.keep_versions, engine.keep_age_ms of the node)"
-            }
             _ => "",
         };
         Self::new(exit, format!("{error}{hint}"))
@@ -123,7 +120,7 @@ mod tests {
             (Error::Corrupt("file 5".into()), 6, "file 5"),
             (Error::Denied("needs write".into()), 5, "access denied: needs write"),
             (Error::SnapshotExpired, 1, "start the scan again"),
-            (Error::Compacted { oldest: 9 }, 1, "revision is 9 (what is kept: engine.keep_versions"),
+            (Error::Compacted { oldest: 9 }, 1, "revision is 9. The settings engine.keep_versions"),
         ] {
             let failure = Failure::from(error.clone()).of("a/b");
             assert_eq!(failure.exit as u8, code, "{error:?}");

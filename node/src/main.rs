@@ -49,11 +49,9 @@ fn start(args: &Args) -> Result<(), ExitError> {
         Task::Print | Task::Manual => Ok(()),
         Task::Check => {
             let certificates = if tls::load(&loaded.settings)?.is_some() { ", certificates" } else { "" };
-            let file = args
-                .config
-                .as_ref()
-                .map_or("no file (see --config)".into(), |file| file.display().to_string());
-            write_last_message(&format!("kvnode: checked {file}, environment, flags{certificates}\n"));
+            let file = args.config.as_ref().map(|file| format!(", {}", file.display())).unwrap_or_default();
+            let hint = if args.config.is_none() { "; no settings file was given (--config)" } else { "" };
+            write_last_message(&format!("kvnode: checked flags, environment{file}{certificates}{hint}\n"));
             write_stdout("configuration is valid\n")
         }
         Task::Run => {

@@ -162,7 +162,8 @@ fn plaintext_off_loopback_is_refused_before_anything_is_touched() {
 fn a_valid_configuration_passes_the_check() {
     let dir = temporary();
     let output = run(&dir, &["--check-config", "--listen=0.0.0.0:7400", "--insecure-plaintext"]);
-    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
+    let checked = "kvnode: checked flags, environment; no settings file was given (--config)\n";
+    assert_eq!((output.status.code(), stderr(&output)), (Some(0), checked.into()));
     assert_eq!(stdout(&output), "configuration is valid\n");
     assert!(!dir.path().join("kvnode-data").exists());
 }

@@ -85,7 +85,7 @@ fn an_invalid_command_line_fails_with_a_hint() {
         ("bench --clients 0", "1..=4096"),
         ("manifest inspect", "--data-dir"),
         ("check", "--data-dir"),
-        ("vlog inspect x --data-dir d", "invalid digit"),
+        ("vlog inspect x --data-dir d", "not a number"),
         ("sst inspect 1 --limit 5 --data-dir d", "--keys"),
         ("vlog inspect 1 --kind x --data-dir d", "entry, blank"),
         ("vlog inspect 1 --remap --dump-value 5 --data-dir d", "cannot be used"),

@@ -47,6 +47,7 @@ pub async fn run(args: args::Bench, context: &mut Context) -> Result<Exit, Failu
     let size = (args.workload != Workload::Read).then_some(args.value_size);
     check_size(size, client.limits().await?.value_bytes_max)?;
     let plan = plan(&args, client).await?;
+    interruption::handle();
     let values = Arc::new(Values::new(size.unwrap_or(ValueSize::Fixed(0))));
     if let Workload::Core(_) = args.workload {
         // These clients repeat writes with an unknown outcome, so that a short failure leaves no key missing.
@@ -147,7 +148,7 @@ async fn load(clients: &Clients, keys: u64, values: Arc<Values>) -> Result<(), F
     let job = Arc::new(Job { plan: CallPlan::load(missing), values });
     let outcome = answered(clients.run(&job, phase).await?)?;
     let not_loaded = count.saturating_sub(outcome.counts.ops);
-    if not_loaded > 0 {
+    if not_loaded > 0 && interruption::signal().is_none() {
         let why =
             format!("{not_loaded} of {count} missing keys could not be loaded; run the benchmark again");
         return Err(Failure::error(why));
@@ -175,7 +176,6 @@ async fn measure(
         phase.first = answered(clients.run(job, warm_up).await?)?.next;
     }
     let before = written_by_node(client, &global.endpoints).await;
-    interruption::handle();
     let outcome = clients.run(job, phase).await?;
     if outcome.silence.is_some() {
         return Ok((outcome, None));
@@ -354,7 +354,8 @@ impl Running {
             return None;
         }
         if scheduled > free_at {
-            tokio::time::sleep_until((self.started + scheduled).into()).await;
+            let due = (self.started + scheduled).into();
+            tokio::time::timeout_at(due, interruption::wait()).await.err()?;
         }
         let from = report::measured_from(scheduled, free_at, self.started.elapsed());
         Some(Due { operation, measured_from: Some(self.started + from) })

@@ -75,16 +75,22 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
         context.out.json(&history)?;
         return Ok(Exit::Ok);
     }
-    let columns =
-        [("REVISION", Align::Right), ("WRITTEN", Align::Left), ("SIZE", Align::Right), ("", Align::Left)];
+    let columns = [
+        ("REVISION", Align::Right),
+        ("WRITTEN", Align::Left),
+        ("SIZE", Align::Right),
+        ("STATE", Align::Left),
+    ];
     let mut table = TextTable::new(&columns);
-    for KeyRevision { revision, written_at, value_bytes, current } in revisions {
+    for (age, KeyRevision { revision, written_at, value_bytes, current }) in revisions.iter().enumerate() {
+        let state = match (current, age, value_bytes) {
+            (true, ..) => "current",
+            (false, 0, Some(_)) => "expired",
+            _ => "",
+        };
         let written = written_at.map_or("-".into(), views::seconds);
         let size = value_bytes.map_or("deleted".into(), short_size);
-        table.row(
-            &mut context.out,
-            vec![revision.to_string(), written, size, if *current { "current" } else { "" }.into()],
-        )?;
+        table.row(&mut context.out, vec![revision.to_string(), written, size, state.into()])?;
     }
     table.end(&mut context.out)?;
     let sum =

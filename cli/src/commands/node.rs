@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kv_api::admin::{
-    CheckpointReport, CompactReport, NodeStatus, ScrubReport, TableSum, TablesReport, VerifyReport,
+    CheckpointReport, CompactReport, NodeStatus, Role, ScrubReport, TableSum, TablesReport, VerifyReport,
 };
 use kv_api::overview::short_size;
 use kv_client::{Admin, Error};
@@ -37,7 +37,7 @@ pub fn failure_with_advice(error: kv_client::Error, advice: &str) -> Failure {
 pub fn failure_of_new_call(error: Error) -> Failure {
     match error {
         Error::Protocol { .. } => {
-            Failure::from(error).and("; the node is older than this command: upgrade it")
+            Failure::error(format!("the node is older than this command: upgrade it ({error})"))
         }
         error => error.into(),
     }
@@ -58,12 +58,19 @@ pub async fn on_nodes(
     }
     let (members, mut exit) = (context.client()?.admin().cluster_status().await?.nodes, Exit::Ok);
     let is_json = context.out.is_json();
-    for (position, NodeStatus { id, addr, .. }) in members.into_iter().enumerate() {
+    for (position, NodeStatus { id, addr, role, .. }) in members.into_iter().enumerate() {
         if is_json {
             context.out.line(if position == 0 { "[" } else { "," })?;
         }
         context.node = Some((id, addr));
-        let ended = match command(id, context).await {
+        // Whatever answers at the address of such a member may belong to another cluster.
+        let done = match role {
+            Role::Down => {
+                Err(Failure::new(Exit::Unreachable, "it is down, or refused: see `kvadmin cluster health`"))
+            }
+            _ => command(id, context).await,
+        };
+        let ended = match done {
             Ok(ended) => ended,
             Err(failure) => {
                 message(&format!("node {id}: {failure}"));

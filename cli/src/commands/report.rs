@@ -44,6 +44,9 @@ struct PastState {
 pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> {
     let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(RealVfs), &args.at.data_dir);
     let of_file = |error: std::io::Error| Failure::from(error).of(args.out.display());
+    if args.out.as_os_str() == "-" {
+        return Err(Failure::new(Exit::Usage, "--out needs the name of a file"));
+    }
     if local::is_link(&args.out) || vfs.exists(&args.out).map_err(of_file)? {
         return Err(Failure::error(format!("{} exists: name a new file with --out", args.out.display())));
     }

@@ -95,7 +95,7 @@ fn a_collected_directory_is_shown_and_explained() {
     let last =
         segments.iter().rfind(|segment| segment["free"] == false).unwrap()["segment"].as_u64().unwrap();
     let text = run_at(dir, &format!("vlog gc explain {last}")).stdout(0);
-    assert!(text.contains(&format!("segment {last}, file ")), "{text}");
+    assert!(text.contains(&format!("segment {last}, in ")), "{text}");
     assert!(run_at(dir, "vlog gc plan --any-garbage").stdout(0).contains("WHY"));
     assert!(run_at(dir, "vlog gc explain 9999").failure(4).contains("9999"));
 
@@ -140,22 +140,21 @@ fn gc_commands_show_the_answers_of_a_node() {
     // its 1000 bytes are live. File 90 had the values of 16 and 18 before. It is obsolete, and still read.
     assert_eq!(run("-o json vlog gc plan").json(0)["plan"], Value::Null);
     let text = run("vlog gc plan").stdout(0);
-    assert!(text.starts_with("nothing to collect\n") && text.contains("file 90 "), "{text}");
+    assert!(
+        text.starts_with("nothing to collect\n") && text.contains("old file of segment 16, 18 "),
+        "{text}"
+    );
     let text = run("vlog gc plan --any-garbage").stdout(0);
-    assert!(text.starts_with("collect 1 file:") && text.contains("reclaim 750"), "{text}");
+    assert!(text.starts_with("collect 1 file:") && text.contains("free 750 B"), "{text}");
     let text = run("vlog gc run").stdout(0);
-    assert!(text.contains("write 250") && text.contains("wrote 251"), "{text}");
-    assert!(text.contains("reclaim 750") && text.contains("reclaimed 749"), "{text}");
+    assert_eq!(text, "node 1: collected 1 file: copied 0 values (251 B), and freed 749 B\n");
     let done = run("-o json vlog gc run").json(0)["runs"][0]["done"].clone();
     assert_eq!((&done["written_bytes"], &done["reclaimed_bytes"]), (&json!(251), &json!(749)));
-    assert_eq!(run("-o json vlog gc pause").json(0), json!({ "paused": true }));
+    assert_eq!(run("-o json vlog gc pause").json(0), json!({ "node_id": 1, "paused": true }));
     let text = run("vlog gc explain 18").stdout(0);
     assert!(text.contains("below ratio") && text.contains("paused"), "{text}");
     assert!(text.contains("file of segment 17"), "18 was moved: {text}");
-    assert!(
-        text.contains("file 90 (400 bytes) is obsolete; still in use by exports or transfers (1)"),
-        "{text}"
-    );
+    assert!(text.contains("16, 18 (400 B) is obsolete; still in use by exports or transfers (1)"), "{text}");
     assert!(text.contains("2 open snapshots"), "{text}");
     let text = run("vlog gc explain 16").stdout(0);
     assert!(text.contains("segment 16 is obsolete") && text.contains("still in use by exports"), "{text}");

@@ -36,10 +36,7 @@ fn statistics_are_shown_in_both_forms() {
 fn a_range_is_compacted() {
     let node = Node::start(Limits::default());
     let text = ask(&node, "compact").stdout(0);
-    assert_eq!(
-        text,
-        "node 1: before 3 tables, 300 bytes, 30 versions; after 1 table, 100 bytes, 10 versions\n"
-    );
+    assert_eq!(text, "node 1: before 3 tables, 300 B, 30 versions; after 1 table, 100 B, 10 versions\n");
     ask(&node, "compact --prefix ab").stdout(0);
     ask(&node, "compact --from b --to c").stdout(0);
     let report = ask(&node, r"-o json compact --prefix a\xff --from a").json(0);
@@ -55,7 +52,7 @@ fn a_range_is_compacted() {
 #[test]
 fn a_checkpoint_reports_its_files_or_the_failure() {
     let node = Node::start(Limits::default());
-    assert_eq!(ask(&node, "checkpoint /copy").stdout(0), "node 1: 5 files, 600 bytes in /copy\n");
+    assert_eq!(ask(&node, "checkpoint /copy").stdout(0), "node 1: 5 files, 600 B in /copy\n");
     // The node appends ` by copy` to the directory if the files are copied, not linked.
     assert!(ask(&node, "checkpoint --copy /copy").stdout(0).ends_with(" in /copy by copy\n"));
     let report = ask(&node, "-o json checkpoint /copy").json(0);
@@ -69,12 +66,12 @@ fn a_checkpoint_reports_its_files_or_the_failure() {
 #[test]
 fn flush_and_verify_report_their_results() {
     let node = Node::start(Limits::default());
-    assert_eq!(ask(&node, "flush").stdout(0), "flushed: all earlier writes are in tables\n");
-    assert_eq!(ask(&node, "-o json flush").json(0), json!({ "flushed": true }));
+    assert_eq!(ask(&node, "flush").stdout(0), "node 1 has flushed: all earlier writes are in tables\n");
+    assert_eq!(ask(&node, "-o json flush").json(0), json!({ "node_id": 1, "flushed": true }));
     let text = ask(&node, "verify").stdout(0);
     assert_eq!(
         text,
-        "4 tables, 500 bytes: 0 damaged; 2 segments, 4000 bytes: 30 records intact, 0 damaged\n"
+        "node 1: 4 tables, 500 B: 0 damaged; 2 segments, 3.9 KiB: 30 records intact, 0 damaged\n"
     );
     node.state().table_damages.push("00000007.sst: at 512: checksum".into());
     let text = ask(&node, "verify").stdout(6);

@@ -359,7 +359,7 @@ fn progress_goes_to_standard_error() {
     write(&dirs.from, b"a", b"1");
     let run = kvadmin(&node, [OsStr::new("import"), dirs.from.as_os_str(), "--progress".as_ref()]);
     let text = run.stdout(0);
-    assert!(text.starts_with("imported 1 file (0 in parts), 1 bytes in "), "{text}");
+    assert!(text.starts_with("imported 1 file (0 in parts), 1 B in "), "{text}");
     // Progress is shown each second.
     let run = kvadmin(&node, ["bench", "--seconds=2", "--clients=1", "--value-size=100", "--progress"]);
     assert!(run.stderr.contains(" 1 s"), "{}", run.stderr);

@@ -9,7 +9,7 @@ use kv_vlog::{LogTime, SegmentFiles, VlogError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::files::missing_change_sets;
-use super::{DirectoryCheck, OF_KEY, problem_of};
+use super::{DirectoryCheck, OF_KEY, Problem, problem_of};
 use crate::error::StoreError;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, pointer};
 use crate::key_space;
@@ -168,6 +168,7 @@ impl DirectoryCheck<'_> {
     ) -> Result<(), StoreError> {
         let mut hash = ContentHash::default();
         let mut are_all_readable = true;
+        let group_bytes_max = u64::from(tree.options.group_bytes_max);
         for item in scan(
             &tree.view(),
             ScanRange::default(),
@@ -200,11 +201,17 @@ impl DirectoryCheck<'_> {
                     are_all_readable = false;
                     let mut problem = problem_of("a value", error)?;
                     if let Some(key) = key {
-                        // The check of the segment has found the same damage, but knows no key.
-                        self.report
-                            .problems
-                            .retain(|found| (&found.file, found.offset) != (&problem.file, problem.offset));
-                        problem.why = format!("{}{OF_KEY}{}", problem.why, key.escape_ascii());
+                        // The check of the segment has named the start of the group, and knows no key.
+                        let is_same = |found: &Problem| {
+                            let distance = problem
+                                .offset
+                                .zip(found.offset)
+                                .and_then(|(at, group)| at.checked_sub(group));
+                            let is_near = distance.is_some_and(|bytes| bytes <= group_bytes_max);
+                            found.file == problem.file && is_near && !found.why.contains(OF_KEY)
+                        };
+                        self.report.problems.retain(|found| !is_same(found));
+                        problem.why = format!("{}{OF_KEY}{}", problem.why, escaped(&key));
                     }
                     self.report.add_problem(problem);
                 }
@@ -213,6 +220,14 @@ impl DirectoryCheck<'_> {
         self.report.content_hash = are_all_readable.then(|| hash.finish());
         Ok(())
     }
+}
+
+/// Returns a key as `kvadmin` reads it.
+fn escaped(key: &[u8]) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'\\';
+    key.iter()
+        .map(|byte| if is_plain(*byte) { char::from(*byte).into() } else { format!("\\x{byte:02x}") })
+        .collect()
 }
 
 /// Calls `each` with the value, or with each of its parts.

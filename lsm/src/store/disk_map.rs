@@ -33,6 +33,8 @@ pub enum DiskPart {
     Tables,
     /// Segment files that the manifest does not name: recycled ones, obsolete ones, and the output of a running GC job.
     Recycled,
+    /// Files of other programs. The contents of their directories do not count.
+    Foreign,
     /// The rest: the reserve for a full disk, preallocated space, the manifest.
     Reserved,
 }
@@ -50,6 +52,7 @@ impl DiskPart {
             Self::Garbage => "garbage",
             Self::Tables => "tables",
             Self::Recycled => "recycled",
+            Self::Foreign => "foreign",
             Self::Reserved => "reserved",
         }
     }
@@ -185,7 +188,8 @@ impl DiskMap {
                 },
                 Some(FileName::Recycled(_) | FileName::Obsolete(_)) => (DiskPart::Recycled, 0),
                 Some(FileName::Table(_)) => (DiskPart::Tables, 0),
-                _ => (DiskPart::Reserved, 0),
+                Some(_) => (DiskPart::Reserved, 0),
+                None => (DiskPart::Foreign, 0),
             };
             map.parts.add(part, disk_bytes - taken);
         }

@@ -178,6 +178,10 @@ impl StoreInner {
         }
     }
 
+    pub(crate) fn begin_work(&self, kind: &str, total_bytes: u64) -> Arc<WorkProgress> {
+        self.work.begin(kind, self.clock.unix_ms(), total_bytes)
+    }
+
     pub(crate) fn wake_waiters(&self) {
         self.waiters.lock().drain(..).for_each(|latch| latch.open());
     }
@@ -223,6 +227,18 @@ impl Store {
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.shared.tree.options
+    }
+
+    /// Adds work of the caller to [`Store::running_work`].
+    #[must_use]
+    pub fn begin_work(&self, kind: &str, total_bytes: u64) -> Arc<WorkProgress> {
+        self.shared.begin_work(kind, total_bytes)
+    }
+
+    /// Returns the running flush, compactions, GC jobs and backups, oldest first. Does not wait for the disk.
+    #[must_use]
+    pub fn running_work(&self) -> Vec<Arc<WorkProgress>> {
+        self.shared.work.running()
     }
 
     /// The last entry applied.

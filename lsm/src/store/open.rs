@@ -167,7 +167,7 @@ impl Store {
             compactions_out_of_space: OutOfSpaceErrors::default(),
             changed_at_ns: 0.into(),
             idle_at: 0.into(),
-            work: Mutex::default(),
+            work: super::progress::WorkList::default(),
             stopping: is_read_only.into(),
             poisoned: Mutex::new(is_read_only.then(|| StoreError::ReadOnly.to_string())),
         });

@@ -5,9 +5,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::{Store, StoreInner};
-
-/// Long work that is in progress. [`Store::running_work`] lists it until it is dropped.
+/// Long work that is in progress. [`Store::running_work`](crate::Store::running_work) lists it until it is dropped.
 #[derive(Debug, Default)]
 pub struct WorkProgress {
     /// Kind of the work, for people: `flush`, `compaction`, ...
@@ -38,29 +36,20 @@ impl WorkProgress {
 }
 
 /// Work that has begun, oldest first.
-pub(crate) type WorkList = Mutex<Vec<Weak<WorkProgress>>>;
+#[derive(Default)]
+pub(crate) struct WorkList(Mutex<Vec<Weak<WorkProgress>>>);
 
-impl StoreInner {
-    pub(crate) fn begin_work(&self, kind: &str, total_bytes: u64) -> Arc<WorkProgress> {
-        let (kind, started_ms) = (kind.to_owned(), self.clock.unix_ms());
-        let progress = Arc::new(WorkProgress { kind, started_ms, total_bytes, done_bytes: 0.into() });
-        let mut list = self.work.lock();
+impl WorkList {
+    pub(super) fn begin(&self, kind: &str, started_ms: u64, total_bytes: u64) -> Arc<WorkProgress> {
+        let progress =
+            Arc::new(WorkProgress { kind: kind.to_owned(), started_ms, total_bytes, done_bytes: 0.into() });
+        let mut list = self.0.lock();
         list.retain(|work| work.strong_count() > 0);
         list.push(Arc::downgrade(&progress));
         progress
     }
-}
 
-impl Store {
-    /// Adds work of the caller to [`Store::running_work`].
-    #[must_use]
-    pub fn begin_work(&self, kind: &str, total_bytes: u64) -> Arc<WorkProgress> {
-        self.shared.begin_work(kind, total_bytes)
-    }
-
-    /// Returns the running flush, compactions, GC jobs and backups, oldest first. Does not wait for the disk.
-    #[must_use]
-    pub fn running_work(&self) -> Vec<Arc<WorkProgress>> {
-        self.shared.work.lock().iter().filter_map(Weak::upgrade).collect()
+    pub(super) fn running(&self) -> Vec<Arc<WorkProgress>> {
+        self.0.lock().iter().filter_map(Weak::upgrade).collect()
     }
 }

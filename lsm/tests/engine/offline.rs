@@ -373,6 +373,24 @@ fn damage_is_reported_or_harmless() {
     }
 }
 
+/// Catches: one damage that is counted twice; a key in a form that `kvadmin` does not read.
+#[test]
+fn damaged_value_is_one_problem_with_its_key() {
+    let dir = closed_directory();
+    let db = Db::open(dir.path(), small()).unwrap();
+    db.put("a \"b\"", vec![7; 5_000]).unwrap();
+    let found = db.store().find(&"a \"b\"".into()).unwrap().unwrap();
+    let kv_lsm::key::InternalValue::Pointer(at, _) = found.slot else { unreachable!("a large value") };
+    write_rounds(&db, 50..51);
+    db.close().unwrap();
+    let file = names::segment_name(manifest(dir.path()).state.segments.get(&at.segment).unwrap().file);
+    let report = assert_reported(dir.path(), &file, |dir| {
+        flip(&dir.join(&file), u64::from(at.offset + at.length) - 2)
+    });
+    let has_key = |why: &str| why.ends_with(r#"the key a\x20"b""#);
+    assert!(matches!(&report.problems[..], [only] if has_key(&only.why)), "{report:?}");
+}
+
 #[test]
 fn after_damage_in_values_the_others_are_counted_and_there_is_no_hash() {
     let dir = closed_directory();

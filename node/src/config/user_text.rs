@@ -217,6 +217,6 @@ mod tests {
         ] {
             assert!(advice(line).unwrap().contains(expected), "{line}");
         }
-        assert_eq!(advice("a = b"), None);
+        assert_eq!(advice("a = [b"), None);
     }
 }

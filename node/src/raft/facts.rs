@@ -41,10 +41,7 @@ impl RaftNode {
             features: self.features().supported_names(),
             checksums: self.store().log_checksums(),
             gc_paused: self.store().gc_is_paused(),
-            figures: self.figures.lock().clone().map(|figures| {
-                let free_bytes = Some(self.disk.bytes().0).filter(|free| *free != u64::MAX);
-                Box::new(Figures { free_bytes, ..figures })
-            }),
+            figures: self.figures.lock().clone().map(Box::new),
         }
     }
 

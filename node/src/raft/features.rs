@@ -197,7 +197,7 @@ pub(crate) struct Figures {
     pub free_bytes: Option<u64>,
     /// URL of its status page.
     pub page: Option<String>,
-    /// Load between its last two samples.
+    /// Load since its start.
     pub load: LoadCounts,
 }
 
@@ -220,15 +220,15 @@ impl LoadCounts {
     /// Returns the increase since earlier counts.
     pub(crate) fn since(&self, earlier: &Self) -> Self {
         let increase = |mut now: [u64; 32], before: [u64; 32]| {
-            now.iter_mut().zip(before).for_each(|(now, before)| *now -= before);
+            now.iter_mut().zip(before).for_each(|(now, before)| *now = now.saturating_sub(before));
             now
         };
         Self {
-            ms: self.ms - earlier.ms,
-            reads: self.reads - earlier.reads,
-            writes: self.writes - earlier.writes,
-            received_bytes: self.received_bytes - earlier.received_bytes,
-            sent_bytes: self.sent_bytes - earlier.sent_bytes,
+            ms: self.ms.saturating_sub(earlier.ms),
+            reads: self.reads.saturating_sub(earlier.reads),
+            writes: self.writes.saturating_sub(earlier.writes),
+            received_bytes: self.received_bytes.saturating_sub(earlier.received_bytes),
+            sent_bytes: self.sent_bytes.saturating_sub(earlier.sent_bytes),
             read_micros: increase(self.read_micros, earlier.read_micros),
             write_micros: increase(self.write_micros, earlier.write_micros),
         }

@@ -29,20 +29,27 @@ struct Sample {
 #[derive(Debug, Default)]
 pub(super) struct Samples {
     samples: VecDeque<Sample>,
-    /// Last known leader, and start of each member.
+    /// Last known leader, and last figures of each member.
     leader: Option<u64>,
-    started_ms: BTreeMap<u64, u64>,
+    members: BTreeMap<u64, Figures>,
 }
 
 impl Samples {
-    /// Adds the last load of all members. `None`: a member that has not told it.
-    pub(super) fn add(&mut self, leader: Option<u64>, members: &BTreeMap<u64, Option<Figures>>) {
-        let mut events = Vec::new();
-        self.started_ms.retain(|id, _| members.contains_key(id));
-        for (id, figures) in members {
-            let Some(Figures { started_ms, .. }) = figures else { continue };
-            if self.started_ms.insert(*id, *started_ms).is_some_and(|before| before != *started_ms) {
+    /// Adds the load of all members since their last figures. `None`: a member that has not told them.
+    pub(super) fn add(&mut self, leader: Option<u64>, members: BTreeMap<u64, Option<Figures>>) {
+        let (mut events, mut loads) = (Vec::new(), Vec::new());
+        self.members.retain(|id, _| members.contains_key(id));
+        for (id, now) in members {
+            let Some(now) = now else { continue };
+            let before = self.members.insert(id, now.clone());
+            if before.as_ref().is_some_and(|before| before.started_ms != now.started_ms) {
                 events.push(format!("node {id} has restarted"));
+            }
+            match before.filter(|before| before.started_ms == now.started_ms) {
+                Some(before) => loads.push(now.load.since(&before.load)),
+                // The average of a longer time says nothing about this step.
+                None if u128::from(now.load.ms) <= 2 * STEP.as_millis() => loads.push(now.load),
+                None => {}
             }
         }
         if let Some(leader) = leader
@@ -50,7 +57,7 @@ impl Samples {
         {
             events.push(format!("node {leader} leads"));
         }
-        let loads = || members.values().flatten().map(|figures| &figures.load).filter(|load| load.ms > 0);
+        let loads = || loads.iter().filter(|load| load.ms > 0);
         let rate = |of: fn(&LoadCounts) -> u64| {
             let per_second = loads().fold(0.0, |sum, load| sum + of(load) as f64 * 1000.0 / load.ms as f64);
             (per_second * 10.0).round() / 10.0
@@ -121,7 +128,7 @@ mod tests {
     #[test]
     fn sample_is_the_sum_of_all_members_that_answer() {
         let mut samples = Samples::default();
-        samples.add(None, &[(1, member(0, 5000, 98, 7)), (2, member(0, 4000, 2, 11)), (3, None)].into());
+        samples.add(None, [(1, member(0, 5000, 98, 7)), (2, member(0, 4000, 2, 11)), (3, None)].into());
         let load = samples.history();
         assert_eq!((load.reads_per_s, load.writes_per_s), (vec![20.1], vec![0.0]));
         assert_eq!(
@@ -130,10 +137,20 @@ mod tests {
         );
     }
 
+    /// Catches: the load of a member's whole life in one sample; the same load in two samples.
+    #[test]
+    fn each_operation_is_in_one_sample() {
+        let mut samples = Samples::default();
+        for (ms, reads) in [(60_000, 9_000), (65_000, 9_050), (65_000, 9_050), (69_000, 9_130)] {
+            samples.add(None, [(1, member(0, ms, reads, 7))].into());
+        }
+        assert_eq!(samples.history().reads_per_s, [0.0, 10.0, 0.0, 20.0]);
+    }
+
     #[test]
     fn marks_move_with_their_samples() {
         let mut samples = Samples::default();
-        let mut add = |leader, second| samples.add(leader, &[(1, member(7, 0, 0, 0)), (2, second)].into());
+        let mut add = |leader, second| samples.add(leader, [(1, member(7, 0, 0, 0)), (2, second)].into());
         add(Some(2), member(7, 0, 0, 0));
         add(None, None);
         (1..SAMPLES_MAX).for_each(|_| add(Some(1), member(8, 0, 0, 0)));

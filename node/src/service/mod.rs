@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod convert;
+mod figures;
 mod inventory;
 mod kv;
 mod load;

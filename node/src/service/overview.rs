@@ -8,91 +8,39 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::overview::{DiskOverview, JobOverview, Overview, PartBytes, SegmentOverview};
-use kv_lsm::{Census, FileParts, StoreError};
+use kv_lsm::{FileParts, StoreError};
 use kv_vfs::Clock;
-use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::load::{STEP, Samples};
+use super::figures::{DiskFigures, LastCensus};
+use super::load::STEP;
 use super::shared::Shared;
 use crate::raft::features::{Figures, LoadCounts};
 
 /// Time for which viewers of the page get the same document.
 const DOCUMENT_AGE_MAX: Duration = Duration::from_secs(1);
-/// Time from the start of a job until viewers no longer wait for it.
-const WAIT_MAX: Duration = Duration::from_millis(750);
-/// Pause after a census, as a multiple of its duration: for viewers, and for a caller that asks for a new one.
-const CENSUS_PAUSES: (u32, u32) = (500, 100);
-/// A census that has taken less needs no pause if a caller asks for a new one.
-const QUICK_CENSUS: Duration = Duration::from_millis(500);
-
-/// Figures of the overview.
-#[derive(Debug, Default)]
-pub(super) struct Overviews {
-    samples: Mutex<Samples>,
-    census: Mutex<Option<LastCensus>>,
-    counting: SingleJob,
-    disk: Mutex<Option<Arc<DiskFigures>>>,
-    mapping: SingleJob,
-    /// The last JSON document, and its time. Locked while the next one is made.
-    document: tokio::sync::Mutex<Option<(Instant, Bytes)>>,
-}
-
-#[derive(Clone, Debug)]
-struct LastCensus {
-    /// Empty after a failed pass.
-    census: Arc<Census>,
-    took: Duration,
-    ended: Instant,
-    ended_ms: Option<u64>,
-}
-
-#[derive(Debug, Default)]
-struct DiskFigures {
-    disk: DiskOverview,
-    levels: Vec<kv_api::stats::Level>,
-    segments: Vec<SegmentOverview>,
-}
-
-/// Blocking work of which one runs at a time.
-#[derive(Debug, Default)]
-struct SingleJob {
-    running: Arc<tokio::sync::Mutex<()>>,
-    began: Mutex<Option<Instant>>,
-}
-
-impl SingleJob {
-    /// Starts `work`, unless a job runs. Waits for the job until [`WAIT_MAX`] after its start.
-    async fn run(&self, work: impl FnOnce() + Send + 'static) {
-        if let Ok(running) = self.running.clone().try_lock_owned() {
-            *self.began.lock() = Some(Instant::now());
-            tokio::spawn(crate::tasks::run_blocking(move || {
-                work();
-                drop(running);
-            }));
-        }
-        let began = self.began.lock().unwrap_or_else(Instant::now);
-        drop(timeout_at(began + WAIT_MAX, self.running.lock()).await);
-    }
-}
+/// Number of times that a node renews its own figures between two samples.
+const FIGURES_PER_STEP: u32 = 5;
 
 impl Shared {
     /// Samples the load of this node, tells it to the other members, and keeps the sum of all. Runs until aborted. `page`:
     /// URL of the status page.
     pub async fn sample_load(self: Arc<Self>, clock: Arc<dyn Clock>, page: Option<String>) {
-        let mut figures = Figures { started_ms: clock.unix_ms(), page, ..Figures::default() };
-        let (mut before, mut since) = (self.requests.load_counts(), Instant::now());
-        let mut steps = interval_at(since + STEP, STEP);
+        let (started, started_ms, mut steps) =
+            (Instant::now(), clock.unix_ms(), interval(STEP / FIGURES_PER_STEP));
         steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        self.raft.set_figures(figures.clone());
-        loop {
+        for round in 0u64.. {
             steps.tick().await;
-            let now = self.requests.load_counts();
-            figures.load = LoadCounts { ms: since.elapsed().as_millis() as u64, ..now.since(&before) };
-            figures.disk_bytes = self.stats().map(|stats| stats.disk.bytes);
-            (before, since) = (now, Instant::now());
-            self.raft.set_figures(figures.clone());
-            self.overviews.samples.lock().add(self.raft.leader(), &self.raft.figures());
+            self.raft.set_figures(Figures {
+                started_ms,
+                disk_bytes: self.cached_stats.lock().as_ref().map(|stats| stats.disk.bytes),
+                free_bytes: Some(self.disk.bytes().0).filter(|free| *free != u64::MAX),
+                page: page.clone(),
+                load: LoadCounts { ms: started.elapsed().as_millis() as u64, ..self.requests.load_counts() },
+            });
+            if round > 0 && round.is_multiple_of(FIGURES_PER_STEP.into()) {
+                self.overviews.samples.lock().add(self.raft.leader(), self.raft.figures());
+            }
         }
     }
 
@@ -202,37 +150,5 @@ impl Shared {
         let (shared, recount) = (self.clone(), false);
         tokio::spawn(async move { shared.renew_disk_figures(recount).await });
         self.overviews.disk.lock().as_ref().map(|figures| figures.disk.parts.clone()).unwrap_or_default()
-    }
-}
-
-impl LastCensus {
-    fn is_outdated(&self, recount: bool) -> bool {
-        let (for_viewers, on_request) = CENSUS_PAUSES;
-        let pause = match recount {
-            true if self.took < QUICK_CENSUS => Duration::ZERO,
-            true => self.took * on_request,
-            false => self.took * for_viewers,
-        };
-        self.ended.elapsed() >= pause
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches: viewers that each wait for a disk that hangs, or start another job for it.
-    #[tokio::test(flavor = "multi_thread")]
-    async fn only_the_first_viewer_waits_for_a_job_that_hangs() {
-        let (job, (end, ended)) = (SingleJob::default(), std::sync::mpsc::channel::<()>());
-        job.run(move || assert!(ended.recv().is_err())).await;
-        let first_began = *job.began.lock();
-        assert!(first_began.unwrap().elapsed() >= WAIT_MAX);
-        job.run(|| ()).await;
-        assert_eq!(*job.began.lock(), first_began);
-        drop(end);
-        drop(job.running.lock().await);
-        job.run(|| ()).await;
-        assert!(*job.began.lock() > first_began);
     }
 }

@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::convert;
+use super::figures::Overviews;
 use super::long_work::LongWork;
-use super::overview::Overviews;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
 use super::watchers::Watchers;

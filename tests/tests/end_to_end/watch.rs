@@ -187,29 +187,36 @@ async fn waiting_watchers_give_their_connections_to_new_clients() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_watchers_wait_beside_writes() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path());
-    let (client, count) = (node.client(), number_from_env("KV_WATCHERS", 600));
-    let (rounds, seconds) = if count > 600 { (3, "50") } else { (1, "1") };
-    let measure = || {
-        let (before, bench) = (
-            files::processor_time(node.process.id()),
-            ["-o=json", "bench", "--workload=fill", "--value-size=256"],
-        );
-        let report =
-            block_in_place(|| node.kvadmin(bench.into_iter().chain(["--clients=64", "--seconds", seconds])))
-                .json_with_code(0);
+    let nodes = ["a", "b"].map(|name| Node::start(&dir.path().join(name)));
+    let count = number_from_env("KV_WATCHERS", 600);
+    let (rounds, seconds) = if count > 600 { (4, "50") } else { (1, "1") };
+    let measure = |address: &str, process| {
+        let before = files::processor_time(process);
+        let bench =
+            ["-o=json", "bench", "--workload=fill", "--value-size=256", "--clients=64", "--seconds", seconds];
+        let report = kv_tests::kvadmin(address, bench).json_with_code(0);
         let (time, rate) =
-            (files::processor_time(node.process.id()) - before, report["ops_per_second"].as_f64().unwrap());
+            (files::processor_time(process) - before, report["ops_per_second"].as_f64().unwrap());
         format!("{rate:.0} puts/s, {:.2} us each", time.as_secs_f64() * 1e6 / report["ops"].as_f64().unwrap())
     };
-    for _ in 0..rounds {
-        let (alone, mut watchers) = (measure(), JoinSet::new());
+    for round in 0..rounds {
+        // Both nodes work at the same time, so that the noise of the machine is the same for both.
+        let (node, other) = (&nodes[round % 2], &nodes[1 - round % 2]);
+        let (client, mut watchers) = (node.client(), JoinSet::new());
         for number in 0..count {
             let mut changes = client.watch(Scan::prefix(format!("user/{number}/")), None);
             watchers.spawn(async move { changes.try_next().await.unwrap().unwrap().key });
         }
-        wait_for_waiting(&node, count).await;
-        eprintln!("alone: {alone}; beside {count} watchers: {}", measure());
+        wait_for_waiting(node, count).await;
+        let [alone, watched] = block_in_place(|| {
+            let addresses = [other, node].map(|node| (node.listen.clone(), node.process.id()));
+            std::thread::scope(|scope| {
+                addresses
+                    .map(|(address, process)| scope.spawn(move || measure(&address, process)))
+                    .map(|thread| thread.join().unwrap())
+            })
+        });
+        eprintln!("alone: {alone}; beside {count} watchers: {watched}");
         let mut keys: Vec<_> = (0..count).map(|number| Bytes::from(format!("user/{number}/name"))).collect();
         client.commit(keys.iter().fold(Batch::new(), |batch, key| batch.put(key, ""))).await.unwrap();
         let mut woken = watchers.join_all().await;

@@ -187,7 +187,10 @@ impl Home {
     }
 
     fn record(&self, line: &str, run: &Run) -> String {
+        // Where a line with this directory breaks depends on the machine.
+        let dir = self.dir.path().to_str().unwrap();
         let stdout = String::from_utf8_lossy(&run.stdout);
+        let joined = stdout.replace(&format!("\n  {dir}"), &format!(" {dir}"));
         let mut text = format!("$ kvadmin {line}\n");
         // A completion script contains the help of all commands, which has its own record.
         let lines_max = if line.starts_with("completions") { 2 } else { usize::MAX };
@@ -197,10 +200,12 @@ impl Home {
             let has_command = |text: &&str| {
                 !line.ends_with("--help") && (text.contains("kvadmin ") || text.contains("kvnode "))
             };
-            let too_wide = stdout.lines().filter(|text| text.chars().count() > 80 && !has_command(text));
+            let too_wide = stdout
+                .lines()
+                .filter(|text| text.replace(dir, "TMP").chars().count() > 80 && !has_command(text));
             assert_eq!(too_wide.collect::<Vec<_>>(), [""; 0], "{line}");
         }
-        for line in stdout.lines().take(lines_max) {
+        for line in joined.lines().take(lines_max) {
             let line = if is_bundle && line.contains("\"bytes\"") { "  \"bytes\": N," } else { line };
             text.extend([&*self.masked(line), "\n"]);
         }

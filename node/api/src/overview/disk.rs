@@ -52,10 +52,11 @@ impl DiskOverview {
 pub fn part_title(part: &str) -> &str {
     match part {
         "past" => "past revisions",
-        "used" => "used by tables",
+        "used" => "not counted yet",
         "new" => "not in tables yet",
         "followers" => "kept for followers",
         "recycled" => "recycled files",
+        "foreign" => "foreign files",
         other => other,
     }
 }

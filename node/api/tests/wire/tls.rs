@@ -273,7 +273,17 @@ fn node_checks_its_own_certificate() {
     assert!(TlsContext::node(ca.of_node(), 3).is_ok());
     let (certificate, _) = ca.issue(&["kvnode-3"], 4000);
     let (_, other_key) = ca.issue(&[], 4000);
+    let only_for = |usage| {
+        let (key, mut params) =
+            (KeyPair::generate().unwrap(), CertificateParams::new(["kvnode-3".into()]).unwrap());
+        params.extended_key_usages = vec![usage];
+        ca.with((params.signed_by(&key, &ca.issuer).unwrap().pem(), key.serialize_pem()))
+    };
+    let unknown_key = "-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY-----\n".to_owned();
     for (tls, node_id, why) in [
+        (only_for(rcgen::ExtendedKeyUsagePurpose::ClientAuth), 3, "needs serverAuth and clientAuth"),
+        (only_for(rcgen::ExtendedKeyUsagePurpose::ServerAuth), 3, "needs serverAuth and clientAuth"),
+        (ca.with((certificate.clone(), unknown_key)), 3, "P-256 or P-384"),
         (ca.of_node(), 2, "kvnode-2"),
         (ca.with(ca.issue(&["kvnode-3"], 2001)), 3, "expired"),
         (ca.with(other.issue(&["kvnode-3"], 4000)), 3, "not issued by the CA"),

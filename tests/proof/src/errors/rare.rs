@@ -117,5 +117,9 @@ fn verify(store: &Arc<Store>) -> Vec<StoreError> {
     let segments = store.state().segments;
     let damaged = segments.values().filter_map(|segment| store.verify_segment(segment).err());
     let tables = store.verify_tables().into_iter().filter_map(|(_, verified)| verified.err());
-    damaged.chain(tables).chain(store.stats().err()).collect()
+    damaged
+        .chain(tables)
+        .chain(store.stats().err())
+        .chain(store.census().and_then(|census| store.disk_map(&census)).err())
+        .collect()
 }

@@ -137,9 +137,9 @@ fn add_flags(program: &Path, line: &str, global: &BTreeSet<String>, found: &mut 
     let own: BTreeSet<String> = flags.filter(|flag| !global.contains(flag)).collect();
     found.insert(line.to_owned());
     found.extend(own.iter().map(|flag| format!("{line} {flag}")));
-    let commands =
-        help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-    let names = commands.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let sections = help.split("\n\n").filter_map(|section| section.split_once("ommands:\n"));
+    let commands = sections.filter(|(title, _)| !title.contains('\n')).flat_map(|(_, list)| list.lines());
+    let names = commands.filter_map(|line| line.strip_prefix("  ")?.split([' ', ',']).next());
     for name in names.filter(|name| !name.is_empty() && *name != "help") {
         add_flags(program, &format!("{line} {name}"), &(global | &own), found);
     }

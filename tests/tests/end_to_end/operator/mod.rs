@@ -51,7 +51,6 @@ async fn status_of_any_node_shows_the_whole_cluster() {
         assert!(member.votes && member.version.is_some() && member.free_bytes.is_some(), "{member:?}");
     }
     let batch = (0..500).fold(kv_client::Batch::new(), |batch, n| batch.put(format!("secret/{n}"), "secret"));
-    // A member may miss one sample of another one.
     let has_load = |now: &Overview| now.load.writes_per_s.iter().any(|rate| *rate > 40.0);
     let loaded = status_when(&cluster.nodes[&viewed], |now| {
         tokio::task::block_in_place(|| {
@@ -81,6 +80,15 @@ async fn status_of_any_node_shows_the_whole_cluster() {
     assert_eq!((&*lost.role, lost.votes, lost.lag_entries, lost.disk_bytes), ("down", true, None, None));
     let partly = kvadmin(&all, ["-o", "json", "--timeout", "1", "verify", "--all-nodes"]).json_with_code(7);
     assert_eq!(partly.as_array().unwrap().iter().filter(|node| node["error"].is_string()).count(), 1);
+    // Another cluster answers at the address of the lost member.
+    let launch = || Launch::new(&dir.path().join("stranger")).setting("node_id", leader);
+    let stranger = launch().start();
+    stranger.client().put("key", "value").await.unwrap();
+    stranger.terminate().expect_code(0);
+    let stranger = launch().listen(&lost.addr).start();
+    cluster.nodes[&viewed].kvadmin(["vlog", "gc", "pause", "--all-nodes"]).expect_code(7);
+    assert!(!stranger.client().admin().gc_status(false).await.unwrap().paused);
+    stranger.terminate().expect_code(0);
     cluster.launch(leader);
     status_when(&cluster.nodes[&viewed], |now| {
         now.load.marks.iter().any(|mark| mark.text.ends_with("has restarted"))
@@ -102,7 +110,9 @@ async fn stats_du_and_history_say_where_the_space_went() {
     client.delete("photos/b").await.unwrap();
     let parts = || node.kvadmin(["-o", "json", "stats"]).json_with_code(0)["disk_use"]["parts"].take();
     let in_mib = |part: &str| parts()[part].as_u64().unwrap_or(0) >> 20;
+    files::write(&dir.path().join("dump.tar"), &noise(mib));
     node.kvadmin(["flush"]).expect_code(0);
+    assert_eq!(in_mib("foreign"), 1);
     assert_eq!([in_mib("live"), in_mib("past"), in_mib("new"), in_mib("used")], [10, 4, 0, 0], "{}", parts());
     let deadline = Instant::now() + Duration::from_secs(30);
     while parts().as_object().unwrap().values().map(|bytes| bytes.as_u64().unwrap()).sum::<u64>()
@@ -183,9 +193,10 @@ fn interrupted_benchmark_prints_what_it_has_measured() {
         "--seconds",
         "600",
         "--rate",
-        "50",
+        "2",
+        "--clients=2000",
     ]));
-    while node.kvadmin(["scan", "--count"]).expect_code(0).trim().parse::<u64>().unwrap() < 5 {}
+    while node.kvadmin(["scan", "--count"]).expect_code(0).trim().parse::<u64>().unwrap() < 2 {}
     assert!(bench.terminate().expect_code(143).contains("ops/s"));
     node.terminate().expect_code(0);
 }

@@ -223,6 +223,15 @@ fn check_own(
     node_id: u64,
 ) -> Result<(), String> {
     let Some((own, intermediates)) = chain.split_first() else { return Err("no certificate".into()) };
+    let lacks_usage = x509_parser::parse_x509_certificate(own).is_ok_and(|(_, parsed)| {
+        let usage = parsed.extended_key_usage().ok().flatten();
+        usage.is_some_and(|usage| !(usage.value.server_auth && usage.value.client_auth))
+    });
+    if lacks_usage && named_nodes(own).contains(&node_id) {
+        return Err(
+            "its extended key usage needs serverAuth and clientAuth: a node is a server and a client".into(),
+        );
+    }
     if let Err(error) = verifier.verify_client_cert(own, intermediates, UnixTime::now()) {
         return Err(match TlsError::from(&error) {
             TlsError::UnknownCa => "was not issued by the CA in --tls-ca".into(),
@@ -241,14 +250,6 @@ fn check_own(
             }
             _ => error.to_string(),
         });
-    }
-    let is_for_clients_only = x509_parser::parse_x509_certificate(own).is_ok_and(|(_, parsed)| {
-        parsed.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| !usage.value.server_auth))
-    });
-    if is_for_clients_only {
-        return Err(
-            "is for clients only: the extended key usage of a node needs serverAuth and clientAuth".into()
-        );
     }
     let name = node_name(node_id);
     if !named_nodes(own).contains(&node_id) {
