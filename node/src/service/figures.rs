@@ -14,7 +14,7 @@ use super::load::Samples;
 /// Time from the start of a job until viewers no longer wait for it.
 const WAIT_MAX: Duration = Duration::from_millis(750);
 /// Pause after a census, as a multiple of its duration: for viewers, and for a caller that asks for a new one.
-const CENSUS_PAUSES: (u32, u32) = (500, 100);
+const CENSUS_PAUSES: (u32, u32) = (1_000, 100);
 /// A census that has taken less needs no pause if a caller asks for a new one.
 const QUICK_CENSUS: Duration = Duration::from_millis(500);
 

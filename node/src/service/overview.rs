@@ -18,7 +18,7 @@ use super::shared::Shared;
 use crate::raft::features::{Figures, LoadCounts};
 
 /// Time for which viewers of the page get the same document.
-const DOCUMENT_AGE_MAX: Duration = Duration::from_secs(1);
+const DOCUMENT_AGE_MAX: Duration = Duration::from_secs(2);
 /// Number of times that a node renews its own figures between two samples.
 const FIGURES_PER_STEP: u32 = 5;
 
@@ -44,7 +44,7 @@ impl Shared {
         }
     }
 
-    /// Returns the overview as JSON, at most a second old.
+    /// Returns the overview as JSON, at most 2 s old.
     pub async fn status_json(self: Arc<Self>) -> Bytes {
         let mut document = self.overviews.document.lock().await;
         if let Some((_, json)) = document.as_ref().filter(|(made, _)| made.elapsed() < DOCUMENT_AGE_MAX) {
