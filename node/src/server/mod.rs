@@ -34,11 +34,17 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<(), ExitError
 }
 
 /// Runs a node like [`run`], in another environment: tests pass failing disks and broken connections.
-pub async fn run_in(
-    mut world: NodeEnvironment,
+#[inline(never)]
+pub fn run_in(
+    world: NodeEnvironment,
     settings: Settings,
     shutdown: Shutdown,
-) -> Result<(), ExitError> {
+) -> BoxFuture<'static, Result<(), ExitError>> {
+    // Without the box, each program that awaits this would compile the whole node again.
+    Box::pin(serve(world, settings, shutdown))
+}
+
+async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdown) -> Result<(), ExitError> {
     let tls = tls::load(&settings)?;
     if let Some(tls) = &tls {
         world.dialer = Arc::new(TlsDialer::new(world.dialer, tls.clone()));
