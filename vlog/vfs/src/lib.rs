@@ -1,4 +1,4 @@
-//! Interfaces between kvnode and the operating system: files, clocks and background execution.
+//! Interfaces between kvnode and the operating system: files, object stores, clocks and background execution.
 //!
 //! All access to a data directory uses [`Vfs`] and [`File`]. All access to the time uses [`Clock`], and all
 //! background work uses [`Executor`]. So the same engine runs on a real disk with threads, or in a
@@ -13,6 +13,7 @@ mod encoding;
 pub mod exec;
 pub mod file;
 mod histogram;
+mod objects;
 mod open_files;
 mod owner;
 pub mod planted_bug;
@@ -31,12 +32,16 @@ pub use file::{
     is_link_impossible, refuses_to_wait, without_waiting,
 };
 pub use histogram::{Histogram, HistogramCounts};
+pub use objects::{
+    OBJECT_PART_BYTES, ObjectEntry, ObjectError, ObjectErrorKind, ObjectUpload, Objects, Patience,
+};
 pub use open_files::{Hashes, OpenFiles, SharedFile};
 pub use real::RealVfs;
 pub use testing::crash::Survival;
 pub use testing::disk::Op;
 pub use testing::fault::{FaultVfs, OpKind};
 pub use testing::mem::{MemVfs, PendingOperation};
+pub use testing::mem_objects::{MemObjects, ObjectFaults, ObjectService};
 pub use testing::stepped::SteppedExecutor;
 pub use wrappers::{CountingVfs, RemovalVfs, Reserve, ReserveVfs, Tally, is_full};
 

@@ -3,6 +3,7 @@
 //! - [`MemVfs`](mem::MemVfs): file system in memory. It can return the state that a power loss or a kill of the process
 //!   would leave.
 //! - [`FaultVfs`](fault::FaultVfs): file system that makes chosen operations of another one fail.
+//! - [`MemObjects`](mem_objects::MemObjects): object store in memory, with seeded faults.
 //! - [`SteppedExecutor`](stepped::SteppedExecutor): runs all workers on one thread, with simulated time.
 
 pub(crate) mod crash;
@@ -10,4 +11,5 @@ pub(crate) mod disk;
 pub(crate) mod fault;
 pub(crate) mod mem;
 mod mem_file;
+pub(crate) mod mem_objects;
 pub(crate) mod stepped;
