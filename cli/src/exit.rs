@@ -94,6 +94,12 @@ impl From<Error> for Failure {
     }
 }
 
+impl From<kv_objects::InvalidStorage> for Failure {
+    fn from(error: kv_objects::InvalidStorage) -> Self {
+        Self::new(Exit::Usage, error.to_string())
+    }
+}
+
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
         Self::error(error.to_string())

@@ -12,16 +12,17 @@ use proc_macro2::{Delimiter, Punct, Spacing, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 9] = [
+const LAYERS: [(&str, &[&str], &[&str]); 10] = [
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
+    ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
     ("kv-vlog", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kv-manifest", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kv-lsm", &["kv-vfs", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
     ("kv-api", &[], &["openraft"]),
     ("kv-client", &["kv-api"], &["openraft"]),
-    ("kvadmin", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft"]),
+    ("kvadmin", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"], &["openraft"]),
     ("kv-proof", &["kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft", "tarpc", "tokio"]),
-    ("kvnode", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &[]),
+    ("kvnode", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"], &[]),
 ];
 
 /// Files that may name openraft, the Raft library: the facade around it, the file that sets its log level,

@@ -18,10 +18,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use object_store::PutPayload;
+use kv_objects::{PutPayload, StoredObject};
 use tokio::time::{sleep, timeout};
 
-use super::target::{StoredObject, Target};
+use super::target::Target;
 use crate::exit::Failure;
 use crate::local;
 use crate::progress::message;

@@ -1,42 +1,15 @@
-//! Object storage for backups: a directory, S3, Google Cloud Storage or Azure.
-
-use std::path::PathBuf;
-use std::sync::Arc;
+//! Object storage with backups, and their catalogues.
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _};
-use kv_vfs::{RealVfs, Vfs as _};
-use object_store::local::LocalFileSystem;
-use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutPayload};
-use url::Url;
+use futures::StreamExt as _;
+use kv_objects::{ObjectStorage, PutPayload, StorageUrl, StoredObject};
+use kv_vfs::{ObjectError, ObjectErrorKind, RealVfs, Vfs as _};
 
-use super::{BACKUPS, Catalogue, FILES};
+use super::{BACKUPS, Catalogue};
 use crate::exit::{Exit, Failure};
 use crate::offline::{require_existing, require_outside};
 use crate::views::count;
 
-/// Prefixes of the environment variables with the settings of object storage, such as `AWS_ENDPOINT`.
-const VARIABLES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
-/// Variables with the address of a server.
-const ENDPOINTS: [&str; 6] = [
-    "AWS_ENDPOINT",
-    "AWS_ENDPOINT_URL",
-    "AWS_ENDPOINT_URL_S3",
-    "AZURE_ENDPOINT",
-    "AZURE_STORAGE_ENDPOINT",
-    "GOOGLE_BASE_URL",
-];
-/// Schemes of URLs that are accepted, as listed in `docs/backup.md`. A location that begins with one of them is no
-/// path, even if a slash is missing.
-const SCHEMES: [&str; 11] =
-    ["s3", "s3a", "gs", "az", "adl", "azure", "abfs", "abfss", "http", "https", "file"];
-/// Settings that apply unless a variable replaces them. A bucket with object lock accepts only objects with a checksum.
-const DEFAULTS: [(&str, &str); 1] = [("aws_checksum_algorithm", "sha256")];
-/// Setting with the limit for a request that transfers a part of a file. So long that a slow connection can transfer
-/// it. The kernel ends a connection earlier if no byte arrives for 30 s.
-const PART_TIMEOUT: (&str, &str) = ("timeout", "1h");
 /// Number of catalogues that [`Target::newest`] reads at the same time.
 const PARALLEL: usize = 4;
 /// Maximum number of clusters that a message names.
@@ -45,22 +18,8 @@ const NAMED_MAX: usize = 10;
 /// Object storage with backups. The names of objects are relative to its URL.
 #[derive(Clone)]
 pub struct Target {
-    store: Arc<dyn ObjectStore>,
-    /// The same storage for parts of files, with more time for each request.
-    parts: Arc<dyn ObjectStore>,
+    storage: ObjectStorage,
     location: String,
-    /// Directory with the objects; `None`: other storage.
-    directory: Option<PathBuf>,
-}
-
-/// An object in a listing.
-pub struct StoredObject {
-    /// Name.
-    pub name: String,
-    /// Length in bytes.
-    pub bytes: u64,
-    /// Time of the last change by the clock of the object storage, in seconds since 1970.
-    pub modified: i64,
 }
 
 impl Target {
@@ -69,29 +28,9 @@ impl Target {
     /// # Errors
     /// The URL or the settings in the environment are invalid, or there is no such directory.
     pub fn open(location: &str) -> Result<Self, Failure> {
-        let directory = local_path(location)?;
-        let (store, parts) = match &directory {
-            Some(directory) => {
-                require_existing(directory)?;
-                let local = LocalFileSystem::new_with_prefix(directory);
-                let local = local.map_err(|error| Failure::error(error.to_string()))?;
-                let store: Arc<dyn ObjectStore> =
-                    Arc::new(local.with_fsync(true).with_automatic_cleanup(true));
-                (store.clone(), store)
-            }
-            None => {
-                // Sets the cryptography for TLS. Fails only if it is already set.
-                #[expect(deprecated, reason = "the same provider as for nodes")]
-                let _ = rustls::crypto::ring::default_provider().install_default();
-                let variables: Vec<(String, String)> = std::env::vars_os()
-                    .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-                    .filter(|(name, _)| VARIABLES.iter().any(|prefix| name.starts_with(prefix)))
-                    .collect();
-                check_endpoints(location, &variables)?;
-                (remote(location, &variables, &[])?, remote(location, &variables, &[PART_TIMEOUT])?)
-            }
-        };
-        Ok(Self { store, parts, location: location.trim_end_matches('/').to_owned(), directory })
+        let url: StorageUrl = location.parse()?;
+        url.directory().map(require_existing).transpose()?;
+        Ok(Self { storage: ObjectStorage::open(&url)?, location: url.to_string() })
     }
 
     /// Opens storage for a new backup. Creates a missing directory only if `init` is true, for the first backup:
@@ -100,11 +39,11 @@ impl Target {
     /// # Errors
     /// See [`Target::open`]; or the directory is in the data directory of a node.
     pub fn create(location: &str, init: bool) -> Result<Self, Failure> {
-        if let Some(directory) = local_path(location)? {
-            require_outside(&directory).map_err(|failure| failure.of(location))?;
+        if let Some(directory) = location.parse::<StorageUrl>()?.directory() {
+            require_outside(directory).map_err(|failure| failure.of(location))?;
             if init {
-                kv_vfs::create_dir(&RealVfs, &directory)?;
-            } else if matches!(RealVfs.exists(&directory), Ok(false)) {
+                kv_vfs::create_dir(&RealVfs, directory)?;
+            } else if matches!(RealVfs.exists(directory), Ok(false)) {
                 let why = "there is no such directory, and so no backup; is the disk mounted? For the first backup \
                            there, add --init";
                 return Err(Failure::error(why).of(location));
@@ -120,23 +59,15 @@ impl Target {
 
     /// Returns true if the objects are files in a directory.
     pub fn is_directory(&self) -> bool {
-        self.directory.is_some()
+        self.storage.url().directory().is_some()
     }
 
     /// Makes the deletions in a folder durable. Other storage than a directory does this itself.
     ///
     /// # Errors
     /// The folder cannot be synced.
-    pub fn sync_deletions(&self, folder: &str) -> Result<(), Failure> {
-        if let Some(directory) = &self.directory {
-            RealVfs.sync_dir(&directory.join(folder))?;
-        }
-        Ok(())
-    }
-
-    /// Returns the storage for an object with this name.
-    fn store(&self, name: &str) -> &dyn ObjectStore {
-        if name.starts_with(FILES) { &*self.parts } else { &*self.store }
+    pub async fn sync_deletions(&self, folder: &str) -> Result<(), Failure> {
+        self.storage.sync_deletions(folder).await.map_err(failure)
     }
 
     /// Writes an object. Other processes see it only when it is complete.
@@ -144,8 +75,7 @@ impl Target {
     /// # Errors
     /// The object cannot be written.
     pub async fn put(&self, name: &str, contents: PutPayload) -> Result<(), Failure> {
-        let written = self.store(name).put(&Path::from(name), contents).await;
-        written.map(drop).map_err(|error| self.failure(name, &error))
+        self.storage.put(name, contents).await.map_err(failure)
     }
 
     /// Reads an object; `None` if it does not exist.
@@ -153,11 +83,9 @@ impl Target {
     /// # Errors
     /// The object cannot be read.
     pub async fn get(&self, name: &str) -> Result<Option<Bytes>, Failure> {
-        let read = async { self.store(name).get(&Path::from(name)).await?.bytes().await };
-        match read.await {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(self.failure(name, &error)),
+        match self.storage.get(name).await {
+            Err(error) if error.kind == ObjectErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(failure),
         }
     }
 
@@ -166,13 +94,7 @@ impl Target {
     /// # Errors
     /// The folder cannot be listed.
     pub async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, Failure> {
-        let prefix = Path::from(folder);
-        let objects = self.store.list(Some(&prefix)).map_ok(|found| StoredObject {
-            name: found.location.to_string(),
-            bytes: found.size,
-            modified: found.last_modified.timestamp(),
-        });
-        objects.try_collect().await.map_err(|error| self.failure(folder, &error))
+        self.storage.list(folder).await.map_err(failure)
     }
 
     /// Deletes objects. An object that does not exist is no error.
@@ -180,15 +102,7 @@ impl Target {
     /// # Errors
     /// An object cannot be deleted.
     pub async fn delete(&self, names: Vec<String>) -> Result<(), Failure> {
-        let paths = names.into_iter().map(|name| Ok(Path::from(name)));
-        let mut deleted = self.store.delete_stream(futures::stream::iter(paths).boxed());
-        while let Some(result) = deleted.next().await {
-            match result {
-                Ok(_) | Err(Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.failure("delete", &error)),
-            }
-        }
-        Ok(())
+        self.storage.delete(names).await.map_err(failure)
     }
 
     /// Returns the names of all backups, oldest first. Ignores files of other programs.
@@ -270,70 +184,12 @@ impl Target {
         let read = Catalogue::decode(&bytes);
         read.map_err(|why| Failure::new(Exit::Corruption, why).of(format!("{}/{name}", self.location)))
     }
-
-    fn failure(&self, name: &str, error: &Error) -> Failure {
-        let text = with_causes(error);
-        let is_refused = matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
-            // The answer to a deletion of several objects has a code for each of them.
-            || text.contains("AccessDenied");
-        let advice =
-            if is_refused { "; docs/backup.md lists the rights that each command needs" } else { "" };
-        Failure::error(text + advice).of(format!("{}/{name}", self.location))
-    }
 }
 
-/// Opens object storage. `settings` replace [`DEFAULTS`], and `variables` of the environment replace both.
-fn remote(
-    location: &str,
-    variables: &[(String, String)],
-    settings: &[(&str, &str)],
-) -> Result<Arc<dyn ObjectStore>, Failure> {
-    let invalid = |why: String| Failure::new(Exit::Usage, why).of(location);
-    let url = Url::parse(location).map_err(|error| invalid(error.to_string()))?;
-    let variables = variables.iter().map(|(name, value)| (&**name, &**value));
-    let options = DEFAULTS.iter().chain(settings).copied().chain(variables);
-    let (store, path) =
-        object_store::parse_url_opts(&url, options).map_err(|error| invalid(with_causes(&error)))?;
-    Ok(Arc::new(PrefixStore::new(store, path)))
-}
-
-/// Checks the address of the server in the variables that apply to this location. Without a scheme, the library would
-/// stop with a panic.
-fn check_endpoints(location: &str, variables: &[(String, String)]) -> Result<(), Failure> {
-    let provider = match location.split(':').next().unwrap_or_default() {
-        "s3" | "s3a" => "AWS_",
-        "gs" => "GOOGLE_",
-        "http" | "https" => "",
-        _ => "AZURE_",
-    };
-    for (name, address) in variables.iter().filter(|(name, _)| name.starts_with(provider)) {
-        let Some((prefix, _)) = name.split_once('_').filter(|_| ENDPOINTS.contains(&&**name)) else {
-            continue;
-        };
-        let invalid = |why: String| Err(Failure::new(Exit::Usage, why).of(name));
-        let allow_http = format!("{prefix}_ALLOW_HTTP");
-        match Url::parse(address) {
-            Ok(url) if url.scheme() == "https" && url.has_host() => {}
-            Ok(url) if url.scheme() == "http" && url.has_host() => {
-                if !variables.iter().any(|(name, _)| *name == allow_http) {
-                    return invalid(format!(
-                        "{address} has no TLS: write https://, or set {allow_http}=true"
-                    ));
-                }
-            }
-            _ => return invalid(format!("{address:?} is no URL: write http:// or https:// before the host")),
-        }
-    }
-    Ok(())
-}
-
-/// Returns the text of an error with the causes that it does not contain yet.
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |text, cause| match cause.to_string() {
-        cause if text.contains(&cause) => text,
-        cause => format!("{text}: {cause}"),
-    })
+fn failure(error: ObjectError) -> Failure {
+    let is_refused = error.kind == ObjectErrorKind::Denied;
+    let advice = if is_refused { "; docs/backup.md lists the rights that each command needs" } else { "" };
+    Failure::error(error.cause + advice).of(error.request)
 }
 
 /// Newest intact backup of a cluster.
@@ -369,120 +225,10 @@ fn is_backup(name: &str) -> bool {
         && name.get(15..17) == Some("Z-")
 }
 
-/// Returns the directory that a location names; `None` for a URL of other storage.
-fn local_path(location: &str) -> Result<Option<PathBuf>, Failure> {
-    let invalid = |why: &str| Failure::new(Exit::Usage, why).of(location);
-    let file_url = "write file:///PATH, with an absolute path";
-    if let Some((scheme, rest)) = location.split_once(':')
-        && SCHEMES.iter().any(|known| known.eq_ignore_ascii_case(scheme))
-        && !rest.starts_with("//")
-    {
-        let url = format!("{scheme}://{}", rest.trim_start_matches('/'));
-        let why = format!("write {url}, or ./{location} for a directory of this name");
-        return Err(invalid(if scheme.eq_ignore_ascii_case("file") { file_url } else { &why }));
-    }
-    if !location.contains("://") {
-        return Ok(Some(location.into()));
-    }
-    let url = Url::parse(location).map_err(|error| invalid(&error.to_string()))?;
-    if !SCHEMES.contains(&url.scheme()) {
-        let why = format!(
-            "backups cannot be stored at {}://; write a path, or a URL that begins with s3://, gs:// or az://",
-            url.scheme()
-        );
-        return Err(invalid(&why));
-    }
-    if url.scheme() != "file" {
-        return Ok(None);
-    }
-    let directory = url.to_file_path().map_err(|()| invalid(file_url))?;
-    Ok(Some(directory))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use kv_api::admin::PinnedBackup;
-
-    #[test]
-    fn paths_and_file_urls_are_directories() {
-        assert_eq!(local_path("a b").unwrap(), Some("a b".into()));
-        assert_eq!(local_path("file:///a%20b/c").unwrap(), Some("/a b/c".into()));
-        assert!(local_path("file://a/b").unwrap_err().to_string().contains("file:///PATH"));
-        assert_eq!(local_path("s3://bucket/path").unwrap(), None);
-    }
-
-    /// Catches: a backup to the memory of `kvadmin`, which reports success.
-    #[test]
-    fn only_the_listed_schemes_are_accepted() {
-        for scheme in SCHEMES.iter().filter(|scheme| **scheme != "file") {
-            assert_eq!(local_path(&format!("{}://place/path", scheme.to_uppercase())).unwrap(), None);
-        }
-        for location in ["memory:///x", "MEMORY:///x", "disk://backups"] {
-            let refused = local_path(location).unwrap_err();
-            assert_eq!(refused.exit, Exit::Usage);
-            assert!(refused.to_string().contains("write a path"), "{refused}");
-        }
-    }
-
-    /// Catches: "builder error" instead of the reason; a reason that is printed twice.
-    #[test]
-    fn errors_name_their_causes() {
-        #[derive(Debug)]
-        struct Outer(std::io::Error);
-        impl std::fmt::Display for Outer {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("cannot send")
-            }
-        }
-        impl std::error::Error for Outer {
-            fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-                Some(&self.0)
-            }
-        }
-        let inner = Outer(std::io::Error::other("no certificates"));
-        let error = Error::Generic { store: "S3", source: Box::new(inner) };
-        assert_eq!(with_causes(&error), "Generic S3 error: cannot send: no certificates");
-    }
-
-    /// Catches: a panic instead of an error; a variable of another provider that prevents a backup.
-    #[test]
-    fn the_address_of_a_server_needs_a_scheme() {
-        let check = |location, variables: &[(&str, &str)]| {
-            let variables: Vec<_> =
-                variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-            check_endpoints(location, &variables)
-        };
-        for address in ["storage:9000", "10.0.0.1:9000", "storage", "", "ftp://storage"] {
-            let refused = check("s3://bucket", &[("AWS_ENDPOINT", address)]).unwrap_err();
-            assert_eq!(refused.exit, Exit::Usage);
-            assert!(refused.to_string().contains("write http:// or https://"), "{refused}");
-            check("gs://bucket", &[("AWS_ENDPOINT", address)]).unwrap();
-        }
-        check("s3://bucket", &[("AWS_ENDPOINT_URL", "https://storage:9000"), ("AWS_REGION", "x")]).unwrap();
-        let plain = ("AZURE_STORAGE_ENDPOINT", "http://storage:9000/account");
-        let refused = check("az://container", &[plain]).unwrap_err();
-        assert!(refused.to_string().contains("AZURE_ALLOW_HTTP=true"), "{refused}");
-        check("az://container", &[plain, ("AZURE_ALLOW_HTTP", "true")]).unwrap();
-    }
-
-    /// Catches: backups in a local directory `s3:`, because a slash was missing.
-    #[test]
-    fn a_url_without_its_slashes_is_no_directory() {
-        for (location, url) in [
-            ("s3:/bucket/path", "write s3://bucket/path,"),
-            ("S3:bucket", "write S3://bucket,"),
-            ("azure:/container/a://b", "write azure://container/a://b,"),
-            ("file:/mnt/backups", "write file:///PATH"),
-        ] {
-            let refused = local_path(location).unwrap_err();
-            assert_eq!(refused.exit, Exit::Usage);
-            assert!(refused.to_string().contains(url), "{refused}");
-        }
-        for path in ["./s3:/bucket", "old:/backups", "s3", "a/s3:b"] {
-            assert_eq!(local_path(path).unwrap(), Some(path.into()));
-        }
-    }
 
     /// Catches: a restore that takes the data of another cluster; a list of all backups instead of the newest
     /// ones; a damaged old catalogue that prevents a restore.

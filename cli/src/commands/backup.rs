@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::admin::{BackupFile, PinnedBackup, READ_BYTES_MAX};
 use kv_api::overview::short_size;
 use kv_client::Admin;
-use object_store::PutPayload;
+use kv_objects::PutPayload;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
@@ -197,7 +197,7 @@ async fn delete_old(target: &Target, retention: KeepRules, lease: &Lease) -> Res
     // a power failure.
     target.delete(old.iter().map(|(backup, _)| format!("{BACKUPS}/{backup}")).collect()).await?;
     if !old.is_empty() {
-        target.sync_deletions(BACKUPS)?;
+        target.sync_deletions(BACKUPS).await?;
     }
     for names in pruned.unused.chunks(DELETED_AT_ONCE) {
         lease.check()?;

@@ -1,0 +1,103 @@
+//! Tells a missing object from a store that refuses a request, and from one that does not answer.
+
+use std::io;
+
+use kv_vfs::ObjectErrorKind;
+use object_store::Error;
+
+/// Parts of answers that need an operator. The library has no kind for the answers to listings and to deletions of
+/// several objects, and it takes a missing bucket for a missing object.
+const DENIED: [&str; 8] = [
+    "401 Unauthorized",
+    "403 Forbidden",
+    "AccessDenied",
+    "ExpiredToken",
+    "InvalidToken",
+    "NoSuchBucket",
+    "ContainerNotFound",
+    "bucket does not exist",
+];
+/// Codes of objects that a lifecycle rule has archived.
+const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
+/// Parts of the answers to a read that begins after the end of its object: from a server, and from a directory.
+const AFTER_END: [&str; 2] = ["416 Range Not Satisfiable", "but object was only"];
+
+/// Kind and cause of a failed request.
+#[derive(Debug)]
+pub(crate) struct Failed {
+    pub kind: ObjectErrorKind,
+    pub cause: String,
+}
+
+impl Failed {
+    pub(crate) fn unreachable(cause: impl Into<String>) -> Self {
+        Self { kind: ObjectErrorKind::Unreachable, cause: cause.into() }
+    }
+
+    /// Returns true if the object ends before the requested range begins.
+    pub(crate) fn is_after_end(&self) -> bool {
+        AFTER_END.iter().any(|part| self.cause.contains(part))
+    }
+}
+
+impl From<Error> for Failed {
+    fn from(error: Error) -> Self {
+        let cause = with_causes(&error);
+        let has = |parts: &[&str]| parts.iter().any(|part| cause.contains(part));
+        let kind = match &error {
+            _ if has(&ARCHIVED) => ObjectErrorKind::NotFound,
+            _ if has(&DENIED) || lacks_permission(&error) => ObjectErrorKind::Denied,
+            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => ObjectErrorKind::Denied,
+            Error::NotFound { .. } => ObjectErrorKind::NotFound,
+            _ => ObjectErrorKind::Unreachable,
+        };
+        Self { kind, cause }
+    }
+}
+
+impl From<io::Error> for Failed {
+    fn from(error: io::Error) -> Self {
+        Error::Generic { store: "LocalFileSystem", source: error.into() }.into()
+    }
+}
+
+/// Returns true if a directory refuses the request.
+fn lacks_permission(error: &Error) -> bool {
+    let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
+    let mut kinds = causes.filter_map(|cause| cause.downcast_ref()).map(io::Error::kind);
+    kinds.any(|kind| matches!(kind, io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem))
+}
+
+/// Returns the text of an error with the causes that it does not contain yet.
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |error| error.source());
+    causes.fold(error.to_string(), |text, cause| match cause.to_string() {
+        cause if text.contains(&cause) => text,
+        cause => format!("{text}: {cause}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: "builder error" instead of the reason; a reason that is printed twice.
+    #[test]
+    fn errors_name_their_causes() {
+        #[derive(Debug)]
+        struct Outer(std::io::Error);
+        impl std::fmt::Display for Outer {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("cannot send")
+            }
+        }
+        impl std::error::Error for Outer {
+            fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+                Some(&self.0)
+            }
+        }
+        let inner = Outer(std::io::Error::other("no certificates"));
+        let error = Error::Generic { store: "S3", source: Box::new(inner) };
+        assert_eq!(with_causes(&error), "Generic S3 error: cannot send: no certificates");
+    }
+}

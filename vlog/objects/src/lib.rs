@@ -1,0 +1,22 @@
+//! Object storage for backups and cold files: a directory, S3, Google Cloud Storage or Azure.
+//!
+//! [`StorageUrl`] is the location that a user gives. [`ObjectStorage`] makes the requests, with the settings in the
+//! environment. [`BlockingObjects`] offers them to the engine as [`kv_vfs::Objects`].
+//!
+//! Invariants
+//! 1. A request fails after 60 s without progress, or after the [`kv_vfs::Patience`] of a read. A slow transfer is no
+//!    error.
+//! 2. A written object is durable on return, also in a directory.
+//! 3. Only an answer of the store makes an object "not found". A missing bucket or directory is "denied".
+
+mod blocking;
+mod error;
+mod location;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+pub use blocking::BlockingObjects;
+pub use location::{InvalidStorage, StorageUrl};
+pub use object_store::PutPayload;
+pub use storage::{ObjectStorage, StoredObject};

@@ -1,0 +1,223 @@
+//! Location of object storage, and its settings in the environment.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::Arc;
+
+use object_store::ObjectStore;
+use object_store::prefix::PrefixStore;
+use url::Url;
+
+use crate::error::with_causes;
+
+/// Prefixes of the environment variables with the settings of object storage, such as `AWS_ENDPOINT`.
+const VARIABLES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
+/// Variables with the address of a server.
+const ENDPOINTS: [&str; 6] = [
+    "AWS_ENDPOINT",
+    "AWS_ENDPOINT_URL",
+    "AWS_ENDPOINT_URL_S3",
+    "AZURE_ENDPOINT",
+    "AZURE_STORAGE_ENDPOINT",
+    "GOOGLE_BASE_URL",
+];
+/// Schemes of URLs that are accepted, as listed in `docs/backup.md`. A location that begins with one of them is no
+/// path, even if a slash is missing.
+const SCHEMES: [&str; 11] =
+    ["s3", "s3a", "gs", "az", "adl", "azure", "abfs", "abfss", "http", "https", "file"];
+/// Settings that apply unless a variable replaces them. A bucket with object lock accepts only objects with a checksum.
+/// The limit for a whole request is so long that a slow connection can transfer a part of a file.
+const DEFAULTS: [(&str, &str); 2] = [("aws_checksum_algorithm", "sha256"), ("timeout", "1h")];
+
+/// A path, or a URL such as `s3://bucket/path`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StorageUrl {
+    /// The text that the user gave, without slashes at its end.
+    text: String,
+    directory: Option<PathBuf>,
+}
+
+/// A location or a variable of the environment that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{what}: {why}")]
+pub struct InvalidStorage {
+    what: String,
+    why: String,
+}
+
+impl InvalidStorage {
+    pub(crate) fn new(what: &str, why: impl Into<String>) -> Self {
+        Self { what: what.to_owned(), why: why.into() }
+    }
+}
+
+impl FromStr for StorageUrl {
+    type Err = InvalidStorage;
+
+    fn from_str(location: &str) -> Result<Self, InvalidStorage> {
+        let text = Some(location.trim_end_matches('/')).filter(|text| !text.is_empty()).unwrap_or(location);
+        Ok(Self { directory: local_path(location)?, text: text.to_owned() })
+    }
+}
+
+impl fmt::Display for StorageUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl StorageUrl {
+    /// Returns the directory with the objects; `None`: other storage.
+    #[must_use]
+    pub fn directory(&self) -> Option<&Path> {
+        self.directory.as_deref()
+    }
+
+    /// Returns the client for a URL that is no directory. `variables` replace [`DEFAULTS`]. Sends no request.
+    pub(crate) fn client(
+        &self,
+        variables: &[(String, String)],
+    ) -> Result<Arc<dyn ObjectStore>, InvalidStorage> {
+        check_endpoints(&self.text, variables)?;
+        // Sets the cryptography for TLS. Fails only if it is already set.
+        #[expect(deprecated, reason = "the same provider as for nodes")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let invalid = |why: String| InvalidStorage::new(&self.text, why);
+        let url = Url::parse(&self.text).map_err(|error| invalid(error.to_string()))?;
+        let variables = variables.iter().map(|(name, value)| (&**name, &**value));
+        let (store, path) = object_store::parse_url_opts(&url, DEFAULTS.into_iter().chain(variables))
+            .map_err(|error| invalid(with_causes(&error)))?;
+        Ok(Arc::new(PrefixStore::new(store, path)))
+    }
+}
+
+/// Returns the variables of the environment that have settings of object storage.
+pub(crate) fn variables() -> Vec<(String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter(|(name, _)| VARIABLES.iter().any(|prefix| name.starts_with(prefix)))
+        .collect()
+}
+
+/// Checks the address of the server in the variables that apply to this location. Without a scheme, the library would
+/// stop with a panic.
+fn check_endpoints(location: &str, variables: &[(String, String)]) -> Result<(), InvalidStorage> {
+    let provider = match location.split(':').next().unwrap_or_default() {
+        "s3" | "s3a" => "AWS_",
+        "gs" => "GOOGLE_",
+        "http" | "https" => "",
+        _ => "AZURE_",
+    };
+    for (name, address) in variables.iter().filter(|(name, _)| name.starts_with(provider)) {
+        let Some((prefix, _)) = name.split_once('_').filter(|_| ENDPOINTS.contains(&&**name)) else {
+            continue;
+        };
+        let invalid = |why: String| Err(InvalidStorage::new(name, why));
+        let allow_http = format!("{prefix}_ALLOW_HTTP");
+        match Url::parse(address) {
+            Ok(url) if url.scheme() == "https" && url.has_host() => {}
+            Ok(url) if url.scheme() == "http" && url.has_host() => {
+                if !variables.iter().any(|(name, _)| *name == allow_http) {
+                    return invalid(format!(
+                        "{address} has no TLS: write https://, or set {allow_http}=true"
+                    ));
+                }
+            }
+            _ => return invalid(format!("{address:?} is no URL: write http:// or https:// before the host")),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the directory that a location names; `None` for a URL of other storage.
+fn local_path(location: &str) -> Result<Option<PathBuf>, InvalidStorage> {
+    let invalid = |why: &str| InvalidStorage::new(location, why);
+    let file_url = "write file:///PATH, with an absolute path";
+    if let Some((scheme, rest)) = location.split_once(':')
+        && SCHEMES.iter().any(|known| known.eq_ignore_ascii_case(scheme))
+        && !rest.starts_with("//")
+    {
+        let url = format!("{scheme}://{}", rest.trim_start_matches('/'));
+        let why = format!("write {url}, or ./{location} for a directory of this name");
+        return Err(invalid(if scheme.eq_ignore_ascii_case("file") { file_url } else { &why }));
+    }
+    if !location.contains("://") {
+        return Ok(Some(location.into()));
+    }
+    let url = Url::parse(location).map_err(|error| invalid(&error.to_string()))?;
+    if !SCHEMES.contains(&url.scheme()) {
+        let why = format!(
+            "nothing can be stored at {}://; write a path, or a URL that begins with s3://, gs:// or az://",
+            url.scheme()
+        );
+        return Err(invalid(&why));
+    }
+    if url.scheme() != "file" {
+        return Ok(None);
+    }
+    let directory = url.to_file_path().map_err(|()| invalid(file_url))?;
+    Ok(Some(directory))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_and_file_urls_are_directories() {
+        assert_eq!(local_path("a b").unwrap(), Some("a b".into()));
+        assert_eq!(local_path("file:///a%20b/c").unwrap(), Some("/a b/c".into()));
+        assert!(local_path("file://a/b").unwrap_err().to_string().contains("file:///PATH"));
+        assert_eq!(local_path("s3://bucket/path").unwrap(), None);
+    }
+
+    /// Catches: a backup to the memory of `kvadmin`, which reports success.
+    #[test]
+    fn only_the_listed_schemes_are_accepted() {
+        for scheme in SCHEMES.iter().filter(|scheme| **scheme != "file") {
+            assert_eq!(local_path(&format!("{}://place/path", scheme.to_uppercase())).unwrap(), None);
+        }
+        for location in ["memory:///x", "MEMORY:///x", "disk://backups"] {
+            let refused = local_path(location).unwrap_err();
+            assert!(refused.to_string().contains("write a path"), "{refused}");
+        }
+    }
+
+    /// Catches: a panic instead of an error; a variable of another provider that prevents a backup.
+    #[test]
+    fn the_address_of_a_server_needs_a_scheme() {
+        let check = |location, variables: &[(&str, &str)]| {
+            let variables: Vec<_> =
+                variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+            check_endpoints(location, &variables)
+        };
+        for address in ["storage:9000", "10.0.0.1:9000", "storage", "", "ftp://storage"] {
+            let refused = check("s3://bucket", &[("AWS_ENDPOINT", address)]).unwrap_err();
+            assert!(refused.to_string().contains("write http:// or https://"), "{refused}");
+            check("gs://bucket", &[("AWS_ENDPOINT", address)]).unwrap();
+        }
+        check("s3://bucket", &[("AWS_ENDPOINT_URL", "https://storage:9000"), ("AWS_REGION", "x")]).unwrap();
+        let plain = ("AZURE_STORAGE_ENDPOINT", "http://storage:9000/account");
+        let refused = check("az://container", &[plain]).unwrap_err();
+        assert!(refused.to_string().contains("AZURE_ALLOW_HTTP=true"), "{refused}");
+        check("az://container", &[plain, ("AZURE_ALLOW_HTTP", "true")]).unwrap();
+    }
+
+    /// Catches: backups in a local directory `s3:`, because a slash was missing.
+    #[test]
+    fn a_url_without_its_slashes_is_no_directory() {
+        for (location, url) in [
+            ("s3:/bucket/path", "write s3://bucket/path,"),
+            ("S3:bucket", "write S3://bucket,"),
+            ("azure:/container/a://b", "write azure://container/a://b,"),
+            ("file:/mnt/backups", "write file:///PATH"),
+        ] {
+            let refused = local_path(location).unwrap_err();
+            assert!(refused.to_string().contains(url), "{refused}");
+        }
+        for path in ["./s3:/bucket", "old:/backups", "s3", "a/s3:b"] {
+            assert_eq!(local_path(path).unwrap(), Some(path.into()));
+        }
+    }
+}
