@@ -4,6 +4,7 @@
 //! [`Db`] is the embedded database for programs. [`Store`] is the same engine for use below a consensus
 //! library, which decides which entries are committed. Lower layers: [`memtable`], [`table`], [`merge`] and
 //! [`compaction`]. [`offline`], [`repair`] and [`restore`] work on directories that no process has open.
+//! [`cold`] moves segment files to an object store.
 //!
 //! # Opening
 //!
@@ -173,6 +174,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+pub mod cold;
 pub mod compaction;
 pub mod cursor;
 mod db;
@@ -199,6 +201,7 @@ pub mod merge {
 
 /// Restore: makes a copied data directory independent of the node and the cluster that it was copied from.
 pub mod restore {
+    pub use crate::cold::restore::ColdRestore;
     pub use crate::repair::{Restored, make_independent, open_copy};
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use kv_vfs::Space;
 use kv_vlog::{Compression, OnFatal};
 
+use crate::cold::options::ColdOptions;
 use crate::compaction::{LEVELS, PickOptions, StallLimits};
 use crate::error::StoreError;
 use crate::gc::{GcOptions, SpaceLimits};
@@ -61,6 +62,8 @@ pub struct Options {
     pub compression: Compression,
     /// Value GC. Default: automatic, for files with at least a quarter of garbage.
     pub gc: GcOptions,
+    /// Moves of segment files to an object store. Default: none.
+    pub cold: ColdOptions,
     /// Number of past revisions (log entries) that stay readable. Each write, single or batch, is one log
     /// entry. Flushes, compactions and value GC keep the data of these revisions. Default 0: only the newest
     /// state is readable.
@@ -184,6 +187,7 @@ impl Default for Options {
             part_bytes: 8 * MIB,
             compression: Compression::default(),
             gc: GcOptions::default(),
+            cold: ColdOptions::default(),
             keep_versions: 0,
             keep_age: None,
             log_kept_bytes: None,
@@ -280,6 +284,7 @@ impl Options {
         if !(0.000_001..=0.5).contains(&self.filter_false_positive) {
             return Err("filter_false_positive must lie between 0.000001 and 0.5".into());
         }
+        self.cold.validate()?;
         self.gc.validate()
     }
 
@@ -369,6 +374,12 @@ impl Options {
             output_bytes_max: self.segment_bytes_for(live_bytes, space.available),
             group_bytes_max: u64::from(self.group_bytes_max),
         }
+    }
+
+    /// Returns the free space below which the disk is nearly full, so that files move to the object store urgently.
+    pub(crate) fn nearly_full_bytes(&self, live_bytes: u64, space: Space) -> u64 {
+        let for_writes = self.gc_limits(live_bytes, space).write_reserve_bytes(&self.gc);
+        for_writes.saturating_mul(2).max(space.total / 10)
     }
 
     /// Returns the size at which a segment is full. Segments are smaller when disk space is low: they become

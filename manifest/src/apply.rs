@@ -7,7 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::edit::{ChangeSet, Edit, Identity, LogChecksum, LogPosition, SealedInfo, TableMeta, TimeStep};
+use crate::edit::{
+    ChangeSet, ColdClaim, ColdObjectState, Edit, Identity, LogChecksum, LogPosition, SealedInfo, TableMeta,
+    TimeStep,
+};
 use crate::key_spaces::KeySpaces;
 use crate::state::{InvalidEdit, ManifestState, SegmentKind, SegmentMeta};
 
@@ -40,6 +43,8 @@ pub(crate) struct ChangeSetApplier<'a> {
     used: BTreeSet<u64>,
     /// File numbers that a table or segment stopped using.
     released: BTreeSet<u64>,
+    /// Files that became cold.
+    made_cold: BTreeSet<u64>,
 }
 
 impl<'a> ChangeSetApplier<'a> {
@@ -69,6 +74,7 @@ impl<'a> ChangeSetApplier<'a> {
             touched_segments: BTreeSet::new(),
             used: BTreeSet::new(),
             released: BTreeSet::new(),
+            made_cold: BTreeSet::new(),
         };
         match applier.apply_edits(set) {
             Ok(()) => {
@@ -126,6 +132,8 @@ impl<'a> ChangeSetApplier<'a> {
                 Edit::KeySpace { number, name } => Arc::make_mut(&mut self.state.key_spaces)
                     .apply(*number, name.as_deref())
                     .map_err(|why| InvalidEdit::KeySpace { number: *number, why })?,
+                Edit::ColdObject { object, state } => self.set_object(*object, *state)?,
+                Edit::ColdClaim(claim) => self.state.cold.claim = *claim,
                 Edit::HistoryFloor(floor) => {
                     if let (Some(from), Some(to)) = (self.state.history_floor, *floor) {
                         not_below("the history floor", from, to)?;
@@ -137,6 +145,29 @@ impl<'a> ChangeSetApplier<'a> {
         self.remove_unneeded_times();
         self.remove_outdated_checksum();
         self.check_touched()
+    }
+
+    fn set_object(&mut self, object: u128, to: ColdObjectState) -> Result<(), InvalidEdit> {
+        let cold = &mut self.state.cold;
+        cold.check(object, to, self.is_first).map_err(|why| InvalidEdit::ColdObject { object, why })?;
+        self.undo.entries.push(Before::Object(object, cold.set(object, to)));
+        if let ColdObjectState::InUse { file } = to {
+            self.made_cold.insert(file);
+        }
+        Ok(())
+    }
+
+    /// Checks that a file with an object belongs to a sealed segment.
+    fn check_cold_file(&self, file: u64) -> Result<(), InvalidEdit> {
+        match self.state.cold.object_of(file) {
+            Some(object) if self.state.owner_of(file).is_none_or(|owner| owner.sealed.is_none()) => {
+                Err(InvalidEdit::ColdObject {
+                    object,
+                    why: "it is in use, but no sealed segment owns its file",
+                })
+            }
+            _ => Ok(()),
+        }
     }
 
     fn add_time(&mut self, step: TimeStep) -> Result<(), InvalidEdit> {
@@ -307,6 +338,7 @@ impl<'a> ChangeSetApplier<'a> {
         self.touched_segments.iter().try_for_each(|segment| self.check_segment(*segment))?;
         // Only a file that a segment began or stopped using can have a wrong owner.
         self.used.union(&self.released).try_for_each(|file| self.check_file_owner(*file))?;
+        self.made_cold.union(&self.released).try_for_each(|file| self.check_cold_file(*file))?;
         self.check_replay_segment()?;
         let floor = self.state.purge_floor.map_or(0, |position| position.index);
         let flushed = self.state.flushed.map_or(0, |position| position.index);
@@ -444,14 +476,16 @@ pub(crate) struct Undo {
     history_floor: Option<u64>,
     log_checksum: Option<LogChecksum>,
     sessions: Arc<Vec<u8>>,
+    claim: ColdClaim,
     number: u64,
 }
 
-/// Id and previous value of a table or segment; `None` if it did not exist.
+/// Id and previous value of a table, segment or object; `None` if it did not exist.
 #[derive(Debug)]
 pub(crate) enum Before {
     Table(u64, Option<Box<TableMeta>>),
     Segment(u64, Option<Box<SegmentMeta>>),
+    Object(u128, ColdObjectState),
 }
 
 impl Undo {
@@ -470,6 +504,7 @@ impl Undo {
             history_floor: state.history_floor,
             log_checksum: state.log_checksum,
             sessions: state.sessions.clone(),
+            claim: state.cold.claim,
             number: state.number,
         }
     }
@@ -480,6 +515,7 @@ impl Undo {
             match entry {
                 Before::Table(id, previous) => drop(state.set_table(id, previous.map(|boxed| *boxed))),
                 Before::Segment(id, previous) => drop(state.set_segment(id, previous.map(|boxed| *boxed))),
+                Before::Object(object, previous) => _ = state.cold.set(object, previous),
             }
         }
         state.identity = self.identity;
@@ -494,6 +530,7 @@ impl Undo {
         state.history_floor = self.history_floor;
         state.log_checksum = self.log_checksum;
         state.sessions = self.sessions;
+        state.cold.claim = self.claim;
         state.number = self.number;
     }
 }

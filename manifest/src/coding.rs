@@ -6,7 +6,8 @@
 use kv_vfs::varint::{self, put, put_bytes};
 
 use crate::edit::{
-    ChangeSet, Edit, Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep,
+    ChangeSet, ColdClaim, ColdObjectState, Edit, Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef,
+    TableMeta, TimeStep,
 };
 use crate::format::{self, EditKind};
 use crate::state::{ManifestState, SegmentKind, SegmentMeta};
@@ -70,7 +71,22 @@ fn put_edit(out: &mut Vec<u8>, edit: &Edit) {
             out.push(EditKind::HistoryFloor as u8);
             put_optional(out, *floor);
         }
+        Edit::ColdObject { object, state } => put_cold_object(out, *object, *state),
+        Edit::ColdClaim(claim) => put_kind(out, EditKind::ColdClaim, &[claim.current, claim.previous]),
     }
+}
+
+fn put_cold_object(out: &mut Vec<u8>, object: u128, state: ColdObjectState) {
+    out.push(EditKind::ColdObject as u8);
+    out.extend_from_slice(&object.to_le_bytes());
+    let (byte, number) = match state {
+        ColdObjectState::Reserved => (0, None),
+        ColdObjectState::InUse { file } => (1, Some(file)),
+        ColdObjectState::Released { unix_s } => (2, Some(unix_s)),
+        ColdObjectState::Gone => (3, None),
+    };
+    out.push(byte);
+    number.into_iter().for_each(|number| put(out, number));
 }
 
 /// Appends the byte of the kind, then the numbers as varints.
@@ -155,6 +171,7 @@ pub(crate) fn whole_state_change_set(state: &ManifestState, unix_ms: u64) -> Cha
     edits.extend(state.replay_from.map(|segment| Edit::ReplayFrom { segment }));
     edits.extend(state.purge_floor.map(Edit::PurgeFloor));
     edits.extend(state.key_spaces.edits());
+    edits.extend(state.cold.edits());
     ChangeSet { number: state.number, unix_ms, cause: "rewrite".to_string(), edits }
 }
 
@@ -355,7 +372,25 @@ impl Input<'_> {
                 index: self.number("the entry of a log checksum")?,
                 checksum: self.number("a log checksum")?,
             }),
+            EditKind::ColdObject => self.cold_object()?,
+            EditKind::ColdClaim => Edit::ColdClaim(ColdClaim {
+                current: self.number("the current claim")?,
+                previous: self.number("the previous claim")?,
+            }),
         })
+    }
+
+    fn cold_object(&mut self) -> Result<Edit, DecodeError> {
+        let (object, rest) = self.rest.split_first_chunk::<16>().ok_or(malformed("an object"))?;
+        self.rest = rest;
+        let state = match self.byte("an object's state")? {
+            0 => ColdObjectState::Reserved,
+            1 => ColdObjectState::InUse { file: self.number("an object's file")? },
+            2 => ColdObjectState::Released { unix_s: self.number("the time of an object's release")? },
+            3 => ColdObjectState::Gone,
+            _ => return Err(malformed("an object's state")),
+        };
+        Ok(Edit::ColdObject { object: u128::from_le_bytes(*object), state })
     }
 
     fn key_space(&mut self) -> Result<Edit, DecodeError> {

@@ -8,7 +8,7 @@ use kv_vfs::{FileIdentity, Vfs};
 
 use crate::error::ManifestError;
 use crate::files;
-use crate::names::{self, FileName, segment_name, table_name};
+use crate::names::{self, FileName, segment_name, stub_name, table_name};
 use crate::state::ManifestState;
 
 /// A file that contradicts the state.
@@ -25,7 +25,8 @@ pub struct Problem {
 pub struct CrossCheck {
     /// Files that the manifest does not name: tables, segments, old manifests, temporary files and partly
     /// deleted files. A crash leaves a new file behind if its change-set was not recorded yet, and an old
-    /// file if it was removed from the state, but not deleted yet.
+    /// file if it was removed from the state, but not deleted yet. Of a segment file and its stub, the one that the
+    /// state does not use is an orphan. So are all caches of cold files.
     pub orphans: Vec<String>,
     /// Files that the state names, but that are missing or have a wrong size.
     pub problems: Vec<Problem>,
@@ -59,7 +60,10 @@ pub fn cross_check(vfs: &dyn Vfs, dir: &Path, state: &ManifestState) -> Result<C
                 continue;
             }
             Some(FileName::Table(id)) => state.tables.contains_key(&id),
-            Some(FileName::Segment(file)) => segment_files.contains(&file),
+            Some(FileName::Segment(file)) => {
+                segment_files.contains(&file) && state.cold.object_of(file).is_none()
+            }
+            Some(FileName::Stub(file)) => state.cold.object_of(file).is_some(),
             Some(FileName::Manifest(number)) => number == current_manifest,
             Some(
                 FileName::Current
@@ -69,7 +73,7 @@ pub fn cross_check(vfs: &dyn Vfs, dir: &Path, state: &ManifestState) -> Result<C
                 | FileName::Changes
                 | FileName::Reserve,
             ) => true,
-            Some(FileName::Temporary | FileName::Obsolete(_)) => false,
+            Some(FileName::Temporary | FileName::Obsolete(_) | FileName::Warm(_)) => false,
         };
         if is_named {
             lengths.insert(entry.name, entry.len);
@@ -96,11 +100,13 @@ fn problems(state: &ManifestState, lengths: &BTreeMap<String, u64>) -> Vec<Probl
         }
     }
     for segment in state.segments.values() {
-        let file = segment_name(segment.file);
+        let is_cold = state.cold.object_of(segment.file).is_some();
+        let file = if is_cold { stub_name(segment.file) } else { segment_name(segment.file) };
         let id = segment.segment;
         // `info.end` describes the original file of the segment. After a remap, it is enough that the new
-        // file exists.
-        let bytes_min = segment.sealed.as_ref().filter(|_| !segment.remapped).map_or(0, |info| info.end);
+        // file exists, and so it is for a stub.
+        let bytes_min =
+            segment.sealed.as_ref().filter(|_| !segment.remapped && !is_cold).map_or(0, |info| info.end);
         match lengths.get(&file) {
             None => drop(problems.insert(file, format!("the file of segment {id} is missing"))),
             Some(len) if *len < bytes_min => {

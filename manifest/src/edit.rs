@@ -109,6 +109,34 @@ pub struct SealedInfo {
     pub cut: bool,
 }
 
+/// State of an object in an object store: see [`crate::ColdCatalog`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColdObjectState {
+    /// An upload may create the object.
+    Reserved,
+    /// The object has the contents of a segment file, and the directory has only a stub.
+    InUse {
+        /// Number of the file.
+        file: u64,
+    },
+    /// No file uses the object any more. It is deleted later.
+    Released {
+        /// Time of the release, in seconds since 1970.
+        unix_s: u64,
+    },
+    /// The state no longer has the object.
+    Gone,
+}
+
+/// Numbers of the claims by which a directory notices its clones in the object store; 0: none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ColdClaim {
+    /// The claim that the directory writes.
+    pub current: u64,
+    /// The claim before it, until that one is deleted.
+    pub previous: u64,
+}
+
 /// One change of the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
@@ -220,6 +248,22 @@ pub enum Edit {
         /// Name of the new key space; `None` drops the key space, or marks a new number as used.
         name: Option<String>,
     },
+    /// Sets the state of an object. [`crate::Manifest::append`] adds the release of objects whose files are removed.
+    ColdObject {
+        /// Random number that names the object.
+        object: u128,
+        /// The new state.
+        state: ColdObjectState,
+    },
+    /// Sets the claim.
+    ColdClaim(ColdClaim),
+}
+
+impl Edit {
+    /// Returns true for the edits of cold files.
+    pub(crate) fn is_cold(&self) -> bool {
+        matches!(self, Self::ColdObject { .. } | Self::ColdClaim(_))
+    }
 }
 
 /// Edits that take effect together.

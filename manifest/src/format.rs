@@ -103,11 +103,15 @@ pub enum EditKind {
     Sessions = 18,
     /// [`crate::Edit::KeySpace`]. Programs of commit 9768bfed do not know it.
     KeySpace = 19,
+    /// [`crate::Edit::ColdObject`]. Only directories with cold files have it.
+    ColdObject = 20,
+    /// [`crate::Edit::ColdClaim`]. Only directories with cold files have it.
+    ColdClaim = 21,
 }
 
 impl EditKind {
     /// Highest kind that this program can decode.
-    pub const LAST: u8 = EditKind::KeySpace as u8;
+    pub const LAST: u8 = EditKind::ColdClaim as u8;
 
     /// Returns the kind that is stored as this byte; `None` if it is unknown.
     pub fn from_byte(byte: u8) -> Option<EditKind> {
@@ -131,6 +135,8 @@ impl EditKind {
             17 => EditKind::LogChecksum,
             18 => EditKind::Sessions,
             19 => EditKind::KeySpace,
+            20 => EditKind::ColdObject,
+            21 => EditKind::ColdClaim,
             _ => return None,
         })
     }

@@ -12,6 +12,7 @@
 
 mod apply;
 mod coding;
+mod cold;
 mod directory;
 mod edit;
 mod error;
@@ -27,9 +28,11 @@ mod tools;
 mod tests;
 
 pub use coding::{DecodeError, decode_change_set, encode_change_set};
+pub use cold::ColdCatalog;
 pub use directory::{CrossCheck, DirectoryIdentity, Problem, cross_check, remove_orphans};
 pub use edit::{
-    ChangeSet, Edit, Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep,
+    ChangeSet, ColdClaim, ColdObjectState, Edit, Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef,
+    TableMeta, TimeStep,
 };
 pub use error::ManifestError;
 pub use files::{TornTail, replace_file};

@@ -10,7 +10,8 @@ use kv_vfs::{Clock, DirEntry, File, IoMode, Vfs, planted_bug};
 
 use crate::apply::ChangeSetApplier;
 use crate::coding::{encode_change_set, encode_frame, whole_state_change_set};
-use crate::edit::{ChangeSet, Edit, Identity};
+use crate::cold::ColdCatalog;
+use crate::edit::{ChangeSet, ColdObjectState, Edit, Identity};
 use crate::error::ManifestError;
 use crate::files::{self, FIRST_NUMBER, TornTail};
 use crate::format::{self, ManifestHeader};
@@ -63,6 +64,8 @@ pub struct Manifest {
     /// True if this process wrote and synced all of `file`; see [`Manifest::make_durable`].
     is_durable: bool,
     state: ManifestState,
+    /// True if `file` may have edits of cold files.
+    has_cold_edits: bool,
     torn: Option<TornTail>,
     log_time: Option<RecordedLogTime>,
     numbers: FileNumberAllocator,
@@ -139,6 +142,7 @@ impl Manifest {
             end,
             is_durable: true,
             state,
+            has_cold_edits: false,
             torn: None,
             log_time: None,
             numbers,
@@ -160,9 +164,10 @@ impl Manifest {
     pub fn open(vfs: Arc<dyn Vfs>, clock: Arc<dyn Clock>, dir: &Path) -> Result<Self, ManifestError> {
         let file_number = files::read_current(&*vfs, dir)?;
         let file = files::open_named(&*vfs, dir, file_number)?;
-        let mut log_time = None;
+        let (mut log_time, mut has_cold_edits) = (None, false);
         let scan = files::scan(&*file, |frame| {
             log_time = RecordedLogTime::in_change_set(&frame.set).or(log_time);
+            has_cold_edits |= frame.set.edits.iter().any(Edit::is_cold);
             Ok(())
         })?;
         let numbers = FileNumberAllocator::above(scan.state.next_file, &vfs.list(dir)?);
@@ -175,6 +180,7 @@ impl Manifest {
             end: scan.end,
             is_durable: false,
             state: scan.state,
+            has_cold_edits,
             torn: scan.torn,
             log_time,
             numbers,
@@ -278,6 +284,7 @@ impl Manifest {
             return Err(self.poison(e.into()));
         }
         self.end += bytes.len() as u64;
+        self.has_cold_edits |= set.edits.iter().any(Edit::is_cold);
         self.numbers.raise_to(self.state.next_file);
         Ok(set.number)
     }
@@ -344,7 +351,40 @@ impl Manifest {
         self.rewrite()
     }
 
+    /// Returns the contents of a manifest file for a copy of the directory in which all files are local. Programs
+    /// without cold files can read it. `None` if the file in use is such a manifest.
+    ///
+    /// # Errors
+    /// The state is too large for one change-set.
+    pub fn without_cold_files(&self) -> Result<Option<Vec<u8>>, ManifestError> {
+        if !self.has_cold_edits {
+            return Ok(None);
+        }
+        let state = ManifestState { cold: ColdCatalog::default(), ..self.state.clone() };
+        let frame = frame_of(&whole_state_change_set(&state, self.clock.unix_ms()))?;
+        let end = format::FIRST_FRAME_AT + frame.len() as u64;
+        let mut bytes = ManifestHeader::new(&state.identity, end).encode().to_vec();
+        bytes.resize(format::FIRST_FRAME_AT as usize, 0);
+        bytes.extend(frame);
+        Ok(Some(bytes))
+    }
+
+    /// Returns the edits that release the objects of the files that `edits` remove.
+    fn releases(&self, edits: &[Edit]) -> Vec<Edit> {
+        let release = |edit: &Edit| {
+            let (Edit::DropSegment { segment } | Edit::RemapSegment { segment, .. }) = edit else {
+                return None;
+            };
+            let owner = self.state.segments.get(segment).filter(|segment| !segment.remapped)?;
+            let object = self.state.cold.object_of(owner.file)?;
+            let state = ColdObjectState::Released { unix_s: self.clock.unix_ms() / 1000 };
+            Some(Edit::ColdObject { object, state })
+        };
+        edits.iter().filter_map(release).collect()
+    }
+
     fn next_change_set(&self, cause: &str, mut edits: Vec<Edit>) -> ChangeSet {
+        edits.extend(self.releases(&edits));
         // The change-set that adds a file must also record its number as allocated. Otherwise `apply` refuses
         // the file, because an open after a crash could allocate the number again.
         let next_file = self.numbers.peek();

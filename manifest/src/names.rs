@@ -32,6 +32,10 @@ const SEGMENT_SUFFIX: &str = ".seg";
 const RECYCLED_SUFFIX: &str = ".free";
 /// Suffix of an obsolete file that is being truncated in steps.
 const OBSOLETE_SUFFIX: &str = ".gone";
+/// Suffix of the stub of a cold file.
+const STUB_SUFFIX: &str = ".cold";
+/// Suffix of the cache of a cold file.
+const WARM_SUFFIX: &str = ".warm";
 const MANIFEST_PREFIX: &str = "MANIFEST-";
 
 /// Meaning of a file name in a data directory.
@@ -61,6 +65,10 @@ pub enum FileName {
     Temporary,
     /// [`CHANGES`].
     Changes,
+    /// File number of a cold file, of which this is the stub.
+    Stub(u64),
+    /// File number of a cold file, of which this is the cache.
+    Warm(u64),
 }
 
 impl FileName {
@@ -68,9 +76,13 @@ impl FileName {
     #[must_use]
     pub fn number(self) -> Option<u64> {
         match self {
-            Self::Table(n) | Self::Segment(n) | Self::Recycled(n) | Self::Obsolete(n) | Self::Manifest(n) => {
-                Some(n)
-            }
+            Self::Table(n)
+            | Self::Segment(n)
+            | Self::Recycled(n)
+            | Self::Obsolete(n)
+            | Self::Manifest(n)
+            | Self::Stub(n)
+            | Self::Warm(n) => Some(n),
             Self::Current
             | Self::Lock
             | Self::Place
@@ -104,6 +116,18 @@ pub fn recycled_name(number: u64) -> String {
 #[must_use]
 pub fn obsolete_name(number: u64) -> String {
     format!("{number:08}{OBSOLETE_SUFFIX}")
+}
+
+/// Name of the stub of the cold file with this number: `00000012.cold`.
+#[must_use]
+pub fn stub_name(number: u64) -> String {
+    format!("{number:08}{STUB_SUFFIX}")
+}
+
+/// Name of the cache of the cold file with this number: `00000012.warm`.
+#[must_use]
+pub fn warm_name(number: u64) -> String {
+    format!("{number:08}{WARM_SUFFIX}")
 }
 
 /// Name of the manifest with this file number: `MANIFEST-000012`.
@@ -157,6 +181,12 @@ pub fn parse(name: &str) -> Option<FileName> {
     } else if let Some(digits) = name.strip_suffix(OBSOLETE_SUFFIX) {
         let number = decimal(digits)?;
         (FileName::Obsolete(number), obsolete_name(number))
+    } else if let Some(digits) = name.strip_suffix(STUB_SUFFIX) {
+        let number = decimal(digits)?;
+        (FileName::Stub(number), stub_name(number))
+    } else if let Some(digits) = name.strip_suffix(WARM_SUFFIX) {
+        let number = decimal(digits)?;
+        (FileName::Warm(number), warm_name(number))
     } else {
         let number = decimal(name.strip_prefix(MANIFEST_PREFIX)?)?;
         (FileName::Manifest(number), manifest_name(number))

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use crate::cold::ColdCatalog;
 use crate::edit::{Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep};
 use crate::key_spaces::KeySpaces;
 
@@ -52,6 +53,7 @@ pub struct SegmentMeta {
 /// 4. `replay_from` is a known segment of the log that was not remapped. `purge_floor` is not above
 ///    `flushed`.
 /// 5. `replay_from`, `purge_floor`, `flushed`, `next_file` and `epoch` never decrease.
+/// 6. Each object that is in use belongs to the file of a sealed segment, and each file has at most one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ManifestState {
     /// Identity of the directory.
@@ -84,6 +86,8 @@ pub struct ManifestState {
     pub sessions: Arc<Vec<u8>>,
     /// Key spaces of an embedded database.
     pub key_spaces: Arc<KeySpaces>,
+    /// Objects of cold files.
+    pub cold: ColdCatalog,
     /// Number of the last change-set; 0 before the first one.
     pub number: u64,
     pub(crate) index: StateIndex,
@@ -346,6 +350,8 @@ pub enum InvalidEdit {
     PurgeAboveFlushed { floor: u64, flushed: u64 },
     #[error("key space {number} is invalid: {why}")]
     KeySpace { number: u32, why: &'static str },
+    #[error("object {object:032x} is invalid: {why}")]
+    ColdObject { object: u128, why: &'static str },
     #[error("the change-set takes {bytes} bytes, more than {limit}")]
     TooLarge { bytes: usize, limit: usize },
 }

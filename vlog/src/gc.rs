@@ -60,6 +60,17 @@ impl ValueReader {
         self.file.file_bytes()
     }
 
+    /// Returns the number of reads of the file, by all readers, since the last call.
+    #[must_use]
+    pub fn take_reads(&self) -> u64 {
+        self.file.take_reads()
+    }
+
+    /// Makes all readers open the file again by its name, after another file with the same contents has replaced it.
+    pub fn reopen(&self) {
+        self.file.close();
+    }
+
     /// Translates the `segment` and `offset` of a pointer into the offset of the value in this file. `None`
     /// if the value is not in this file.
     pub fn offset_of(&self, segment: u64, offset: u32) -> Result<Option<u32>, VlogError> {

@@ -37,13 +37,15 @@ pub struct Candidate {
 /// Reason why a file cannot be collected now, although it is complete ([`Eligibility::Complete`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IneligibleReason {
-    /// A GC job is collecting the file.
+    /// A GC job is collecting the file, or it is moving to or from the object store.
     Claimed,
     /// A running compaction may write tables with new pointers to this file, in place of pointers to values that
     /// GC has moved there.
     AwaitsCompaction,
     /// The file could not be read.
     Damaged(String),
+    /// The file is in the object store. Only the worker for cold files collects it.
+    Cold,
 }
 
 /// Limits for GC jobs.
@@ -128,6 +130,7 @@ impl fmt::Display for FileDecision {
             }
             Self::Needed(Eligibility::Replayed) => write!(f, "recovery reads the log from this file on"),
             Self::Obstacle(IneligibleReason::Claimed) => write!(f, "is being collected"),
+            Self::Obstacle(IneligibleReason::Cold) => write!(f, "is cold: it is collected at 50 % garbage"),
             Self::Obstacle(IneligibleReason::AwaitsCompaction) => {
                 write!(f, "waits for a compaction that may redirect pointers to this file")
             }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::decide::{Candidate, GcOptions, SpaceLimits, collectable_bytes, scarce_bytes};
 use super::usage::Eligibility;
 
-/// Disk usage of a store, and the parts of it that GC can and cannot free.
+/// Disk usage of a store, and the parts of it that GC can and cannot free. Cold files do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct DiskUsage {
     /// Bytes of all value files, including obsolete files that are still read, and files that are being
@@ -47,7 +47,11 @@ impl DiskUsage {
     /// Adds up the complete files among the candidates. The store then adds what the manifest does not show,
     /// such as open segments, obsolete files and shadowed data.
     #[must_use]
-    pub(crate) fn of(candidates: &[Candidate], options: &GcOptions, limits: &SpaceLimits) -> Self {
+    pub(crate) fn of<'a>(
+        candidates: impl IntoIterator<Item = &'a Candidate>,
+        options: &GcOptions,
+        limits: &SpaceLimits,
+    ) -> Self {
         let (available_bytes, scarce_bytes) = (limits.available_bytes, scarce_bytes(options, limits));
         let mut usage = Self { available_bytes, scarce_bytes, ..Self::default() };
         for candidate in candidates {

@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kv_vfs::Patience;
 
 use super::job::GcJob;
-use super::repairs::{DamagedValue, ValueName, is_lost};
+use super::repairs::{COPIES_BYTES_MAX, DamagedValue, ValueName, is_lost};
 use super::usage::{Eligibility, eligibility};
+use crate::cold::access::waiting;
+use crate::cold::files::ColdFile;
 use crate::compaction::KeyRange;
 use crate::error::StoreError;
 use crate::key::{InternalValue, ValuePointer};
@@ -40,25 +45,42 @@ impl Store {
 
     /// Writes the damaged files of values anew, with the copies in place of damaged values. Returns the number of files.
     /// Files that value GC cannot take yet stay as they are, and so do files with lost values of which there is no copy:
-    /// call this again later.
+    /// call this again later. The same holds for cold files while the object store fails: an outage heals nothing.
     ///
     /// # Errors
     /// A failed write.
     pub fn repair_files(&self) -> Result<usize, StoreError> {
         let mut repaired = 0;
         for file in self.files_to_repair() {
-            match self.repair_file(file) {
+            let result = match self.shared.cold.files.get(file) {
+                Some(cold) if !self.can_repair(&cold) => continue,
+                Some(_) => waiting(Patience::Client, || self.repair_file(file)),
+                None => self.repair_file(file),
+            };
+            match result {
                 Ok(()) => {
                     tracing::info!(file, "a damaged file of values was written anew");
                     repaired += 1;
                 }
                 // Value GC cannot take the file yet, or other damage must be repaired first.
                 Err(StoreError::Invalid(_) | StoreError::Cancelled(_)) => {}
-                Err(error) if is_lost(&error) => {}
+                Err(error)
+                    if is_lost(&error) || error.needs_object_store() || error.object_error().is_some() => {}
                 Err(error) => return Err(error),
             }
         }
         Ok(repaired)
+    }
+
+    /// Returns false if the object store fails, or if the copies of all values of a lost object would not fit into memory.
+    /// Each attempt would then fetch them again.
+    fn can_repair(&self, file: &ColdFile) -> bool {
+        let live_bytes: u64 = self.shared.manifest.with_state(|state| {
+            state.segments_in(file.number).map(|segment| state.references_to(segment.segment).bytes).sum()
+        });
+        let is_unreadable = file.is_lost.load(Ordering::Relaxed) || file.stub.is_err();
+        self.shared.cold.files.read_failure.get().is_none()
+            && !(is_unreadable && live_bytes > COPIES_BYTES_MAX)
     }
 
     /// Returns the files in which a read, a verification or value GC has found damage. Forgets the damage of files that

@@ -41,8 +41,9 @@ const KEY_BYTES_MIN: usize = 16;
 /// All keys together take at most 64 MiB, or 16 bytes each if that is more.
 pub struct GcJob {
     shared: Arc<StoreInner>,
-    /// Keeps the files that the job reads. A view would do that, too, but also keep memtables.
-    _pin: Pin,
+    /// Keeps the files that the job reads. A view would do that, too, but also keep memtables. `None` for cold
+    /// files, which their readers keep: a pin would keep all obsolete files while the job waits for the object store.
+    _pin: Option<Pin>,
     _reservation: FileReservation,
     /// Files that the job collects.
     victims: Vec<Victim>,
@@ -112,7 +113,7 @@ enum JobPhase {
 }
 
 impl GcJob {
-    pub(super) fn begin(shared: &Arc<StoreInner>, files: &[u64]) -> Result<Self, StoreError> {
+    pub(crate) fn begin(shared: &Arc<StoreInner>, files: &[u64]) -> Result<Self, StoreError> {
         shared.check()?;
         let files: BTreeSet<u64> = files.iter().copied().collect();
         // Targets: files to which compactions may redirect pointers. They hold values of several segments.
@@ -140,7 +141,7 @@ impl GcJob {
             references.filter(|refs| segments.contains(&refs.segment)).map(|refs| refs.bytes).sum();
         let mut job = Self {
             shared: shared.clone(),
-            _pin: pin,
+            _pin: (!files.iter().any(|file| shared.cold.files.is_cold(*file))).then_some(pin),
             _reservation: reservation,
             victims,
             live_references,
@@ -394,8 +395,9 @@ impl GcJob {
         shared.gc_state.repairs.forget(outcome.deleted.iter().flat_map(|(_, segments)| segments).copied());
         let deletions = outcome.deleted.into_iter().map(|(file, segments)| {
             let locations = segments.into_iter().map(|segment| (segment, file)).collect();
-            let bytes =
-                self.victims.iter().find(|victim| victim.file == file).map_or(0, |victim| victim.bytes);
+            let local =
+                self.victims.iter().find(|victim| victim.file == file && !shared.cold.files.is_cold(file));
+            let bytes = local.map_or(0, |victim| victim.bytes);
             let obsolete = ObsoleteFile { path: self.path_of(file), number: file, bytes };
             PendingDeletion::new(&shared.log, &shared.gc_state.obsolete_files, locations, Some(obsolete))
         });

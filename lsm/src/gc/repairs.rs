@@ -21,7 +21,7 @@ use crate::key::{Seq, ValuePointer, pointer};
 /// Maximum number of listed values. Later reads find the others again.
 const DAMAGED_MAX: usize = 1_000;
 /// Maximum memory for copies in bytes. A longer copy is kept alone.
-const COPIES_BYTES_MAX: u64 = 64 << 20;
+pub(super) const COPIES_BYTES_MAX: u64 = 64 << 20;
 
 /// Time between two compactions for the same damaged file.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(600);

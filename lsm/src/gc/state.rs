@@ -24,7 +24,7 @@ use crate::store::view::ObsoleteFiles;
 /// State that GC shares with the store.
 #[derive(Debug, Default)]
 pub(crate) struct GcState {
-    pub(super) reservations: Arc<FileReservations>,
+    pub(crate) reservations: Arc<FileReservations>,
     /// Files that could not be read, and why.
     pub(super) damaged: Mutex<BTreeMap<u64, String>>,
     pub(super) file_ages: Mutex<FileAges>,
@@ -66,12 +66,15 @@ impl GcState {
     }
 
     /// Returns the reason why no GC job can take the file now; `None` if there is none.
-    pub(super) fn ineligible_reason(&self, usage: &FileUsage) -> Option<IneligibleReason> {
+    pub(super) fn ineligible_reason(&self, usage: &FileUsage, is_cold: bool) -> Option<IneligibleReason> {
         if self.reservations.is_reserved(usage.file) {
             return Some(IneligibleReason::Claimed);
         }
         if let Some(why) = self.damaged.lock().get(&usage.file).cloned() {
             return Some(IneligibleReason::Damaged(why));
+        }
+        if is_cold {
+            return Some(IneligibleReason::Cold);
         }
         // Compactions redirect pointers only to files that hold values of several segments.
         let is_target = usage.segments.len() > 1;
@@ -143,7 +146,7 @@ const REWRITER_PAGES: usize = 128;
 
 /// Reservations of the files of one store.
 #[derive(Debug, Default)]
-pub(super) struct FileReservations(Mutex<ReservationState>);
+pub(crate) struct FileReservations(Mutex<ReservationState>);
 
 #[derive(Debug, Default)]
 struct ReservationState {
@@ -165,14 +168,14 @@ impl ReservationState {
 }
 
 /// Files that one GC job has reserved.
-pub(super) struct FileReservation {
+pub(crate) struct FileReservation {
     reservations: Arc<FileReservations>,
     files: BTreeSet<u64>,
 }
 
 impl FileReservations {
     /// Reserves the files for a GC job. `targets`: those to which compactions may redirect pointers.
-    pub(super) fn reserve(
+    pub(crate) fn reserve(
         self: &Arc<Self>,
         files: BTreeSet<u64>,
         targets: &BTreeSet<u64>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_vfs::{Clock, Latch, Space, Step, Worker, is_bad_sector, planted_bug};
+use kv_vfs::{Clock, Latch, Patience, Space, Step, Worker, is_bad_sector, planted_bug};
 
 use super::decide::{
     Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits, decide,
@@ -15,6 +15,7 @@ use super::disk_usage::{DiskUsage, options_for_urgency, options_when_idle, unflu
 use super::job::GcJob;
 use super::state::{GcState, GcStats, PointerRewriter};
 use super::usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, file_usage};
+use crate::cold::access::waiting;
 use crate::compaction::value_bytes;
 use crate::error::StoreError;
 use crate::options::Options;
@@ -33,6 +34,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of GC jobs in a row that are cancelled because another job or a compaction changed the same
 /// files.
 const CANCELLED_MAX: u32 = 8;
+
+/// Planted bug: GC treats cold files like local ones.
+const WAITS_FOR_OBJECTS: &str = "GC thread waits for the store";
 
 /// Worker that runs value GC.
 pub(crate) struct Collector {
@@ -142,7 +146,9 @@ impl Collector {
 
     fn advance(&mut self, mut running: RunningJob) -> Result<Step, StoreError> {
         let before = running.job.read_bytes();
-        let has_more = running.job.step(self.step_bytes(running.is_urgent));
+        let mut copy = || running.job.step(self.step_bytes(running.is_urgent));
+        let has_more =
+            if planted_bug::is(WAITS_FOR_OBJECTS) { waiting(Patience::Background, copy) } else { copy() };
         let step = self.pace(running.job.read_bytes() - before, running.is_urgent);
         match has_more {
             Ok(true) => {
@@ -210,6 +216,8 @@ impl Collector {
                 // Soon: the next report takes the reason into account, and may choose other files.
                 Step::After(self.shared.tree.options.gc.interval / 8)
             }
+            // A file has become cold since the report.
+            _ if error.needs_object_store() => Step::More,
             StoreError::Poisoned { .. } => Step::Idle,
             other => {
                 tracing::warn!(error = %other, "value GC has failed, and is tried again later");
@@ -361,6 +369,8 @@ impl Store {
                 Err(StoreError::Cancelled(_) | StoreError::Invalid(_)) if cancelled < CANCELLED_MAX => {
                     cancelled += 1;
                 }
+                // A file has become cold since the report.
+                Err(error) if error.needs_object_store() && cancelled < CANCELLED_MAX => cancelled += 1,
                 // The remaining files are still in use after several attempts: return what was collected.
                 Err(StoreError::Cancelled(_)) if !runs.is_empty() => return Ok(runs),
                 Err(error) => return Err(error),
@@ -446,20 +456,28 @@ impl StoreInner {
         self.gc_state.reservations.pointer_rewriter(&self.log)
     }
 
-    pub(super) fn gc_report(&self, at_least: Priority) -> Result<GcReport, StoreError> {
+    /// Returns true if automatic GC runs.
+    pub(crate) fn collects(&self) -> bool {
+        self.tree.options.gc.automatic && !self.gc_state.paused.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn gc_report(&self, at_least: Priority) -> Result<GcReport, StoreError> {
         let Self { tree, gc_state, .. } = self;
         let space = tree.vfs.space(&tree.dir)?;
         let files = self.manifest.with_state(file_usage);
         let file_ages = gc_state.file_ages.lock();
+        let is_cold = |usage: &FileUsage| self.cold.files.is_cold(usage.file);
         let candidate = |usage: FileUsage| Candidate {
             age: file_ages.age(usage.file),
-            obstacle: gc_state.ineligible_reason(&usage),
+            obstacle: gc_state
+                .ineligible_reason(&usage, is_cold(&usage) && !planted_bug::is(WAITS_FOR_OBJECTS)),
             usage,
         };
         let candidates: Vec<Candidate> = files.into_iter().map(candidate).collect();
         drop(file_ages);
         let limits = limits(&candidates, &tree.options, space);
-        let disk_usage = DiskUsage::of(&candidates, &tree.options.gc, &limits);
+        let disk_usage =
+            DiskUsage::of(candidates.iter().filter(|file| !is_cold(&file.usage)), &tree.options.gc, &limits);
         let disk_usage = self.complete_disk_usage(disk_usage, &candidates);
         // The urgency, from 0 to 1, sets age and rate of normal GC. `within` decides on urgent mode.
         let mut options = options_for_urgency(&tree.options.gc, disk_usage.urgency(&tree.options.gc));
@@ -533,7 +551,11 @@ impl StoreInner {
         let deepest = view.tables.levels.iter().rposition(|tables| !tables.is_empty()).unwrap_or(0);
         let above = view.tables.levels.iter().take(deepest).flatten();
         uncompacted += above.map(|table| value_bytes(&table.meta)).sum::<u64>();
-        disk_usage.shadowed_bytes = (uncompacted as f64 * self.gc_state.usage_tracker.overwriting()) as u64;
+        // Overwritten values in cold files use no disk space.
+        let live_bytes: u64 = candidates.iter().map(|candidate| candidate.usage.live_bytes).sum();
+        let local_share = if live_bytes > 0 { disk_usage.live_bytes as f64 / live_bytes as f64 } else { 1.0 };
+        let overwriting = self.gc_state.usage_tracker.overwriting();
+        disk_usage.shadowed_bytes = (uncompacted as f64 * overwriting * local_share) as u64;
         disk_usage
     }
 }

@@ -167,7 +167,7 @@ impl DirectoryCheck<'_> {
         files: &SegmentFiles,
     ) -> Result<(), StoreError> {
         let mut hash = ContentHash::default();
-        let mut are_all_readable = true;
+        let (mut are_all_readable, mut skipped_values) = (true, 0u64);
         let group_bytes_max = u64::from(tree.options.group_bytes_max);
         for item in scan(
             &tree.view(),
@@ -184,7 +184,11 @@ impl DirectoryCheck<'_> {
             let read = item.and_then(|item| {
                 let value_bytes = item.slot.value_bytes();
                 hash.add_key(&item.key, item.revision, value_bytes);
-                read_pieces(state, files, &item, |piece| hash.add_piece(piece))?;
+                if self.is_skipped(state, &item) {
+                    skipped_values += 1;
+                } else {
+                    read_pieces(state, files, &item, |piece| hash.add_piece(piece))?;
+                }
                 let is_reserved = !key_space::is_of_user(&item.key);
                 Ok((value_bytes, matches!(item.slot, InternalValue::Pointer(..)), is_reserved))
             });
@@ -217,7 +221,13 @@ impl DirectoryCheck<'_> {
                 }
             }
         }
-        self.report.content_hash = are_all_readable.then(|| hash.finish());
+        if !self.skipped.is_empty() {
+            let files = self.skipped.len();
+            self.report.note(format!(
+                "{skipped_values} values in {files} cold files were skipped, only the stubs were checked: --cold reads them"
+            ));
+        }
+        self.report.content_hash = (are_all_readable && skipped_values == 0).then(|| hash.finish());
         Ok(())
     }
 }

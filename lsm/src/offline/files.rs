@@ -284,6 +284,17 @@ impl DirectoryCheck<'_> {
             return Ok(());
         }
         let input = segment_input(&self.dir, state, segment);
+        if self.skipped.contains(&segment.file) {
+            let end = segment.sealed.as_ref().map_or(0, |info| info.end);
+            if let Some(offset) =
+                pointers.offsets.last().map(|offset| u64::from(*offset)).filter(|at| *at >= end)
+            {
+                let why = "tables point here, but the values end earlier".into();
+                self.report.add_problem(Problem { file, offset: Some(offset), why });
+            }
+            self.advance(end);
+            return Ok(());
+        }
         let vfs = self.vfs.clone();
         let walked = walk_segment(&*vfs, &input, &mut |found| {
             pointers.compare_group(found);

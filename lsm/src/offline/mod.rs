@@ -12,6 +12,7 @@
 //! - 16 bytes for each entry of one segment
 //! - one value, one group of the log, and 10,000 problems
 
+mod cold;
 mod contents;
 pub(crate) mod files;
 
@@ -22,16 +23,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::{Manifest, ManifestError, ManifestState, cross_check, names};
-use kv_vfs::{ManualClock, Vfs};
+use kv_vfs::{ManualClock, Objects, Vfs};
 use kv_vlog::{Position, SegmentDescriptor, VlogError};
 
+pub use cold::cold_report;
 pub(crate) use contents::ContentHash;
 pub use contents::{UnflushedKey, disk_map, unflushed_key};
 pub use files::table_identity;
 
 use crate::error::StoreError;
 use crate::gc::worker::GcReport;
-use crate::gc::{Candidate, Priority, file_usage};
+use crate::gc::{Candidate, FileUsage, IneligibleReason, Priority, file_usage};
 use crate::options::Options;
 use crate::store;
 use crate::table::TableError;
@@ -40,7 +42,7 @@ use crate::table::TableError;
 pub use crate::old_names::offline::*;
 
 /// Checks everything in a data directory. Takes no lock: if a node writes into the directory meanwhile, the
-/// report may list problems that do not exist.
+/// report may list problems that do not exist. Checks the stubs of cold files, and skips their values.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -64,17 +66,31 @@ pub fn check(
     dir: &Path,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<CheckReport, StoreError> {
+    check_with_objects(vfs, dir, None, progress)
+}
+
+/// Does the same as [`check`], and reads all cold files from `objects`, if that is given.
+///
+/// # Errors
+/// Those of [`check`]. The object store fails; a missing object is damage.
+pub fn check_with_objects(
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
+    objects: Option<Arc<dyn Objects>>,
+    progress: &dyn Fn(CheckProgress),
+) -> Result<CheckReport, StoreError> {
     let mut check = DirectoryCheck {
         vfs: vfs.clone(),
         dir: dir.into(),
         on_progress: progress,
         progress: CheckProgress::default(),
         suspect: BTreeSet::new(),
+        skipped: BTreeSet::new(),
         report: CheckReport::default(),
     };
     // Reading the manifest needs no clock.
     match Manifest::open(vfs.clone(), Arc::new(ManualClock::default()), dir) {
-        Ok(manifest) => check.run(&manifest)?,
+        Ok(manifest) => check.run(&manifest, objects)?,
         Err(error) => {
             check.report_damage("CURRENT", error.into())?;
         }
@@ -96,7 +112,10 @@ pub fn gc_report(
     options: &Options,
     at_least: Priority,
 ) -> Result<GcReport, StoreError> {
-    let candidate = |usage| Candidate { usage, age: None, obstacle: None };
+    let candidate = |usage: FileUsage| {
+        let obstacle = state.cold.object_of(usage.file).map(|_| IneligibleReason::Cold);
+        Candidate { usage, age: None, obstacle }
+    };
     let candidates = file_usage(state).into_iter().map(candidate).collect();
     Ok(GcReport::of(candidates, options, vfs.space(dir)?, at_least))
 }
@@ -138,11 +157,13 @@ struct DirectoryCheck<'a> {
     progress: CheckProgress,
     /// Files that are missing or have a wrong length. They are reported, but not opened.
     suspect: BTreeSet<String>,
+    /// Cold files whose values are not read.
+    skipped: BTreeSet<u64>,
     report: CheckReport,
 }
 
 impl DirectoryCheck<'_> {
-    fn run(&mut self, manifest: &Manifest) -> Result<(), StoreError> {
+    fn run(&mut self, manifest: &Manifest, objects: Option<Arc<dyn Objects>>) -> Result<(), StoreError> {
         let state = manifest.state();
         if let Some(torn) = manifest.torn_tail() {
             let (file, offset, why) = (file_name(&torn.file), torn.offset, &torn.why);
@@ -151,6 +172,7 @@ impl DirectoryCheck<'_> {
             ));
         }
         self.check_directory(manifest)?;
+        self.check_stubs(state, objects)?;
         self.progress.total_bytes = total_bytes(state);
         let readers = self.check_tables(state)?;
         let all_tables_intact = readers.len() == state.tables.len();
@@ -255,7 +277,7 @@ pub struct CheckReport {
     /// the key, its revision (u64), length of the value (u64), and the value. Numbers are little-endian.
     ///
     /// The hash is equal on replicas that have applied the same entries. `None` if damage prevents reading
-    /// some of the contents.
+    /// some of the contents, or if cold values were skipped.
     pub content_hash: Option<String>,
     /// XXH3 (128 bits, hexadecimal) over the encoded client sessions. It is equal on replicas that have applied the same
     /// entries. `None` if there never was a session, or if damage prevents the replay.
@@ -319,6 +341,7 @@ pub(crate) fn problem_of(file: &str, error: StoreError) -> Result<Problem, Store
             problem(names::CURRENT, None, format!("missing, although there is {found}"))
         }
         StoreError::Damaged(why) => problem(file, None, why),
+        _ if error.object_error().is_some() => Err(error),
         // An unreadable sector is damage; a missing permission is not.
         StoreError::Io(error) | StoreError::Table(TableError::Io(error))
             if error.kind() != ErrorKind::PermissionDenied =>

@@ -114,12 +114,11 @@ impl ValuePrefetcher {
     pub(crate) fn take(&self, read: &PrefetchedValue) -> Result<Found, StoreError> {
         read.run(&self.values);
         self.executor.wait(&read.done);
-        match std::mem::replace(&mut *read.state.lock(), State::Taken) {
-            State::Done(found) => found,
-            // The read has ended, so the state is `Taken`: an earlier call has taken the value. Read it again.
-            State::Waiting | State::Reading | State::Taken => {
-                self.values.read_item(&read.item, None, read.read_for)
-            }
+        let state = std::mem::replace(&mut *read.state.lock(), State::Taken);
+        match state {
+            State::Done(found) if !found.as_ref().is_err_and(StoreError::needs_object_store) => found,
+            // An earlier call has taken the value, or it is cold: only the caller may wait for the object store.
+            _ => self.values.read_item(&read.item, None, read.read_for),
         }
     }
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{ManifestState, SalvagedManifest, SegmentKind, SegmentMeta, TableMeta, salvage_manifest};
-use kv_vfs::Vfs;
 use kv_vlog::{Position, SalvageFile};
 
+use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
 use crate::key::Seq;
 use crate::offline::files::{
@@ -70,10 +70,11 @@ struct TableFile {
 impl Inventory {
     /// Opens all files of a directory, and adds their problems to the report.
     pub(super) fn take(
-        vfs: &Arc<dyn Vfs>,
+        cold: &Arc<ColdFiles>,
         dir: &Path,
         report: &mut RepairReport,
     ) -> Result<Self, StoreError> {
+        let vfs = &cold.as_vfs();
         let manifest = salvage_manifest(&**vfs, dir)?;
         for problem in &manifest.problems {
             report.add_problem(&problem.file, None, &problem.why);
@@ -88,13 +89,16 @@ impl Inventory {
                     }
                     tables.push(TableFile { name: entry.name, id, opened });
                 }
-                Some(FileName::Segment(number)) => match SalvageFile::open(&**vfs, &dir.join(&entry.name)) {
-                    Ok(file) => segments.push((number, file)),
-                    Err(error) => {
-                        let problem = problem_of(&entry.name, error.into())?;
-                        report.add_problem(problem.file, problem.offset, problem.why);
+                Some(FileName::Stub(number)) if !cold.is_cold(number) => {} // The segment file is there, too.
+                Some(FileName::Segment(number) | FileName::Stub(number)) => {
+                    match SalvageFile::open(&**vfs, &dir.join(names::segment_name(number))) {
+                        Ok(file) => segments.push((number, file)),
+                        Err(error) => {
+                            let problem = problem_of(&entry.name, error.into())?;
+                            report.add_problem(problem.file, problem.offset, problem.why);
+                        }
                     }
-                },
+                }
                 _ => {}
             }
         }

@@ -7,6 +7,7 @@
 //!
 //! - The new store has a new identity. It must not pass for the old node, because it may lack votes and
 //!   acknowledged entries of that node. The revisions of the keys stay the same.
+//! - Values in cold files are read from the object store, and copied like all others.
 //! - If the newest known version of a key cannot be read, the key is lost. No older version takes its place.
 //! - Log entries count if they are known to be committed, or if [`RepairOptions::whole_log`] is set.
 //! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful. So are the keys
@@ -28,6 +29,7 @@ use kv_manifest::{Manifest, ManifestError};
 use kv_vfs::Vfs;
 use kv_vlog::{LogTime, PartList, Position, SalvageError, SalvageReader, Vote};
 
+use crate::cold::files::ColdFiles;
 use crate::cursor::{Cursor, MergeCursor};
 use crate::db::new_identity;
 use crate::error::StoreError;
@@ -67,7 +69,7 @@ pub struct RepairOptions {
 /// # Errors
 /// [`StoreError::Invalid`] if `into` or `<into>.tmp` exists, or if `into` is inside `dir`.
 /// [`ManifestError::Missing`] if `dir` has no data. Any error of reading and writing. Damage in `dir` is no
-/// error: the report lists it.
+/// error: the report lists it. If `dir` has cold files, the options need their object store, and it must answer.
 pub fn repair(
     environment: &Environment,
     dir: &Path,
@@ -82,7 +84,11 @@ pub fn repair(
     }
     let work = working_directory(vfs, into)?;
     let mut report = RepairReport::default();
-    let inventory = Inventory::take(vfs, dir, &mut report)?;
+    let cold = ColdFiles::offline(vfs, dir, options.store.cold.objects.clone())?;
+    if !cold.all().is_empty() {
+        cold.access.configured()?;
+    }
+    let inventory = Inventory::take(&cold, dir, &mut report)?;
     if inventory.is_empty() {
         return Err(ManifestError::Missing { dir: dir.into() }.into());
     }
@@ -95,6 +101,8 @@ pub fn repair(
     kv_vfs::create_dir(&**vfs, &work)?;
     let store = Store::open(environment, &work, store_options, Some(new))?;
     let filled = fill(&store, vfs, &work, inventory, whole_log, &mut report, progress);
+    // Reads that have failed count as damage. But the values are not lost if only the object store has failed.
+    let filled = cold.read_failure.get().map_or(filled, |failure| Err(failure.error.into()));
     // Without these offsets, log time would not count the time since the last entry.
     let offsets = ClockOffsets::read(&**vfs, dir).ok().flatten();
     let recorded = filled.and_then(|()| store.record_clock_offsets(|_| offsets));

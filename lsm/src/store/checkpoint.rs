@@ -12,7 +12,7 @@ use kv_vlog::format::{GROUP_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use kv_vlog::{GroupHeader, SegmentHeader};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use super::manifest::ManifestCopy;
+use super::manifest::{ColdFilesAs, ManifestCopy};
 use super::progress::WorkProgress;
 use super::view::{Levels, Pin, PinOwner, TreeView};
 use super::{Store, StoreInner};
@@ -30,7 +30,8 @@ impl Store {
     /// space only after the store has deleted its own link. Other files are copied. If no links are possible, all
     /// files are copied; [`Store::linked_checkpoint`] refuses that.
     ///
-    /// The copy has the same identity as the store.
+    /// The copy has the same identity as the store. Of cold files it gets the stubs. A [hold](crate::cold::holds) keeps
+    /// their objects until it is released, so the call then waits for the object store.
     ///
     /// # Errors
     /// [`StoreError::Invalid`] if `dir` holds a store already; otherwise a failed read or write.
@@ -54,13 +55,18 @@ impl Store {
         if vfs.list(dir)?.iter().any(|entry| names::parse(&entry.name).is_some()) {
             return Err(StoreError::Invalid(format!("{} is not empty", dir.display())));
         }
-        let (view, copy) = self.copy_manifest()?;
+        self.shared.log.make_durable()?;
+        // Until the hold exists, no file may become cold or local.
+        let cold = &self.shared.cold;
+        let _switch = cold.files.is_enabled().then(|| cold.switch.lock());
+        let (view, copy) = self.copy_manifest(ColdFilesAs::Stubs)?;
         let _pin = view.pin.registered_for(PinOwner::Checkpoint);
         for id in copy.state.tables.keys() {
             link(vfs, &tree.dir, dir, &names::table_name(*id), without_links)?;
         }
         for (file, end) in segment_files(&copy) {
-            let name = names::segment_name(file);
+            let is_cold = copy.state.cold.object_of(file).is_some();
+            let name = if is_cold { names::stub_name(file) } else { names::segment_name(file) };
             match end {
                 None => link(vfs, &tree.dir, dir, &name, without_links)?,
                 // The segment is still being written: copy only what it held when the manifest was copied.
@@ -71,6 +77,7 @@ impl Store {
         if let Some(offsets) = self.clock_offsets() {
             offsets.write(vfs, dir)?;
         }
+        cold.hold_for_checkpoint(&copy.state, dir)?;
         // Write CURRENT last, when all other files and their names are durable. Without CURRENT, an
         // incomplete copy is not a store.
         vfs.sync_dir(dir)?;
@@ -78,18 +85,18 @@ impl Store {
         Ok(vfs.sync_dir(dir)?)
     }
 
-    /// Returns a copy of the manifest with everything that was acknowledged before the call, and the view
-    /// whose pin keeps all files that the copy names.
-    fn copy_manifest(&self) -> Result<(Arc<TreeView>, ManifestCopy), StoreError> {
+    /// Returns a copy of the manifest, and the view whose pin keeps all files that the copy names.
+    ///
+    /// The caller first makes the log durable. That records the commit index: a store that opens the copy applies no
+    /// entries after it.
+    fn copy_manifest(&self, cold_files: ColdFilesAs) -> Result<(Arc<TreeView>, ManifestCopy), StoreError> {
         let StoreInner { tree, manifest, log, file_set_lock, .. } = &*self.shared;
-        // Record the commit index in the log: a store that opens the copy applies no entries after it.
-        log.make_durable()?;
         // Get view and state under one lock: the view then keeps all files that the state names.
         let _file_set = file_set_lock.lock();
         self.shared.check()?;
         // If the log does not know a recorded segment yet, only its header is written.
         let header = u64::from(kv_vlog::format::SEGMENT_HEADER_BYTES);
-        Ok((tree.view(), manifest.copy(|segment| log.written(segment).unwrap_or(header))?))
+        Ok((tree.view(), manifest.copy(cold_files, |segment| log.written(segment).unwrap_or(header))?))
     }
 }
 
@@ -180,12 +187,13 @@ pub struct FilesExport {
 
 impl Store {
     /// Returns the files of the store. A copy has everything that was acknowledged before the call, and
-    /// perhaps later writes: see [`FilesExport::last`].
+    /// perhaps later writes: see [`FilesExport::last`]. Cold files are exported as ordinary segment files.
     ///
     /// # Errors
     /// The log cannot be written, or a file cannot be read.
     pub fn export_files(&self) -> Result<FilesExport, StoreError> {
-        let (view, copy) = self.copy_manifest()?;
+        self.shared.log.make_durable()?;
+        let (view, copy) = self.copy_manifest(ColdFilesAs::Segments)?;
         let pin = view.pin.registered_for(PinOwner::Export);
         let (vfs, dir) = (self.shared.tree.vfs.clone(), self.shared.tree.dir.clone());
         // A copied directory continues with the same file numbers as its original, so the number of the

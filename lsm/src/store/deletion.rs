@@ -196,6 +196,8 @@ fn gone_path(path: &Path) -> Option<PathBuf> {
         | FileName::Clock
         | FileName::Changes
         | FileName::Reserve
+        | FileName::Stub(_)
+        | FileName::Warm(_)
         | FileName::Temporary => None,
     }
 }

@@ -37,6 +37,10 @@ pub enum DiskPart {
     Foreign,
     /// The rest: the reserve for a full disk, preallocated space, the manifest.
     Reserved,
+    /// Stubs of cold files.
+    Cold,
+    /// Cache of cold files.
+    ColdCache,
 }
 
 impl DiskPart {
@@ -54,6 +58,8 @@ impl DiskPart {
             Self::Recycled => "recycled",
             Self::Foreign => "foreign",
             Self::Reserved => "reserved",
+            Self::Cold => "cold",
+            Self::ColdCache => "cold cache",
         }
     }
 }
@@ -135,7 +141,8 @@ pub struct FileParts {
     pub file: u64,
     /// Its bytes, without preallocated space.
     pub parts: DiskParts,
-    /// `open` while the log writes into it; `next` or `collected` if GC has chosen it or is copying it.
+    /// `open` while the log writes into it; `next` or `collected` if GC has chosen it or is copying it; `cold` if the
+    /// disk has only its stub.
     pub state: Option<&'static str>,
 }
 
@@ -163,7 +170,10 @@ impl DiskMap {
         map.parts.add(DiskPart::Tables, state.tables.values().map(|table| table.bytes).sum());
         let unknown = |_| OpenEnd { bytes: 0, last_index: None };
         for usage in file_usage(state) {
-            map.add_file(state, &usage, u64::MAX, &Census::default(), unknown);
+            match state.cold.object_of(usage.file) {
+                Some(_) => map.add_stub(&usage, 0),
+                None => _ = map.add_file(state, &usage, u64::MAX, &Census::default(), unknown),
+            }
         }
         map
     }
@@ -177,16 +187,25 @@ impl DiskMap {
     ) -> Self {
         let named: BTreeMap<u64, FileUsage> =
             file_usage(state).into_iter().map(|usage| (usage.file, usage)).collect();
+        let is_cold = |file| state.cold.object_of(file).is_some();
         let mut map = Self::default();
         for DirEntry { name, disk_bytes, .. } in listed {
             let (part, taken) = match names::parse(name) {
-                Some(FileName::Segment(file)) => match named.get(&file) {
+                Some(FileName::Segment(file)) => match named.get(&file).filter(|_| !is_cold(file)) {
                     Some(usage) => {
                         (DiskPart::Reserved, map.add_file(state, usage, *disk_bytes, census, &open_end))
                     }
                     None => (DiskPart::Recycled, 0),
                 },
                 Some(FileName::Recycled(_) | FileName::Obsolete(_)) => (DiskPart::Recycled, 0),
+                Some(FileName::Stub(file)) => {
+                    named
+                        .get(&file)
+                        .filter(|_| is_cold(file))
+                        .inspect(|usage| map.add_stub(usage, *disk_bytes));
+                    (DiskPart::Cold, 0)
+                }
+                Some(FileName::Warm(_)) => (DiskPart::ColdCache, 0),
                 Some(FileName::Table(_)) => (DiskPart::Tables, 0),
                 Some(_) => (DiskPart::Reserved, 0),
                 None => (DiskPart::Foreign, 0),
@@ -195,6 +214,13 @@ impl DiskMap {
         }
         map.files.sort_by_key(|file| file.file);
         map
+    }
+
+    /// Lists a cold file, whose stub has this length.
+    fn add_stub(&mut self, usage: &FileUsage, disk_bytes: u64) {
+        let mut parts = DiskParts::default();
+        parts.add(DiskPart::Cold, disk_bytes);
+        self.files.push(FileParts { segment: usage.owner, file: usage.file, parts, state: Some("cold") });
     }
 
     /// Adds a segment file. Returns its bytes in use, at most `disk_bytes`: a file system may compress.
@@ -266,7 +292,7 @@ impl Store {
         let open_end = |segment| OpenEnd { bytes: log.written(segment).unwrap_or_default(), last_index };
         let mut map = DiskMap::of(&self.state(), &listed, census, open_end);
         let decisions: BTreeMap<_, _> = self.gc_decision(Priority::Normal)?.verdicts.into_iter().collect();
-        for file in &mut map.files {
+        for file in map.files.iter_mut().filter(|file| file.state.is_none()) {
             match decisions.get(&file.file) {
                 Some(FileDecision::Chosen) => file.state = Some("next"),
                 Some(FileDecision::Obstacle(IneligibleReason::Claimed)) => file.state = Some("collected"),

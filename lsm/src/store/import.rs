@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kv_manifest::{Edit, names};
 use kv_vfs::planted_bug;
 use kv_vlog::{
-    LogTime, PartList, Pointer, Position, SegmentCatalog, SegmentIdentity, SegmentSummary, StoredValue,
-    ValueSegmentWriter,
+    LogTime, PartList, Pointer, Position, SegmentCatalog, SegmentDescriptor, SegmentIdentity, SegmentKind,
+    SegmentSummary, StoredValue, ValueSegmentWriter,
 };
 
 use super::manifest::{checksum_edit, flushed_edit, to_manifest};
@@ -18,6 +18,7 @@ use super::sessions::Sessions;
 use super::tree::Applier;
 use super::view::{Levels, Table};
 use super::{Store, StoreInner, purge};
+use crate::cold::transfer::TransferredFile;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
 use crate::key::{InternalValue, MAX_KEY, Seq, value_pointer};
@@ -31,6 +32,8 @@ const DEEPEST_LEVEL: u8 = LEVELS as u8 - 1;
 /// before [`Store::install`]. Needs memory for one group of values, and for the index and filter of one
 /// table.
 ///
+/// While the disk is nearly full, each complete segment moves to the object store at once, if there is one.
+///
 /// If it is dropped before the install, it deletes its files. After a crash, the next open deletes them.
 pub struct StateImport {
     shared: Arc<StoreInner>,
@@ -40,6 +43,8 @@ pub struct StateImport {
     values: Option<OpenSegment>,
     table: Option<TableWriter>,
     segments: Vec<Segment>,
+    /// Segments that have moved to the object store.
+    cold_files: Vec<TransferredFile>,
     tables: Vec<TableSummary>,
     /// Version of `last_key`, if its parts are still being received.
     joining: Option<Joining>,
@@ -85,6 +90,7 @@ impl Store {
             values: None,
             table: None,
             segments: Vec::new(),
+            cold_files: Vec::new(),
             tables: Vec::new(),
             joining: None,
             log_checksum: None,
@@ -221,6 +227,7 @@ impl StateImport {
         let length = (key.len() + value.stored_bytes()) as u64;
         if self.values.as_ref().is_some_and(|open| open.writer.bytes() + length > open.bytes_max) {
             self.end_values()?;
+            self.move_if_disk_is_full()?;
         }
         Ok(self.open_values()?.writer.add(key, seq, value)?)
     }
@@ -243,6 +250,24 @@ impl StateImport {
         let (identity, path) = (*writer.identity(), writer.path().to_path_buf());
         let summary = writer.finish()?;
         self.segments.push(Segment { identity, path, summary });
+        Ok(())
+    }
+
+    /// Moves the last complete segment to the object store if the disk is nearly full.
+    fn move_if_disk_is_full(&mut self) -> Result<(), StoreError> {
+        let StoreInner { cold, manifest, .. } = &*self.shared;
+        let Some(Segment { identity, path, summary }) = self.segments.last() else { return Ok(()) };
+        if !self.shared.must_move_at_once()? {
+            return Ok(());
+        }
+        let (kind, sealed) = (SegmentKind::Values, Some(summary.clone()));
+        let segment = SegmentDescriptor { kind, identity: *identity, path: path.clone(), sealed };
+        let transferred = TransferredFile::of(cold, manifest, &segment);
+        let transferred = transferred.inspect_err(|error| self.shared.poison_if_not_durable(error))?;
+        // The manifest does not name the file yet, so it does not need the local copy.
+        transferred.publish(cold);
+        transferred.remove_local(cold);
+        self.cold_files.push(transferred);
         Ok(())
     }
 
@@ -412,7 +437,9 @@ impl Store {
         let mut edits: Vec<Edit> =
             old.tables.iter().map(|table| Edit::RemoveTable { id: table.meta.id }).collect();
         let (log_checksum, sessions) = (received.log_checksum, std::mem::take(&mut received.sessions));
+        let cold_files = std::mem::take(&mut received.cold_files);
         edits.extend(received.into_edits());
+        edits.extend(cold_files.iter().map(TransferredFile::edit));
         let encoded = sessions.encode(time);
         // Older programs do not know this edit, so a store without sessions does not write it.
         if manifest.with_state(|state| *state.sessions != encoded) {

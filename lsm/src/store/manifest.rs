@@ -42,6 +42,13 @@ pub(crate) struct ManifestCopy {
     pub open: Vec<(u64, u64)>,
 }
 
+/// Form in which a copy of a store gets the cold files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ColdFilesAs {
+    Stubs,
+    Segments,
+}
+
 impl SharedManifest {
     pub(crate) fn new(vfs: Arc<dyn Vfs>, dir: &Path, options: Options, manifest: Manifest) -> Self {
         let numbers = manifest.file_numbers();
@@ -61,10 +68,31 @@ impl SharedManifest {
     /// Makes edits durable as one change-set, and returns its number. `cause` is recorded with it.
     pub(crate) fn commit(&self, cause: &str, edits: Vec<Edit>) -> Result<u64, StoreError> {
         let number = self.manifest.lock().append(cause, edits)?;
-        if let Some(log) = self.log.get().and_then(Weak::upgrade) {
-            log.note_change_set(number);
-        }
+        self.tell_log(number);
         Ok(number)
+    }
+
+    /// Commits the edits that `edits` derives from the current state, unless there are none. No other change-set comes in
+    /// between.
+    pub(crate) fn commit_with(
+        &self,
+        cause: &str,
+        edits: impl FnOnce(&ManifestState) -> Vec<Edit>,
+    ) -> Result<(), StoreError> {
+        let mut manifest = self.manifest.lock();
+        let edits = edits(manifest.state());
+        if !edits.is_empty() {
+            let number = manifest.append(cause, edits)?;
+            drop(manifest);
+            self.tell_log(number);
+        }
+        Ok(())
+    }
+
+    fn tell_log(&self, durable: u64) {
+        if let Some(log) = self.log.get().and_then(Weak::upgrade) {
+            log.note_change_set(durable);
+        }
     }
 
     /// Returns an error if the manifest ends before this change-set, which is known to have been durable.
@@ -114,12 +142,18 @@ impl SharedManifest {
 
     /// Returns manifest and log end for a checkpoint. Both belong together: no change-set can come in
     /// between. `written` returns the offset up to which a segment is written.
-    pub(crate) fn copy(&self, written: impl Fn(u64) -> u64) -> Result<ManifestCopy, StoreError> {
+    pub(crate) fn copy(
+        &self,
+        cold_files: ColdFilesAs,
+        written: impl Fn(u64) -> u64,
+    ) -> Result<ManifestCopy, StoreError> {
         let manifest = self.manifest.lock();
         let (state, name) = (manifest.state().clone(), manifest.file_name());
         let vfs = &*self.vfs;
         let read = |name: &str| vfs.read_all(&self.dir.join(name), u64::MAX);
-        let (current, bytes) = (read(names::CURRENT)?, read(&name)?);
+        let all_local =
+            if cold_files == ColdFilesAs::Segments { manifest.without_cold_files()? } else { None };
+        let (current, bytes) = (read(names::CURRENT)?, all_local.map_or_else(|| read(&name), Ok)?);
         let open = state.segments.values().filter(|segment| segment.sealed.is_none());
         let open = open.map(|segment| (segment.segment, written(segment.segment))).collect();
         Ok(ManifestCopy { name, manifest: bytes, current, state, open })
@@ -128,6 +162,14 @@ impl SharedManifest {
     /// Bytes of values that tables point to.
     pub(crate) fn live_bytes(&self) -> u64 {
         self.with_state(ManifestState::live_bytes)
+    }
+
+    /// Part of [`SharedManifest::live_bytes`] that is in cold files.
+    pub(crate) fn cold_live_bytes(&self) -> u64 {
+        self.with_state(|state| {
+            let segments = state.cold.files().flat_map(|(file, _)| state.segments_in(file));
+            segments.map(|segment| state.references_to(segment.segment).bytes).sum()
+        })
     }
 }
 

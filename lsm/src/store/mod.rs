@@ -23,7 +23,7 @@ mod import;
 pub(crate) mod join;
 pub(crate) mod key_spaces;
 mod log_checksum;
-mod manifest;
+pub(crate) mod manifest;
 mod open;
 pub(crate) mod progress;
 pub(crate) mod purge;
@@ -45,6 +45,7 @@ use kv_vfs::{Clock, Executor, Latch, Vfs, WorkerHandle, planted_bug};
 use kv_vlog::{Entry, LogTime, Position, Vlog};
 use parking_lot::Mutex;
 
+use crate::cold::state::ColdState;
 use crate::compaction::jobs::JobTable;
 use crate::error::StoreError;
 use crate::gc::state::GcState;
@@ -115,6 +116,7 @@ pub(crate) struct StoreInner {
     /// never waits for a worker.
     pub file_set_lock: Mutex<()>,
     pub gc_state: Arc<GcState>,
+    pub cold: ColdState,
     /// Latches of callers that wait for a change of memtables or tables.
     pub waiters: Mutex<Vec<Arc<Latch>>>,
     /// Running compactions. A thread that holds this lock takes none of `applier`, `file_set_lock` and
@@ -192,6 +194,7 @@ impl StoreInner {
         self.wake_waiters();
         self.wake_compactors();
         self.wake_collector_if_urgent();
+        self.cold.wake_worker();
     }
 
     pub(crate) fn wake_compactors(&self) {
@@ -399,8 +402,10 @@ impl Store {
 
     fn stop_workers(&self) {
         self.shared.stopping.store(true, Ordering::Release);
+        self.shared.cold.files.access.stop();
         let compactors = self.shared.compactors.get().into_iter().flatten();
-        for worker in [&self.flusher, &self.stall_timer, &self.collector].into_iter().chain(compactors) {
+        let others = compactors.chain(self.shared.cold.worker.get());
+        for worker in [&self.flusher, &self.stall_timer, &self.collector].into_iter().chain(others) {
             worker.wake();
             worker.join();
         }

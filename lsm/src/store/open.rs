@@ -24,6 +24,9 @@ use super::manifest::{SharedManifest, from_manifest, segment_input};
 use super::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use super::tree::{Applier, LsmTree};
 use super::{Store, StoreInner, flush, purge};
+use crate::cold::files::ColdFiles;
+use crate::cold::state::ColdState;
+use crate::cold::worker::ColdWorker;
 use crate::compaction::jobs::JobTable;
 use crate::compaction::worker::Compactor;
 use crate::error::StoreError;
@@ -81,8 +84,8 @@ impl Store {
         // All file operations go through two wrappers: one counts written bytes, the other deletes large files in
         // steps.
         let written = Arc::new(FileWriteCounters::default());
-        let deletion_pacer =
-            DeletionPacer::new(written.counting_vfs(&environment.vfs, dir), options.freed_bytes_max);
+        let unpaced = written.counting_vfs(&environment.vfs, dir);
+        let deletion_pacer = DeletionPacer::new(unpaced.clone(), options.freed_bytes_max);
         let environment = &Environment { vfs: deletion_pacer.vfs(), ..environment.clone() };
         let options = Options { on_fatal: once(options.on_fatal.clone()), ..options };
         let mut manifest = open_manifest(environment, dir, &options, new)?;
@@ -109,7 +112,12 @@ impl Store {
             }
         }
         let clock_record = ClockRecord::open(&**vfs, dir, &manifest)?;
-        let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, options, &state)?;
+        // From here on, cold files look like local ones. Only `vfs` still tells an orphan from its stub.
+        let cold_files =
+            ColdFiles::open([vfs.clone(), unpaced], dir, environment.clock.clone(), &options, &state)?;
+        let mut cold = ColdState::new(cold_files, &options.cold, state.epoch);
+        let environment = &Environment { vfs: cold.files.as_vfs(), ..environment.clone() };
+        let (tree, mut applier) = LsmTree::open(environment.vfs.clone(), dir, options, &state)?;
         if !is_read_only {
             tree.load_changes();
         }
@@ -139,6 +147,7 @@ impl Store {
             // before anything in it is acknowledged.
             remove_orphans(&**vfs, dir, &found)?;
             tree.delete_changes()?;
+            cold.adopt_objects()?;
             start_log(environment, &tree, &manifest, &state, pool, recovered)?
         };
         // All entries in tables are committed. The log may not know that: it records the commit index with its
@@ -155,6 +164,7 @@ impl Store {
             applier: Mutex::new(applier),
             file_set_lock: Mutex::new(()),
             gc_state: Arc::default(),
+            cold,
             waiters: Mutex::default(),
             compactions: Mutex::new(JobTable::default()),
             compactors: OnceLock::new(),
@@ -189,6 +199,12 @@ impl Store {
         let collector =
             executor.spawn("collector", Box::new(Collector::new(shared.clone(), environment.clock.clone())));
         shared.gc_state.usage_tracker.attach(collector.clone());
+        if shared.cold.is_on() {
+            shared
+                .cold
+                .worker
+                .get_or_init(|| executor.spawn("cold", Box::new(ColdWorker::new(shared.clone()))));
+        }
         let values = ValueLoader::new(
             shared.log.clone(),
             shared.tree.options.value_cache_bytes,

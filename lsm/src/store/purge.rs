@@ -70,6 +70,7 @@ fn purge(shared: &StoreInner, at: Position) -> Result<(), StoreError> {
     drop_segments_locked(shared)?;
     // GC can now collect the segments of purged entries.
     shared.wake_collector_if_urgent();
+    shared.cold.wake_worker();
     Ok(())
 }
 
@@ -110,6 +111,7 @@ pub(crate) fn drop_segments_locked(shared: &StoreInner) -> Result<(), StoreError
     shared.gc_state.repairs.forget(dead.iter().map(|dead| dead.segment));
     let deletions = dead.into_iter().map(|DeadSegment { segment, file, is_owner, bytes }| {
         let path = || tree.dir.join(names::segment_name(file));
+        let bytes = if shared.cold.files.is_cold(file) { 0 } else { bytes };
         let obsolete = is_owner.then(|| ObsoleteFile { path: path(), number: file, bytes });
         PendingDeletion::new(&shared.log, &shared.gc_state.obsolete_files, vec![(segment, file)], obsolete)
     });
@@ -190,7 +192,8 @@ fn bytes_max(tree: &LsmTree, manifest: &SharedManifest) -> Result<u64, StoreErro
     let limits = options.gc_limits(live_bytes, tree.vfs.space(&tree.dir)?);
     let is_short = priority(&options.gc, &limits) == Priority::Emergency
         || limits.available_bytes / 2 < limits.write_reserve_bytes(&options.gc);
-    Ok(if is_short { 0 } else { options.recycled_bytes_for(live_bytes, tree.padding_bytes()) })
+    let local_bytes = live_bytes.saturating_sub(manifest.cold_live_bytes());
+    Ok(if is_short { 0 } else { options.recycled_bytes_for(local_bytes, tree.padding_bytes()) })
 }
 
 #[cfg(test)]

@@ -81,6 +81,8 @@ pub struct Stats {
     pub segment_bytes: u64,
     /// Bytes of values that tables point to.
     pub live_bytes: u64,
+    /// Part of `live_bytes` that is in cold files, and so not on the disk.
+    pub cold_live_bytes: u64,
     /// Number of recycled files.
     pub recycled_files: u64,
     /// Length of the recycled files in bytes.
@@ -149,7 +151,7 @@ impl Stats {
     #[must_use]
     pub fn needed_bytes(&self) -> u64 {
         let tables: u64 = self.levels.iter().map(|level| level.bytes).sum();
-        tables + self.live_bytes + self.unflushed_bytes
+        tables + self.live_bytes.saturating_sub(self.cold_live_bytes) + self.unflushed_bytes
     }
 
     /// Returns the disk usage divided by the minimum that is needed; `None` for an empty store.
@@ -226,6 +228,7 @@ impl Store {
             segments: segments.len() as u64,
             segment_bytes: segments.iter().map(|segment| segment.bytes).sum(),
             live_bytes: segments.iter().map(|segment| segment.live_bytes).sum(),
+            cold_live_bytes: self.shared.manifest.cold_live_bytes(),
             recycled_files: free.len() as u64,
             recycled_bytes: free.iter().map(|file| file.bytes).sum(),
             held_bytes: self.shared.gc_state.obsolete_files.bytes(),

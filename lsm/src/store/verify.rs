@@ -11,6 +11,7 @@ use kv_vlog::{Verified, VlogError};
 use super::stats::Verification;
 use super::view::Table;
 use super::{Store, StoreInner, segment_input};
+use crate::cold::access::may_wait;
 use crate::error::StoreError;
 
 /// A file that can be verified alone, by its number.
@@ -37,12 +38,14 @@ pub fn verify_segment(
 }
 
 impl Store {
-    /// Returns all files that [`Store::verify_file`] can verify now.
+    /// Returns all files that [`Store::verify_file`] can verify now. Leaves out cold files: the daily listing checks
+    /// that their objects exist.
     #[must_use]
     pub fn files(&self) -> Vec<VerifiableFile> {
         let state = self.shared.manifest.state();
         let tables = state.tables.keys().map(|table| VerifiableFile::Table(*table));
         let segments = state.segments.values().filter(|segment| !segment.remapped);
+        let segments = segments.filter(|segment| state.cold.object_of(segment.file).is_none());
         let segments = segments.map(|segment| VerifiableFile::Segment(segment.segment));
         std::iter::once(VerifiableFile::Manifest).chain(tables).chain(segments).collect()
     }
@@ -99,7 +102,8 @@ impl Store {
         view.tables.iter().map(verified).collect()
     }
 
-    /// Reads and checks every record of one segment.
+    /// Reads and checks every record of one segment. Skips a cold file, except inside
+    /// [`waiting`](crate::cold::waiting).
     pub fn verify_segment(&self, segment: &kv_manifest::SegmentMeta) -> Result<Verified, StoreError> {
         self.walk_segment(segment).inspect_err(|error| match error {
             StoreError::Vlog(error) => self.note_log_damage(error),
@@ -157,8 +161,16 @@ impl Store {
             return Ok(Verified::default());
         }
         let input = segment_input(&tree.dir, &state, segment);
+        let is_skipped = || self.shared.cold.files.is_cold(input.identity.file) && !may_wait();
         if input.sealed.is_some() {
-            return Ok(kv_vlog::walk_segment(&*tree.vfs, &input, &mut |_| {})?);
+            if is_skipped() {
+                return Ok(Verified::default());
+            }
+            // The file may have become cold just before it was opened.
+            let walked = kv_vlog::walk_segment(&*tree.vfs, &input, &mut |_| {});
+            return Ok(
+                walked.or_else(|error| if is_skipped() { Ok(Verified::default()) } else { Err(error) })?
+            );
         }
         // The segment is being written: check what was written before this call. If the log does not know the
         // segment yet, only its header is written.

@@ -75,6 +75,8 @@ fn kind_of_file(op: &Op) -> &'static str {
         Some(FileName::Clock) => "CLOCK",
         Some(FileName::Changes) => "CHANGES",
         Some(FileName::Reserve) => "RESERVE",
+        Some(FileName::Stub(_)) => "stub",
+        Some(FileName::Warm(_)) => "cache",
         None => "directory",
     }
 }

@@ -32,6 +32,8 @@ pub(crate) struct SegmentFile {
     /// End of the written groups, perhaps not durable yet. In a complete segment, the footer begins at this
     /// offset. In the newest segment, later data is read from the tail cache.
     written: AtomicU64,
+    /// Number of reads since [`SegmentFile::take_reads`].
+    reads: AtomicU64,
     /// Identity that the header of the file must have.
     identity: SegmentIdentity,
     /// True once the header was read and compared.
@@ -70,7 +72,8 @@ impl SegmentFile {
         file.get()?;
         let (written, identified) = (AtomicU64::new(written), AtomicBool::new(false));
         let (remap, obsolete) = (OnceLock::new(), OnceLock::new());
-        Ok(Arc::new(Self { path, file, written, identity, identified, remap, obsolete }))
+        let reads = AtomicU64::new(0);
+        Ok(Arc::new(Self { path, file, written, reads, identity, identified, remap, obsolete }))
     }
 
     /// Marks the file as obsolete. When its last reader is done, the file is recycled or deleted. Until then,
@@ -103,7 +106,18 @@ impl SegmentFile {
 
     pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Bytes, VlogError> {
         self.identify()?;
+        self.reads.fetch_add(1, Ordering::Relaxed);
         self.read_unidentified(offset, len)
+    }
+
+    /// Returns the number of reads since the last call.
+    pub(crate) fn take_reads(&self) -> u64 {
+        self.reads.swap(0, Ordering::Relaxed)
+    }
+
+    /// Closes the cached descriptor. The next read opens the file again by its name.
+    pub(crate) fn close(&self) {
+        self.file.close();
     }
 
     /// Compares the header with the identity, before the first read of the file. This notices a file that was

@@ -128,6 +128,11 @@ pub trait Vfs: Send + Sync + Debug + 'static {
         Ok(FileIdentity::default())
     }
 
+    /// Returns the time of the last write to a file, in milliseconds since 1970; `None` if it is not known.
+    fn modified_ms(&self, _path: &Path) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
+
     /// Makes all earlier creations, renames and removals of names in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
@@ -275,9 +280,23 @@ pub fn is_link_impossible(error: &io::Error) -> bool {
     matches!(error.kind(), CrossesDevices | PermissionDenied | TooManyLinks | Unsupported)
 }
 
+/// Returns the error of a read whose data is lost somewhere else than on a disk. It counts as a
+/// [bad sector](is_bad_sector).
+#[must_use]
+pub fn data_lost(why: String) -> io::Error {
+    io::Error::other(DataLost(why))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct DataLost(String);
+
 /// Returns true if a read failed because the disk has lost the data (a bad sector).
 #[must_use]
 pub fn is_bad_sector(error: &io::Error) -> bool {
+    if error.get_ref().is_some_and(|inner| inner.is::<DataLost>()) {
+        return true;
+    }
     let context = error.get_ref().and_then(|inner| inner.downcast_ref::<PathError>());
     if context.is_some_and(|context| context.op != "read") {
         return false;

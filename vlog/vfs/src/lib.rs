@@ -28,8 +28,8 @@ pub use exec::{
     abort_on_panic, write_last_message, write_or_give_up,
 };
 pub use file::{
-    DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs, is_bad_sector,
-    is_link_impossible, refuses_to_wait, without_waiting,
+    DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs, data_lost,
+    is_bad_sector, is_link_impossible, refuses_to_wait, without_waiting,
 };
 pub use histogram::{Histogram, HistogramCounts};
 pub use objects::{

@@ -99,12 +99,17 @@ impl SharedFile {
             self.vfs.open_read(&self.path, IoMode::Buffered)
         })
     }
+
+    /// Closes the cached descriptor. The next read opens the file again by its name.
+    pub fn close(&self) {
+        self.open.files.remove(&self.number);
+    }
 }
 
 impl Drop for SharedFile {
     fn drop(&mut self) {
         // An open descriptor would keep the disk space of a deleted file.
-        self.open.files.remove(&self.number);
+        self.close();
     }
 }
 

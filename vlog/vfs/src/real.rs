@@ -219,6 +219,12 @@ impl Vfs for RealVfs {
         Ok(FileIdentity { inode: Some(meta.ino()), born_ns })
     }
 
+    fn modified_ms(&self, path: &Path) -> io::Result<Option<u64>> {
+        let meta = fs::metadata(path).map_err(|e| in_context("stat", path, e))?;
+        let since = meta.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok(since.map(|since| since.as_millis() as u64))
+    }
+
     fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
         fs::canonicalize(path).map_err(|e| in_context("resolve", path, e))
     }

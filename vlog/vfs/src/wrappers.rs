@@ -11,7 +11,10 @@ use parking_lot::Mutex;
 
 use crate::file::{DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs};
 
-/// Defines methods of [`Vfs`] or [`File`] that only call the same method of `self.inner`.
+/// Defines methods of [`Vfs`] or [`File`] that only call the same method of `self.inner`. For the crates of the
+/// engine only.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! forward {
     (fn $name:ident($($arg:ident: $type:ty),*) $(-> $result:ty)?) => {
         fn $name(&self, $($arg: $type),*) $(-> $result)? {
@@ -30,6 +33,7 @@ macro_rules! forward {
     (exists) => { forward!(fn exists(path: &Path) -> io::Result<bool>); };
     (permissions) => { forward!(fn permissions(path: &Path) -> io::Result<u32>); };
     (identity) => { forward!(fn identity(path: &Path) -> io::Result<FileIdentity>); };
+    (modified_ms) => { forward!(fn modified_ms(path: &Path) -> io::Result<Option<u64>>); };
     (sync_dir) => { forward!(fn sync_dir(dir: &Path) -> io::Result<()>); };
     (lock) => { forward!(fn lock(path: &Path, holder: &str) -> Result<Box<dyn DirLock>, LockError>); };
     (lock_to_read) => {
@@ -53,7 +57,6 @@ macro_rules! forward {
     (read_exact_at) => { forward!(fn read_exact_at(buf: &mut [u8], offset: u64) -> io::Result<()>); };
     ($($name:ident)+) => { $(forward!($name);)+ };
 }
-pub(crate) use forward;
 
 /// Counter of written bytes. Failed writes count, too.
 pub type Tally = Arc<AtomicU64>;
@@ -113,7 +116,8 @@ impl Vfs for CountingVfs {
     }
 
     forward!(open_read rename remove hard_link link_count create_dir_all list exists permissions
-        identity sync_dir lock lock_to_read space free_files resolve same_file_system file_system read_all);
+        identity modified_ms sync_dir lock lock_to_read space free_files resolve same_file_system file_system
+        read_all);
 }
 
 #[derive(Debug)]
@@ -186,7 +190,8 @@ impl Vfs for RemovalVfs {
     }
 
     forward!(create open open_read rename hard_link link_count create_dir_all list exists permissions
-        identity sync_dir lock lock_to_read space free_files resolve same_file_system file_system read_all);
+        identity modified_ms sync_dir lock lock_to_read space free_files resolve same_file_system file_system
+        read_all);
 }
 
 /// Minimum number of bytes that are freed at a time. Few large steps are faster, because each truncation must
@@ -481,7 +486,7 @@ impl Vfs for ReserveVfs {
     }
 
     forward!(open_read remove hard_link link_count create_dir_all list exists permissions identity sync_dir
-        lock_to_read resolve same_file_system file_system read_all);
+        modified_ms lock_to_read resolve same_file_system file_system read_all);
 }
 
 struct ReserveFile {

@@ -13,7 +13,7 @@ use crate::BLOCK;
 use crate::file::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs, in_context,
 };
-use crate::wrappers::forward;
+use crate::forward;
 
 /// The kinds of operation of [`Vfs`](crate::Vfs) and [`File`](crate::File).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -413,7 +413,7 @@ impl Drop for BlockedSync {
 }
 
 impl Vfs for FaultVfs {
-    forward!(resolve file_system free_files);
+    forward!(resolve file_system free_files modified_ms);
 
     fn create(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
         self.faults.check(OpKind::Create, "create", path)?;

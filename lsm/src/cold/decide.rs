@@ -1,0 +1,207 @@
+//! Decides which file moves to the object store next, or which cold file is collected, and why the others stay. The
+//! worker and `kvadmin vlog gc explain` use the same decision.
+
+use std::fmt;
+use std::time::Duration;
+
+use kv_vfs::Space;
+
+use super::options::{ColdOptions, DAY};
+use crate::gc::{Eligibility, FileDecision, FileUsage, IneligibleReason};
+
+/// Highest minimum age if the disk is nearly full.
+const AGE_WHEN_FULL: Duration = Duration::from_secs(3600);
+
+/// A segment file, with information that the manifest does not have.
+#[derive(Clone, Debug)]
+pub struct ColdCandidate {
+    /// Contents.
+    pub usage: FileUsage,
+    /// True if the file is in the object store.
+    pub is_cold: bool,
+    /// Time since the last write. `None`: unknown, which counts as old enough.
+    pub age: Option<Duration>,
+    /// Number of recent reads.
+    pub reads: u64,
+    /// Reason why no job can take the file now, if there is one.
+    pub obstacle: Option<IneligibleReason>,
+    /// True if the file has so much garbage that GC will collect it.
+    pub awaits_gc: bool,
+    /// True if the file was recalled since the start.
+    pub is_recalled: bool,
+}
+
+/// State of the store as a whole.
+#[derive(Clone, Copy, Debug)]
+pub struct ColdSituation {
+    /// True if files may move at all.
+    pub is_on: bool,
+    /// Size and free space of the disk.
+    pub space: Space,
+    /// Free space below which the disk is nearly full, in bytes.
+    pub nearly_full_bytes: u64,
+    /// Time since the start, which has reset the counts of reads. `None`: unknown, which counts as long enough.
+    pub uptime: Option<Duration>,
+}
+
+/// Decision on one file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ColdDecision {
+    /// The file moves next.
+    Move,
+    /// The file may move, but others come first.
+    Waiting,
+    /// The file is cold, and stays so.
+    Cold,
+    /// The file is cold, and is collected next: at least half of it is garbage.
+    Collect,
+    /// No file moves: there is no object store, or all files were recalled.
+    Off,
+    /// Recovery or followers need the file.
+    Needed(Eligibility),
+    /// Another job has the file, or it is damaged.
+    Obstacle(IneligibleReason),
+    /// The file was recalled since the start.
+    Recalled,
+    /// GC will collect the file.
+    Garbage,
+    /// The live values are too short on average.
+    ShortValues {
+        /// Mean length in bytes.
+        mean: u64,
+        /// Minimum length in bytes.
+        min: u64,
+    },
+    /// The file was written too recently.
+    TooYoung {
+        /// Time since the last write.
+        age: Duration,
+        /// Minimum time.
+        min: Duration,
+    },
+    /// The disk is not full enough.
+    DiskHasSpace {
+        /// Used share of the disk, in percent.
+        percent: u64,
+        /// Share above which files move.
+        max: u64,
+    },
+    /// The store has not counted reads for long enough.
+    JustStarted {
+        /// Remaining time.
+        left: Duration,
+    },
+}
+
+impl fmt::Display for ColdDecision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Move => write!(f, "moves to the object store next"),
+            Self::Waiting => write!(f, "moves after files that are read less, or are older"),
+            Self::Cold => write!(f, "cold: in the object store"),
+            Self::Collect => write!(f, "cold, and collected next: at least half of it is garbage"),
+            Self::Off => write!(f, "stays: cold.url is empty, or all files were recalled since the start"),
+            Self::Needed(standing) => write!(f, "stays: {}", FileDecision::Needed(*standing)),
+            Self::Obstacle(reason) => write!(f, "stays: {}", FileDecision::Obstacle(reason.clone())),
+            Self::Recalled => write!(f, "stays: recalled since the start"),
+            Self::Garbage => write!(f, "stays: GC will collect it"),
+            Self::ShortValues { mean, min } => {
+                write!(f, "stays: its values have {mean} bytes on average, the minimum is {min}")
+            }
+            Self::TooYoung { age, min } => {
+                write!(f, "stays: written {} s ago, the minimum is {} s", age.as_secs(), min.as_secs())
+            }
+            Self::DiskHasSpace { percent, max } => {
+                write!(f, "stays: the disk is {percent} % full, files move above {max} %")
+            }
+            Self::JustStarted { left } => {
+                write!(f, "stays for {} s more: reads are counted only since the start", left.as_secs())
+            }
+        }
+    }
+}
+
+impl ColdSituation {
+    fn is_nearly_full(&self) -> bool {
+        self.space.available < self.nearly_full_bytes
+    }
+}
+
+/// Returns the decision on each candidate, in their order. At most one file is chosen, to move or to be collected. Moves
+/// come first, because they free disk space.
+#[must_use]
+pub fn decide(
+    candidates: &[ColdCandidate],
+    options: &ColdOptions,
+    situation: &ColdSituation,
+) -> Vec<ColdDecision> {
+    let first_decision = |candidate: &ColdCandidate| match candidate.is_cold {
+        true => ColdDecision::Cold,
+        false => reason_to_stay(candidate, options, situation).unwrap_or(ColdDecision::Waiting),
+    };
+    let mut decisions: Vec<ColdDecision> = candidates.iter().map(first_decision).collect();
+    let reads_per_byte = |file: &ColdCandidate| file.reads as f64 / file.usage.file_bytes.max(1) as f64;
+    let waiting =
+        candidates.iter().zip(&mut decisions).filter(|(_, decision)| **decision == ColdDecision::Waiting);
+    let coldest = waiting
+        .min_by(|(a, _), (b, _)| reads_per_byte(a).total_cmp(&reads_per_byte(b)).then(b.age.cmp(&a.age)));
+    if let Some((_, decision)) = coldest {
+        *decision = ColdDecision::Move;
+        return decisions;
+    }
+    let collectable =
+        candidates.iter().zip(&mut decisions).filter(|(file, _)| is_collectable(file, situation));
+    if let Some((_, decision)) = collectable.min_by_key(|(file, _)| file.usage.live_bytes) {
+        *decision = ColdDecision::Collect;
+    }
+    decisions
+}
+
+/// Returns the reason why a local file stays; `None` if it may move.
+fn reason_to_stay(
+    candidate: &ColdCandidate,
+    options: &ColdOptions,
+    situation: &ColdSituation,
+) -> Option<ColdDecision> {
+    let ColdCandidate { usage, age, obstacle, .. } = candidate;
+    let is_nearly_full = situation.is_nearly_full();
+    let age_min = if is_nearly_full { options.age_min.min(AGE_WHEN_FULL) } else { options.age_min };
+    let mean = usage.live_bytes.checked_div(usage.live_values);
+    let Space { available, total } = situation.space;
+    let percent = (u128::from(total.saturating_sub(available)) * 100).div_ceil(total.max(1).into()) as u64;
+    let left = situation.uptime.map(|uptime| options.age_min.min(DAY).saturating_sub(uptime));
+    Some(match (obstacle, mean, *age) {
+        _ if !situation.is_on => ColdDecision::Off,
+        _ if usage.standing != Eligibility::Complete => ColdDecision::Needed(usage.standing),
+        (Some(reason @ (IneligibleReason::Claimed | IneligibleReason::Damaged(_))), ..) => {
+            ColdDecision::Obstacle(reason.clone())
+        }
+        _ if candidate.is_recalled => ColdDecision::Recalled,
+        _ if candidate.awaits_gc || mean.is_none() => ColdDecision::Garbage,
+        (_, Some(mean), _) if mean < options.value_bytes_min => {
+            ColdDecision::ShortValues { mean, min: options.value_bytes_min }
+        }
+        (.., Some(age)) if age < age_min => ColdDecision::TooYoung { age, min: age_min },
+        _ if is_nearly_full => return None,
+        _ if options.disk_percent > 0 && percent <= options.disk_percent => {
+            ColdDecision::DiskHasSpace { percent, max: options.disk_percent }
+        }
+        _ => ColdDecision::JustStarted { left: left.filter(|left| !left.is_zero())? },
+    })
+}
+
+/// Returns true if a cold file is worth a download, and the disk has space for its live values.
+///
+/// Header and footer of a value segment are no garbage here: a short file would come back and move again for ever. Files
+/// without live values are dropped without a job.
+fn is_collectable(candidate: &ColdCandidate, situation: &ColdSituation) -> bool {
+    let ColdCandidate { usage, obstacle, .. } = candidate;
+    situation.is_on
+        && *obstacle == Some(IneligibleReason::Cold)
+        && (1..=usage.value_bytes.unwrap_or(usage.bytes) / 2).contains(&usage.live_bytes)
+        && situation.space.available.saturating_sub(usage.live_bytes) >= situation.nearly_full_bytes
+}
+
+#[cfg(test)]
+#[path = "decide_tests.rs"]
+mod tests;

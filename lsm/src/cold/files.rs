@@ -1,0 +1,372 @@
+//! The cold files of a directory, and reads of them: from the stub, from the cache, or from the object store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+use kv_manifest::{ManifestState, names};
+use kv_vfs::{Clock, File, IoMode, OBJECT_PART_BYTES, ObjectError, Objects, Patience, Vfs, data_lost};
+use parking_lot::Mutex;
+
+use super::access::{self, FailureSlot, ObjectAccess, if_found};
+use super::cache::WarmCache;
+use super::stub::{CHUNK_BYTES, Stub, keep_verified};
+use crate::error::StoreError;
+use crate::gc::repairs::is_lost;
+use crate::options::Options;
+
+/// Maximum number of chunks in one request: 8 MiB.
+const REQUEST_CHUNKS_MAX: u64 = OBJECT_PART_BYTES as u64 / CHUNK_BYTES;
+/// A request counts as sequential if it begins at most this many chunks after the end of the previous one.
+const GAP_CHUNKS_MAX: u64 = 16;
+/// A sequential request is this many times as long as the sequential requests before it together.
+const READ_AHEAD_FACTOR: u64 = 4;
+
+/// Counters of cold files since the store was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ColdCounters {
+    /// Files that have moved to the object store.
+    pub moved_files: u64,
+    /// Length of these files in bytes.
+    pub moved_bytes: u64,
+    /// Files that were recalled.
+    pub recalled_files: u64,
+    /// Cold files that automatic GC has collected.
+    pub collected_files: u64,
+    /// Objects that were deleted.
+    pub deleted_objects: u64,
+    /// Requests for parts of cold files.
+    pub reads: u64,
+    /// Bytes that these requests have returned.
+    pub read_bytes: u64,
+    /// Reads that a cache has answered.
+    pub cache_hits: u64,
+    /// Requests for parts of cold files that have failed.
+    pub failed_reads: u64,
+    /// Answers that had wrong bytes.
+    pub wrong_reads: u64,
+}
+
+/// A file whose contents are in the object store.
+#[derive(Debug)]
+pub(crate) struct ColdFile {
+    pub number: u64,
+    /// The object, by the manifest.
+    pub object: u128,
+    /// The header of the stub, or its damage. A damaged stub makes reads fail, but not the start.
+    pub stub: Result<Stub, String>,
+    /// Length in bytes; without the footer if the stub is damaged.
+    pub bytes: u64,
+    /// True if the store did not have the object when it was last asked.
+    pub is_lost: AtomicBool,
+    /// True once the file is local again.
+    pub is_recalled: AtomicBool,
+    /// Chunks of the last sequential requests.
+    run: Mutex<Range<u64>>,
+}
+
+/// Verified chunks from the start of a request on, none if the first one is wrong. `None`: the object is missing.
+type Answer = Result<Option<Bytes>, ObjectError>;
+/// File, first and end chunk of a request, and whether a client waits for it.
+type RequestKey = (u64, u64, u64, bool);
+
+/// The files of a directory that have a stub, including obsolete ones that are still read.
+#[derive(Debug)]
+pub(crate) struct ColdFiles {
+    /// File system on which stubs have their own names. Deleting a segment file may truncate it.
+    pub(super) vfs: Arc<dyn Vfs>,
+    /// The same, but it never truncates a file that it deletes.
+    unpaced: Arc<dyn Vfs>,
+    pub(super) dir: PathBuf,
+    pub(super) clock: Arc<dyn Clock>,
+    pub access: ObjectAccess,
+    /// True for offline tools: all reads wait, until one has failed.
+    pub(super) always_waits: bool,
+    files: Mutex<BTreeMap<u64, Arc<ColdFile>>>,
+    /// Open descriptors of local segment files, with the number of the file.
+    local_readers: Mutex<Vec<(u64, Weak<dyn File>)>>,
+    pub(super) cache: WarmCache,
+    /// File, first chunk and bytes of the last answer without read-ahead, and of the last one with it. They serve reads
+    /// if the cache has no space.
+    last_answers: [Mutex<(u64, u64, Bytes)>; 2],
+    /// Running requests, which equal reads share.
+    requests: Mutex<BTreeMap<RequestKey, Arc<OnceLock<Answer>>>>,
+    pub read_failure: FailureSlot,
+    pub(super) counters: Mutex<ColdCounters>,
+}
+
+impl ColdFiles {
+    /// Creates an empty set. `vfs` and `unpaced`: see the fields.
+    pub(super) fn new(
+        [vfs, unpaced]: [Arc<dyn Vfs>; 2],
+        dir: &Path,
+        clock: Arc<dyn Clock>,
+        objects: Option<Arc<dyn Objects>>,
+        cache_bytes: u64,
+    ) -> Self {
+        Self {
+            cache: WarmCache::new(vfs.clone(), dir, cache_bytes),
+            vfs,
+            unpaced,
+            dir: dir.into(),
+            clock,
+            access: ObjectAccess::new(objects),
+            always_waits: false,
+            files: Mutex::default(),
+            local_readers: Mutex::default(),
+            last_answers: Default::default(),
+            requests: Mutex::default(),
+            read_failure: FailureSlot::default(),
+            counters: Mutex::default(),
+        }
+    }
+
+    /// Reads the stubs of the cold files that the manifest names.
+    pub(crate) fn open(
+        vfs: [Arc<dyn Vfs>; 2],
+        dir: &Path,
+        clock: Arc<dyn Clock>,
+        options: &Options,
+        state: &ManifestState,
+    ) -> Result<Arc<Self>, StoreError> {
+        let [local, _] = &vfs;
+        let cache_bytes = match options.cold.cache_bytes {
+            0 if options.cold.objects.is_some() => (local.space(dir)?.total / 10).max(2 * options.part_bytes),
+            bytes => bytes,
+        };
+        let files = Self::new(vfs, dir, clock, options.cold.objects.clone(), cache_bytes);
+        for (number, object) in state.cold.files() {
+            let stub = files.read_stub(number)?.and_then(|stub| match stub.object == object {
+                true => Ok(stub),
+                false => Err(format!("{} names another object than the manifest", names::stub_name(number))),
+            });
+            let end =
+                state.owner_of(number).and_then(|owner| owner.sealed.as_ref()).map_or(0, |info| info.end);
+            files.insert(number, object, stub, end);
+        }
+        Ok(Arc::new(files))
+    }
+
+    /// Reads the header of a stub. The inner error describes its damage.
+    pub(super) fn read_stub(&self, number: u64) -> Result<Result<Stub, String>, StoreError> {
+        match Stub::read(&*self.vfs, &self.dir, number) {
+            Err(error) if is_lost(&error) => Ok(Err(error.to_string())),
+            read => read.map(Ok),
+        }
+    }
+
+    /// Makes reads of a file that begin later use its stub. `end`: its length if the stub is damaged.
+    pub(super) fn insert(&self, number: u64, object: u128, stub: Result<Stub, String>, end: u64) {
+        let bytes = stub.as_ref().map_or(end, |stub| stub.bytes);
+        let (is_lost, is_recalled, run) = Default::default();
+        let file = ColdFile { number, object, stub, bytes, is_lost, is_recalled, run };
+        self.files.lock().insert(number, Arc::new(file));
+    }
+
+    /// Returns true if there is an object store.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.access.configured().is_ok()
+    }
+
+    pub(crate) fn get(&self, number: u64) -> Option<Arc<ColdFile>> {
+        self.files.lock().get(&number).cloned()
+    }
+
+    pub(crate) fn is_cold(&self, number: u64) -> bool {
+        self.files.lock().contains_key(&number)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<ColdFile>> {
+        self.files.lock().values().cloned().collect()
+    }
+
+    /// Returns the objects that a reader may still use.
+    pub(super) fn objects(&self) -> BTreeSet<u128> {
+        self.files.lock().values().map(|file| file.object).collect()
+    }
+
+    pub(super) fn segment_path(&self, number: u64) -> PathBuf {
+        self.dir.join(names::segment_name(number))
+    }
+
+    pub(super) fn stub_path(&self, number: u64) -> PathBuf {
+        self.dir.join(names::stub_name(number))
+    }
+
+    /// Forgets a file that is obsolete or local again, and deletes its stub and its cache.
+    pub(super) fn remove(&self, number: u64) {
+        self.files.lock().remove(&number);
+        self.cache.remove(number);
+        self.discard(&self.stub_path(number));
+    }
+
+    /// Deletes a file that the manifest does not need, if it exists. Readers can go on.
+    pub(super) fn discard(&self, path: &Path) {
+        warn_if_left(self.unpaced.remove(path));
+    }
+
+    /// Opens a segment file that is not cold.
+    pub(super) fn open_local(&self, number: u64, mode: IoMode) -> io::Result<Arc<dyn File>> {
+        let file = self.vfs.open_read(&self.segment_path(number), mode)?;
+        let mut readers = self.local_readers.lock();
+        readers.retain(|(_, reader)| reader.strong_count() > 0);
+        readers.push((number, Arc::downgrade(&file)));
+        Ok(file)
+    }
+
+    /// Deletes the local copy of a cold file. Does that in steps unless a reader has it open: the steps truncate it.
+    pub(super) fn remove_local(&self, number: u64) {
+        let is_read = |(file, reader): &(u64, Weak<dyn File>)| *file == number && reader.strong_count() > 0;
+        let vfs = if self.local_readers.lock().iter().any(is_read) { &self.unpaced } else { &self.vfs };
+        warn_if_left(vfs.remove(&self.segment_path(number)));
+    }
+
+    /// Reads a cold file, as [`File::read_at`] does. `stub_file` is its open stub.
+    pub(super) fn read(
+        &self,
+        file: &ColdFile,
+        stub_file: &dyn File,
+        buf: &mut [u8],
+        offset: u64,
+    ) -> io::Result<usize> {
+        let stub = file.stub.as_ref().map_err(|why| data_lost(why.clone()))?;
+        let length = stub.bytes.saturating_sub(offset).min(buf.len() as u64);
+        let (mut at, end) = (offset, offset + length);
+        let (mut rest, _) = buf.split_at_mut(length as usize);
+        if let Some(in_stub) = stub.offset_of(&(at..end)) {
+            return stub_file.read_exact_at(rest, in_stub).map(|()| length as usize);
+        }
+        while at < end {
+            let first = at / CHUNK_BYTES;
+            let chunks = first..end.div_ceil(CHUNK_BYTES).min(first + REQUEST_CHUNKS_MAX);
+            let bytes = self.read_chunks(file, stub, stub_file, chunks)?;
+            let bytes = bytes.get((at % CHUNK_BYTES) as usize..).unwrap_or_default();
+            let copied = io::Write::write(&mut rest, bytes)?;
+            if copied == 0 {
+                return Err(data_lost(format!("{} is shorter than its stub says", stub.object_name())));
+            }
+            at += copied as u64;
+        }
+        Ok(length as usize)
+    }
+
+    /// Returns verified chunks from the first one of `chunks` on: at least one, and perhaps more than `chunks`.
+    fn read_chunks(
+        &self,
+        file: &ColdFile,
+        stub: &Stub,
+        stub_file: &dyn File,
+        chunks: Range<u64>,
+    ) -> io::Result<Bytes> {
+        let first = chunks.start;
+        let longest_request = first..stub.chunks().min(first + REQUEST_CHUNKS_MAX);
+        let checksums = stub.read_checksums(stub_file, &longest_request)?;
+        let on_disk = || self.cache.read(file.number, stub, chunks.clone(), &checksums).map(Bytes::from);
+        if let Some(bytes) = self.in_last_answers(file.number, first).or_else(on_disk) {
+            self.counters.lock().cache_hits += 1;
+            return Ok(bytes);
+        }
+        let patience = self.patience()?;
+        let lost = |why: &str| {
+            let (name, url, object) =
+                (names::segment_name(file.number), self.access.url(), stub.object_name());
+            data_lost(format!("{name}, offset {}: its object {url}/{object} {why}", first * CHUNK_BYTES))
+        };
+        // Wrong bytes get one more request: they may have changed only on their way.
+        for _ in 0..2 {
+            let key = (file.number, first, chunks.end, patience == Patience::Client);
+            let request = self.requests.lock().entry(key).or_default().clone();
+            let answer = request.get_or_init(|| {
+                let answer = self.request(file, stub, chunks.clone(), &checksums, patience);
+                self.requests.lock().remove(&key);
+                answer
+            });
+            match answer.clone().inspect_err(access::end_waiting)? {
+                None => return Err(lost("is missing")),
+                Some(bytes) if bytes.is_empty() => {}
+                Some(bytes) => return Ok(bytes),
+            }
+        }
+        Err(lost("has wrong bytes: their checksum does not match"))
+    }
+
+    fn patience(&self) -> io::Result<Patience> {
+        self.access.configured()?;
+        match self.always_waits {
+            true => {
+                self.read_failure.get().map_or(Ok(Patience::Background), |failure| Err(failure.error.into()))
+            }
+            false => access::patience(),
+        }
+    }
+
+    fn in_last_answers(&self, number: u64, chunk: u64) -> Option<Bytes> {
+        self.last_answers.iter().find_map(|answer| {
+            let (file, first, bytes) = &*answer.lock();
+            let start = (chunk.checked_sub(*first)? * CHUNK_BYTES) as usize;
+            (*file == number && start < bytes.len()).then(|| bytes.slice(start..))
+        })
+    }
+
+    /// Gets these chunks from the object store, and more if the file is read sequentially. Caches the right ones.
+    fn request(
+        &self,
+        file: &ColdFile,
+        stub: &Stub,
+        needed: Range<u64>,
+        checksums: &[u8],
+        patience: Patience,
+    ) -> Answer {
+        let chunks = needed.start..file.end_with_read_ahead(&needed).min(stub.chunks());
+        let answer = if_found(self.access.get(&stub.object_name(), stub.bytes_of(&chunks), patience));
+        self.read_failure.set(answer.as_ref().err(), self.clock.unix_ms());
+        {
+            let mut counters = self.counters.lock();
+            counters.reads += 1;
+            match &answer {
+                Ok(Some(bytes)) => counters.read_bytes += bytes.len() as u64,
+                _ => counters.failed_reads += 1,
+            }
+        }
+        let answer = answer?;
+        file.is_lost.store(answer.is_none(), Ordering::Relaxed);
+        let Some(mut bytes) = answer else { return Ok(None) };
+        if keep_verified(&mut bytes, checksums) {
+            self.counters.lock().wrong_reads += 1;
+        }
+        let bytes = Bytes::from(bytes);
+        if !bytes.is_empty() {
+            self.cache.add(file.number, chunks.start, &bytes);
+            let [plain, read_ahead] = &self.last_answers;
+            let slot = if chunks.end > needed.end { read_ahead } else { plain };
+            *slot.lock() = (file.number, chunks.start, bytes.clone());
+        }
+        Ok(Some(bytes))
+    }
+}
+
+impl ColdFile {
+    /// Returns the end of the request for these chunks. Scans, backups and GC reach 8 MiB after a few requests.
+    fn end_with_read_ahead(&self, needed: &Range<u64>) -> u64 {
+        let mut run = self.run.lock();
+        if !(run.end..=run.end + GAP_CHUNKS_MAX).contains(&needed.start) || run.is_empty() {
+            *run = needed.clone();
+            return needed.end;
+        }
+        let chunks = ((run.end - run.start) * READ_AHEAD_FACTOR).min(REQUEST_CHUNKS_MAX);
+        run.end = needed.end.max(needed.start + chunks);
+        run.end
+    }
+}
+
+fn warn_if_left(removed: io::Result<()>) {
+    if let Err(error) = removed
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::warn!(%error, "cannot delete a file that is no longer needed; the next start deletes it");
+    }
+}

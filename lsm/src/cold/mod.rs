@@ -1,0 +1,40 @@
+//! Cold files: complete segment files that have moved to an object store, byte for byte. The directory keeps a [`Stub`]
+//! of each. Pointers, tables and the log do not change. `docs/format/cold.md` describes the formats.
+//!
+//! ```text
+//! decide -> verify -> reserved -> upload -> read back -> stub -> in use -> unlink the local file
+//! recall, GC or drop -> released -> deletion delay, holds, claims -> delete -> gone
+//! ```
+//!
+//! Invariants
+//! 1. After a crash at any point, the local file or the object is complete, and the manifest says which.
+//! 2. The manifest records an object before it can exist.
+//! 3. A store deletes objects only in its own home, and only if no manifest, reader, backup or checkpoint needs them.
+//! 4. A thread waits for the object store only inside [`waiting`], or in a call that is about objects. Writes, flushes,
+//!    compactions and GC of local files never do.
+
+pub(crate) mod access;
+mod cache;
+mod decide;
+pub(crate) mod files;
+pub(crate) mod homes;
+pub(crate) mod options;
+mod recall;
+pub(crate) mod report;
+pub(crate) mod restore;
+pub(crate) mod state;
+pub(crate) mod stub;
+mod tidy;
+pub(crate) mod transfer;
+pub(crate) mod vfs;
+pub(crate) mod worker;
+
+pub use access::{ColdFailure, waiting};
+pub use decide::{ColdCandidate, ColdDecision, ColdSituation, decide};
+pub use files::ColdCounters;
+pub use homes::{ColdHold, ColdHome, delete_home, holds, homes, release_claim, release_hold};
+pub use options::ColdOptions;
+pub use recall::ColdRecall;
+pub use report::{ColdStats, ColdVerdict};
+pub use stub::{Stub, home_name};
+pub use vfs::readable;

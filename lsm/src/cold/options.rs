@@ -1,0 +1,69 @@
+//! Settings of cold files.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_vfs::Objects;
+
+/// One day.
+pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// Settings of cold files. Without `objects`, no file moves, and nothing about cold files is written.
+#[derive(Clone, Debug)]
+pub struct ColdOptions {
+    /// The object store. Default: none; values in cold files then cannot be read.
+    pub objects: Option<Arc<dyn Objects>>,
+    /// Number of the folder that has the objects of this directory. Each directory, and each copy of it, needs its own.
+    /// If stubs name another home, opening the store copies their objects.
+    pub home: u64,
+    /// Random number from which the names of objects and claims are derived. Use a new one for each start.
+    pub seed: u64,
+    /// Files move while the disk is fuller than this, in percent, or nearly full. 0: always. Default 70.
+    pub disk_percent: u64,
+    /// Minimum age of a file; at most an hour if the disk is nearly full. Default 7 days.
+    pub age_min: Duration,
+    /// Minimum mean length of the live values in a file, in bytes. Default 16 KiB.
+    pub value_bytes_min: u64,
+    /// Disk space for cold values that were read, in bytes. Default 0: `max(disk / 10, 2 × part_bytes)`.
+    pub cache_bytes: u64,
+    /// Maximum bytes that automatic moves upload per second; 0: no limit. Default 64 MiB.
+    pub bytes_per_second_max: u64,
+    /// Time between two rounds that list the home and delete objects. The first round follows the start after 1/24 of
+    /// this time. Default 1 day.
+    pub tidy_interval: Duration,
+    /// Time from the release of an object to its deletion. Protects copies of the directory that have no hold. Must be
+    /// longer than `tidy_interval`, so that clones notice each other. Default 7 days.
+    pub deletion_delay: Duration,
+}
+
+impl Default for ColdOptions {
+    fn default() -> Self {
+        Self {
+            objects: None,
+            home: 0,
+            seed: 0,
+            disk_percent: 70,
+            age_min: 7 * DAY,
+            value_bytes_min: 16 << 10,
+            cache_bytes: 0,
+            bytes_per_second_max: 64 << 20,
+            tidy_interval: DAY,
+            deletion_delay: 7 * DAY,
+        }
+    }
+}
+
+impl ColdOptions {
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        if self.disk_percent > 100 {
+            return Err("cold.disk_percent must be 100 at most".into());
+        }
+        if self.tidy_interval.is_zero() || self.tidy_interval > 365 * DAY {
+            return Err("cold.tidy_interval must be larger than 0, and a year at most".into());
+        }
+        if self.deletion_delay <= self.tidy_interval {
+            return Err("cold.deletion_delay must be longer than cold.tidy_interval".into());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,198 @@
+//! Decisions on the files of a store, and the state of its cold files, for the worker and for people.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use kv_manifest::ColdObjectState;
+use kv_vfs::Space;
+
+use super::access::ColdFailure;
+use super::decide::{ColdCandidate, ColdDecision, ColdSituation, decide};
+use super::files::{ColdCounters, ColdFile, ColdFiles};
+use super::stub::object_name;
+use crate::error::StoreError;
+use crate::gc::worker::GcReport;
+use crate::gc::{Candidate, FileDecision, Priority, garbage_ratio};
+use crate::options::Options;
+use crate::store::{Store, StoreInner};
+
+/// Decision on a segment file: why it is cold, moves, or stays.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ColdVerdict {
+    /// Number of the file.
+    pub file: u64,
+    /// Name of its object, `HOME/OBJECT`; `None` if the file is local.
+    pub object: Option<String>,
+    /// The decision.
+    pub decision: ColdDecision,
+}
+
+/// State of the cold files of a store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ColdStats {
+    /// True if the store has an object store.
+    pub is_enabled: bool,
+    /// True after [`Store::recall_all`]: nothing moves until the next start.
+    pub is_paused: bool,
+    /// Home of this directory.
+    pub home: u64,
+    /// Number of cold files, including obsolete ones that are still read.
+    pub files: u64,
+    /// Length of these files in bytes.
+    pub bytes: u64,
+    /// Number of objects that wait for their deletion.
+    pub released_objects: u64,
+    /// Disk space of the cache in bytes.
+    pub cache_bytes: u64,
+    /// Limit of the cache in bytes.
+    pub cache_bytes_max: u64,
+    /// Oldest failure of reads, moves or deletions that has not ended.
+    pub failure: Option<ColdFailure>,
+    /// Last error of the worker, of any kind.
+    pub last_error: Option<String>,
+    /// Objects that the store does not have, as `HOME/OBJECT`.
+    pub lost_objects: Vec<String>,
+    /// Claims of clones of this directory. No object is deleted while there are any.
+    pub foreign_claims: Vec<u64>,
+    /// Counters since the store was opened.
+    pub counters: ColdCounters,
+}
+
+impl ColdFile {
+    /// Returns the name of the object. `home` counts if the stub is damaged.
+    pub(super) fn object_name(&self, home: u64) -> String {
+        object_name(self.stub.as_ref().map_or(home, |stub| stub.home), self.object)
+    }
+}
+
+/// Facts about a store that only the running store has.
+pub(crate) struct LiveFacts<'a> {
+    pub is_on: bool,
+    /// True if automatic GC runs.
+    pub collects: bool,
+    pub uptime: Option<Duration>,
+    /// Returns the age of a local file, the number of its reads, and whether it was recalled.
+    pub history: &'a dyn Fn(u64) -> (Option<Duration>, u64, bool),
+}
+
+/// Decides on the files of a GC report.
+pub(crate) fn verdicts(
+    report: GcReport,
+    files: &ColdFiles,
+    options: &Options,
+    space: Space,
+    facts: &LiveFacts<'_>,
+) -> Vec<ColdVerdict> {
+    let live_bytes = report.candidates.iter().map(|candidate| candidate.usage.live_bytes).sum();
+    let limits = options.gc_limits(live_bytes, space);
+    let describe = |(Candidate { usage, obstacle, .. }, (_, by_gc)): (Candidate, (u64, FileDecision))| {
+        let (age, reads, is_recalled) = (facts.history)(usage.file);
+        // Urgent GC takes files with little garbage, too. A move frees more of such a file.
+        let awaits_gc = facts.collects
+            && matches!(by_gc, FileDecision::Chosen | FileDecision::Waiting | FileDecision::TooYoung { .. })
+            && garbage_ratio(&usage, &limits) >= options.gc.garbage_ratio_min;
+        ColdCandidate {
+            is_cold: files.is_cold(usage.file),
+            usage,
+            age,
+            reads,
+            obstacle,
+            awaits_gc,
+            is_recalled,
+        }
+    };
+    let candidates: Vec<_> =
+        report.candidates.into_iter().zip(report.decision.verdicts).map(describe).collect();
+    let nearly_full_bytes = options.nearly_full_bytes(live_bytes, space);
+    let situation = ColdSituation { is_on: facts.is_on, space, nearly_full_bytes, uptime: facts.uptime };
+    let verdict = |(candidate, decision): (&ColdCandidate, ColdDecision)| {
+        let file = candidate.usage.file;
+        ColdVerdict {
+            file,
+            object: files.get(file).map(|cold| cold.object_name(options.cold.home)),
+            decision,
+        }
+    };
+    candidates.iter().zip(decide(&candidates, &options.cold, &situation)).map(verdict).collect()
+}
+
+impl StoreInner {
+    pub(super) fn cold_report(&self) -> Result<Vec<ColdVerdict>, StoreError> {
+        let Self { tree, cold, clock, .. } = self;
+        let (report, space) = (self.gc_report(Priority::Normal)?, tree.vfs.space(&tree.dir)?);
+        let (notes, now_ms) = (cold.notes.lock(), clock.unix_ms());
+        let history = |file: u64| {
+            let (written_ms, reads) =
+                notes.local.get(&file).map_or((now_ms, 0), |seen| (seen.written_ms, seen.reads));
+            (
+                Some(Duration::from_millis(now_ms.saturating_sub(written_ms))),
+                reads,
+                notes.recalled.contains(&file),
+            )
+        };
+        let uptime = Some(clock.monotonic().saturating_sub(cold.started));
+        let facts = LiveFacts { is_on: cold.is_on(), collects: self.collects(), uptime, history: &history };
+        Ok(verdicts(report, &cold.files, &tree.options, space, &facts))
+    }
+
+    /// Returns true if a received file should move to the object store at once, because the disk is nearly full.
+    pub(crate) fn must_move_at_once(&self) -> Result<bool, StoreError> {
+        if !self.cold.is_on() {
+            return Ok(false);
+        }
+        let space = self.tree.vfs.space(&self.tree.dir)?;
+        Ok(space.available < self.tree.options.nearly_full_bytes(self.manifest.live_bytes(), space))
+    }
+}
+
+impl Store {
+    /// Returns for each segment file why it is cold, moves next, or stays.
+    ///
+    /// # Errors
+    /// The free disk space cannot be read.
+    pub fn cold_report(&self) -> Result<Vec<ColdVerdict>, StoreError> {
+        self.shared.cold_report()
+    }
+
+    /// Returns true if moves to the object store are about to free disk space. Does not block.
+    #[must_use]
+    pub fn cold_frees_disk_space(&self) -> bool {
+        self.shared.cold.can_free_space.load(Ordering::Acquire)
+    }
+
+    /// Returns the state of the cold files. Uses neither the disk nor the object store.
+    #[must_use]
+    pub fn cold_status(&self) -> ColdStats {
+        let StoreInner { cold, manifest, clock, .. } = &*self.shared;
+        let files = cold.files.all();
+        let is_released = |(_, state): &(u128, _)| matches!(state, ColdObjectState::Released { .. });
+        let released_objects = manifest.with_state(|state| state.cold.objects().filter(is_released).count());
+        let uptime_ms = clock.monotonic().saturating_sub(cold.started).as_millis() as u64;
+        let without_store = cold.files.access.configured().err().filter(|_| !files.is_empty());
+        let without_store = without_store
+            .map(|error| ColdFailure { error, since_unix_ms: clock.unix_ms().saturating_sub(uptime_ms) });
+        let failures =
+            [&cold.files.read_failure, &cold.move_failure, &cold.tidy_failure].map(|slot| slot.get());
+        let lost = files.iter().filter(|file| file.is_lost.load(Ordering::Relaxed));
+        let notes = cold.notes.lock();
+        ColdStats {
+            is_enabled: cold.files.is_enabled(),
+            is_paused: cold.is_off.load(Ordering::Acquire),
+            home: cold.home,
+            files: files.len() as u64,
+            bytes: files.iter().map(|file| file.bytes).sum(),
+            released_objects: released_objects as u64,
+            cache_bytes: cold.files.cache.bytes(),
+            cache_bytes_max: cold.files.cache.bytes_max,
+            failure: failures
+                .into_iter()
+                .flatten()
+                .chain(without_store)
+                .min_by_key(|failure| failure.since_unix_ms),
+            last_error: notes.last_error.clone(),
+            lost_objects: lost.map(|file| file.object_name(cold.home)).collect(),
+            foreign_claims: notes.foreign_claims.clone(),
+            counters: *cold.files.counters.lock(),
+        }
+    }
+}

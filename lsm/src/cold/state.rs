@@ -1,0 +1,143 @@
+//! State of cold files that the store shares with their worker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use kv_manifest::{ColdObjectState, Edit, ManifestState};
+use kv_vfs::{Latch, WorkerHandle};
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::access::FailureSlot;
+use super::files::ColdFiles;
+use super::options::ColdOptions;
+
+/// State of cold files.
+#[derive(Debug)]
+pub(crate) struct ColdState {
+    pub files: Arc<ColdFiles>,
+    pub(super) home: u64,
+    /// Held while a file becomes cold or local, and by a checkpoint. Taken before `file_set_lock`. A thread that holds
+    /// it never waits for a worker.
+    pub switch: Mutex<()>,
+    /// Held by a recall, and by a manual round of deletions. Taken first.
+    pub(super) manual: Mutex<()>,
+    /// `Some` while the worker must rest. It opens the latch when it has cancelled its job.
+    pub(super) pause: Mutex<Option<Arc<Latch>>>,
+    /// True after all files were recalled: nothing moves any more.
+    pub(super) is_off: AtomicBool,
+    /// True if moves are about to free disk space.
+    pub(super) can_free_space: AtomicBool,
+    pub worker: OnceLock<Arc<dyn WorkerHandle>>,
+    pub(super) move_failure: FailureSlot,
+    pub(super) tidy_failure: FailureSlot,
+    pub(super) notes: Mutex<ColdNotes>,
+    /// Reserved objects whose move has not ended. Taken after the lock of the manifest.
+    uploading: Arc<Mutex<BTreeSet<u128>>>,
+    /// Monotonic time of the start.
+    pub(super) started: Duration,
+    /// Numbers that distinguish this process from all others, and the count of random numbers so far.
+    seeds: [u64; 3],
+    drawn: AtomicU64,
+}
+
+/// Facts that a restart forgets.
+#[derive(Debug, Default)]
+pub(super) struct ColdNotes {
+    /// Local files that are complete, by number.
+    pub local: BTreeMap<u64, FileHistory>,
+    /// Files that were recalled. They stay local.
+    pub recalled: BTreeSet<u64>,
+    /// True once this process has a claim of its own.
+    pub has_claim: bool,
+    /// Claims of clones in the last listing.
+    pub foreign_claims: Vec<u64>,
+    pub last_error: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FileHistory {
+    /// Time of the last write, or at which the file was first seen complete, in ms since 1970.
+    pub written_ms: u64,
+    /// Number of reads, halved every day.
+    pub reads: u64,
+}
+
+/// A new object, until the manifest has it in use or its move is given up.
+#[derive(Debug)]
+pub(crate) struct ObjectReservation {
+    pub object: u128,
+    uploading: Arc<Mutex<BTreeSet<u128>>>,
+}
+
+impl Drop for ObjectReservation {
+    fn drop(&mut self) {
+        self.uploading.lock().remove(&self.object);
+    }
+}
+
+impl ColdState {
+    /// `epoch` differs between two starts on one directory.
+    pub(crate) fn new(files: Arc<ColdFiles>, options: &ColdOptions, epoch: u64) -> Self {
+        Self {
+            home: options.home,
+            switch: Mutex::default(),
+            manual: Mutex::default(),
+            pause: Mutex::default(),
+            is_off: AtomicBool::new(false),
+            can_free_space: AtomicBool::new(false),
+            worker: OnceLock::new(),
+            move_failure: FailureSlot::default(),
+            tidy_failure: FailureSlot::default(),
+            notes: Mutex::default(),
+            uploading: Arc::default(),
+            started: files.clock.monotonic(),
+            seeds: [options.seed, options.home, epoch],
+            drawn: AtomicU64::new(0),
+            files,
+        }
+    }
+
+    /// Returns true if files may move.
+    pub(crate) fn is_on(&self) -> bool {
+        self.files.is_enabled() && !self.is_off.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn wake_worker(&self) {
+        self.worker.get().inspect(|worker| worker.wake());
+    }
+
+    /// Returns a number that was never returned before, here or elsewhere. The time counts, too, because a clone of a
+    /// running machine has the same seed.
+    pub(super) fn random(&self) -> u128 {
+        let own =
+            [self.drawn.fetch_add(1, Ordering::Relaxed), self.files.clock.monotonic().as_nanos() as u64];
+        xxh3_128(&self.seeds.iter().chain(&own).flat_map(|number| number.to_le_bytes()).collect::<Vec<_>>())
+    }
+
+    /// Chooses a new object. The caller records it as reserved.
+    pub(super) fn new_object(&self) -> ObjectReservation {
+        let object = self.random();
+        self.uploading.lock().insert(object);
+        ObjectReservation { object, uploading: self.uploading.clone() }
+    }
+
+    /// Returns the edits that forget the objects of moves that have failed, also in earlier processes. No file has ever
+    /// used them. If an upload has created one, a listing finds it as an unknown object.
+    pub(super) fn forget_abandoned(&self, state: &ManifestState) -> Vec<Edit> {
+        let uploading = self.uploading.lock();
+        let reserved = state.cold.objects().filter(|(_, state)| *state == ColdObjectState::Reserved);
+        let abandoned = reserved.filter(|(object, _)| !uploading.contains(object));
+        abandoned.map(|(object, _)| Edit::ColdObject { object, state: ColdObjectState::Gone }).collect()
+    }
+
+    /// Returns the edit that releases an object now.
+    pub(super) fn release(&self, object: u128) -> Edit {
+        Edit::ColdObject {
+            object,
+            state: ColdObjectState::Released { unix_s: self.files.clock.unix_ms() / 1000 },
+        }
+    }
+}

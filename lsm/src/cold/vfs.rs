@@ -1,0 +1,188 @@
+//! File system that shows each cold file with the name and the length of its segment file. So the log reads cold files
+//! like local ones. Listings show the real names.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kv_manifest::names::{self, FileName};
+use kv_vfs::{
+    DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, ManualClock, Objects, Space, Vfs,
+    forward,
+};
+
+use super::files::{ColdFile, ColdFiles};
+use crate::error::StoreError;
+
+/// Returns a file system on which the cold files of a directory that is not open can be read as segment files. Reads
+/// wait for the object store, and write no cache. After a request has failed, all later reads of objects fail.
+///
+/// # Errors
+/// The directory or a stub cannot be read.
+pub fn readable(
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
+    objects: Option<Arc<dyn Objects>>,
+) -> Result<Arc<dyn Vfs>, StoreError> {
+    Ok(ColdFiles::offline(vfs, dir, objects)?.as_vfs())
+}
+
+impl ColdFiles {
+    /// Finds the cold files of a directory without its manifest. A segment file beside a stub is complete, and is used.
+    pub(crate) fn offline(
+        vfs: &Arc<dyn Vfs>,
+        dir: &Path,
+        objects: Option<Arc<dyn Objects>>,
+    ) -> Result<Arc<Self>, StoreError> {
+        let (clock, cache_bytes) = (Arc::new(ManualClock::default()), 0);
+        let mut files = Self::new([vfs.clone(), vfs.clone()], dir, clock, objects, cache_bytes);
+        files.always_waits = true;
+        for entry in vfs.list(dir)? {
+            if let Some(FileName::Stub(number)) = names::parse(&entry.name)
+                && !vfs.exists(&files.segment_path(number))?
+            {
+                let stub = files.read_stub(number)?;
+                let (object, unknown_end) = (stub.as_ref().map_or(0, |stub| stub.object), 0);
+                files.insert(number, object, stub, unknown_end);
+            }
+        }
+        Ok(Arc::new(files))
+    }
+
+    /// Returns the file system for the log. It is the plain one if no file is cold, and none can become so.
+    pub(crate) fn as_vfs(self: &Arc<Self>) -> Arc<dyn Vfs> {
+        if !self.is_enabled() && self.all().is_empty() {
+            return self.vfs.clone();
+        }
+        Arc::new(ColdVfs { inner: self.vfs.clone(), files: self.clone() })
+    }
+
+    /// Opens a segment file, whether it is local or cold.
+    fn open_segment(self: &Arc<Self>, number: u64, mode: IoMode) -> io::Result<Arc<dyn File>> {
+        loop {
+            let cold = self.get(number);
+            let opened = match &cold {
+                None => self.open_local(number, mode),
+                Some(file) => self.open_cold(file),
+            };
+            // If the file has moved meanwhile, the opened copy may be deleted or truncated.
+            if cold.as_ref().map(Arc::as_ptr) == self.get(number).as_ref().map(Arc::as_ptr) {
+                return opened;
+            }
+        }
+    }
+
+    fn open_cold(self: &Arc<Self>, file: &Arc<ColdFile>) -> io::Result<Arc<dyn File>> {
+        let stub = self.vfs.open_read(&self.stub_path(file.number), IoMode::Buffered)?;
+        let path = self.segment_path(file.number);
+        Ok(Arc::new(OpenColdFile { files: self.clone(), file: file.clone(), stub, path }))
+    }
+}
+
+#[derive(Debug)]
+struct ColdVfs {
+    inner: Arc<dyn Vfs>,
+    files: Arc<ColdFiles>,
+}
+
+impl ColdVfs {
+    /// Returns the file number if the path is that of a segment file in the directory.
+    fn segment(&self, path: &Path) -> Option<u64> {
+        match names::parse(path.file_name()?.to_str()?)? {
+            FileName::Segment(number) if path.parent() == Some(&self.files.dir) => Some(number),
+            _ => None,
+        }
+    }
+
+    fn cold_segment(&self, path: &Path) -> Option<u64> {
+        self.segment(path).filter(|number| self.files.is_cold(*number))
+    }
+}
+
+impl Vfs for ColdVfs {
+    fn open_read(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
+        match self.segment(path) {
+            Some(number) => self.files.open_segment(number, mode),
+            None => self.inner.open_read(path, mode),
+        }
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        let Some(number) = self.cold_segment(path) else { return self.inner.remove(path) };
+        self.files.remove(number);
+        Ok(())
+    }
+
+    /// The object counts as a second name of a cold file. So the log never recycles it.
+    fn link_count(&self, path: &Path) -> io::Result<u64> {
+        if self.cold_segment(path).is_some() { Ok(2) } else { self.inner.link_count(path) }
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        Ok(self.cold_segment(path).is_some() || self.inner.exists(path)?)
+    }
+
+    forward!(create open rename hard_link create_dir_all list permissions identity modified_ms sync_dir lock
+        lock_to_read space free_files resolve same_file_system file_system);
+}
+
+#[derive(Debug)]
+struct OpenColdFile {
+    files: Arc<ColdFiles>,
+    file: Arc<ColdFile>,
+    stub: Arc<dyn File>,
+    path: PathBuf,
+}
+
+impl OpenColdFile {
+    fn read_only(&self) -> io::Result<()> {
+        Err(io::Error::new(ErrorKind::PermissionDenied, format!("{} is a cold file", self.path.display())))
+    }
+}
+
+impl File for OpenColdFile {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let is_recalled = || self.file.is_recalled.load(Ordering::Acquire);
+        if !is_recalled() {
+            let read = self.files.read(&self.file, &*self.stub, buf, offset);
+            // A recall may have deleted the object during the read.
+            if read.is_ok() || !is_recalled() {
+                return read;
+            }
+        }
+        self.files.open_segment(self.file.number, IoMode::Buffered)?.read_at(buf, offset)
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        self.read_only()
+    }
+
+    fn write_vectored_at(&self, _: &[IoSlice<'_>], _: u64) -> io::Result<()> {
+        self.read_only()
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.read_only()
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file.bytes)
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        self.read_only()
+    }
+
+    fn preallocate(&self, _: u64) -> io::Result<()> {
+        self.read_only()
+    }
+
+    fn is_direct(&self) -> bool {
+        false
+    }
+
+    fn path(&self) -> &Path {
+        &self.path
+    }
+}

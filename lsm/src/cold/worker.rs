@@ -1,0 +1,343 @@
+//! The worker for cold files: moves files, collects cold ones, and runs the daily round. It is the only worker that waits
+//! for the object store. While it waits, it keeps no file but the one that it works on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use kv_manifest::names;
+use kv_vfs::{Objects, Patience, Step, Worker};
+use kv_vlog::{SegmentDescriptor, ValueReader};
+
+use super::access::{FailureSlot, if_found, waiting};
+use super::decide::ColdDecision;
+use super::homes::claim_name;
+use super::options::DAY;
+use super::state::FileHistory;
+use super::transfer::{Transfer, TransferredFile};
+use crate::error::StoreError;
+use crate::gc::job::GcJob;
+use crate::gc::repairs::is_lost;
+use crate::gc::state::FileReservation;
+use crate::gc::{Eligibility, eligibility};
+use crate::store::manifest::segment_input;
+use crate::store::progress::WorkProgress;
+use crate::store::{Store, StoreInner};
+
+/// Bytes that one step of a GC job copies.
+const COLLECT_STEP_BYTES: u64 = 1 << 20;
+/// Delay after the first failed job. It doubles with each further one.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
+/// Longest delay after a failed job, and the delay after a failed round or probe.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(16);
+
+/// A complete segment file that no other job can take, and that is not deleted.
+pub(super) struct ReservedFile {
+    pub segment: SegmentDescriptor,
+    pub reader: ValueReader,
+    _reservation: FileReservation,
+}
+
+enum Job {
+    Move(Box<(ReservedFile, Transfer)>, Arc<WorkProgress>),
+    Collect(u64, Box<GcJob>),
+}
+
+/// Worker for cold files. All its times are monotonic ones.
+pub(crate) struct ColdWorker {
+    shared: Arc<StoreInner>,
+    job: Option<Job>,
+    /// End of the pause that the rate limit or a failure demands. A wake does not shorten it.
+    resume_at: Duration,
+    retry_delay: Duration,
+    tidy_at: Duration,
+    probe_at: Duration,
+    /// Next time at which the counts of reads are halved.
+    halve_at: Duration,
+}
+
+impl Worker for ColdWorker {
+    fn step(&mut self) -> Step {
+        let shared = self.shared.clone();
+        // The pause is read last: a caller that sets it later sees that the store is stopping.
+        let is_stopping = shared.is_stopping();
+        let pause = shared.cold.pause.lock().clone();
+        if is_stopping || pause.is_some() || !shared.cold.is_on() || shared.check().is_err() {
+            self.job = None;
+            shared.cold.can_free_space.store(false, Ordering::Release);
+            pause.inspect(|latch| latch.open());
+            return if is_stopping { Step::Done } else { Step::Idle };
+        }
+        let now = shared.clock.monotonic();
+        if now < self.resume_at {
+            return Step::After(self.resume_at - now);
+        }
+        let result = match self.job.take() {
+            Some(job) => self.advance(job, now),
+            None if now >= self.tidy_at => Ok(self.tidy()),
+            None => self.begin(now),
+        };
+        result.unwrap_or_else(|error| self.handle_failure(&error))
+    }
+}
+
+impl ColdWorker {
+    pub(crate) fn new(shared: Arc<StoreInner>) -> Self {
+        let now = shared.clock.monotonic();
+        // A claim that the previous process sent last has arrived by then. Later, it would look like that of a clone.
+        let tidy_at = now + shared.tree.options.cold.tidy_interval / 24;
+        Self {
+            shared,
+            job: None,
+            resume_at: now,
+            retry_delay: RETRY_DELAY_MIN,
+            tidy_at,
+            probe_at: now,
+            halve_at: now + DAY,
+        }
+    }
+
+    fn tidy(&mut self) -> Step {
+        let (shared, options) = (&self.shared, &self.shared.tree.options.cold);
+        let result = shared.tidy(options.deletion_delay);
+        shared.note_result(&shared.cold.tidy_failure, result.as_ref().err());
+        let delay = match result {
+            Ok(false) => options.tidy_interval,
+            Ok(true) | Err(_) => RETRY_DELAY_MAX.min(options.tidy_interval),
+        };
+        self.tidy_at = shared.clock.monotonic() + delay;
+        Step::More
+    }
+
+    /// Begins the next job, if there is one.
+    fn begin(&mut self, now: Duration) -> Result<Step, StoreError> {
+        let shared = self.shared.clone();
+        let (cold, options) = (&shared.cold, &shared.tree.options);
+        self.probe_reads(now);
+        self.update_histories(now);
+        let verdicts = shared.cold_report()?;
+        let chosen =
+            |wanted| verdicts.iter().find(|verdict| verdict.decision == wanted).map(|verdict| verdict.file);
+        let to_move = chosen(ColdDecision::Move);
+        if to_move.is_none() {
+            shared.note_result(&cold.move_failure, None);
+        }
+        let is_sealed = |standing| !matches!(standing, Eligibility::Active);
+        let moves_after_purge = options.cold.age_min.is_zero()
+            && verdicts
+                .iter()
+                .any(|v| matches!(v.decision, ColdDecision::Needed(standing) if is_sealed(standing)));
+        let has_failed = cold.move_failure.get().is_some();
+        cold.can_free_space.store(!has_failed && (to_move.is_some() || moves_after_purge), Ordering::Release);
+        self.limit_cache()?;
+        if let Some(file) = to_move {
+            if has_failed {
+                // During an outage, this saves the verification of the file, and a change-set.
+                self.probe(Patience::Background)?;
+            }
+            let reserved = shared.reserve_file(file)?;
+            let transfer = Transfer::begin(cold, &shared.manifest, &reserved.segment);
+            let transfer = transfer.inspect_err(|error| shared.note_damage(file, error))?;
+            let progress = shared.begin_work("move to the object store", 2 * transfer.bytes());
+            self.job = Some(Job::Move(Box::new((reserved, transfer)), progress));
+        } else if let Some(file) = chosen(ColdDecision::Collect).filter(|_| shared.collects()) {
+            let job = GcJob::begin(&shared, &[file]).inspect_err(|error| shared.note_damage(file, error))?;
+            self.job = Some(Job::Collect(file, Box::new(job)));
+        } else {
+            let until_tidy = self.tidy_at.saturating_sub(now);
+            let until_probe = cold.files.read_failure.get().map_or(Duration::MAX, |_| RETRY_DELAY_MAX);
+            return Ok(Step::After(options.gc.interval.min(until_tidy).min(until_probe)));
+        }
+        Ok(Step::More)
+    }
+
+    fn advance(&mut self, job: Job, now: Duration) -> Result<Step, StoreError> {
+        let shared = self.shared.clone();
+        match job {
+            Job::Move(mut running, progress) if !running.1.is_verified() => {
+                let (is_upload, rate) =
+                    (running.1.is_uploading(), shared.tree.options.cold.bytes_per_second_max);
+                let bytes = running.1.step(&shared.cold)?;
+                progress.advance(bytes);
+                if is_upload && rate > 0 {
+                    self.resume_at = now + Duration::from_secs_f64(bytes as f64 / rate as f64);
+                }
+                self.job = Some(Job::Move(running, progress));
+            }
+            Job::Move(running, _) => {
+                let (reserved, transfer) = *running;
+                shared.make_cold(&reserved, &transfer.finish(&shared.cold)?)?;
+                shared.note_result(&shared.cold.move_failure, None);
+                self.retry_delay = RETRY_DELAY_MIN;
+            }
+            Job::Collect(file, mut job) => {
+                let has_more = waiting(Patience::Background, || job.step(COLLECT_STEP_BYTES));
+                if has_more.inspect_err(|error| shared.note_damage(file, error))? {
+                    self.job = Some(Job::Collect(file, job));
+                } else {
+                    job.finish()?;
+                    shared.cold.files.counters.lock().collected_files += 1;
+                    self.retry_delay = RETRY_DELAY_MIN;
+                }
+            }
+        }
+        Ok(Step::More)
+    }
+
+    fn handle_failure(&mut self, error: &StoreError) -> Step {
+        let shared = &self.shared;
+        if let StoreError::Cancelled(why) = error {
+            tracing::debug!(why, "a job on a cold file was cancelled");
+            return Step::After(shared.tree.options.gc.interval.min(RETRY_DELAY_MAX) / 8);
+        }
+        shared.note_result(&shared.cold.move_failure, Some(error));
+        shared.cold.can_free_space.store(false, Ordering::Release);
+        self.resume_at = shared.clock.monotonic() + self.retry_delay;
+        self.retry_delay = RETRY_DELAY_MAX.min(2 * self.retry_delay);
+        Step::More
+    }
+
+    /// Asks for an object that does not exist. Any answer shows that the store works.
+    fn probe(&self, patience: Patience) -> Result<(), StoreError> {
+        let cold = &self.shared.cold;
+        if_found(cold.files.access.get(&claim_name(cold.home, 0), 0..1, patience))?;
+        Ok(())
+    }
+
+    /// Ends a failure of reads once the store answers again, even if no client reads a cold value.
+    fn probe_reads(&mut self, now: Duration) {
+        let (slot, clock) = (&self.shared.cold.files.read_failure, &self.shared.clock);
+        if now >= self.probe_at && slot.get().is_some() {
+            slot.set(
+                self.probe(Patience::Client).as_ref().err().and_then(StoreError::object_error),
+                clock.unix_ms(),
+            );
+            self.probe_at = clock.monotonic() + RETRY_DELAY_MAX;
+        }
+    }
+
+    /// Updates the ages and the counts of reads of the local files that are complete.
+    fn update_histories(&mut self, now: Duration) {
+        let StoreInner { manifest, cold, log, clock, .. } = &*self.shared;
+        let halvings = u32::from(now >= self.halve_at);
+        self.halve_at += halvings * DAY;
+        let owners: Vec<(u64, u64)> = manifest.with_state(|state| {
+            let local =
+                state.segments.values().filter(|s| !s.remapped && state.cold.object_of(s.file).is_none());
+            let complete = local.filter(|owner| eligibility(state, owner) == Eligibility::Complete);
+            complete.map(|owner| (owner.file, owner.segment)).collect()
+        });
+        let before = cold.notes.lock().local.clone();
+        let history = |(file, segment): (u64, u64)| {
+            let FileHistory { written_ms, reads } = before.get(&file).copied().unwrap_or_else(|| {
+                let modified = cold.files.vfs.modified_ms(&cold.files.segment_path(file)).ok().flatten();
+                FileHistory { written_ms: modified.unwrap_or(u64::MAX).min(clock.unix_ms()), reads: 0 }
+            });
+            let new_reads = log.value_reader(segment).map_or(0, |reader| reader.take_reads());
+            (file, FileHistory { written_ms, reads: (reads >> halvings) + new_reads })
+        };
+        let local: BTreeMap<_, _> = owners.into_iter().map(history).collect();
+        cold.notes.lock().local = local;
+    }
+
+    /// Keeps the cache from using the disk space that writes need.
+    fn limit_cache(&self) -> Result<(), StoreError> {
+        let StoreInner { tree, manifest, cold, .. } = &*self.shared;
+        let limits = tree.options.gc_limits(manifest.live_bytes(), tree.vfs.space(&tree.dir)?);
+        let for_writes = limits.write_reserve_bytes(&tree.options.gc);
+        cold.files.cache.free_bytes_min.store(for_writes.saturating_add(for_writes / 2), Ordering::Relaxed);
+        if limits.available_bytes < for_writes {
+            cold.files.cache.clear();
+        }
+        Ok(())
+    }
+}
+
+impl StoreInner {
+    /// Returns an error if the store has failed, or is being closed.
+    pub(super) fn check_running(&self) -> Result<(), StoreError> {
+        self.check()?;
+        if self.is_stopping() { Err(StoreError::Closed) } else { Ok(()) }
+    }
+
+    /// Stops the store if the error is a failed sync or change-set.
+    pub(crate) fn poison_if_not_durable(&self, error: &StoreError) {
+        if matches!(error, StoreError::Poisoned { .. } | StoreError::Manifest(_)) && self.check().is_ok() {
+            self.poison(error);
+        }
+    }
+
+    /// Records how some work has ended.
+    pub(super) fn note_result(&self, slot: &FailureSlot, error: Option<&StoreError>) {
+        slot.set(error.and_then(StoreError::object_error), self.clock.unix_ms());
+        let Some(error) = error.filter(|_| !self.is_stopping()) else { return };
+        self.poison_if_not_durable(error);
+        tracing::warn!(%error, "work on cold files has failed");
+        self.cold.notes.lock().last_error = Some(error.to_string());
+    }
+
+    /// Lists a file as damaged if the error says so. Jobs then leave it to healing.
+    fn note_damage(&self, file: u64, error: &StoreError) {
+        if is_lost(error) || matches!(error, StoreError::Io(error) if error.kind() == ErrorKind::NotFound) {
+            self.gc_state.note_damage(&names::segment_name(file), &error.to_string());
+        }
+    }
+
+    /// Reserves a complete segment file for a move or a recall.
+    pub(super) fn reserve_file(&self, file: u64) -> Result<ReservedFile, StoreError> {
+        // Compactions may redirect pointers to the file meanwhile: its number and its offsets do not change.
+        let _reservation = self.gc_state.reservations.reserve([file].into(), &BTreeSet::new())?;
+        let _file_set = self.file_set_lock.lock();
+        self.check_running()?;
+        let segment = self.manifest.with_state(|state| {
+            let owner =
+                state.owner_of(file).filter(|owner| eligibility(state, owner) == Eligibility::Complete);
+            owner.map(|owner| segment_input(&self.tree.dir, state, owner))
+        });
+        let segment = segment
+            .ok_or_else(|| StoreError::Cancelled(format!("file {file} is no complete segment file")))?;
+        Ok(ReservedFile { reader: self.log.value_reader(segment.identity.segment)?, segment, _reservation })
+    }
+
+    /// Records that a file is cold, and deletes its local copy.
+    fn make_cold(&self, reserved: &ReservedFile, transferred: &TransferredFile) -> Result<(), StoreError> {
+        let Self { cold, manifest, .. } = self;
+        let file = reserved.segment.identity.file;
+        let _switch = cold.switch.lock();
+        {
+            let _file_set = self.file_set_lock.lock();
+            self.check_running()?;
+            if manifest.with_state(|state| state.owner_of(file).is_none()) {
+                cold.files.discard(&cold.files.stub_path(file));
+                return Err(StoreError::Cancelled(format!("file {file} was dropped during its move")));
+            }
+            // A crash before the change-set leaves the stub as an orphan, a crash after it the local file.
+            manifest.commit("cold move", vec![transferred.edit()])?;
+            transferred.publish(cold);
+        }
+        reserved.reader.reopen();
+        transferred.remove_local(cold);
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Moves a complete segment file to the object store now, whatever its age and contents are. Does nothing if it is
+    /// cold.
+    ///
+    /// # Errors
+    /// [`StoreError::Cancelled`] if the file is not complete, or another job has it. A failure of the object store or of
+    /// the disk. The file is then still local.
+    pub fn move_to_cold(&self, file: u64) -> Result<(), StoreError> {
+        let shared = &self.shared;
+        let reserved = shared.reserve_file(file)?;
+        if shared.cold.files.is_cold(file) {
+            return Ok(());
+        }
+        TransferredFile::of(&shared.cold, &shared.manifest, &reserved.segment)
+            .and_then(|transferred| shared.make_cold(&reserved, &transferred))
+            .inspect_err(|error| shared.poison_if_not_durable(error))
+    }
+}
