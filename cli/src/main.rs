@@ -7,6 +7,7 @@
 
 mod args;
 mod backup;
+mod cold_storage;
 mod commands;
 mod context;
 mod exit;

@@ -9,7 +9,9 @@ use kv_lsm::table::TableError;
 use kv_lsm::{Environment, StoreError};
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{ManifestDump, ManifestState};
-use kv_vfs::{DirEntry, DirLock, LockError, RealVfs, SystemClock, ThreadExecutor, Vfs};
+use kv_vfs::{
+    DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
+};
 
 use crate::exit::{Exit, Failure};
 use crate::local;
@@ -43,6 +45,19 @@ impl OfflineDirectory {
         Ok(Self { vfs, path: path.into(), dump })
     }
 
+    /// Makes [`Self::vfs`] show cold files as segment files. Without `objects`, only their stubs can be read.
+    ///
+    /// # Errors
+    /// The directory cannot be listed.
+    pub fn with_cold_files(self, objects: Option<Arc<dyn Objects>>) -> Result<Self, Failure> {
+        Ok(Self { vfs: kv_lsm::cold::readable(&self.vfs, &self.path, objects).map_err(failure)?, ..self })
+    }
+
+    /// Returns true if the segment file with this number is in object storage.
+    pub fn is_cold(&self, file: u64) -> bool {
+        self.state().cold.object_of(file).is_some()
+    }
+
     /// State of the manifest.
     pub fn state(&self) -> &ManifestState {
         &self.dump.state
@@ -63,6 +78,9 @@ pub fn failure(error: impl Into<StoreError>) -> Failure {
     let error = error.into();
     match &error {
         _ if error.is_damage() => Failure::new(Exit::Corruption, error.to_string()),
+        _ if error.object_error().is_some_and(|error| error.kind == ObjectErrorKind::Denied) => {
+            Failure::error(format!("{error}; cold files need --cold URL, and credentials in the environment"))
+        }
         StoreError::Table(TableError::Foreign { .. }) => Failure::new(Exit::Corruption, error.to_string()),
         StoreError::Io(io) | StoreError::Table(TableError::Io(io)) if io.kind() == ErrorKind::NotFound => {
             let hint = "a running node may have removed it meanwhile, then run this again; if none runs, the \

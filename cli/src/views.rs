@@ -2,7 +2,9 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use kv_manifest::{Edit, Identity, LogPosition, SealedInfo, SegmentKind, SegmentMeta, TableMeta};
+use kv_manifest::{
+    ColdClaim, ColdObjectState, Edit, Identity, LogPosition, SealedInfo, SegmentKind, SegmentMeta, TableMeta,
+};
 use kv_vlog::Expiry;
 use serde_json::{Value, json};
 
@@ -164,6 +166,22 @@ pub fn edit_json(edit: &Edit) -> Value {
         Edit::LogChecksum(log) => {
             ("LogChecksum", json!({ "index": log.index, "checksum": format!("{:016x}", log.checksum) }))
         }
+        Edit::ColdObject { object, state } => {
+            let (state, file, unix_s) = match *state {
+                ColdObjectState::Reserved => ("reserved", None, None),
+                ColdObjectState::InUse { file } => ("in use", Some(file), None),
+                ColdObjectState::Released { unix_s } => ("released", None, Some(unix_s)),
+                ColdObjectState::Gone => ("gone", None, None),
+            };
+            (
+                "ColdObject",
+                json!({ "object": format!("{object:032x}"), "state": state, "file": file, "unix_s": unix_s }),
+            )
+        }
+        Edit::ColdClaim(ColdClaim { current, previous }) => (
+            "ColdClaim",
+            json!({ "current": format!("{current:016x}"), "previous": format!("{previous:016x}") }),
+        ),
     };
     if let Some(fields) = fields.as_object_mut() {
         fields.insert("edit".into(), name.into());
@@ -213,6 +231,17 @@ pub fn edit_text(edit: &Edit) -> String {
         Edit::HistoryFloor(None) => "only the newest revision is readable".to_string(),
         Edit::LogChecksum(log) => {
             format!("checksum {:016x} of the log up to entry {}", log.checksum, log.index)
+        }
+        Edit::ColdObject { object, state } => match *state {
+            ColdObjectState::Reserved => format!("reserve cold object {object:032x}"),
+            ColdObjectState::InUse { file } => format!("file {file} is cold object {object:032x}"),
+            ColdObjectState::Released { unix_s } => {
+                format!("release cold object {object:032x} at {}", seconds(unix_s))
+            }
+            ColdObjectState::Gone => format!("cold object {object:032x} is deleted"),
+        },
+        Edit::ColdClaim(ColdClaim { current, previous }) => {
+            format!("cold claim {current:016x}, before {previous:016x}")
         }
     }
 }

@@ -171,6 +171,21 @@ tests:
           - {labels: '{alertname="KvnodeCertificate",instance="a",node="1"}', value: 1}
           - {labels: '{alertname="KvnodeCertificate",instance="b",node="3"}', value: 1}
 
+  - name: KvnodeColdObjects fires at once, KvnodeColdStorageFails after 5 minutes
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_problem{job="kvnode",instance="a",node="1",kind="cold-unreachable"}', values: '1x9'}
+      - {series: 'kvnode_problem{job="kvnode",instance="b",node="2",kind="cold-home"}', values: '1x9'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="KvnodeColdObjects",instance="b",node="2"}', value: 1}]
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="KvnodeColdObjects",instance="b",node="2"}', value: 1}
+          - {labels: '{alertname="KvnodeColdStorageFails",instance="a",node="1"}', value: 1}
+
   - name: KvnodeTokensDiffer fires after 15 minutes if another node of the job requires tokens
     interval: 1m
     input_series:

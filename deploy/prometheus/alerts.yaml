@@ -157,6 +157,21 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires soon or has expired, or another node refuses it."
           runbook_url: docs/runbook.md#kvnodecertificate
 
+      - alert: KvnodeColdStorageFails
+        expr: max without (kind) (kvnode_problem{kind=~"cold-unreachable|cold-denied"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its object storage. Reads of cold values fail, and no file moves."
+          runbook_url: docs/runbook.md#kvnodecoldstoragefails
+
+      - alert: KvnodeColdObjects
+        expr: max without (kind) (kvnode_problem{kind=~"cold-lost|cold-home"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Objects of {{ $labels.instance }} are missing, or a clone of its machine uses them, too."
+          runbook_url: docs/runbook.md#kvnodecoldobjects
+
       - alert: KvnodeTokensDiffer
         expr: kvnode_tokens_required < on (job) group_left () max by (job) (kvnode_tokens_required)
         for: 15m

@@ -9,7 +9,7 @@
 //!   accepted: a log without space ends the process.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kv_api::KvError;
@@ -18,7 +18,7 @@ use kv_lsm::{DiskSpace, Store};
 use kv_manifest::names;
 use kv_vfs::{BLOCK, Reserve};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// Divisor: client writes leave 1/8 of the reserve file free, for entries without operations and for writes of
 /// the node itself, such as votes.
@@ -30,6 +30,15 @@ const UNMEASURED_MAX: u64 = 16 << 20;
 
 /// Maximum time for which a put waits for free space.
 const PUT_WAIT_MAX: Duration = Duration::from_secs(3);
+/// The same while files move to object storage. Most clients have a shorter deadline.
+const MOVES_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The same for space on other nodes, which may be moving files. Shorter than the default deadline of a client.
+const OTHERS_WAIT_MAX: Duration = Duration::from_secs(8);
+/// While moves make space on a nearly full disk, puts may use the remaining space in this time. So their rate falls
+/// until it is that of the moves.
+const PACE_TIME: Duration = Duration::from_secs(4);
+/// Maximum time for which a put is slowed down.
+const PACE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Time between two looks at the measured free space.
 const PUT_WAIT_STEP: Duration = Duration::from_millis(50);
 /// Free inodes that puts need. Each flush and each GC job creates files.
@@ -82,6 +91,10 @@ struct Measured {
     free_files: AtomicU64,
     /// First and last time at which a put found too little space; `None` after a put that found enough.
     put_refused: Mutex<Option<(Instant, Instant)>>,
+    /// True if the node has object storage that works.
+    can_move_files: AtomicBool,
+    /// Time at which the last put that is slowed down continues.
+    paced_until: Mutex<Instant>,
 }
 
 impl DiskGuard {
@@ -96,11 +109,17 @@ impl DiskGuard {
             put_free_min: 0.into(),
             free_files: u64::MAX.into(),
             put_refused: Mutex::default(),
+            can_move_files: false.into(),
+            paced_until: Mutex::new(Instant::now()),
         }))
     }
 
     /// Measures the free disk space, and refills the reserve file if there is enough.
     pub fn measure(&self, store: &Store) {
+        let cold = store.cold_status();
+        self.0
+            .can_move_files
+            .store(cold.is_enabled && !cold.is_paused && cold.failure.is_none(), Ordering::Relaxed);
         match store.disk_space() {
             Ok(mut space) => {
                 // Queued log entries will use some of the free space.
@@ -193,6 +212,28 @@ impl DiskGuard {
         )))
     }
 
+    /// Slows a put of `bytes` bytes down while moves to object storage make space for it. Without this, all puts would
+    /// stop until the next file has moved.
+    pub async fn pace_put(&self, store: &Store, bytes: u64) {
+        if store.cold_frees_disk_space()
+            && let Some(turn) = self.next_turn(bytes)
+        {
+            sleep_until(turn).await;
+        }
+    }
+
+    /// Returns the time at which a put continues; `None`: the disk has enough space.
+    fn next_turn(&self, bytes: u64) -> Option<Instant> {
+        let (available, put_free_min) = self.bytes();
+        let remaining =
+            Some(available.saturating_sub(put_free_min)).filter(|remaining| *remaining < put_free_min)?;
+        let time = PACE_TIME.mul_f64((bytes as f64 / remaining.max(1) as f64).min(1.0));
+        let (mut until, now) = (self.0.paced_until.lock(), Instant::now());
+        *until = ((*until).max(now) + time).min(now + PACE_WAIT_MAX);
+        // Shorter waits add up: a timer would prolong each of them to a millisecond.
+        Some(*until).filter(|until| *until > now + Duration::from_millis(1))
+    }
+
     /// Waits until there is space for puts, here and on other nodes, which `check_others` checks. Writes can be faster than
     /// value GC, and the nodes may only now give up what they keep for others.
     ///
@@ -211,7 +252,11 @@ impl DiskGuard {
             };
             let first_refused = self.record_refused_put();
             let may_become_free = store.frees_disk_space() || first_refused.elapsed() < PUT_WAIT_MAX;
-            if !may_become_free || begun.elapsed() >= PUT_WAIT_MAX {
+            let moves_may_help = match self.check_put() {
+                Err(_) => store.cold_frees_disk_space() && begun.elapsed() < MOVES_WAIT_MAX,
+                Ok(()) => self.0.can_move_files.load(Ordering::Relaxed) && begun.elapsed() < OTHERS_WAIT_MAX,
+            };
+            if !moves_may_help && (!may_become_free || begun.elapsed() >= PUT_WAIT_MAX) {
                 return Err(refused);
             }
             sleep(PUT_WAIT_STEP).await;
@@ -222,6 +267,8 @@ impl DiskGuard {
     pub fn check_space_for_snapshot(&self, store: &Store, bytes: u64) -> Result<(), KvError> {
         self.measure(store);
         let (available, put_free_min) = self.bytes();
+        // Files that do not fit move to object storage while they arrive. The sender does not tell how much must stay.
+        let bytes = if self.0.can_move_files.load(Ordering::Relaxed) { 0 } else { bytes };
         if available >= bytes.saturating_add(put_free_min) {
             return Ok(());
         }
@@ -356,6 +403,21 @@ mod tests {
         assert_eq!([200, 199, 179, 159, 139, 119].map(|mib| given_up(mib * MIB)), [0, 1, 2, 3, 4, 5]);
         assert!(guard.check_put().is_ok());
         assert!(!guard.ends(Keeps::Scans, 32 * MIB - 1) && guard.ends(Keeps::Scans, 32 * MIB));
+    }
+
+    /// Catches: puts at full speed until the disk is full, which then all wait for a whole move.
+    #[tokio::test(start_paused = true)]
+    async fn puts_get_slower_as_the_space_shrinks() {
+        let guard = guard(&MemVfs::new());
+        let wait_ms = |available_mib: u64| {
+            guard.update(DiskSpace { available_bytes: available_mib * MIB, reserve_bytes: 100 * MIB });
+            guard.next_turn(MIB).map(|turn| (turn - Instant::now()).as_millis())
+        };
+        // Each put waits behind the earlier ones.
+        assert_eq!(
+            [200, 164, 164, 116, 100].map(wait_ms),
+            [None, Some(62), Some(125), Some(375), Some(2_000)]
+        );
     }
 
     /// Catches: a disk without inodes that counts as free, until the log cannot begin a new file.

@@ -216,6 +216,9 @@ pub fn raise_open_files() -> Option<u64> {
     }
 }
 
+/// Number of further open files with object storage: connections, and files of the cache.
+const COLD_FILES: u64 = 160;
+
 /// Lowers the settings so that all open files fit into `limit`. Returns true if this lowers the number of
 /// client connections. Fewer open tables and segments need no warning: a read opens a closed one again.
 pub fn fit_open_files(settings: &mut Settings, limit: u64) -> bool {
@@ -225,7 +228,8 @@ pub fn fit_open_files(settings: &mut Settings, limit: u64) -> bool {
     engine.open_tables_max = engine.open_tables_max.min(share);
     engine.open_segments_max = engine.open_segments_max.min(share);
     let engine_files = engine.open_tables_max + engine.open_segments_max + OTHER_FILES;
-    let free = limit.saturating_sub(engine_files);
+    let cold_files = if settings.cold.url.is_some() { COLD_FILES } else { 0 };
+    let free = limit.saturating_sub(engine_files + cold_files);
     let files_for = |clients: u32| {
         ConnectionLimits::of(clients as usize).sum() as u64 + u64::from(http_connections_max(clients))
     };

@@ -63,9 +63,15 @@ impl Disk {
 
     /// Leaves no free space.
     pub fn fill(&self) {
+        self.fill_except(0);
+    }
+
+    /// Leaves this many free bytes.
+    pub fn fill_except(&self, bytes: u64) {
         let free =
             Command::new("df").args(["--output=avail", "-B1"]).arg(&self.mount_point).output().unwrap();
         let free = String::from_utf8(free.stdout).unwrap().split_whitespace().last().unwrap().to_owned();
+        let free = (free.parse::<u64>().unwrap() - bytes).to_string();
         assert!(run("fallocate", &["-l".as_ref(), free.as_ref(), &self.filler()]));
     }
 

@@ -20,7 +20,11 @@ const LAYERS: [(&str, &[&str], &[&str]); 10] = [
     ("kv-lsm", &["kv-vfs", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
     ("kv-api", &[], &["openraft"]),
     ("kv-client", &["kv-api"], &["openraft"]),
-    ("kvadmin", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"], &["openraft"]),
+    (
+        "kvadmin",
+        &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"],
+        &["openraft"],
+    ),
     ("kv-proof", &["kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kvnode", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"], &[]),
 ];

@@ -123,6 +123,22 @@ fn flipped_bits_are_repaired_under_load() {
     );
 }
 
+/// Catches: a value that is lost, or an object that stays for ever, after faults of the object store, crashes, snapshots
+/// and copies of directories; a write, an election or a start that waits for the object store.
+#[test]
+fn cold_values_survive_a_failing_object_store() {
+    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
+    let run = |seed: u64| {
+        let output = simulate(&[&seed.to_string(), "--cold"]);
+        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let outputs: Vec<String> = seeds().take(count).map(run).collect();
+    for never in ["cold_files=0", "deleted=0", "healed=0", "snapshots=0"] {
+        assert!(outputs.iter().any(|output| !output.contains(never)), "{never} in all seeds");
+    }
+}
+
 /// A leader sends an entry to the followers before it has written the entry itself.
 ///
 /// Catches: a leader that is killed in between, resumes its term, and gives another entry the same term and

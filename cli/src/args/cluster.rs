@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 use kv_api::transport::tls::nodes::node_name;
 use kv_client::UserRole;
+use kv_objects::StorageUrl;
 
 use super::keys::{Key, key, size};
 
@@ -117,6 +118,17 @@ pub struct Nodes {
     /// Run the command on each member in turn, not only on the first endpoint that answers.
     #[arg(long)]
     pub all_nodes: bool,
+}
+
+/// Options of `verify`.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Verify {
+    /// Also read all cold files from object storage.
+    #[arg(long)]
+    pub cold: bool,
+    /// Nodes.
+    #[command(flatten)]
+    pub nodes: Nodes,
 }
 
 /// Options of `top`.
@@ -369,6 +381,9 @@ pub struct Restore {
     /// With --prefix: directory for a temporary copy of the whole backup. [default: $TMPDIR, or /tmp]
     #[arg(long, value_name = "DIR", requires = "prefix", conflicts_with = "data_dir")]
     pub temp_dir: Option<PathBuf>,
+    /// Move files that do not fit on the disk to this object storage. Start the node with it as `cold.url`.
+    #[arg(long, value_name = "URL", conflicts_with = "prefix")]
+    pub cold: Option<StorageUrl>,
     /// The backup to restore, as `backup list` shows it. Required if there are backups of several clusters.
     /// [default: the newest]
     #[arg(long, value_name = "BACKUP")]

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
+use kv_objects::StorageUrl;
 
 use super::cluster::Nodes;
+use super::cold::ColdUrl;
 use super::keys::{DataDir, Key, key};
 
 /// Commands for the manifest. They work while the node runs.
@@ -77,6 +79,9 @@ pub enum Vlog {
         /// Read this data directory instead of asking a node.
         #[arg(long, value_name = "DIR")]
         data_dir: Option<PathBuf>,
+        /// Also read all cold files from object storage. With --data-dir, give the setting `cold.url` of the node.
+        #[arg(long, value_name = "URL")]
+        cold: Option<Option<StorageUrl>>,
     },
     /// Show header, groups and records of a segment. Works while the node runs.
     Inspect {
@@ -88,6 +93,9 @@ pub enum Vlog {
         /// Selection of records.
         #[command(flatten)]
         shown: InspectFilter,
+        /// Object storage.
+        #[command(flatten)]
+        cold: ColdUrl,
     },
     /// Control garbage collection, which frees the disk space of overwritten, deleted and expired values.
     #[command(subcommand)]
@@ -202,6 +210,17 @@ pub struct Find {
     pub at: DataDir,
 }
 
+/// Options of `check`.
+#[derive(Debug, Args)]
+pub struct Check {
+    /// Directory.
+    #[command(flatten)]
+    pub at: DataDir,
+    /// Object storage.
+    #[command(flatten)]
+    pub cold: ColdUrl,
+}
+
 /// Options of `repair`.
 #[derive(Debug, Args)]
 pub struct Repair {
@@ -217,6 +236,9 @@ pub struct Repair {
     /// node can have replaced them. [default: for embedded stores only]
     #[arg(long)]
     pub whole_log: bool,
+    /// Object storage.
+    #[command(flatten)]
+    pub cold: ColdUrl,
 }
 
 /// Steps after a majority of the nodes is permanently lost.
@@ -244,6 +266,9 @@ pub enum Recover {
         /// Number of the node. Only needed if no file in the directory contains it.
         #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
         node_id: Option<u64>,
+        /// Object storage.
+        #[command(flatten)]
+        cold: ColdUrl,
     },
 }
 

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         &["put", "get", "delete", "scan", "add", "touch", "watch", "history", "uploads", "import", "export"],
     ),
     ("Cluster", &["top", "stats", "du", "cluster", "bench", "support-bundle"]),
-    ("Maintenance", &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub"]),
+    ("Maintenance", &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub", "cold"]),
     ("Access", &["user", "certs"]),
     ("Data directory", &["check", "report", "find", "manifest", "vlog", "sst", "repair", "recover"]),
     ("Shell", &["completions"]),

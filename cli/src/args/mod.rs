@@ -1,6 +1,7 @@
 //! Definition of the command line. Each group of commands has its own file.
 
 mod cluster;
+mod cold;
 mod files;
 mod help;
 mod keys;
@@ -15,13 +16,16 @@ use clap::{Args, Parser, Subcommand};
 use crate::output::Format;
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
-    ManPages, Nodes, Restore, Stats, SupportBundle, Top, User,
+    ManPages, Nodes, Restore, Stats, SupportBundle, Top, User, Verify,
 };
-pub use files::{Find, Gc, HistoryFilter, InspectFilter, Manifest, Recover, Repair, Report, Sst, Vlog};
+pub use cold::{Cold, ColdUrl};
+pub use files::{
+    Check, Find, Gc, HistoryFilter, InspectFilter, Manifest, Recover, Repair, Report, Sst, Vlog,
+};
 use keys::positive_duration;
 pub use keys::{
-    Add, Bench, DataDir, Delete, Du, Export, Get, History, Import, Key, Put, Scan, Touch, Uploads,
-    WatchChanges, Workload, literal,
+    Add, Bench, Delete, Du, Export, Get, History, Import, Key, Put, Scan, Touch, Uploads, WatchChanges,
+    Workload, literal,
 };
 pub use lenient::asks_for_json;
 
@@ -78,7 +82,7 @@ pub struct Global {
 
     /// Deadline of one request, retries and a change of leader included: seconds, or a time such as 500ms or
     /// 5m. [default: 10s, and 1s more for each MiB of a value; import and export: 60s; flush, compact,
-    /// checkpoint, du, verify, scrub run, cluster compare, cluster rebuild-node, vlog verify and vlog gc run: a week]
+    /// checkpoint, du, verify, scrub run, cold recall, cluster compare, cluster rebuild-node, vlog verify and vlog gc run: a week]
     #[arg(
         long,
         global = true,
@@ -197,7 +201,10 @@ pub enum Command {
     /// Verify all tables and segments of a running node. Exit 6 on damage.
     ///
     /// On a stopped node, `check` also verifies that each pointer leads to its value.
-    Verify(Nodes),
+    Verify(Verify),
+    /// Show and recall the files of a node that are in object storage.
+    #[command(subcommand)]
+    Cold(Cold),
     /// Find damaged files of a running node, and repair them with copies from other nodes.
     #[command(subcommand)]
     Scrub(Scrub),
@@ -215,8 +222,8 @@ pub enum Command {
     /// Verify the whole data directory of a stopped node. Exit 6 on damage.
     ///
     /// Reads manifest, tables, segments, pointers and values. Unfinished writes of a killed process are
-    /// reported as notes, not as damage. Changes only the content of the lock file.
-    Check(DataDir),
+    /// reported as notes, not as damage. Changes only the content of the lock file. Reads cold values only with --cold.
+    Check(Check),
     /// Write a web page that shows a stopped data directory and its history. Exit 6 on damage.
     ///
     /// Runs `check` first. The page has no keys and no values.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use kv_lsm::offline::{CheckReport, Problem, check};
+use kv_lsm::offline::{CheckReport, Problem, check_with_objects};
 use kv_vfs::{RealVfs, Vfs};
 use serde_json::{Value, json};
 
-use crate::args::DataDir;
+use crate::args::Check;
+use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{failure, lock_to_read};
@@ -17,13 +18,14 @@ use crate::views::count;
 ///
 /// # Errors
 /// The directory holds no data, is in use, or was written by a newer program.
-pub fn run(args: &DataDir, context: &mut Context) -> Result<Exit, Failure> {
+pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
-    let dir = &args.data_dir;
+    let (dir, objects) = (&args.at.data_dir, cold_storage::open(args.cold.url.as_ref())?);
     let _lock = lock_to_read(&*vfs, dir, "kvadmin check")?;
     let report = {
         let progress = ProgressLine::start(context.progress(), "check", Unit::Bytes, TOTAL_FOLLOWS);
-        check(&vfs, dir, &|step| progress.set_of(step.done_bytes, step.total_bytes)).map_err(failure)?
+        check_with_objects(&vfs, dir, objects, &|step| progress.set_of(step.done_bytes, step.total_bytes))
+            .map_err(failure)?
     };
     context.out.result(&report_json(&report), &report_lines(&report).join("\n"))?;
     if report.problems.is_empty() {

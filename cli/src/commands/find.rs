@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_lsm::cold::Stub;
 use kv_lsm::cursor::Cursor as _;
 use kv_lsm::key::InternalValue;
 use kv_lsm::offline::{segment_input, table_identity, unflushed_key};
@@ -54,8 +55,9 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
     if version.expires.is_past(unflushed.time) {
         return no_such_key(&format!(" (expired at {})", views::expiry(version.expires)));
     }
-    let stored = locate(&directory, key, &version)?;
-    show(key, &version, stored.as_ref(), context)
+    let stub = stub_of(&directory, &version)?;
+    let stored = if stub.is_some() { None } else { locate(&directory, key, &version)? };
+    show(key, &version, stored.as_ref(), stub.as_ref(), context)
 }
 
 /// A version of a key.
@@ -65,6 +67,8 @@ struct Version {
     /// The table that has the version; `None`: only the log has it.
     table: Option<u64>,
     value: Value,
+    /// Length of the value in bytes.
+    value_bytes: u64,
     expires: Expiry,
     /// Parts of a joined value. `value` is then the location of their list.
     parts: Option<PartPointers>,
@@ -72,13 +76,13 @@ struct Version {
 
 impl Version {
     fn new(seq: u64, found: InternalValue, table: Option<u64>) -> Self {
-        let expires = found.expires();
+        let (expires, value_bytes) = (found.expires(), found.value_bytes());
         let value = match found {
             InternalValue::Tombstone => Value::Deleted,
             InternalValue::Inline(value, _) => Value::Short(value),
             InternalValue::Pointer(at, _) => Value::At { segment: at.segment, offset: at.offset },
         };
-        Self { seq, table, value, expires, parts: None }
+        Self { seq, table, value, value_bytes, expires, parts: None }
     }
 }
 
@@ -136,6 +140,22 @@ struct Stored {
     value: StoredValue,
 }
 
+/// A cold file with a value. Its record is not read.
+struct InObject {
+    segment: u64,
+    file: u64,
+    object: String,
+}
+
+/// Returns the cold file that has the value; `None` if the value is on the disk.
+fn stub_of(directory: &OfflineDirectory, version: &Version) -> Result<Option<InObject>, Failure> {
+    let Value::At { segment, .. } = version.value else { return Ok(None) };
+    let file = directory.state().segments.get(&segment).map(|meta| meta.file);
+    let Some(file) = file.filter(|file| directory.is_cold(*file)) else { return Ok(None) };
+    let stub = Stub::read(&*directory.vfs, &directory.path, file).map_err(failure)?;
+    Ok(Some(InObject { segment, file, object: stub.object_name() }))
+}
+
 /// Finds the record of a value; `None` if the value is in a table, or is a sum that no table has yet.
 fn locate(directory: &OfflineDirectory, key: &[u8], version: &Version) -> Result<Option<Stored>, Failure> {
     let state = directory.state();
@@ -165,7 +185,11 @@ fn locate(directory: &OfflineDirectory, key: &[u8], version: &Version) -> Result
                     .then_some((*offset, stored))
             };
             // Newest segment first: the entry is not in tables yet, so it is near the end of the log.
-            let segments = state.segments.values().rev().filter(|segment| !segment.remapped);
+            let segments = state
+                .segments
+                .values()
+                .rev()
+                .filter(|segment| !segment.remapped && !directory.is_cold(segment.file));
             let mut found = None;
             for segment in segments {
                 found = search(directory, segment_input(&directory.path, state, segment), in_entry)?;
@@ -230,12 +254,11 @@ fn show(
     key: &[u8],
     version: &Version,
     stored: Option<&Stored>,
+    cold: Option<&InObject>,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let value_bytes = match &version.value {
-        Value::Short(value) => value.len() as u64,
-        _ => stored.map_or(0, |stored| stored.value.value_bytes),
-    };
+    let value_bytes = version.value_bytes;
+    let stub_file = cold.map(|cold| names::stub_name(cold.file));
     let table_file = version.table.map(names::table_name);
     let codec = stored.map(|stored| codec_name(stored.value.codec));
     let parts: Vec<_> = version.parts.iter().flat_map(PartPointers::iter).map(|part| part.pointer).collect();
@@ -247,8 +270,9 @@ fn show(
             "revision": version.seq,
             "found_in": if version.table.is_some() { "table" } else { "log" },
             "table": version.table,
-            "segment": stored.map(|stored| stored.segment),
-            "file": stored.map(|stored| &stored.file).or(table_file.as_ref()),
+            "segment": stored.map(|stored| stored.segment).or(cold.map(|cold| cold.segment)),
+            "file": stored.map(|stored| &stored.file).or(stub_file.as_ref()).or(table_file.as_ref()),
+            "object": cold.map(|cold| &cold.object),
             "offset": stored.map(|stored| stored.offset),
             "value_bytes": value_bytes,
             "stored_bytes": stored_bytes,
@@ -262,7 +286,11 @@ fn show(
         (Some(id), Some(file)) => format!("table {id}, file {file}"),
         _ => "the log (not in a table yet)".to_owned(),
     };
+    let in_object = |InObject { segment, file, object }: &InObject| {
+        format!("segment {segment}, cold file {}, object {object}", names::stub_name(*file))
+    };
     let (place, length) = match stored {
+        None if let Some(cold) = cold => (in_object(cold), format!("{value_bytes} bytes")),
         Some(Stored { segment, file, offset, .. }) if !parts.is_empty() => {
             let segments: BTreeSet<u64> = parts.iter().map(|at| at.segment).collect();
             let (parts, segments) =

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::find::{codec_name, value_at};
-use crate::args::InspectFilter;
+use crate::args::{ColdUrl, InspectFilter};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::AtomicFile;
@@ -35,9 +35,11 @@ pub fn run(
     segment: u64,
     dir: &Path,
     options: &InspectFilter,
+    cold: &ColdUrl,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let directory = OfflineDirectory::open(dir)?;
+    let directory =
+        OfflineDirectory::open(dir)?.with_cold_files(crate::cold_storage::open(cold.url.as_ref())?)?;
     let meta = directory.state().segments.get(&segment);
     let meta = meta.ok_or_else(|| not_found("segment", segment, &directory))?;
     let input = segment_input(dir, directory.state(), meta);

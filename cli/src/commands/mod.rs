@@ -5,6 +5,7 @@ mod bench;
 mod certs;
 mod check;
 mod cluster;
+mod cold;
 mod export;
 mod find;
 mod get;
@@ -25,6 +26,7 @@ mod stats;
 mod top;
 mod uploads;
 mod users;
+mod verify;
 mod vlog;
 mod vlog_gc;
 mod watch;
@@ -83,7 +85,8 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Backup(args) => backup::run(args, context).await,
         Command::Restore(args) if args.prefix.is_some() => restore_keys::run(args, context).await,
         Command::Restore(args) => restore::run(args, context).await,
-        Command::Verify(nodes) => node::on_nodes(nodes, context, node::verify).await,
+        Command::Verify(args) => verify::run(args, context).await,
+        Command::Cold(command) => cold::run(command, context).await,
         Command::Scrub(command) => node::scrub(&command, context).await,
         Command::Manifest(args) => manifest::run(&args, context),
         Command::Vlog(args) => vlog::run(&args, context).await,

@@ -1,12 +1,10 @@
-//! `flush`, `compact`, `checkpoint`, `verify`: commands that a node executes on its store. The node continues even if
+//! `flush`, `compact`, `checkpoint`, `scrub`: commands that a node executes on its store. The node continues even if
 //! `--timeout` passes. `support-bundle`: collects the reports of all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kv_api::admin::{
-    CheckpointReport, CompactReport, NodeStatus, Role, ScrubReport, TableSum, TablesReport, VerifyReport,
-};
+use kv_api::admin::{CheckpointReport, CompactReport, NodeStatus, Role, ScrubReport, TableSum};
 use kv_api::overview::short_size;
 use kv_client::{Admin, Error};
 use serde::Serialize;
@@ -188,54 +186,6 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
          older state. The log of the node has the reason; see docs/runbook.md",
     );
     Ok(Exit::Corruption)
-}
-
-/// Result of a full verification.
-#[derive(Serialize)]
-struct Verified {
-    node_id: u64,
-    tables: TablesReport,
-    segments: VerifyReport,
-}
-
-/// Runs `verify`.
-///
-/// # Errors
-/// No node answers.
-pub async fn verify(node_id: u64, context: &mut Context) -> Result<Exit, Failure> {
-    let verify = async |admin: Admin| {
-        Ok(Verified { node_id, tables: admin.verify_tables().await?, segments: admin.verify().await? })
-    };
-    let found = context.long_request(verify).await??;
-    let damages = found.tables.damages.iter().chain(&found.segments.damages);
-    let mut lines: Vec<String> = damages.map(|damage| format!("damaged: {damage}")).collect();
-    let is_damaged = !lines.is_empty();
-    lines.push(verified(&found));
-    context.out.result(&found, &lines.join("\n"))?;
-    Ok(exit_after_verification(is_damaged))
-}
-
-/// Returns the exit code of a verification. If it has found damage, also prints advice.
-pub fn exit_after_verification(is_damaged: bool) -> Exit {
-    if !is_damaged {
-        return Exit::Ok;
-    }
-    message("stored data is damaged: before you change anything, check whether another node has this data");
-    Exit::Corruption
-}
-
-fn verified(found: &Verified) -> String {
-    let Verified { node_id, tables, segments } = found;
-    format!(
-        "node {node_id}: {}, {}: {} damaged; {}, {}: {} intact, {} damaged",
-        count(tables.tables, "table"),
-        short_size(tables.bytes),
-        tables.damages.len(),
-        count(segments.segments, "segment"),
-        short_size(segments.bytes),
-        count(segments.records, "record"),
-        segments.damages.len()
-    )
 }
 
 #[derive(Serialize)]

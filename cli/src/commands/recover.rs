@@ -74,7 +74,7 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
             check(&surveys)?;
             plan(surveys, context)
         }
-        Recover::Apply { at, into, node_id } => {
+        Recover::Apply { at, into, node_id, cold } => {
             let (directory, into) = (at.data_dir.clone(), into.clone());
             let recorded_id =
                 || OfflineDirectory::open(&directory).ok().map(|found| found.state().identity.node_id);
@@ -88,7 +88,7 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
             // committed.
             let message_if_complete =
                 "all of this directory is restored; writes that were only on the lost disks are lost";
-            let options = Repair { directory, into, node_id, whole_log: true };
+            let options = Repair { directory, into, node_id, whole_log: true, cold: cold.clone() };
             repair::create_repaired(&options, message_if_complete, context)
         }
     }
@@ -138,8 +138,11 @@ fn survey(dir: &Path) -> Result<Survey, Failure> {
     let (mut last_entry, mut members) = (None, None);
     // Entries from this index on do not count: a newer segment has truncated them.
     let mut cut = u64::MAX;
-    // Remapped segments have no log entries any more: GC has kept only their values, in other files.
-    for segment in state.segments.values().rev().filter(|segment| !segment.remapped) {
+    // Remapped segments have no log entries any more: GC has kept only their values, in other files. The entries of
+    // cold files are purged.
+    for segment in
+        state.segments.values().rev().filter(|segment| !segment.remapped && !directory.is_cold(segment.file))
+    {
         let mut end = LogEnd::default();
         let input = segment_input(dir, state, segment);
         // The truncations in this segment also apply to older segments.

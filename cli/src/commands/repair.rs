@@ -10,7 +10,7 @@ use crate::exit::{Exit, Failure};
 use crate::offline::{environment, failure, lock_to_read, new_directory};
 use crate::output::Base64;
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
-use crate::{keys, views};
+use crate::{cold_storage, keys, views};
 
 /// Runs the command.
 ///
@@ -32,11 +32,13 @@ pub fn create_repaired(
 ) -> Result<Exit, Failure> {
     new_directory(&args.into)?;
     let _lock = lock_to_read(&RealVfs, &args.directory, "kvadmin repair")?;
+    let cold = cold_storage::for_new_directory(args.cold.url.as_ref())?;
+    let home = cold.home;
     let options = RepairOptions {
         node_id: args.node_id,
         // `None`: only an embedded store is restored with its whole log.
         whole_log: args.whole_log.then_some(true),
-        ..RepairOptions::default()
+        store: kv_lsm::Options { cold, ..RepairOptions::default().store },
     };
     let report = {
         let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
@@ -44,6 +46,7 @@ pub fn create_repaired(
             |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
         repair(&environment(), &args.directory, &args.into, options, &advance).map_err(failure)?
     };
+    cold_storage::record_home(&args.into, home)?;
     context.out.result(&report_json(&report), &report_lines(&report, message_if_complete).join("\n"))?;
     if report.is_complete() {
         return Ok(Exit::Ok);

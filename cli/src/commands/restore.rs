@@ -3,14 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_lsm::restore::{Restored, make_independent};
-use kv_manifest::names;
+use kv_lsm::cold::ColdOptions;
+use kv_lsm::restore::{ColdRestore, Restored, make_independent};
+use kv_manifest::names::{self, FileName};
 use kv_vfs::{DirLock, IoMode, LockError, RealVfs, Vfs as _};
 use serde_json::json;
 
 use crate::args::Restore;
 use crate::backup::target::Target;
 use crate::backup::{Catalogue, StoredFile, checksum};
+use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
@@ -33,7 +35,14 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let dir = new_directory(&args.data_dir.unwrap_or_default())?;
     let work = working_directory(&dir)?;
     let catalogue = chosen(&target, args.at.as_deref()).await?;
-    check_space(&work, catalogue.bytes())?;
+    let cold = cold_storage::for_new_directory(args.cold.as_ref())?;
+    let stays = catalogue.files.iter().filter(|file| args.cold.is_none() || !is_segment(file));
+    let advice = if args.cold.is_none() {
+        "; with --cold URL, values that do not fit go to object storage"
+    } else {
+        ""
+    };
+    check_space(&work, stays.map(|file| file.bytes).sum()).map_err(|failure| failure.and(advice))?;
     kv_vfs::create_dir(&RealVfs, &work)?;
     if RealVfs.exists(&dir)? {
         RealVfs.copy_owner(&dir, &work)?;
@@ -43,7 +52,9 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     // still locked.
     let unfinished = UnfinishedDirectory::new(work.clone());
     let node = args.node_id.unwrap_or(catalogue.node_id);
-    let restored = fill(&target, &catalogue, &work, node, context).await?;
+    let home = cold.home;
+    let restored = fill(&target, &catalogue, &work, node, cold, context).await?;
+    let cold_files = cold_storage::record_home(&work, home)?;
     // All data is durable, so the directory gets its final name.
     if work.starts_with(&dir) {
         move_files(&work, &dir)?;
@@ -55,11 +66,14 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     drop(lock);
     RealVfs.sync_dir(dir.parent().unwrap_or(&dir))?;
     let dir = dir.display();
-    let next = format!("kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT");
+    let url = args.cold.as_ref().filter(|_| cold_files > 0);
+    let setting = url.map(|url| format!("KVNODE_COLD_URL={url} ")).unwrap_or_default();
+    let next =
+        format!("{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT");
     let Catalogue { backup, revision, .. } = &catalogue;
     let json = json!({
         "backup": backup, "data_dir": dir.to_string(), "node_id": node, "revision": revision, "next": next,
-        "applied": restored.applied.map(|at| at.index), "log_time": u64::from(restored.time),
+        "applied": restored.applied.map(|at| at.index), "log_time": u64::from(restored.time), "cold_files": cold_files,
     });
     let lines = [
         format!("restored backup {backup}, up to revision {revision}, to {dir}"),
@@ -158,7 +172,8 @@ fn in_use(work: &Path, holder: &str) -> Failure {
     Failure::error(why).of(work.display())
 }
 
-/// Copies all files to `dir`, and makes them the data of node `node_id` in a new cluster.
+/// Copies all files to `dir`, and makes them the data of node `node_id` in a new cluster. If `cold` has object storage,
+/// files that do not fit move there.
 ///
 /// # Errors
 /// The backup is damaged, or a file cannot be read or written.
@@ -167,14 +182,29 @@ pub async fn fill(
     catalogue: &Catalogue,
     dir: &Path,
     node_id: u64,
+    cold: ColdOptions,
     context: &Context,
 ) -> Result<Restored, Failure> {
     let progress = ProgressLine::start(context.progress(), "restore", Unit::Bytes, Some(catalogue.bytes()));
-    let copies = catalogue.files.iter().map(|file| copy(target, file, dir, &progress));
+    let (movable, others): (Vec<_>, Vec<_>) =
+        catalogue.files.iter().partition(|file| cold.objects.is_some() && is_segment(file));
+    let copies = others.into_iter().map(|file| copy(target, file, dir, &progress));
     futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
+    if !movable.is_empty() {
+        let mover = ColdRestore::open(&environment(), dir, cold).map_err(failure)?;
+        // One at a time, so that the disk needs space for only one. The newest first: the end of the log must stay.
+        for file in movable.into_iter().rev() {
+            copy(target, file, dir, &progress).await?;
+            mover.add(&file.name).map_err(failure)?;
+        }
+    }
     drop(progress);
     RealVfs.sync_dir(dir)?;
     make_independent(&environment(), dir, node_id).map_err(failure)
+}
+
+fn is_segment(file: &StoredFile) -> bool {
+    matches!(names::parse(&file.name), Some(FileName::Segment(_)))
 }
 
 /// Copies a file. Its contents are durable on return.

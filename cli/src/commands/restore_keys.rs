@@ -86,7 +86,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         .map_err(|failure| failure.and(": name another directory with --temp-dir"))?;
     kv_vfs::create_dir(&RealVfs, &dir)?;
     let unfinished = UnfinishedDirectory::new(dir.clone());
-    fill(&target, &catalogue, &dir, catalogue.node_id, context).await?;
+    fill(&target, &catalogue, &dir, catalogue.node_id, Default::default(), context).await?;
     let store = kv_lsm::restore::open_copy(&environment(), &dir).map_err(failure)?;
     // Both are too high by the time since the last entry that they include: the lower one is more exact.
     let at_creation = catalogue.created.cast_signed() - catalogue.log_time.cast_signed();

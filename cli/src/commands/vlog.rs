@@ -6,12 +6,15 @@ use kv_api::admin::{GcHeld, GcPin, GcStatus, SegmentStatus, VerifyReport};
 use kv_lsm::offline::segment_input;
 use kv_lsm::{SegmentInfo, StoreError, list_segments};
 use kv_manifest::names;
+use kv_objects::StorageUrl;
+use kv_vfs::{RealVfs, is_bad_sector};
 use kv_vlog::walk_segment;
 use serde::Serialize;
 
-use super::node::exit_after_verification;
-use super::{inspect, vlog_gc};
+use super::verify::{self, exit_after_verification, note_skipped};
+use super::{cold, inspect, vlog_gc};
 use crate::args::Vlog;
+use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure};
@@ -38,6 +41,9 @@ struct SegmentRow {
     gc: Option<String>,
     /// Readers that keep the file, or would keep it if it became obsolete now. Null if unknown.
     pins: Option<Vec<GcPin>>,
+    /// Object of a cold file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    object: Option<String>,
 }
 
 impl SegmentRow {
@@ -59,6 +65,7 @@ impl SegmentRow {
             age_ms: file.and_then(|file| file.age_ms),
             gc: file.map(|file| file.why.clone()),
             pins: file.filter(|_| from_node).map(|_| gc.pins.clone()),
+            object: None,
             segment,
         }
     }
@@ -78,7 +85,15 @@ impl SegmentRow {
             last_index: None,
         };
         let gc = Some("obsolete: deleted when its last reader ends".into());
-        Self { segment, garbage_bytes: *bytes, state: OBSOLETE, age_ms: None, gc, pins: Some(pins.clone()) }
+        Self {
+            segment,
+            garbage_bytes: *bytes,
+            state: OBSOLETE,
+            age_ms: None,
+            gc,
+            pins: Some(pins.clone()),
+            object: None,
+        }
     }
 }
 
@@ -98,21 +113,33 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
             let from_node = data_dir.is_none();
             let mut rows: Vec<SegmentRow> =
                 segments.into_iter().map(|segment| SegmentRow::of(segment, &gc, from_node)).collect();
+            let files = cold::files_of(data_dir.as_deref(), &context.client()?.admin()).await?;
+            for row in rows.iter_mut().filter(|row| !row.segment.free) {
+                row.object = files.get(&row.segment.file).and_then(|file| file.object.clone());
+            }
             rows.extend(gc.held.iter().map(SegmentRow::held));
             list(rows, context)
         }
-        Vlog::Verify { data_dir } => {
-            let report = match data_dir {
-                Some(dir) => verify_directory(dir, context)?,
-                None => {
-                    context.chosen_node().await?;
-                    context.long_request(async |admin| admin.verify().await).await??
+        Vlog::Verify { data_dir, cold } => {
+            let report = match (data_dir, cold) {
+                (Some(_), Some(None)) => {
+                    return Err(Failure::new(Exit::Usage, "with --data-dir, --cold needs a URL"));
                 }
+                (None, Some(Some(_))) => {
+                    return Err(Failure::new(
+                        Exit::Usage,
+                        "a node uses its own cold.url: write --cold alone",
+                    ));
+                }
+                (Some(dir), _) => verify_directory(dir, cold.as_ref().and_then(Option::as_ref), context)?,
+                (None, _) => verify::segments(cold.is_some(), context).await?,
             };
             verified(&report, context)
         }
         Vlog::Gc(command) => vlog_gc::run(command, context).await,
-        Vlog::Inspect { segment, at, shown } => inspect::run(*segment, &at.data_dir, shown, context),
+        Vlog::Inspect { segment, at, shown, cold } => {
+            inspect::run(*segment, &at.data_dir, shown, cold, context)
+        }
     }
 }
 
@@ -136,7 +163,7 @@ fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<Exit, Failur
 }
 
 fn row(segment: &SegmentRow) -> Vec<String> {
-    let SegmentRow { segment, garbage_bytes, state, age_ms, gc, pins } = segment;
+    let SegmentRow { segment, garbage_bytes, state, age_ms, gc, pins, object } = segment;
     let SegmentStatus { segment, file, bytes, live_bytes, free, moved, first_index, last_index, .. } =
         segment;
     let mut cells = vec![if *free { "-".to_owned() } else { segment.to_string() }];
@@ -153,7 +180,7 @@ fn row(segment: &SegmentRow) -> Vec<String> {
         Some([]) => "none".into(),
         Some(pins) => vlog_gc::pins_text(pins),
     });
-    cells.push(gc.clone().unwrap_or_default());
+    cells.push(gc.iter().chain(object).cloned().collect::<Vec<_>>().join("; object "));
     cells
 }
 
@@ -191,14 +218,25 @@ fn status(info: SegmentInfo) -> SegmentStatus {
 }
 
 /// Reads and verifies all segments. The report lists all damage; damage alone is no error.
-fn verify_directory(dir: &Path, context: &Context) -> Result<VerifyReport, Failure> {
-    let directory = OfflineDirectory::open(dir)?;
+fn verify_directory(
+    dir: &Path,
+    cold: Option<&StorageUrl>,
+    context: &Context,
+) -> Result<VerifyReport, Failure> {
+    let directory = OfflineDirectory::open(dir)?.with_cold_files(cold_storage::open(cold)?)?;
+    let mut skipped = 0;
     let progress = ProgressLine::start(context.progress(), "verify", Unit::Bytes, None);
     let mut report = VerifyReport { segments: 0, records: 0, bytes: 0, damages: Vec::new() };
     // Skips segments whose values GC has moved: their values are verified in the file that has them now.
     for segment in directory.state().segments.values().filter(|segment| !segment.remapped) {
         let input = segment_input(dir, directory.state(), segment);
         report.segments += 1;
+        if cold.is_none() && directory.is_cold(segment.file) {
+            skipped += 1;
+            let stub = kv_lsm::cold::Stub::read(&RealVfs, dir, segment.file);
+            report.damages.extend(stub.err().map(|error| error.to_string()));
+            continue;
+        }
         match walk_segment(&*directory.vfs, &input, &mut |found| progress.advance(found.header.length.into()))
         {
             Ok(verified) => {
@@ -212,11 +250,15 @@ fn verify_directory(dir: &Path, context: &Context) -> Result<VerifyReport, Failu
                 }
             }
             Err(error) => match StoreError::from(error) {
+                // An object that is missing, or has wrong bytes.
+                StoreError::Io(error) if is_bad_sector(&error) => report.damages.push(error.to_string()),
                 error if error.is_damage() => report.damages.push(error.to_string()),
                 error => return Err(failure(error)),
             },
         }
     }
+    drop(progress);
+    note_skipped(skipped);
     Ok(report)
 }
 

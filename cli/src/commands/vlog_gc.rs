@@ -1,8 +1,10 @@
 //! `vlog gc`: shows the plan of value GC and the reasons for it, and controls value GC.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals};
+use kv_api::cold::ColdFileStatus;
 use kv_api::overview::short_size;
 use kv_lsm::Options;
 use kv_lsm::gc::{Candidate, FileDecision, Plan, Priority};
@@ -10,6 +12,7 @@ use kv_lsm::offline::gc_report;
 use serde::Serialize;
 use serde_json::json;
 
+use super::cold;
 use super::node::on_nodes;
 use crate::args::Gc;
 use crate::context::Context;
@@ -31,7 +34,8 @@ pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
         Gc::Explain { segment, data_dir } => {
             let as_if_disk_space_were_low = false;
             let status = status(data_dir.as_deref(), as_if_disk_space_were_low, context).await?;
-            explain(*segment, &status, context)
+            let files = cold::files_of(data_dir.as_deref(), &context.client()?.admin()).await?;
+            explain(*segment, &status, &files, context)
         }
         Gc::Run(nodes) => on_nodes(*nodes, context, collect).await,
         Gc::Pause(nodes) | Gc::Resume(nodes) => {
@@ -209,7 +213,12 @@ fn row(file: &GcFile) -> Vec<String> {
     ]
 }
 
-fn explain(segment: u64, status: &GcStatus, context: &mut Context) -> Result<Exit, Failure> {
+fn explain(
+    segment: u64,
+    status: &GcStatus,
+    cold_files: &BTreeMap<u64, ColdFileStatus>,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
     let file = status.files.iter().find(|file| file.segments.contains(&segment));
     let held: Vec<&GcHeld> = status.held.iter().filter(|held| held.segments.contains(&segment)).collect();
     if file.is_none() && held.is_empty() {
@@ -220,11 +229,17 @@ fn explain(segment: u64, status: &GcStatus, context: &mut Context) -> Result<Exi
     }
     let moved = file.is_some_and(|file| file.owner != segment);
     let GcStatus { paused, emergency, snapshots, last_error, .. } = status;
+    let cold = file.and_then(|file| cold_files.get(&file.file));
     let json = json!({
-        "segment": segment, "moved": moved, "file": file, "held": held, "paused": paused,
+        "cold": cold, "segment": segment, "moved": moved, "file": file, "held": held, "paused": paused,
         "emergency": emergency, "snapshots": snapshots, "last_error": last_error,
     });
-    context.out.result(&json, &explain_lines(segment, file, &held, status).join("\n"))?;
+    let mut lines = explain_lines(segment, file, &held, status);
+    lines.extend(cold.map(|ColdFileStatus { object, why, .. }| match object {
+        Some(object) => format!("object {object}: {why}"),
+        None => format!("not in object storage: {why}"),
+    }));
+    context.out.result(&json, &lines.join("\n"))?;
     Ok(Exit::Ok)
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     KvError,
+    cold::RecallReport,
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     stats::Stats,
@@ -381,6 +382,14 @@ pub trait Admin {
     async fn prefix_usage(prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError>;
     /// Returns the newest `limit` revisions of a key. Nodes of commit 9768bfed do not support it.
     async fn key_history(key: Bytes, limit: u32) -> Result<KeyHistory, KvError>;
+    /// Returns a [`ColdStatus`](crate::cold::ColdStatus) as JSON; with `with_files`, it lists all segment files. Nodes of
+    /// commit 9768bfed do not support it.
+    async fn cold_status(with_files: bool) -> Result<String, KvError>;
+    /// Moves the cold files with these numbers back to the disk; `None`: all. The work continues if the caller
+    /// disconnects. Nodes of commit 9768bfed do not support it.
+    async fn recall(files: Option<Vec<u64>>) -> Result<RecallReport, KvError>;
+    /// Like `verify`, which skips cold files, but also reads all objects. Nodes of commit 9768bfed do not support it.
+    async fn verify_cold() -> Result<VerifyReport, KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

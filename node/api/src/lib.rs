@@ -2,6 +2,7 @@
 //! This crate depends on no engine and no consensus library.
 
 pub mod admin;
+pub mod cold;
 pub mod combining;
 pub mod encoding;
 pub mod error;

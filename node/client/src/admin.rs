@@ -9,6 +9,7 @@ use kv_api::{
         CompactReport, ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, ScrubReport,
         SegmentStatus, TablesReport, VerifyReport,
     },
+    cold::RecallReport,
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     stats::Stats,
@@ -118,6 +119,34 @@ impl Admin {
     pub async fn key_history(&self, key: &[u8], limit: u32) -> Result<KeyHistory, Error> {
         self.call(|| AdminRequest::KeyHistory { key: Bytes::copy_from_slice(key), limit }, reply!(KeyHistory))
             .await
+    }
+
+    /// Returns the [`ColdStatus`](kv_api::cold::ColdStatus) of the node as JSON; with `with_files`, it lists all segment
+    /// files.
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    pub async fn cold_status(&self, with_files: bool) -> Result<String, Error> {
+        self.call(|| AdminRequest::ColdStatus { with_files }, reply!(ColdStatus)).await
+    }
+
+    /// Moves the cold files with these numbers back to the disk of the node; `None`: all. That takes long: see
+    /// [`Client::with_deadline`]. The node continues after the deadline.
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Failed`] if the disk is too small, or the object storage fails.
+    pub async fn recall(&self, files: Option<&[u64]>) -> Result<RecallReport, Error> {
+        let request = || AdminRequest::Recall { files: files.map(Vec::from) };
+        // With `Repeat::Read`, the other nodes would begin, too.
+        self.ask(&self.route(), Repeat::WriteOnce, request, reply!(Recall)).await
+    }
+
+    /// Like [`Admin::verify`], which skips cold files, but also reads all objects of the node.
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Failed`] if the object storage fails.
+    pub async fn verify_cold(&self) -> Result<VerifyReport, Error> {
+        self.ask(&self.route(), Repeat::WriteOnce, || AdminRequest::VerifyCold {}, reply!(VerifyCold)).await
     }
 
     /// Returns what the verification of stored files has found since the start of the node. With `run`, the node

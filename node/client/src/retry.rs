@@ -198,6 +198,8 @@ struct RetryState<'a> {
     failures: BTreeMap<String, String>,
     /// Result of the last attempt, for the final error.
     last: Cow<'static, str>,
+    /// Last answer of a node that is unavailable. It may have the reason why later attempts get no answer in time.
+    unavailable: Option<String>,
 }
 
 impl<'a> RetryState<'a> {
@@ -215,6 +217,7 @@ impl<'a> RetryState<'a> {
             hopeless: BTreeMap::new(),
             failures: BTreeMap::new(),
             last: "nothing was tried".into(),
+            unavailable: None,
         }
     }
 
@@ -265,7 +268,9 @@ impl<'a> RetryState<'a> {
             }
             KvError::Unavailable(_) => {
                 self.endpoints.avoid(endpoint);
-                self.later(&format!("{}: {error}", endpoint.address))
+                let why = format!("{}: {error}", endpoint.address);
+                self.unavailable = Some(why.clone());
+                self.later(&why)
             }
             KvError::TooLarge { limit, max, actual } => self.end(Error::TooLarge { limit, max, actual }),
             KvError::Invalid(what) => self.end(Error::Invalid(what)),
@@ -385,7 +390,7 @@ impl<'a> RetryState<'a> {
 
     /// Returns the error of a call whose deadline has passed.
     fn expired(&self) -> Error {
-        let other_failures = self.failures.values().filter(|why| **why != self.last);
+        let other_failures = self.failures.values().chain(&self.unavailable).filter(|why| **why != self.last);
         let last = other_failures.fold(self.last.to_string(), |last, why| format!("{last}; {why}"));
         // After an unknown outcome the error must say so, even if no node can be reached any more.
         if self.reached || self.outcome_unknown {

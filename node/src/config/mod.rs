@@ -25,7 +25,7 @@ pub use address::{
 pub use kv_api::units::{parse_size, show_size};
 pub use layers::{Args, ConfigFile, Task, manual};
 pub use settings::{
-    EngineSettings, LimitSettings, RaftSettings, Settings, Spec, TlsSettings, WebSettings, all,
+    ColdSettings, EngineSettings, LimitSettings, RaftSettings, Settings, Spec, TlsSettings, WebSettings, all,
 };
 pub use source::{ConfigError, Origin, Origins};
 pub use validate::Invalid;

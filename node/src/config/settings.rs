@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use kv_api::limits::REPLY_BYTES_MAX;
+use kv_objects::StorageUrl;
 
 use super::address::{Address, Addresses, Cluster, WebHosts, WebOrigins};
 use super::value::{LogLevel, SettingKind, SettingValue};
@@ -167,6 +168,8 @@ section! {
         engine: EngineSettings,
         /// Replication with Raft.
         raft: RaftSettings,
+        /// Cold values in object storage.
+        cold: ColdSettings,
     }
 }
 
@@ -334,6 +337,25 @@ section! {
     snapshot_bytes_per_second_max: u64 = 128 * MIB, SettingKind::bytes(0, TIB);
 }
 
+section! {
+    /// Cold values in object storage: see `docs/cold.md`.
+    ColdSettings at "cold.", |settings| &settings.cold, |settings| &mut settings.cold;
+
+    /// Object storage for files whose values are rarely read: `s3://bucket/path`, `gs://`, `az://`, or the absolute path
+    /// of a directory. Credentials come from the environment: see `docs/cold.md`. Not set: no file moves.
+    url: Option<StorageUrl> = None, SettingKind::Storage;
+    /// Files move while more than this percentage of the disk is used. 0: all files that may move.
+    disk_percent: u64 = 70, SettingKind::count(0, 100);
+    /// Minimum age of a file that moves. At most one hour while the disk is nearly full.
+    age_ms: u64 = 7 * 86_400_000, SettingKind::millis(0, 3_650 * 86_400_000);
+    /// Minimum mean size of the live values in a file that moves. Each read of a cold value costs a request.
+    value_bytes_min: u64 = 16 * KIB, SettingKind::bytes(0, GIB);
+    /// Disk space for cold values that were read. 0: a tenth of the disk, but at least twice `limits.value_bytes_max`.
+    cache_bytes: u64 = 0, SettingKind::bytes(0, 1 << 50);
+    /// Maximum rate of uploads, in bytes per second. 0: unlimited.
+    bytes_per_second_max: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
+}
+
 /// Returns all settings in the order of their declaration: first those without a section.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
     let sections = [
@@ -342,6 +364,7 @@ pub fn all() -> impl Iterator<Item = &'static Spec> {
         WebSettings::SPECS,
         EngineSettings::SPECS,
         RaftSettings::SPECS,
+        ColdSettings::SPECS,
     ];
     Settings::SPECS.iter().chain(sections.into_iter().flatten())
 }

@@ -82,6 +82,7 @@ fn every_setting_can_be_set_by_its_variable_and_in_the_file() {
                 SettingKind::Origins => "http://localhost:99",
                 SettingKind::Switch if spec.show(&Settings::default()).as_deref() == Some("false") => "true",
                 SettingKind::Switch => "false",
+                SettingKind::Storage => "/mnt/cold",
                 SettingKind::Level => "debug",
                 SettingKind::Count { .. } => "7",
                 SettingKind::Bytes { .. } => "300KiB",

@@ -32,7 +32,19 @@ impl Settings {
         self.check_limits()?;
         self.check_engine()?;
         self.check_raft()?;
+        self.check_cold()?;
         self.check_join()
+    }
+
+    fn check_cold(&self) -> Check {
+        let Some(directory) = self.cold.url.as_ref().and_then(|url| url.directory()) else { return Ok(()) };
+        require(directory.is_absolute(), "cold.url", || {
+            format!("{} is no URL such as s3://bucket/path, and no absolute path", directory.display())
+        })?;
+        let is_inside = std::path::absolute(&self.data_dir).is_ok_and(|data| directory.starts_with(data));
+        require(!is_inside, "cold.url", || {
+            "is in the data directory: name a directory on another disk".into()
+        })
     }
 
     fn check_addresses(&self) -> Check {

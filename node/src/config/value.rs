@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use kv_api::units::{parse_size, show_size};
+use kv_objects::StorageUrl;
 
 use super::address::{Address, Addresses, Cluster, WebHosts, WebOrigins};
 
@@ -25,6 +26,8 @@ pub enum SettingKind {
     Hosts,
     /// `https://HOST,...`.
     Origins,
+    /// A URL of object storage, or a path of a directory.
+    Storage,
     /// On or off.
     Switch,
     /// A [`LogLevel`](super::LogLevel).
@@ -74,6 +77,7 @@ impl SettingKind {
             SettingKind::Members => "ID=HOST:PORT,...",
             SettingKind::Hosts => "HOST,...",
             SettingKind::Origins => "https://HOST,...",
+            SettingKind::Storage => "a URL such as \"s3://bucket/path\", or a path",
             SettingKind::Switch => "true or false",
             SettingKind::Level => "one of off, error, warn, info, debug, trace",
             SettingKind::Count { .. } => "a whole number",
@@ -92,6 +96,7 @@ impl SettingKind {
             SettingKind::Members => "ID=HOST:PORT,...",
             SettingKind::Hosts => "HOST,...",
             SettingKind::Origins => "https://HOST,...",
+            SettingKind::Storage => "URL",
             SettingKind::Switch => "true|false",
             SettingKind::Level => "LEVEL",
             SettingKind::Count { .. } => "N",
@@ -318,6 +323,10 @@ pub(super) trait Textual {
 }
 
 impl Textual for Address {
+    const LIST: bool = false;
+}
+
+impl Textual for StorageUrl {
     const LIST: bool = false;
 }
 

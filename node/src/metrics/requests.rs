@@ -103,7 +103,7 @@ replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
-    CompareContents RebuildNode Overview PrefixUsage KeyHistory;
+    CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold;
     Self::RemoveUser(Ok(false)) => "no such user");
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot

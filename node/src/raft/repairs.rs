@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kv_lsm::{StateExport, Store, StoreError};
+use kv_lsm::{StateExport, Store, StoreError, cold};
+use kv_vfs::Patience;
 use kv_vlog::{Entry, VlogError};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -86,8 +87,8 @@ impl Healer {
         done.await.unwrap_or(Healing::Alone)
     }
 
-    /// Runs `read` on a separate thread. Repeats it after a round of repairs as long as it meets other damage than
-    /// before. An export keeps its damaged tables, so only a new export gets past these.
+    /// Runs `read` on a separate thread, which may wait for object storage. Repeats it after a round of repairs as
+    /// long as it meets other damage than before. An export keeps its damaged tables, so only a new export gets past these.
     pub(super) async fn read_export<T: Send + 'static>(
         &self,
         export: &Arc<StateExport>,
@@ -96,11 +97,13 @@ impl Healer {
         let mut last_error = String::new();
         for _ in 0..EXPORT_ROUNDS_MAX {
             let (export, read) = (export.clone(), read.clone());
-            match crate::tasks::run_blocking(move || read(&export))
+            match crate::tasks::run_blocking(move || cold::waiting(Patience::Background, || read(&export)))
                 .await
                 .map_err(|panic| panic.to_string())?
             {
                 Ok(found) => return Ok(found),
+                // No repair helps while the object storage fails.
+                Err(error) if error.object_error().is_some() => return Err(error.to_string()),
                 Err(error) if error.to_string() == last_error => break,
                 Err(error) => last_error = error.to_string(),
             }

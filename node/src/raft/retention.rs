@@ -18,8 +18,8 @@ use crate::disk::{DiskGuard, Keeps};
 /// Time between two checks. Entries that are written in between can make the log longer than its limit.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Size of the log that is kept although all followers have it. If 1/20 of the live values is more, that much
-/// is kept. So a follower that is slightly behind when the leader changes needs no snapshot.
+/// Size of the log that is kept although all followers have it. If 1/20 of the live values on the disk is more,
+/// that much is kept. So a follower that is slightly behind when the leader changes needs no snapshot.
 const SPARE_BYTES_MIN: u64 = 32 << 20;
 /// Divisor of the live values: see [`SPARE_BYTES_MIN`].
 const SPARE_DIVISOR: u64 = 20;
@@ -157,7 +157,8 @@ fn last_purgeable(store: &Store, needed: Needed, keep_bytes_max: u64) -> Option<
         Needed::From(from) => from,
     };
     // Followers have the entries before `from`. Keep some of them nevertheless.
-    let spare_bytes = SPARE_BYTES_MIN.max(store.live_bytes() / SPARE_DIVISOR).min(keep_bytes_max);
+    let local_bytes = store.live_bytes().saturating_sub(store.cold_status().bytes);
+    let spare_bytes = SPARE_BYTES_MIN.max(local_bytes / SPARE_DIVISOR).min(keep_bytes_max);
     let not_needed = store.purge_candidate_below(from, spare_bytes);
     let beyond_limit = store.purge_candidate(keep_bytes_max);
     not_needed.max(beyond_limit)

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
 use kv_manifest::names::LOCK;
+use kv_objects::BlockingObjects;
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
 
@@ -48,6 +49,11 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let tls = tls::load(&settings)?;
     if let Some(tls) = &tls {
         world.dialer = Arc::new(TlsDialer::new(world.dialer, tls.clone()));
+    }
+    if let (None, Some(url)) = (&world.objects, &settings.cold.url) {
+        let objects =
+            BlockingObjects::open(url).map_err(|error| ExitError::config(format!("cold.url: {error}")))?;
+        world.objects = Some(Arc::new(objects));
     }
     let clock = world.environment.clock.clone();
     let started_ms = clock.unix_ms();
@@ -277,6 +283,7 @@ impl HealthSource for NodeHealth {
         }
         metrics.scrubs(&self.shared.scrub_counts());
         self.shared.watch_metrics(&mut metrics);
+        self.shared.cold_metrics(&mut metrics);
         metrics.disk(&self.shared.disk);
         metrics.log(&self.shared.store);
         if let Some(stats) = self.shared.stats() {

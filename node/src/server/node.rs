@@ -11,15 +11,16 @@ use kv_api::limits::REPLY_BYTES_MAX;
 use kv_api::transport::{
     Acceptor, Connection, Dialer, ListenOptions, ListenerSlots, ServeOptions, Service, TcpDialer, listen_as,
 };
+use kv_lsm::cold::ColdOptions;
 use kv_lsm::gc::GcOptions;
 use kv_lsm::{Environment, Options, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
-use kv_vfs::{Reserve, ReserveVfs, SystemClock, ThreadExecutor, Vfs};
+use kv_vfs::{Objects, Reserve, ReserveVfs, SystemClock, ThreadExecutor, Vfs};
 use kv_vlog::{Compression, OnFatal, VlogError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{Cluster, Settings};
+use crate::config::{Cluster, ColdSettings, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
 use crate::gateway::{Gateway, Inside};
@@ -43,6 +44,8 @@ pub struct NodeEnvironment {
     pub resume_term: bool,
     /// See [`NodeConfig::features`](crate::raft::NodeConfig::features).
     pub features: &'static [Feature],
+    /// Object storage for cold files. If it is `None`, [`run_in`](super::run_in) opens that of `cold.url`.
+    pub objects: Option<Arc<dyn Objects>>,
 }
 
 impl NodeEnvironment {
@@ -57,6 +60,7 @@ impl NodeEnvironment {
             on_fatal: Arc::new(process::exit_on_fatal_error),
             resume_term: false,
             features: FEATURES,
+            objects: None,
         }
     }
 }
@@ -88,6 +92,14 @@ async fn stop_store(store: Arc<Store>) {
     drop(tasks::run_blocking(move || store.stop()).await);
 }
 
+/// Returns the number of the data directory, and true if it was moved.
+async fn identify(vfs: &Arc<dyn Vfs>, dir: &DataDir) -> Result<(u64, bool), ExitError> {
+    let (path, vfs) = (dir.path().to_path_buf(), vfs.clone());
+    let identify = move || Ok((datadir::number(&*vfs, &path)?, datadir::is_moved(&*vfs, &path)?));
+    let identified = tasks::run_blocking(identify).await.map_err(io::Error::other).flatten();
+    identified.map_err(|error| ExitError::refused(DataDirError::from(error)))
+}
+
 impl RunningNode {
     /// Recovers the data in `dir`, and answers requests on the connections of `acceptor`. `address`: address
     /// at which others reach this node, unless the settings name one.
@@ -104,18 +116,18 @@ impl RunningNode {
         let (files, reserve_file) = with_reserve(&world.environment.vfs, dir.path(), settings);
         let environment = Environment { vfs: files.clone(), ..world.environment };
         let world = NodeEnvironment { environment, ..world };
-        let (path, vfs) = (dir.path().to_path_buf(), files.clone());
-        let identify = move || Ok((datadir::number(&*vfs, &path)?, datadir::is_moved(&*vfs, &path)?));
-        // Open the store first: a damaged directory must stay as it is.
-        let store = open_store(&world, &dir, settings).await?;
-        let (directory_number, is_moved) =
-            match tasks::run_blocking(identify).await.map_err(io::Error::other).flatten() {
-                Ok(identified) => identified,
-                Err(error) => {
-                    stop_store(store).await;
-                    return Err(ExitError::refused(DataDirError::from(error)));
-                }
-            };
+        // The number of the directory is also its folder in object storage, which the store needs. Otherwise, open the
+        // store first: a damaged directory must stay as it is.
+        let early = if world.objects.is_some() { Some(identify(&files, &dir).await?) } else { None };
+        let store = open_store(&world, &dir, settings, early.map_or(0, |(number, _)| number)).await?;
+        let identified = if let Some(early) = early { Ok(early) } else { identify(&files, &dir).await };
+        let (directory_number, is_moved) = match identified {
+            Ok(identified) => identified,
+            Err(error) => {
+                stop_store(store).await;
+                return Err(error);
+            }
+        };
         let disk = DiskGuard::new(reserve_file);
         disk.measure(&store);
         let config = NodeConfig {
@@ -332,11 +344,12 @@ pub(super) fn with_reserve(
     (Arc::new(ReserveVfs::new(vfs.clone(), reserve_file.clone(), can_wait)), reserve_file)
 }
 
-/// Opens the store of this node. Creates it in a new directory.
-pub(super) async fn open_store(
+/// Opens the store of this node. Creates it in a new directory. `home`: its folder in object storage.
+async fn open_store(
     world: &NodeEnvironment,
     dir: &DataDir,
     settings: &Settings,
+    home: u64,
 ) -> Result<Arc<Store>, ExitError> {
     let environment = world.environment.clone();
     let cluster_id = settings.initial_cluster.as_ref().map_or_else(rand::random, cluster_id);
@@ -345,6 +358,9 @@ pub(super) async fn open_store(
     let on_fatal = world.on_fatal.clone();
     let cannot_write: OnFatal = Arc::new(move |why: &str| on_fatal(&process::cannot_write(why)));
     let (path, mut options) = (dir.path().to_path_buf(), engine_options(settings, cannot_write));
+    if let Some(objects) = &world.objects {
+        options.cold = cold_options(&settings.cold, objects.clone(), home);
+    }
     if world.features.contains(&SESSIONS) {
         options.separate_bytes_min = options.separate_bytes_min.max(kv_lsm::COUNTER_BYTES_END);
     }
@@ -422,6 +438,20 @@ fn engine_options(settings: &Settings, on_fatal: OnFatal) -> Options {
         level_multiplier: engine.level_multiplier,
         accept_level_options: engine.accept_level_options,
         ..Options::default()
+    }
+}
+
+fn cold_options(settings: &ColdSettings, objects: Arc<dyn Objects>, home: u64) -> ColdOptions {
+    ColdOptions {
+        objects: Some(objects),
+        home,
+        seed: rand::random(),
+        disk_percent: settings.disk_percent,
+        age_min: Duration::from_millis(settings.age_ms),
+        value_bytes_min: settings.value_bytes_min,
+        cache_bytes: settings.cache_bytes,
+        bytes_per_second_max: settings.bytes_per_second_max,
+        ..ColdOptions::default()
     }
 }
 

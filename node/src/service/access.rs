@@ -24,7 +24,7 @@ use tarpc::{RequestName, ServerError};
 use tokio_util::sync::CancellationToken;
 
 use super::kv::remaining_range;
-use super::shared::{Shared, USER_PREFIX, UserRecord, Users, healing};
+use super::shared::{Shared, USER_PREFIX, UserRecord, Users, read_healing};
 use super::stopping::{self, Continues};
 use super::writing::write;
 use crate::metrics::requests::Reply;
@@ -411,6 +411,9 @@ methods! {
         Overview { } needs Read, Keys::None, "";
         PrefixUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
         KeyHistory { key } needs Read, Keys::One(key), "the key";
+        ColdStatus { } needs Read, Keys::None, "";
+        Recall { } needs Admin, Keys::None, "";
+        VerifyCold { } needs Admin, Keys::None, "";
     }
 }
 
@@ -527,8 +530,7 @@ pub(super) async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, Kv
     if let Some(users) = cached() {
         return Ok(users);
     }
-    let read = || shared.blocking(move |shared| Users::read(&shared.store, changes));
-    let users = Arc::new(healing(shared, read).await?);
+    let users = Arc::new(read_healing(shared, move |store| Users::read(store, changes)).await?);
     *access.users.lock() = Some(users.clone());
     Ok(users)
 }

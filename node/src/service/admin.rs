@@ -9,6 +9,7 @@ use kv_api::admin::{
     ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, ScrubReport, SegmentStatus,
     TablesReport, VerifyReport,
 };
+use kv_api::cold::RecallReport;
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage};
 use kv_api::stats::Stats;
@@ -18,7 +19,7 @@ use tarpc::context::Context;
 
 use super::maintenance::{self, WithoutLinks};
 use super::shared::Shared;
-use super::{access, convert, inventory, scrub};
+use super::{access, cold, convert, inventory, scrub};
 
 /// Implementation of [`Admin`].
 #[derive(Clone, Debug)]
@@ -51,23 +52,19 @@ impl Admin for AdminService {
     }
 
     async fn verify(self, _: Context) -> Result<VerifyReport, KvError> {
-        self.0
-            .blocking(|shared| {
-                let mut report = VerifyReport::default();
-                // The values of a remapped segment are verified with the segment that owns their file.
-                for segment in shared.store.state().segments.values().filter(|segment| !segment.remapped) {
-                    report.segments += 1;
-                    match shared.store.verify_segment(segment) {
-                        Ok(verified) => {
-                            report.records += verified.records;
-                            report.bytes += verified.bytes;
-                        }
-                        Err(error) => report.damages.push(error.to_string()),
-                    }
-                }
-                Ok(report)
-            })
-            .await
+        self.0.blocking(|shared| cold::verify_segments(&shared.store)).await
+    }
+
+    async fn verify_cold(self, _: Context) -> Result<VerifyReport, KvError> {
+        cold::verify(self.0).await
+    }
+
+    async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
+        self.0.blocking(move |shared| cold::status(shared, with_files)).await
+    }
+
+    async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {
+        cold::recall(self.0, files).await
     }
 
     async fn transfer_leader(self, _: Context, to: u64) -> Result<(), KvError> {

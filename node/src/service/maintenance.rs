@@ -12,7 +12,7 @@ use kv_api::admin::{
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::{ReplyMemory, run_to_end};
 use kv_lsm::{ScanRange, Store, StoreError};
-use kv_vfs::Vfs;
+use kv_vfs::{Patience, Vfs};
 use kv_vlog::seq_of;
 use tokio::sync::Semaphore;
 
@@ -248,10 +248,12 @@ pub(super) async fn read_backup(
     }
     ReplyMemory::current().reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
     // This never fails, because the semaphore is never closed.
-    let _slot = shared.backups.reads.acquire().await.ok();
+    let slot = shared.backups.reads.clone().acquire_owned().await.ok();
     let read = move |_: &Shared| {
+        let _slot = slot;
         yield_processor();
-        let bytes = files.read(&file, offset, length)?;
+        // The number of slots also limits the threads that wait for object storage.
+        let bytes = kv_lsm::cold::waiting(Patience::Background, || files.read(&file, offset, length))?;
         Ok(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })
     };
     shared.blocking(read).await

@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod cold;
 mod convert;
 mod figures;
 mod inventory;

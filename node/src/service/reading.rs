@@ -3,14 +3,17 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::{GetReply, GetRequest, Item, ShortRead};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::{ReplyMemory, StreamedValue};
-use kv_lsm::{ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, StoreError};
+use kv_lsm::{ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, Store, StoreError};
 
+use super::cold::reads::unless_cold;
 use super::long_work::yield_processor;
 use super::shared::{Shared, hidden};
 use crate::raft::Healing;
@@ -46,6 +49,30 @@ const TURN_BYTES: u64 = 256 << 10;
 /// Number of repairs for which one read waits: it may meet a damaged table, and then a damaged value.
 const REPAIR_ROUNDS_MAX: u32 = 3;
 
+/// Time after which a page that waits for object storage is sent, even if it is not full.
+const COLD_PAGE_TIME: Duration = Duration::from_secs(1);
+
+/// One attempt of a read, and the memory for its reply.
+struct Attempt {
+    memory: ReplyMemory,
+    /// Start of an attempt that may wait for object storage. It reserves memory only at its end: otherwise, local
+    /// reads would wait for this memory.
+    cold_since: Option<Instant>,
+    /// Memory that such an attempt needs, in bytes.
+    needed: AtomicU64,
+}
+
+impl Attempt {
+    fn local(memory: ReplyMemory) -> Self {
+        Self { memory, cold_since: None, needed: AtomicU64::new(0) }
+    }
+
+    fn try_reserve(&self, bytes: u64) -> bool {
+        self.needed.store(bytes, Ordering::Relaxed);
+        self.cold_since.is_some() || self.memory.try_reserve(bytes)
+    }
+}
+
 /// Result of a read.
 enum Read<T> {
     Done(T),
@@ -62,23 +89,20 @@ pub(super) async fn get(shared: &Arc<Shared>, request: GetRequest) -> Result<Opt
     // First try to read a short value from memory on this thread: passing a read to another thread and back
     // takes longer than most reads do.
     let short = Bounds { part_bytes_max: SHORT_BYTES_MAX, ..Bounds::NONE };
-    if let Some(found) = try_in_memory(shared, &request, &ReplyMemory::current(), &short) {
+    if let Some(found) = try_in_memory(shared, &request, &Attempt::local(ReplyMemory::current()), &short) {
         return Ok(found);
     }
-    within_memory(shared, move |shared, reply_memory| {
-        read_value(shared, &request, reply_memory, &Bounds::NONE)
-    })
-    .await
+    within_memory(shared, move |shared, attempt| read_value(shared, &request, attempt, &Bounds::NONE)).await
 }
 
 /// Reads values that are short and in memory, on this thread.
 pub(super) fn read_short(shared: &Shared, requests: &[GetRequest]) -> Vec<ShortRead> {
-    let (reply_memory, mut before) = (ReplyMemory::current(), 0);
+    let (attempt, mut before) = (Attempt::local(ReplyMemory::current()), 0);
     let reply_bytes_max = COMMON_REPLY_BYTES_MAX.min(u64::from(shared.limits.page_bytes_max));
     let read = |request| {
         let value_bytes_max = COMMON_VALUE_BYTES_MAX.min(reply_bytes_max.saturating_sub(before));
         let bounds = Bounds { before, value_bytes_max, ..Bounds::NONE };
-        match try_in_memory(shared, request, &reply_memory, &bounds) {
+        match try_in_memory(shared, request, &attempt, &bounds) {
             Some(Some(found)) => {
                 before += found.value.len() as u64 + FRAME_BYTES_EXTRA;
                 ShortRead::Found(found)
@@ -96,17 +120,18 @@ pub(super) async fn read_many(
     requests: Vec<GetRequest>,
 ) -> Result<Vec<ShortRead>, KvError> {
     let reply_bytes_max = COMMON_REPLY_BYTES_MAX.min(u64::from(shared.limits.page_bytes_max));
-    let read = move |shared: &Shared, reply_memory: &ReplyMemory| {
+    let read = move |shared: &Shared, attempt: &Attempt| {
         let mut bounds = Bounds { value_bytes_max: COMMON_VALUE_BYTES_MAX, ..Bounds::NONE };
         let mut answers = Vec::with_capacity(requests.len());
         for request in &requests {
-            answers.push(match read_value(shared, request, reply_memory, &bounds)? {
-                Read::Done(Some(found)) => {
+            answers.push(match unless_cold(read_value(shared, request, attempt, &bounds))? {
+                Some(Read::Done(Some(found))) => {
                     bounds.before += found.value.len() as u64 + ANSWER_BYTES_EXTRA;
                     ShortRead::Found(found)
                 }
-                Read::Done(None) => ShortRead::Missing,
-                Read::Long(..) | Read::Refused(_) => ShortRead::NotRead,
+                Some(Read::Done(None)) => ShortRead::Missing,
+                // The client asks for a cold value alone, so that the others do not wait for it.
+                Some(Read::Long(..) | Read::Refused(_)) | None => ShortRead::NotRead,
             });
             if bounds.before >= reply_bytes_max {
                 break;
@@ -121,10 +146,10 @@ pub(super) async fn read_many(
 fn try_in_memory(
     shared: &Shared,
     request: &GetRequest,
-    reply_memory: &ReplyMemory,
+    attempt: &Attempt,
     bounds: &Bounds,
 ) -> Option<Option<GetReply>> {
-    shared.store.try_in_memory(|| match read_value(shared, request, reply_memory, bounds)? {
+    shared.store.try_in_memory(|| match read_value(shared, request, attempt, bounds)? {
         Read::Done(found) => Ok(found),
         // Any error makes `try_in_memory` return `None`.
         _ => Err(StoreError::Cancelled("it is long, or there is no memory".into())),
@@ -151,8 +176,8 @@ pub(super) async fn page(
     snapshot: Arc<Snapshot>,
     request: PageRead,
 ) -> Result<(Vec<Item>, Option<Bytes>), KvError> {
-    let read = move |shared: &Shared, reply_memory: &ReplyMemory| {
-        let page = Page { request: &request, reply_memory, items: Vec::new(), bytes: 0 };
+    let read = move |shared: &Shared, attempt: &Attempt| {
+        let page = Page { request: &request, attempt, items: Vec::new(), bytes: 0 };
         page.fill(shared, &snapshot)
     };
     within_memory(shared, read).await
@@ -162,13 +187,18 @@ pub(super) async fn page(
 /// it again.
 async fn within_memory<T: Send + 'static>(
     shared: &Arc<Shared>,
-    read: impl Fn(&Shared, &ReplyMemory) -> Result<Read<T>, StoreError> + Send + Sync + 'static,
+    read: impl Fn(&Shared, &Attempt) -> Result<Read<T>, StoreError> + Send + Sync + 'static,
 ) -> Result<T, KvError> {
     let (reply_memory, read) = (ReplyMemory::current(), Arc::new(read));
     let (mut rounds, mut healing) = (0, Healing::Done);
     loop {
-        let (memory, read) = (reply_memory.clone(), read.clone());
-        let done = match shared.blocking(move |shared| read(shared, &memory)).await {
+        let (attempt, local) = (Attempt::local(reply_memory.clone()), read.clone());
+        let found =
+            match shared.blocking(move |shared| unless_cold(local(shared, &attempt))).await.transpose() {
+                Some(found) => found,
+                None => Box::pin(read_cold(shared, &reply_memory, read.clone())).await,
+            };
+        let done = match found {
             Ok(Read::Done(found)) => Ok(found),
             Ok(Read::Long(found, item, part)) => {
                 send_after_reply(shared, &reply_memory, item, part).await.map(|()| found)
@@ -197,10 +227,27 @@ async fn within_memory<T: Send + 'static>(
     }
 }
 
+/// Runs `read` on a thread that may wait for object storage.
+async fn read_cold<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    reply_memory: &ReplyMemory,
+    read: Arc<impl Fn(&Shared, &Attempt) -> Result<T, StoreError> + Send + Sync + 'static>,
+) -> Result<T, KvError> {
+    reply_memory.release();
+    let (node, memory) = (shared.clone(), reply_memory.clone());
+    let waiting = move || {
+        let attempt = Attempt { cold_since: Some(Instant::now()), ..Attempt::local(memory) };
+        Ok((read(&node, &attempt)?, attempt.needed.into_inner()))
+    };
+    let ((found, needed), _slot) = shared.cold_reads.run_in_slot(waiting).await?;
+    reply_memory.reserve(needed).await;
+    Ok(found)
+}
+
 /// Returns true if a value of this length is sent after the reply, and not in it. This is only possible if
 /// the reply is sent to a client.
-fn is_sent_after_reply(length: u64, reply_memory: &ReplyMemory) -> bool {
-    length > WHOLE_BYTES_MAX && reply_memory.sends()
+fn is_sent_after_reply(length: u64, attempt: &Attempt) -> bool {
+    length > WHOLE_BYTES_MAX && attempt.memory.sends()
 }
 
 /// Limits of [`read_value`].
@@ -221,7 +268,7 @@ impl Bounds {
 fn read_value(
     shared: &Shared,
     request: &GetRequest,
-    reply_memory: &ReplyMemory,
+    attempt: &Attempt,
     bounds: &Bounds,
 ) -> Result<Read<Option<GetReply>>, StoreError> {
     let found = match request.at_revision {
@@ -242,12 +289,12 @@ fn read_value(
     }
     let reply =
         |value| Some(GetReply { value, revision, value_bytes, expires_at: shared.raft.expires_at(expires) });
-    if is_sent_after_reply(length, reply_memory) {
+    if is_sent_after_reply(length, attempt) {
         return Ok(Read::Long(reply(Bytes::new()), item, part));
     }
     let needed = bounds.before + length + FRAME_BYTES_EXTRA;
     let is_too_long = length > bounds.part_bytes_max || value_bytes > bounds.value_bytes_max;
-    if is_too_long || !reply_memory.try_reserve(needed) {
+    if is_too_long || !attempt.try_reserve(needed) {
         return Ok(Read::Refused(needed));
     }
     Ok(Read::Done(reply(shared.store.read(&item, Some(part))?.value)))
@@ -273,23 +320,23 @@ async fn send_after_reply(
     item: ScanItem,
     part: Range<u64>,
 ) -> Result<(), KvError> {
-    let (store, reads, item) = (shared.store.clone(), shared.long_reads.clone(), Arc::new(item));
+    let (shared, item) = (shared.clone(), Arc::new(item));
     let (start, bytes) = (part.start, part.end - part.start);
     for checked in split(part, CHECK_BYTES) {
-        let (store, item) = (store.clone(), item.clone());
-        let verify = move || {
-            split(checked, TURN_BYTES).try_for_each(|piece| {
+        let item = item.clone();
+        let verify = move |store: &Arc<Store>| {
+            split(checked.clone(), TURN_BYTES).try_for_each(|piece| {
                 yield_processor();
                 store.verify_value(&item, &piece)
             })
         };
-        reads.run(verify).await?;
+        shared.read_long(verify).await?;
     }
     reply_memory.send_streamed(StreamedValue::new(bytes, move |piece| {
-        let (store, reads, item) = (store.clone(), reads.clone(), item.clone());
+        let (shared, item) = (shared.clone(), item.clone());
         let piece = start + piece.start..start + piece.end;
         async move {
-            let found = reads.run(move || store.read(&item, Some(piece))).await;
+            let found = shared.read_long(move |store| store.read(&item, Some(piece.clone()))).await;
             found.map(|found| found.value).map_err(io::Error::other)
         }
     }));
@@ -304,7 +351,7 @@ fn split(range: Range<u64>, bytes_max: u64) -> impl Iterator<Item = Range<u64>> 
 
 struct Page<'a> {
     request: &'a PageRead,
-    reply_memory: &'a ReplyMemory,
+    attempt: &'a Attempt,
     items: Vec<Item>,
     /// Bytes of `items` in the reply.
     bytes: u64,
@@ -348,12 +395,13 @@ impl Page<'_> {
             let has_value = !self.request.keys_only && !is_too_long;
             let read_bytes = if has_value { wanted_bytes } else { 0 };
             let bytes = self.bytes + item.page_bytes() + read_bytes;
+            let is_late = self.attempt.cold_since.is_some_and(|since| since.elapsed() >= COLD_PAGE_TIME);
             // A long value gets a page of its own.
-            let is_full = bytes > bytes_max || read_bytes > WHOLE_BYTES_MAX;
+            let is_full = bytes > bytes_max || read_bytes > WHOLE_BYTES_MAX || is_late;
             if self.items.len() >= items_max || (is_full && !self.items.is_empty()) {
                 return Ok(self.end_before(&item.key));
             }
-            if is_sent_after_reply(read_bytes, self.reply_memory) {
+            if is_sent_after_reply(read_bytes, self.attempt) {
                 item.value = Some(Bytes::new());
                 self.items.push(item);
                 let next = self.cursor_after_last();
@@ -363,7 +411,7 @@ impl Page<'_> {
             // missing. `Refused` contains the same total: the caller reserves it, so that the retry succeeds
             // here.
             let memory = (bytes + FRAME_BYTES_EXTRA).next_multiple_of(PAGE_STEP);
-            if !self.reply_memory.try_reserve(memory) {
+            if !self.attempt.try_reserve(memory) {
                 return Ok(if self.items.is_empty() {
                     Read::Refused(memory)
                 } else {

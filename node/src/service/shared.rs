@@ -14,11 +14,14 @@ use kv_api::stats::Stats;
 use kv_api::transport::{ConnectionWatch, ReplyMemory};
 use kv_api::users::{TokenHash, User, UserRole};
 use kv_api::{KvError, Limits};
+use kv_lsm::cold::ColdStats;
 use kv_lsm::{FilesExport, ScanRange, Snapshot, Store, StoreError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+use super::cold::problems::problems;
+use super::cold::reads::{ColdReads, unless_cold};
 use super::convert;
 use super::figures::Overviews;
 use super::long_work::LongWork;
@@ -55,6 +58,7 @@ pub struct Shared {
     pub(super) scans: OpenScans,
     pub(super) backups: OpenBackups,
     pub(super) long_reads: LongWork,
+    pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
     pub(super) turns: KeyTurns,
     pub(super) uploads: Uploads,
@@ -67,6 +71,8 @@ pub struct Shared {
     pub(super) scrubbed: Mutex<ScrubReport>,
     /// Cached statistics of the store.
     pub(super) cached_stats: Mutex<Option<Stats>>,
+    /// The same for its cold files.
+    pub(super) cached_cold: Mutex<ColdStats>,
     /// End of the last round of [`Shared::housekeeping`].
     last_round: Mutex<tokio::time::Instant>,
 }
@@ -107,6 +113,7 @@ impl Shared {
             scans,
             backups: OpenBackups::default(),
             long_reads: LongWork::default(),
+            cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
             turns: KeyTurns::default(),
             uploads: Uploads { limits: uploads, ..Uploads::default() },
@@ -116,6 +123,7 @@ impl Shared {
             inventory_turn: tokio::sync::Mutex::default(),
             scrubbed: Mutex::default(),
             cached_stats,
+            cached_cold: Mutex::default(),
             last_round: Mutex::new(tokio::time::Instant::now()),
         })
     }
@@ -177,6 +185,9 @@ impl Shared {
     /// Reports damage that the store has found, and updates the cached statistics.
     fn check_store(&self) {
         self.raft.set_problems("storage", self.damage());
+        let cold = self.store.cold_status();
+        self.raft.set_problems("cold", problems(self.raft.id(), &cold, self.store.unix_ms()));
+        *self.cached_cold.lock() = cold;
         match self.store.stats() {
             Ok(stats) => *self.cached_stats.lock() = Some(convert::stats(self.raft.id(), &stats)),
             Err(error) => tracing::warn!(%error, "cannot collect storage statistics; /metrics keeps the \
@@ -223,6 +234,38 @@ impl Shared {
     ) -> Result<T, KvError> {
         let shared = self.clone();
         convert::read_result(tasks::run_blocking(move || work(&shared)).await)
+    }
+
+    /// Runs a read of values like [`Self::blocking`]. If it needs object storage, runs it again on a thread that may
+    /// wait.
+    async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Clone + Send + 'static,
+    ) -> Result<T, KvError> {
+        let (again, store) = (read.clone(), self.store.clone());
+        if let Some(found) = self.blocking(move |shared| unless_cold(read(&shared.store))).await? {
+            return Ok(found);
+        }
+        // Local reads must not wait for the memory of this reply.
+        let memory = ReplyMemory::current();
+        let reserved = memory.release();
+        let (found, _slot) = Box::pin(self.cold_reads.run_in_slot(move || again(&store))).await?;
+        if reserved > 0 {
+            memory.reserve(reserved).await;
+        }
+        Ok(found)
+    }
+
+    /// Like [`Self::read`], on a thread for long values.
+    pub(super) async fn read_long<T: Send + 'static>(
+        &self,
+        read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Clone + Send + 'static,
+    ) -> Result<T, KvError> {
+        let (again, store, same_store) = (read.clone(), self.store.clone(), self.store.clone());
+        match self.long_reads.run(move || unless_cold(read(&store))).await? {
+            Some(found) => Ok(found),
+            None => self.cold_reads.run(move || again(&same_store)).await,
+        }
     }
 }
 
@@ -366,12 +409,12 @@ pub(super) struct OpenBackups {
     /// Files and time of the last call, by the number of the backup.
     open: Mutex<BTreeMap<u64, (Arc<FilesExport>, LastUse)>>,
     /// Permits for parallel reads.
-    pub(super) reads: Semaphore,
+    pub(super) reads: Arc<Semaphore>,
 }
 
 impl Default for OpenBackups {
     fn default() -> Self {
-        Self { open: Mutex::default(), reads: Semaphore::new(BACKUP_READS_MAX) }
+        Self { open: Mutex::default(), reads: Semaphore::new(BACKUP_READS_MAX).into() }
     }
 }
 
@@ -553,7 +596,7 @@ pub(super) async fn read_healing<T: Send + 'static>(
     let read = Arc::new(read);
     let attempt = || {
         let read = read.clone();
-        shared.blocking(move |shared| read(&shared.store))
+        shared.read(move |store| read(store))
     };
     healing(shared, attempt).await
 }

@@ -243,11 +243,7 @@ pub(super) async fn parts(
         }
         Ok(listed)
     };
-    let attempt = || {
-        let (read, store) = (read.clone(), shared.store.clone());
-        shared.long_reads.run(move || read(&store))
-    };
-    healing(shared, attempt).await
+    healing(shared, || shared.read_long(read.clone())).await
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.

@@ -224,6 +224,7 @@ async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {
     let admitting = async {
         if write.changes.iter().any(KeyChange::stores_value) {
             let check_voters = || shared.raft.check_space_of_voters();
+            shared.disk.pace_put(&shared.store, write.payload_bytes()).await;
             shared.disk.wait_for_put(&shared.store, check_voters).await?;
         }
         shared.disk.admit_write(&shared.store, write.payload_bytes()).await

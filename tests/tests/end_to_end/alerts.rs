@@ -15,6 +15,7 @@ use kv_tests::{
     kvadmin_command, next_node,
 };
 
+use crate::cold;
 use crate::monitoring::{RULES, metrics};
 use crate::tls::{Certificates, HOST, start_tls_node};
 
@@ -455,6 +456,30 @@ fn certificate(dir: &Path) -> Vec<Case> {
     vec![Case { alert: "KvnodeCertificate", nodes: vec![ALONE], minutes: 5, seen: vec![before, now] }]
 }
 
+/// The disk with the object storage is not mounted. Later it is back, but empty.
+fn object_storage(dir: &Path) -> Vec<Case> {
+    let store = dir.join("object storage");
+    files::make_dir(&store, 0o700);
+    let launch = Launch::new(&dir.join("cold")).setting("cold.url", store.display());
+    let node =
+        cold::SETTINGS.into_iter().fold(launch, |launch, (key, value)| launch.setting(key, value)).start();
+    node.kvadmin(["bench", "--ops=32", "--value-size=64KiB"]).expect_code(0);
+    cold::wait_until_cold(&node, 1 << 20);
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    let case = |alert, kind: &str| {
+        let read = || {
+            drop(node.kvadmin(["--timeout=0.2", "scan"]));
+            Samples::of(&node)
+        };
+        let now = read_until(read, |now| now.sum(ALONE, &format!("kvnode_problem{{kind=\"{kind}\"")) == 1.0);
+        Case { alert, nodes: vec![ALONE], minutes: 5, seen: vec![before.clone(), now] }
+    };
+    files::remove_dir(&store);
+    let fails = case("KvnodeColdStorageFails", "cold-denied");
+    files::make_dir(&store, 0o700);
+    vec![fails, case("KvnodeColdObjects", "cold-lost")]
+}
+
 /// A node is killed three times. Before each kill it writes much, so that its counters are lower afterwards.
 fn restarts(dir: &Path) -> Vec<Case> {
     let written = |samples: &Samples| {
@@ -484,7 +509,8 @@ fn restarts(dir: &Path) -> Vec<Case> {
 fn each_alert_fires_when_its_reason_occurs() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
-    let groups: [fn(&Path) -> Vec<Case>; 6] = [disk, clock, cluster, other_data, certificate, restarts];
+    let groups: [fn(&Path) -> Vec<Case>; 7] =
+        [disk, clock, cluster, other_data, certificate, object_storage, restarts];
     let cases: Vec<Case> = std::thread::scope(|scope| {
         let running = groups.map(|group| scope.spawn(move || group(root)));
         running.into_iter().flat_map(|group| group.join().unwrap()).collect()

@@ -10,6 +10,7 @@ mod bad_input;
 mod bit_rot;
 mod browsers;
 mod clean_stop;
+mod cold;
 mod crash_loop;
 mod deposed_leader;
 mod descending;

@@ -281,6 +281,18 @@ impl Admin for Services {
         Ok(PrefixUsage { groups: vec![photos], other_groups: 4, total, largest })
     }
 
+    async fn cold_status(self, _: Context, _: bool) -> Result<String, KvError> {
+        Ok(r#"{"node_id":1}"#.into())
+    }
+
+    async fn recall(self, _: Context, _: Option<Vec<u64>>) -> Result<kv_api::cold::RecallReport, KvError> {
+        Ok(kv_api::cold::RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 })
+    }
+
+    async fn verify_cold(self, context: Context) -> Result<VerifyReport, KvError> {
+        self.verify(context).await
+    }
+
     async fn key_history(self, _: Context, key: Bytes, _: u32) -> Result<KeyHistory, KvError> {
         let newest = KeyRevision {
             revision: 9 << 16,

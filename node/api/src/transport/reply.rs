@@ -154,15 +154,19 @@ impl ReplyMemory {
     /// before: requests that wait while they hold memory could deadlock.
     pub async fn reserve(&self, bytes: u64) {
         let Some(inner) = &self.0 else { return };
-        {
-            let mut reserved = inner.reserved();
-            reserved.permit = None;
-            reserved.bytes = 0;
-        }
+        self.release();
         let permit = inner.account.take(to_u32(bytes)).await;
         let mut reserved = inner.reserved();
         reserved.permit = Some(permit);
         reserved.bytes = bytes;
+    }
+
+    /// Releases what was reserved, so that other replies can use it while this handler waits. Returns its size.
+    pub fn release(&self) -> u64 {
+        let Some(inner) = &self.0 else { return 0 };
+        let mut reserved = inner.reserved();
+        reserved.permit = None;
+        std::mem::take(&mut reserved.bytes)
     }
 
     /// Returns true if the reply is sent to a client, so that [`ReplyMemory::send_streamed`] works.

@@ -419,6 +419,18 @@ impl Admin for Fake {
         self.begin("key_history", &key).await.map(|()| Default::default())
     }
 
+    async fn cold_status(self, _: Context, _: bool) -> Result<String, KvError> {
+        self.begin("cold_status", b"").await.map(|()| "{}".into())
+    }
+
+    async fn recall(self, _: Context, _: Option<Vec<u64>>) -> Result<kv_api::cold::RecallReport, KvError> {
+        self.begin("recall", b"").await.map(|()| Default::default())
+    }
+
+    async fn verify_cold(self, _: Context) -> Result<VerifyReport, KvError> {
+        self.begin("verify_cold", b"").await.map(|()| VerifyReport::default())
+    }
+
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
         self.begin("scrub", run.to_string().as_bytes()).await.map(|()| ScrubReport::default())
     }

@@ -348,7 +348,10 @@ impl Peer for PeerService {
         let reading = async {
             // The upper 48 bits of a revision are the index of its entry.
             self.node.wait_applied(revision >> 16).await.map_err(|error| error.to_string())?;
-            let read = crate::tasks::run_blocking(move || store.export().version(&key, revision)).await;
+            let read = move || {
+                kv_lsm::cold::waiting(kv_vfs::Patience::Client, || store.export().version(&key, revision))
+            };
+            let read = crate::tasks::run_blocking(read).await;
             let found = read.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
             Ok(found.map(WireRecord::from))
         };

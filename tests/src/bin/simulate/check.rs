@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::checksums::Checksums;
 use crate::net::Host;
-use crate::settings::DATA_DIR;
+use crate::settings::{DATA_DIR, objects};
 use crate::trace::note;
 
 /// Interval between two checks of the nodes, in ms.
@@ -302,7 +302,7 @@ pub fn differ(contents: &BTreeMap<Host, Option<String>>) -> bool {
 #[expect(clippy::panic, reason = "the simulation fails if a disk is damaged")]
 pub fn contents(disks: BTreeMap<Host, Arc<dyn Vfs>>) -> BTreeMap<Host, Option<String>> {
     let hash = |(id, vfs)| {
-        let report = offline::check(&vfs, Path::new(DATA_DIR), &|_| {})
+        let report = offline::check_with_objects(&vfs, Path::new(DATA_DIR), objects(), &|_| {})
             .unwrap_or_else(|error| panic!("node {id} cannot be checked: {error}"));
         assert!(report.problems.is_empty(), "node {id} is damaged: {:?}", report.problems);
         note!("node {id} holds {report:?}");

@@ -29,7 +29,7 @@ use crate::disk::{Backup, Disk};
 use crate::exec::{StepTime, TaskExecutor};
 use crate::net::{Host, Net, NetDialer};
 use crate::rng::Rng;
-use crate::settings::{MembersFlag, address, addresses, settings};
+use crate::settings::{MembersFlag, address, addresses, objects, settings};
 use crate::trace::note;
 
 /// Nodes of the first member list (`--initial-cluster`).
@@ -269,6 +269,7 @@ impl Cluster {
             dialer: Arc::new(dialer),
             resume_term,
             features: FEATURES,
+            objects: objects(),
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
             Ok(dir) => {
@@ -292,6 +293,10 @@ impl Cluster {
             Err(failure) if self.machine(id).disk.is_bad() => {
                 note!("node {id} dies while it starts: {failure}");
                 self.end_if_disk_failed(id);
+            }
+            // A copied directory needs the object store for its first start.
+            Err(failure) if failure.to_string().contains("object store: ") => {
+                note!("node {id} exits: {failure}")
             }
             Err(failure) => panic!("node {id} does not start: {failure}"),
         }

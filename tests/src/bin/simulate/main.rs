@@ -14,6 +14,7 @@
 //! - `--upload`: see [`uploads`];
 //! - `--watch`: see [`watchers`];
 //! - `--flip-bits`: see [`bit_rot`];
+//! - `--cold`: see [`cold`];
 //! - `--two-sites`: see [`sites`].
 //!
 //! Modules in reading order: [`machine`] (real time), [`clocks`] (what the machines take for it), [`net`], [`disk`],
@@ -26,6 +27,7 @@ mod check;
 mod checksums;
 mod clocks;
 mod cluster;
+mod cold;
 mod disk;
 mod exec;
 mod faults;
@@ -74,7 +76,7 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers | --upload | --watch | --flip-bits] [--show]"
+             --lose-answers | --upload | --watch | --flip-bits | --cold] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -126,6 +128,8 @@ fn main() -> ExitCode {
         runtime.block_on(watchers::follow(seed));
     } else if given("--flip-bits") {
         println!("damaged={}", runtime.block_on(bit_rot::flip_bits(seed)));
+    } else if given("--cold") {
+        runtime.block_on(cold::use_object_store(seed));
     } else if given("--two-sites") {
         runtime.block_on(sites::write_through_a_tunnel(seed));
     } else {

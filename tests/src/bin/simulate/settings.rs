@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
+use kv_vfs::{MemObjects, Objects};
 use kvnode::config::{Args, Settings, load};
 
 use crate::net::Host;
@@ -23,6 +24,14 @@ pub enum MembersFlag {
 
 /// Further settings of the scenario, as environment variables.
 pub static OF_SCENARIO: OnceLock<&[(&str, &str)]> = OnceLock::new();
+
+/// Object store of all nodes, if the scenario has one.
+pub static OBJECTS: OnceLock<MemObjects> = OnceLock::new();
+
+/// Returns the object store of the scenario.
+pub fn objects() -> Option<Arc<dyn Objects>> {
+    OBJECTS.get().map(|objects| Arc::new(objects.clone()) as _)
+}
 
 /// First address of a node.
 pub fn address(id: Host) -> String {

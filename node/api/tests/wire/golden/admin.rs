@@ -1,6 +1,7 @@
 //! Messages of the `Admin` service. The fields of a message have different numbers, so that the test notices if
 //! two fields change places.
 
+use kv_api::cold::RecallReport;
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage};
 use kv_api::{KvError, admin::*, members::*, stats::*, users::*};
 
@@ -42,6 +43,9 @@ fn requests() -> Vec<Sample> {
         request_of("overview", &AdminRequest::Overview { recount: true }),
         request_of("usage of a prefix", &AdminRequest::PrefixUsage { prefix: "a/".into(), limit: 300 }),
         request_of("history of a key", &AdminRequest::KeyHistory { key: "a".into(), limit: 300 }),
+        request_of("cold status", &AdminRequest::ColdStatus { with_files: true }),
+        request_of("recall", &AdminRequest::Recall { files: Some(vec![7, 300]) }),
+        request_of("verify cold files", &AdminRequest::VerifyCold {}),
     ]
     .into_iter()
     .chain(member_changes())
@@ -160,6 +164,12 @@ fn replies() -> Vec<Sample> {
         reply_of("overview", &AdminResponse::Overview(Ok(r#"{"node_id":1}"#.into()))),
         reply_of("usage of a prefix", &AdminResponse::PrefixUsage(Ok(prefix_usage()))),
         reply_of("history of a key", &AdminResponse::KeyHistory(Ok(key_history()))),
+        reply_of("cold status", &AdminResponse::ColdStatus(Ok("{}".into()))),
+        reply_of(
+            "recall",
+            &AdminResponse::Recall(Ok(RecallReport { node_id: 1, files: 2, bytes: 300, kept_objects: 4 })),
+        ),
+        reply_of("verify cold files", &AdminResponse::VerifyCold(Ok(VerifyReport::default()))),
     ]
 }
 

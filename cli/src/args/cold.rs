@@ -1,0 +1,62 @@
+//! Arguments of commands on cold files.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use kv_objects::StorageUrl;
+
+use super::cluster::Nodes;
+use super::keys::positive_duration;
+
+/// Commands for cold files.
+#[derive(Debug, Subcommand)]
+pub enum Cold {
+    /// Show how much of a node's data is in object storage. Exit 3 on a problem with it.
+    Status {
+        /// Also list all segment files, and why each one is cold or stays on the disk.
+        #[arg(long)]
+        files: bool,
+        /// Nodes.
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Move cold files back to the disk of a node. They stay there until the node restarts.
+    Recall {
+        /// Numbers of files, as `cold status --files` shows them.
+        #[arg(value_name = "FILE", required_unless_present = "all", conflicts_with_all = ["all", "all_nodes"])]
+        files: Vec<u64>,
+        /// Recall all files, and delete their objects.
+        #[arg(long)]
+        all: bool,
+        /// Nodes.
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// List the holds: each keeps the objects of a checkpoint from being deleted.
+    Holds(ColdUrl),
+    /// Remove a hold after you have deleted its checkpoint, or the claim of a clone that is stopped for good.
+    Release {
+        /// The hold, as `cold holds` shows it, or the claim, as `cluster health` shows it.
+        hold: String,
+        /// Object storage.
+        #[command(flatten)]
+        cold: ColdUrl,
+    },
+    /// List the objects of data directories that are no longer members, and delete them with --yes.
+    Prune {
+        /// Keep folders that were written within this time. A node writes to its folder once a day.
+        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = positive_duration)]
+        unused_for: Duration,
+        /// Delete them.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+/// Object storage of a data directory.
+#[derive(Clone, Debug, Default, Args)]
+pub struct ColdUrl {
+    /// Object storage with the cold files: the setting `cold.url` of the node.
+    #[arg(long = "cold", value_name = "URL")]
+    pub url: Option<StorageUrl>,
+}

@@ -1,0 +1,56 @@
+//! Object storage for commands that read cold files, or create a data directory with some.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kv_lsm::cold::ColdOptions;
+use kv_manifest::{DirectoryIdentity, names};
+use kv_objects::{BlockingObjects, StorageUrl};
+use kv_vfs::{IoMode, Objects, RealVfs, Vfs as _};
+
+use crate::exit::Failure;
+use crate::offline::{OfflineDirectory, require_existing};
+
+/// Opens the object storage, if there is a URL.
+///
+/// # Errors
+/// The settings in the environment are invalid, or there is no such directory.
+pub fn open(url: Option<&StorageUrl>) -> Result<Option<Arc<dyn Objects>>, Failure> {
+    let Some(url) = url else { return Ok(None) };
+    url.directory().map(require_existing).transpose()?;
+    Ok(Some(Arc::new(BlockingObjects::open(url)?)))
+}
+
+/// Returns the settings for a new data directory, which gets a new folder in the object storage.
+///
+/// # Errors
+/// See [`open`].
+pub fn for_new_directory(url: Option<&StorageUrl>) -> Result<ColdOptions, Failure> {
+    Ok(ColdOptions {
+        objects: open(url)?,
+        home: rand::random(),
+        seed: rand::random(),
+        ..ColdOptions::default()
+    })
+}
+
+/// Gives a new directory with cold files the number of their folder. Otherwise, its first start would copy all objects.
+/// Returns the number of cold files.
+///
+/// # Errors
+/// The manifest cannot be read, or the file cannot be written.
+pub fn record_home(dir: &Path, home: u64) -> Result<usize, Failure> {
+    let files = OfflineDirectory::open(dir)?.state().cold.files().count();
+    if files > 0 {
+        let (temporary, path) =
+            (dir.join(names::temporary_name(names::DIRECTORY_IDENTITY)), dir.join(names::DIRECTORY_IDENTITY));
+        let file = RealVfs.create(&temporary, IoMode::Buffered)?;
+        let recorded =
+            DirectoryIdentity { number: home, copy_of: None, identity: RealVfs.identity(&temporary)? };
+        file.write_at(recorded.to_string().as_bytes(), 0)?;
+        file.sync_data()?;
+        RealVfs.rename(&temporary, &path)?;
+        RealVfs.sync_dir(dir)?;
+    }
+    Ok(files)
+}

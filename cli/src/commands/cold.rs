@@ -1,0 +1,304 @@
+//! `cold`: shows and recalls the cold files of a node, and cleans up their object storage.
+//!
+//! `holds`, `release` and `prune` use the object storage directly, with the credentials in the environment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kv_api::cold::{ColdFileStatus, ColdStatus, RecallReport};
+use kv_api::overview::short_size;
+use kv_client::{Admin, Error};
+use kv_lsm::cold::{self, ColdHome, ColdVerdict};
+use kv_objects::{BlockingObjects, ObjectStorage, StorageUrl};
+use serde::Serialize;
+use serde_json::json;
+
+use super::node::{failure_of_new_call, failure_with_advice, on_nodes};
+use crate::args::{Cold, ColdUrl};
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::offline::{OfflineDirectory, failure};
+use crate::output::{Align, TextTable};
+use crate::progress::message;
+use crate::views::{self, count};
+
+/// Runs the command.
+///
+/// # Errors
+/// No node answers, or the object storage fails.
+pub async fn run(command: Cold, context: &mut Context) -> Result<Exit, Failure> {
+    match command {
+        Cold::Status { files, nodes } => {
+            on_nodes(nodes, context, async |_, context: &mut Context| show_status(files, context).await).await
+        }
+        Cold::Recall { files, all, nodes } => {
+            let files = (!all).then_some(&files[..]);
+            on_nodes(nodes, context, async |_, context: &mut Context| recall(files, context).await).await
+        }
+        Cold::Holds(url) => holds(&storage(url, context).await?, context),
+        Cold::Release { hold, cold } => release(&hold, &storage(cold, context).await?, context),
+        Cold::Prune { unused_for, yes } => prune(unused_for, yes, context).await,
+    }
+}
+
+fn decode(answer: Result<String, Error>) -> Result<ColdStatus, Failure> {
+    let status = serde_json::from_str(&answer.map_err(failure_of_new_call)?);
+    status.map_err(|error| Failure::error(format!("the status of the cold files is unreadable: {error}")))
+}
+
+/// Returns the status of a node. A node of a version without cold files has none.
+///
+/// # Errors
+/// The node does not answer.
+pub async fn status_of(node: &Admin, with_files: bool) -> Result<ColdStatus, Failure> {
+    match node.cold_status(with_files).await {
+        Err(Error::Protocol { .. }) => Ok(ColdStatus::default()),
+        answer => decode(answer),
+    }
+}
+
+/// Returns the segment files of a node or of the data directory `dir`, by number. Empty if none is cold or can move.
+///
+/// # Errors
+/// The node does not answer, or the directory cannot be read.
+pub async fn files_of(dir: Option<&Path>, node: &Admin) -> Result<BTreeMap<u64, ColdFileStatus>, Failure> {
+    let files = match dir.map(OfflineDirectory::open).transpose()? {
+        None => {
+            let status = status_of(node, true).await?;
+            if status.url.is_some() || status.files > 0 { status.segment_files } else { Vec::new() }
+        }
+        Some(directory) => {
+            let state = directory.state();
+            let verdicts = match state.cold.is_empty() {
+                true => Vec::new(),
+                false => {
+                    kv_lsm::offline::cold_report(&directory.vfs, &directory.path, state, &Default::default())
+                        .map_err(failure)?
+                }
+            };
+            // The reasons why other files stay depend on the settings of the node.
+            let file = |ColdVerdict { file, object, decision }| ColdFileStatus {
+                file,
+                object,
+                why: decision.to_string(),
+            };
+            verdicts.into_iter().map(file).filter(|file| file.object.is_some()).collect()
+        }
+    };
+    Ok(files.into_iter().map(|file| (file.file, file)).collect())
+}
+
+async fn show_status(with_files: bool, context: &mut Context) -> Result<Exit, Failure> {
+    let status = decode(context.chosen_node().await?.1.cold_status(with_files).await)?;
+    context.out.result(&status, &status_lines(&status).join("\n"))?;
+    if with_files && !context.out.is_json() {
+        let mut table =
+            TextTable::new(&[("FILE", Align::Right), ("OBJECT", Align::Left), ("WHY", Align::Left)]);
+        for ColdFileStatus { file, object, why } in &status.segment_files {
+            table.row(
+                &mut context.out,
+                vec![file.to_string(), object.as_deref().unwrap_or("-").into(), why.clone()],
+            )?;
+        }
+        table.end(&mut context.out)?;
+    }
+    Ok(if status.problems.is_empty() { Exit::Ok } else { Exit::Unhealthy })
+}
+
+fn status_lines(status: &ColdStatus) -> Vec<String> {
+    let ColdStatus { node_id, home, files, bytes, reads, failed_reads, .. } = status;
+    let place =
+        status.url.as_ref().map_or_else(|| "; cold.url is not set".into(), |url| format!(" in {url}/{home}"));
+    let mut lines =
+        vec![format!("node {node_id}: {}, {}{place}", count(*files, "cold file"), short_size(*bytes))];
+    if status.url.is_some() {
+        lines.push(format!(
+            "cache: {} of {}",
+            short_size(status.cache_bytes),
+            short_size(status.cache_bytes_max)
+        ));
+        lines.push(format!(
+            "since the start: {} moved; {} read with {}, {failed_reads} failed",
+            short_size(status.moved_bytes),
+            short_size(status.read_bytes),
+            count(*reads, "request")
+        ));
+    }
+    if status.released_objects > 0 {
+        lines.push(format!("waiting for deletion: {}", count(status.released_objects, "unused object")));
+    }
+    if status.paused {
+        lines.push("all files were recalled: none moves until the node restarts".into());
+    }
+    lines.extend(
+        status
+            .last_error
+            .iter()
+            .filter(|_| status.problems.is_empty())
+            .map(|why| format!("last error: {why}")),
+    );
+    for problem in &status.problems {
+        lines.push(format!("{}: {}", problem.kind, problem.message));
+        lines.extend(problem.command.iter().map(|command| format!("  run: {command}")));
+    }
+    lines
+}
+
+async fn recall(files: Option<&[u64]>, context: &mut Context) -> Result<Exit, Failure> {
+    let done = context.long_request(async |admin| admin.recall(files).await).await?;
+    let report = done.map_err(|error| match error {
+        Error::Protocol { .. } => failure_of_new_call(error),
+        error => failure_with_advice(error, "the node may still be working on it: see `kvadmin cold status`"),
+    })?;
+    let RecallReport { node_id, files, bytes, kept_objects } = report;
+    let text = format!("node {node_id}: recalled {}, {}", count(files, "file"), short_size(bytes));
+    context.out.result(&report, &text)?;
+    if kept_objects > 0 {
+        message(&format!(
+            "{} not deleted, because a checkpoint or a reader needs them: see `kvadmin cold holds`, and repeat the command",
+            count(kept_objects, "object")
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+fn url_of(status: &ColdStatus) -> Result<StorageUrl, Failure> {
+    let unset = || Failure::error(format!("node {} has no cold.url", status.node_id));
+    Ok(status.url.as_ref().ok_or_else(unset)?.parse()?)
+}
+
+/// Opens the given object storage, or else that of a node.
+async fn storage(given: ColdUrl, context: &mut Context) -> Result<BlockingObjects, Failure> {
+    let url = match given.url {
+        Some(url) => url,
+        None => url_of(&decode(context.chosen_node().await?.1.cold_status(false).await)?)
+            .map_err(|failure| failure.and(": name the object storage with --cold"))?,
+    };
+    Ok(BlockingObjects::open(&url)?)
+}
+
+#[derive(Serialize)]
+struct HoldRow {
+    hold: String,
+    objects: usize,
+    note: String,
+}
+
+fn holds(objects: &BlockingObjects, context: &mut Context) -> Result<Exit, Failure> {
+    let mut rows = Vec::new();
+    for ColdHome { home, .. } in cold::homes(objects).map_err(failure)? {
+        for hold in cold::holds(objects, home).map_err(failure)? {
+            let name = format!("{}/holds/{}", cold::home_name(home), hold.name);
+            rows.push(HoldRow { hold: name, objects: hold.objects.len(), note: hold.note });
+        }
+    }
+    if context.out.is_json() || rows.is_empty() {
+        context.out.result(&json!({ "holds": rows }), "there is no hold")?;
+        return Ok(Exit::Ok);
+    }
+    let mut table = TextTable::new(&[("HOLD", Align::Left), ("OBJECTS", Align::Right), ("FOR", Align::Left)]);
+    for HoldRow { hold, objects, note } in rows {
+        table.row(&mut context.out, vec![hold, objects.to_string(), crate::keys::format(note.as_bytes())])?;
+    }
+    table.end(&mut context.out)?;
+    Ok(Exit::Ok)
+}
+
+fn release(name: &str, objects: &BlockingObjects, context: &mut Context) -> Result<Exit, Failure> {
+    let invalid =
+        || Failure::new(Exit::Usage, "write HOME/holds/NAME, as `kvadmin cold holds` shows it").of(name);
+    let number = |text| u64::from_str_radix(text, 16).map_err(|_| invalid());
+    let [home, folder @ ("holds" | "claims"), last] = name.split('/').collect::<Vec<_>>()[..] else {
+        return Err(invalid());
+    };
+    let home = number(home)?;
+    let listed = kv_vfs::Objects::list(objects, &format!("{}/{folder}", cold::home_name(home)));
+    if listed.map_err(|error| Failure::error(error.to_string()))?.iter().all(|entry| entry.name != last) {
+        return Err(
+            Failure::new(Exit::NotFound, "there is no such hold or claim; see `kvadmin cold holds`").of(name)
+        );
+    }
+    match folder {
+        "holds" => cold::release_hold(objects, home, last),
+        _ => cold::release_claim(objects, home, number(last)?),
+    }
+    .map_err(failure)?;
+    context.out.result(&json!({ "released": name }), &format!("released {name}"))?;
+    Ok(Exit::Ok)
+}
+
+/// A folder that belongs to no member.
+#[derive(Serialize)]
+struct HomeRow {
+    home: String,
+    objects: u64,
+    bytes: u64,
+    /// Time of the last write, in seconds since 1970.
+    written: u64,
+    /// Reason why the folder is not deleted.
+    kept: Option<&'static str>,
+}
+
+/// Asks all members. Returns their object storage, and their folders.
+async fn homes_of_members(context: &Context) -> Result<(StorageUrl, BTreeSet<String>), Failure> {
+    let (admin, mut urls, mut homes) = (context.client()?.admin(), BTreeSet::new(), BTreeSet::new());
+    for member in admin.members().await? {
+        let status = status_of(&admin.clone().on(&member.addr), false).await;
+        let needed = "; all members must answer, because each one knows its own folder";
+        let status = status.map_err(|failure| failure.of(format!("node {}", member.id)).and(needed))?;
+        if status.url.is_none() && status.files > 0 {
+            return Err(Failure::error(format!(
+                "node {} has cold files, but no cold.url: set it first",
+                member.id
+            )));
+        }
+        urls.extend(status.url);
+        homes.insert(status.home);
+    }
+    match &urls.into_iter().collect::<Vec<_>>()[..] {
+        [url] => Ok((url.parse()?, homes)),
+        [] => Err(Failure::error("no member has a cold.url")),
+        urls => {
+            Err(Failure::error(format!("the members have different settings cold.url: {}", urls.join(", "))))
+        }
+    }
+}
+
+async fn prune(unused_for: Duration, yes: bool, context: &mut Context) -> Result<Exit, Failure> {
+    let (url, members) = homes_of_members(context).await?;
+    let (objects, storage) = (BlockingObjects::open(&url)?, ObjectStorage::open(&url)?);
+    let (now, mut rows) = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), Vec::new());
+    for found in cold::homes(&objects).map_err(failure)? {
+        let home = cold::home_name(found.home);
+        if members.contains(&home) {
+            continue;
+        }
+        let listed = storage.list(&home).await.map_err(|error| Failure::error(error.to_string()))?;
+        let written = listed.iter().map(|object| object.modified.max(0).cast_unsigned()).max().unwrap_or(0);
+        // The folder may belong to a node that is joining, to a running restore, or to another cluster.
+        let is_recent = now.saturating_sub(Duration::from_secs(written)) < unused_for;
+        let kept = is_recent.then_some("written recently: see --unused-for");
+        let kept = (found.holds > 0).then_some("it has holds: see `kvadmin cold holds`").or(kept);
+        if yes && kept.is_none() {
+            cold::delete_home(&objects, found.home).map_err(failure)?;
+        }
+        rows.push(HomeRow { home, objects: found.objects, bytes: found.bytes, written, kept });
+    }
+    let line = |HomeRow { home, objects, bytes, written, kept }: &HomeRow| {
+        let outcome = if yes { "deleted" } else { "unused" };
+        let outcome = kept.map_or_else(|| outcome.to_owned(), |why| format!("kept, {why}"));
+        let (objects, written) = (count(*objects, "object"), views::seconds(*written));
+        format!("{url}/{home}: {objects}, {}, last written {written}: {outcome}", short_size(*bytes))
+    };
+    let text = rows.iter().map(line).reduce(|text, line| format!("{text}\n{line}"));
+    let json = json!({ "url": url.to_string(), "deleted": yes, "homes": rows });
+    context.out.result(&json, text.as_deref().unwrap_or("all folders belong to members"))?;
+    if yes || rows.iter().all(|row| row.kept.is_some()) {
+        return Ok(Exit::Ok);
+    }
+    message(
+        "add --yes to delete the unused folders; a stopped copy or another cluster that needs one loses its cold values",
+    );
+    Ok(Exit::Refused)
+}

@@ -1,0 +1,42 @@
+#!/usr/bin/env bash
+# Cold values with an S3 server on this machine: a node stores ten times its disk, and a cluster meets faults of the
+# store. Prints measurements. Needs root for the loop mount, python3, `minio`, and the programs:
+#   cargo build --release -p kvnode -p kvadmin
+#
+# usage: tests/s3-cold.sh [measure] [fill] [faults]      (default: all)
+#   KV_PROGRAMS  folder with kvnode and kvadmin (target/release)    MINIO     the server (minio)
+#   DISK_MIB     disk of the node (2048)                            DATA_MIB  data that it stores (20480)
+#   VALUE_KIB    length of the values of `fill` (1024)              TMPDIR    needs space for DISK_MIB + DATA_MIB
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+export KV_PROGRAMS=${KV_PROGRAMS:-${CARGO_TARGET_DIR:-target}/release}
+export DISK_MIB=${DISK_MIB:-2048} DATA_MIB=${DATA_MIB:-20480} VALUE_KIB=${VALUE_KIB:-1024}
+port=${S3_PORT:-9420}
+dir=$(mktemp -d)
+server=
+end() {
+    if [ -n "$server" ]; then kill "$server" && wait "$server" || true; fi
+    if mountpoint -q "$dir/disk"; then umount "$dir/disk"; fi
+    rm -rf "$dir"
+}
+trap end EXIT
+
+truncate --size="${DISK_MIB}M" "$dir/image"
+mkfs.ext4 -q -F -m 0 "$dir/image"
+mkdir -p "$dir/disk" "$dir/s3/bucket"
+mount -o loop "$dir/image" "$dir/disk"
+
+# Keys are always set, so that no other source of credentials is asked.
+export AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=testtest AWS_REGION=us-east-1
+export AWS_ENDPOINT=http://127.0.0.1:$port AWS_ALLOW_HTTP=true NO_PROXY=127.0.0.1
+MINIO_ROOT_USER=test MINIO_ROOT_PASSWORD=testtest MINIO_BROWSER=off MINIO_UPDATE=off \
+    "${MINIO:-minio}" server --quiet --certs-dir "$dir/certs" --address "127.0.0.1:$port" "$dir/s3" >"$dir/s3.log" 2>&1 &
+server=$!
+until curl -sf "$AWS_ENDPOINT/minio/health/cluster"; do
+    kill -0 "$server" || { cat "$dir/s3.log"; exit 1; }
+    sleep 0.1
+done
+
+python3 -B tests/s3-cold/steps.py "$dir" "$@"
+echo "all steps passed"

@@ -1,0 +1,184 @@
+"""The steps of ../s3-cold.sh, which starts the S3 server and mounts the disk."""
+
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from nodes import Node, started, timed, wait_until
+from proxy import FAULTS, Proxy
+
+MIB = 1 << 20
+DIR = os.environ["LOGS"] = sys.argv[1]
+DISK_BYTES, DATA_BYTES = (int(os.environ[name]) * MIB for name in ("DISK_MIB", "DATA_MIB"))
+# Length of the values whose reads are measured.
+LENGTH = 64 << 10
+
+
+def say(line):
+    print(line, flush=True)
+
+
+def in_parallel(work, keys, length, threads=4):
+    with ThreadPoolExecutor(threads) as pool:
+        return list(pool.map(lambda key: work(key, length), keys))
+
+
+def percentiles(seconds):
+    ordered = sorted(seconds)
+    p50, p99 = (ordered[int(len(ordered) * share)] * 1000 for share in (0.5, 0.99))
+    return f"p50 {p50:.2f} ms, p99 {p99:.2f} ms, max {ordered[-1] * 1000:.0f} ms"
+
+
+def costs(node):
+    """Returns the processor seconds of the node, and busy seconds, MiB read and MiB written of its disk."""
+    device = os.stat(node.data).st_dev
+    with open(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat") as stat:
+        fields = [int(field) for field in stat.read().split()]
+    return node.processor_seconds(), fields[9] / 1000, fields[2] / 2048, fields[6] / 2048
+
+
+def other_calls(node, until):
+    """Makes 200 short gets and puts a second. Returns their p99 in ms by kind, the seconds, and the costs."""
+    bench = ["bench", "--workload=a", "--keys=100", "--value-size=100", "--clients=4", "--rate=200", "--seconds=3600"]
+    began, before = time.monotonic(), costs(node)
+    with subprocess.Popen(node.command(*bench), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as calls:
+        try:
+            until()
+        finally:
+            calls.send_signal(signal.SIGINT)
+        report = json.loads(calls.stdout.read())
+    assert report["errors"] == 0, report
+    p99 = {kind: found["latency_us"]["p99"] / 1000 for kind, found in report["calls"].items()}
+    return p99, time.monotonic() - began, [after - first for first, after in zip(before, costs(node))]
+
+
+def measure():
+    """Half of the disk moves at the default speed, beside other calls."""
+    node = Node(f"{DIR}/disk/measure", engine_value_cache_bytes=0)
+    keys = [f"value/{number:07}" for number in range(DISK_BYTES // 2 // LENGTH)]
+    in_parallel(node.put, keys, LENGTH)
+    node.kvadmin("flush")
+    sample = random.Random(1).sample(keys[: len(keys) // 2], min(1000, len(keys) // 8))
+    say(f"local read of 64 KiB: {percentiles([node.verify(key, LENGTH) for key in sample])}")
+    node.stop()
+    node.start()
+    quiet, quiet_seconds, quiet_costs = other_calls(node, lambda: time.sleep(15))
+    node.stop()
+    node.start(cold_url="s3://bucket/measure", cold_age_ms=0, cold_disk_percent=0)
+
+    def most_has_moved():
+        # A poll starts a process, which must not disturb the other calls.
+        while not (status := node.cold())["bytes"] >= DISK_BYTES // 2 * 0.7:
+            assert not status["problems"], status
+            time.sleep(2)
+
+    moving, seconds, moving_costs = other_calls(node, most_has_moved)
+    gib = node.cold()["bytes"] / (1 << 30)
+    processor, busy, read, written = ((a - b * seconds / quiet_seconds) / gib for a, b in zip(moving_costs, quiet_costs))
+    say(
+        f"moves: {gib * 1024 / seconds:.0f} MiB/s; for each GiB: processor {processor:.1f} s, disk busy {busy:.1f} s, "
+        f"{read:.0f} MiB read, {written:.0f} MiB written"
+    )
+    for kind, p99 in quiet.items():
+        say(f"p99 of a short {kind}: {p99:.2f} ms, during moves {moving[kind]:.2f} ms ({moving[kind] / p99:.2f} x)")
+    before = node.cold()["reads"]
+    say(f"cold read of 64 KiB: {percentiles([node.verify(key, LENGTH) for key in sample])}")
+    say(f"  {node.cold()['reads'] - before} requests to the store for {len(sample)} reads")
+    say(f"read from the cold cache: {percentiles([node.verify(key, LENGTH) for key in sample[-100:]])}")
+    node.kvadmin("cold", "recall", "--all")
+    assert node.cold()["files"] == 0
+    node.stop()
+    node.start(cold_url="")
+    in_parallel(node.verify, keys, LENGTH)
+    say("recall --all: all values are on the disk again")
+    node.stop()
+    shutil.rmtree(node.data)
+
+
+def fill():
+    """The node stores much more than its disk holds. No put is refused, and all values are right."""
+    length = int(os.environ["VALUE_KIB"]) << 10
+    node = Node(f"{DIR}/disk/fill", cold_url="s3://bucket/fill", cold_age_ms=0)
+    keys = [f"value/{number:07}" for number in range(DATA_BYTES // length)]
+    seconds, puts = timed(in_parallel, lambda key, length: timed(node.put, key, length)[0], keys, length)
+    status = node.cold()
+    say(f"stored {DATA_BYTES // MIB} MiB on a disk of {DISK_BYTES // MIB} MiB: {DATA_BYTES / MIB / seconds:.0f} MiB/s")
+    say(f"  puts: {percentiles(puts)}; {status['bytes'] // MIB} MiB in {status['files']} objects")
+    node.kill()
+    say(f"start after SIGKILL: {timed(node.start)[0]:.1f} s")
+    seconds, _ = timed(in_parallel, node.verify, keys, length)
+    say(f"read and verified all {len(keys)} values: {DATA_BYTES / MIB / seconds:.0f} MiB/s")
+    node.stop()
+    shutil.rmtree(node.data)
+
+
+def faults():
+    """Three nodes work on while their store fails."""
+    proxy = Proxy(os.environ["AWS_ENDPOINT"].removeprefix("http://"))
+    port = int(proxy.target.split(":")[1])
+    os.environ["AWS_ENDPOINT"] = proxy.url
+    members = ",".join(f"{id}=127.0.0.1:{port + id}" for id in (1, 2, 3))
+    settings = dict(cold_url="s3://bucket/faults", cold_age_ms=0, cold_disk_percent=0, engine_value_cache_bytes=0)
+    settings |= dict(engine_segment_bytes_min="2MiB", engine_segment_bytes_max="2MiB", raft_retained_log_bytes="2MiB")
+
+    def member(id):
+        flags = [f"--node-id={id}", f"--listen=127.0.0.1:{port + id}", f"--initial-cluster={members}"]
+        return Node(f"{DIR}/node{id}", flags, **settings)
+
+    nodes = {id: member(id) for id in (1, 2, 3)}
+    keys = [f"value/{number:07}" for number in range(1024)]
+    in_parallel(nodes[1].put, keys, LENGTH, threads=1)
+    nodes[1].kvadmin("flush", "--all-nodes")
+    wait_until("the files have moved", lambda: all(node.cold()["bytes"] > 48 * MIB for node in nodes.values()))
+    for number, fault in enumerate(FAULTS):
+        proxy.fault = fault
+        leader = nodes[nodes[1].kvadmin("cluster", "status")["leader_id"]]
+        leader.put("local", LENGTH)
+        # Each fault meets other keys, because a late answer fills the cache.
+        cold = keys[number * 160 : number * 160 + 160 : 2]
+        with ThreadPoolExecutor(len(cold)) as pool:
+            waiting = [pool.submit(timed, leader.request, "GET", key) for key in cold]
+            local, puts = [], []
+            while not local or not all(read.done() for read in waiting):
+                local.append(leader.verify("local", LENGTH))
+                puts.append(timed(leader.put, "short", 100)[0])
+                time.sleep(0.02)
+        answers = [read.result() for read in waiting]
+        assert all(status >= 500 for _, (status, _) in answers), "a value came from a store that fails"
+        seconds, (_, text) = max(answers)
+        say(f"store {fault}: {len(cold)} cold reads fail after at most {seconds:.1f} s: {text.decode().strip()[:400]}")
+        say(f"  meanwhile, local reads: {percentiles(local)}; puts: {percentiles(puts)}")
+        assert seconds < 11 and max(local + puts) < 2
+        leader.kill()
+        other = next(node for node in nodes.values() if node is not leader)
+        election, start = timed(other.put, "short", 100)[0], timed(leader.start)[0]
+        for _ in range(128):
+            other.put("garbage", LENGTH)
+        other.kvadmin("compact")
+        collection, _ = timed(other.kvadmin, "vlog", "gc", "run")
+        say(f"  first put after the loss of the leader: {election:.1f} s; start: {start:.1f} s; GC: {collection:.1f} s")
+        proxy.fault = None
+    for node in nodes.values():
+        in_parallel(node.verify, keys, LENGTH)
+    say("the store is back: all values are right on all nodes")
+    proxy.fault = "slow"
+    say(f"stops with a slow store: {max(timed(node.stop)[0] for node in nodes.values()):.1f} s")
+
+
+try:
+    for step in (measure, fill, faults):
+        if step.__name__ in sys.argv[2:] or not sys.argv[2:]:
+            step()
+except BaseException:
+    for log in {node.log for node in started}:
+        subprocess.run(["tail", "-v", "-n", "20", log])
+    raise
+finally:
+    for node in started:
+        node.kill()

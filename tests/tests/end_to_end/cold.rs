@@ -1,0 +1,331 @@
+//! Cold values, with a directory as the object storage. `tests/s3-cold.sh` uses an S3 server and a small disk.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _};
+use kv_client::{Change, Client, Mirrored, Scan};
+use kv_tests::{Cluster, Disk, IDS, Launch, NO_NODE, Node, files, kvadmin, next_node, programs};
+use serde_json::Value;
+
+use crate::bit_rot::noise;
+use crate::identity::{copy, run_advised_command};
+
+const KEYS: usize = 48;
+/// Settings with which all complete files move at once.
+pub(crate) const SETTINGS: [(&str, &str); 6] = [
+    ("cold.disk_percent", "0"),
+    ("cold.age_ms", "0"),
+    ("engine.segment_bytes_min", "512KiB"),
+    ("engine.segment_bytes_max", "512KiB"),
+    ("engine.value_cache_bytes", "0"),
+    ("raft.retained_log_bytes", "64KiB"),
+];
+
+/// Directory with the object storage `store`, and with data directories.
+struct Place(tempfile::TempDir);
+
+impl Place {
+    fn new() -> Self {
+        let place = Self(tempfile::tempdir().unwrap());
+        files::make_dir(&place.path("store"), 0o700);
+        place
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn text(&self, name: &str) -> String {
+        self.path(name).to_str().unwrap().to_owned()
+    }
+
+    fn launch(&self, data: &str) -> Launch {
+        let launch = Launch::new(&self.path(data)).setting("cold.url", self.text("store"));
+        SETTINGS.into_iter().fold(launch, |launch, (key, value)| launch.setting(key, value))
+    }
+
+    /// Starts a node whose values are cold.
+    async fn filled(&self) -> Node {
+        let node = self.launch("data").start();
+        fill(&node.client()).await;
+        wait_until_cold(&node, 4 << 20);
+        node
+    }
+
+    /// Returns the number of objects in a home, without holds and claims.
+    fn objects(&self, home: &Value) -> usize {
+        let home = self.path("store").join(home.as_str().unwrap());
+        if home.exists() { files::names(&home).iter().filter(|name| name.len() == 32).count() } else { 0 }
+    }
+}
+
+/// Returns a key and its value. Those of 8 KiB are read in common replies, the one of 2 MiB in pieces.
+fn item(number: usize) -> (String, Vec<u8>) {
+    let length = match number {
+        5 => 2 << 20,
+        _ if number.is_multiple_of(4) => 8 << 10,
+        _ => 100 << 10,
+    };
+    (format!("key{number:02}"), noise(number as u64, length))
+}
+
+async fn fill(client: &Client) {
+    for (key, value) in (0..KEYS).map(item) {
+        client.put(key, value).await.unwrap();
+    }
+}
+
+/// Reads all values at the same time.
+async fn check(client: &Client) {
+    let read = async |(key, value): (String, Vec<u8>)| {
+        assert!(client.get(&key).await.unwrap().unwrap().bytes == value, "{key}");
+    };
+    join_all((0..KEYS).map(item).map(read)).await;
+}
+
+fn status(node: &Node) -> Value {
+    serde_json::from_slice(&node.kvadmin(["-o", "json", "cold", "status", "--files"]).stdout).unwrap()
+}
+
+#[track_caller]
+fn wait_for(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
+    let begun = Instant::now();
+    loop {
+        let now = status(node);
+        if holds(&now) {
+            return now;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(60), "{now:#}\n{}", node.process.stderr());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Waits until all files have moved, except for the end of the log.
+#[track_caller]
+pub(crate) fn wait_until_cold(node: &Node, bytes_min: u64) -> Value {
+    node.kvadmin(["flush"]).expect_code(0);
+    wait_for(node, |now| {
+        let files = now["segment_files"].as_array().unwrap();
+        now["bytes"].as_u64() > Some(bytes_min)
+            && files.iter().filter(|file| file["object"].is_null()).count() <= 2
+    })
+}
+
+fn offline(args: &[&str]) -> kv_tests::ProcessResult {
+    kvadmin(NO_NODE, ["-o", "json"].iter().chain(args))
+}
+
+fn rename(from: &Path, to: &Path) {
+    assert!(Command::new("mv").arg(from).arg(to).status().unwrap().success());
+}
+
+/// Catches: a path that reads values, but cannot wait for the object storage. Each start empties the cache.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_kind_of_read_gets_cold_values() {
+    let place = Place::new();
+    let mut node = place.filled().await;
+    for kind in ["get", "range", "scan", "watch", "http", "export"] {
+        node.kill();
+        node = place.launch("data").start();
+        let client = node.client();
+        match kind {
+            "get" => check(&client).await,
+            "range" => {
+                let range = node.kvadmin(["get", "key05", "--offset=1500000", "--length=10"]);
+                assert_eq!(range.stdout, item(5).1[1_500_000..1_500_010], "{}", range.stderr);
+            }
+            "scan" => {
+                let values = client.scan(Scan::all()).map_ok(|item| item.value.unwrap().to_vec());
+                let values: Vec<_> = values.try_collect().await.unwrap();
+                assert!(values.into_iter().eq((0..KEYS).map(|number| item(number).1)));
+            }
+            "watch" => {
+                let first = client.mirror(Scan::all().value_bytes_max(1 << 20)).next().await;
+                let first = first.unwrap().unwrap();
+                assert!(
+                    matches!(first, Mirrored::Put(Change { put: Some(put), .. }) if put.value == Some(item(0).1.into()))
+                );
+            }
+            "http" => {
+                let url = format!("http://{}/key05", node.listen);
+                let read = Command::new("curl").args(["-sSf", "--noproxy", "*", &url]).output().unwrap();
+                assert!(read.stdout == item(5).1, "{}", String::from_utf8_lossy(&read.stderr));
+            }
+            _ => {
+                node.kvadmin(["export", &place.text("export")]).expect_code(0);
+                assert!(files::read(&place.path("export/key09")) == item(9).1);
+            }
+        }
+        assert!(status(&node)["reads"].as_u64() > Some(0), "{kind} has read nothing cold");
+    }
+    let parts = &node.kvadmin(["-o", "json", "top", "--once"]).json_with_code(0)["disk"]["parts"];
+    assert!(parts["cold"].is_u64() && parts["cold cache"].is_u64(), "{parts}");
+}
+
+/// Catches: an outage that counts as damage, stops a start or a write, or has no reason in the error of a client.
+#[tokio::test(flavor = "multi_thread")]
+async fn without_its_storage_a_node_serves_all_that_is_local() {
+    let place = Place::new();
+    place.filled().await.kill();
+    rename(&place.path("store"), &place.path("unmounted"));
+    for url in [place.text("store"), String::new()] {
+        let node = place.launch("data").setting("cold.url", url).start();
+        node.kvadmin(["put", "local", "value"]).expect_code(0);
+        assert_eq!(node.kvadmin(["get", "local"]).expect_code(0), "value");
+        node.kvadmin(["--timeout=1", "get", "key01"]).fails_with_code(7, &["the value is in object storage"]);
+        wait_for(&node, |now| now["problems"][0]["kind"] == "cold-denied");
+        node.kvadmin(["verify"]).expect_code(0);
+        node.kvadmin(["verify", "--cold"]).fails_with_code(1, &["object store"]);
+        node.terminate().expect_code(0);
+    }
+    rename(&place.path("unmounted"), &place.path("store"));
+    check(&place.launch("data").start().client()).await;
+}
+
+/// Catches: a recall that leaves objects, or a trace in the manifest that earlier versions refuse; commands that take a
+/// stub for damage, or do not notice a damaged object.
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_know_cold_files_and_a_recall_brings_all_back() {
+    let place = Place::new();
+    let (node, data, store) = (place.filled().await, place.text("data"), place.text("store"));
+    let before = status(&node);
+    let found = offline(&["find", "key05", "--data-dir", &data]).json_with_code(0);
+    let (object, segment) = (found["object"].as_str().unwrap(), found["segment"].to_string());
+    assert_eq!(found["value_bytes"], 2 << 20);
+    for at in [&[][..], &["--data-dir", &data]] {
+        for command in [&["vlog", "list"][..], &["vlog", "gc", "explain", &segment]] {
+            let shown = node.kvadmin([command, at].concat()).expect_code(0);
+            assert!(shown.contains(object), "{command:?} {at:?}: {shown}");
+        }
+    }
+    assert!(node.kvadmin(["verify"]).stderr.contains("skipped"));
+    node.kvadmin(["verify", "--cold"]).expect_code(0);
+    node.terminate().expect_code(0);
+    for command in [&["check"][..], &["vlog", "verify"], &["manifest", "check"], &["recover", "collect"]] {
+        offline(&[command, &["--data-dir", &data]].concat()).expect_code(0);
+    }
+    offline(&["report", "--data-dir", &data, "--out", &place.text("report.html")]).expect_code(0);
+    let inspect = ["vlog", "inspect", &segment, "--data-dir", &data];
+    offline(&inspect).fails_with_code(1, &["--cold URL"]);
+    offline(&[&inspect[..], &["--cold", &store]].concat()).expect_code(0);
+    let with_objects =
+        |command: &[&str]| offline(&[command, &["--data-dir", &data, "--cold", &store]].concat());
+    let hash = with_objects(&["check"]).json_with_code(0)["content_hash"].clone();
+    let repaired =
+        offline(&["repair", &data, "--into", &place.text("repaired"), "--cold", &store, "--whole-log"]);
+    assert!(hash.is_string() && repaired.json_with_code(0)["content_hash"] == hash);
+    files::flip_bit(&place.path("store").join(object), 100_000);
+    with_objects(&["check"]).expect_code(6);
+    with_objects(&["vlog", "verify"]).expect_code(6);
+    files::flip_bit(&place.path("store").join(object), 100_000);
+
+    let node = place.launch("data").start();
+    let file =
+        before["segment_files"].as_array().unwrap().iter().find(|file| file["object"] == object).unwrap();
+    let recalled =
+        node.kvadmin(["-o", "json", "cold", "recall", &file["file"].to_string()]).json_with_code(0);
+    assert_eq!(recalled["files"], 1);
+    node.kvadmin(["cold", "recall", "--all"]).expect_code(0);
+    assert!(files::names(&place.path("store")).is_empty());
+    node.terminate().expect_code(0);
+    offline(&["manifest", "rewrite", "--data-dir", &data]).expect_code(0);
+    assert!(!offline(&["manifest", "history", "--data-dir", &data]).expect_code(0).contains("cold"));
+    assert_eq!(offline(&["check", "--data-dir", &data]).json_with_code(0)["content_hash"], hash);
+    check(&Node::start(&place.path("data")).client()).await;
+}
+
+/// Catches: a backup that has only stubs, or copies cold files again; a restore that needs a disk for all values.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_has_the_cold_values() {
+    let place = Place::new();
+    let (node, backups) = (place.filled().await, place.text("backups"));
+    let create = |init: &[&str]| node.kvadmin([&["-o", "json", "backup", "create", &backups], init].concat());
+    let (first, second) = (create(&["--init"]).json_with_code(0), create(&[]).json_with_code(0));
+    assert!(
+        first["copied_bytes"].as_u64() > Some(5 << 20) && second["copied_bytes"].as_u64() < Some(1 << 20)
+    );
+    offline(&["restore", &backups, "--data-dir", &place.text("restored")]).expect_code(0);
+    check(&Node::start(&place.path("restored")).client()).await;
+
+    let Some(disk) = Disk::mount(&place.path("small")) else { return };
+    disk.fill_except(4 << 20);
+    let restore = ["restore", &backups, "--data-dir", &place.text("small/data")];
+    offline(&restore).fails_with_code(1, &["--cold URL"]);
+    let restored = offline(&[&restore[..], &["--cold", &place.text("store")]].concat()).json_with_code(0);
+    assert!(restored["cold_files"].as_u64() > Some(0), "{restored}");
+    disk.clear();
+    let homes = files::names(&place.path("store"));
+    check(&place.launch("small/data").start().client()).await;
+    assert_eq!(files::names(&place.path("store")), homes, "the first start has copied the objects");
+}
+
+/// Catches: a checkpoint or a copy that uses the objects of its original, and loses them when the original deletes them.
+#[tokio::test(flavor = "multi_thread")]
+async fn checkpoints_and_copies_get_objects_of_their_own() {
+    let place = Place::new();
+    let node = place.filled().await;
+    let home = status(&node)["home"].clone();
+    node.kvadmin(["checkpoint", &place.text("checkpoint")]).expect_code(0);
+    node.terminate().expect_code(0);
+    ["copy", "late"].into_iter().for_each(|name| copy(&place.path("data"), &place.path(name)));
+    let (node, copied) = (place.launch("data").start(), place.launch("copy").start());
+    let recall = || node.kvadmin(["-o", "json", "cold", "recall", "--all"]).json_with_code(0);
+    assert!(recall()["kept_objects"].as_u64() > Some(0));
+    let checkpoint = place.launch("checkpoint").start();
+    let holds = node.kvadmin(["-o", "json", "cold", "holds"]).json_with_code(0);
+    let hold = holds["holds"][0]["hold"].as_str().unwrap();
+    node.kvadmin(["cold", "release", hold]).expect_code(0);
+    node.kvadmin(["cold", "release", hold]).expect_code(4);
+    assert_eq!((recall()["kept_objects"].as_u64(), place.objects(&home)), (Some(0), 0));
+    for other in [copied, checkpoint] {
+        assert_ne!(status(&other)["home"], home);
+        check(&other.client()).await;
+    }
+    // This copy has not run before the deletion.
+    place.launch("late").run().fails_with_code(6, &["missing"]);
+}
+
+/// Catches: a snapshot, a comparison or a repair that cannot read cold values; a prune that deletes objects of a member.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_replaced_and_a_lost_object_is_healed() {
+    let place = Place::new();
+    let cluster = Cluster::new(place.0.path(), &programs().kvnode).setting("cold.url", place.text("store"));
+    let mut cluster =
+        SETTINGS.into_iter().fold(cluster, |cluster, (key, value)| cluster.setting(key, value)).start();
+    fill(&cluster.client()).await;
+    let homes: Vec<_> = IDS.map(|id| wait_until_cold(&cluster.nodes[&id], 4 << 20)["home"].clone()).collect();
+    let leader = cluster.leader().await;
+    let replaced = next_node(leader);
+    cluster.kill(replaced);
+    files::remove_dir(&cluster.data_dir(replaced));
+    run_advised_command(&cluster.spawn(replaced).wait().stderr).expect_code(0);
+    cluster.launch(replaced);
+    // A linearizable read waits for the snapshot.
+    check(&cluster.nodes[&replaced].client().with_deadline(Duration::from_secs(60))).await;
+    let node = &cluster.nodes[&leader];
+    node.kvadmin(["cluster", "compare"]).expect_code(0);
+
+    let old_home = &homes[replaced as usize - 1];
+    assert!(node.kvadmin(["cold", "prune", "--yes"]).expect_code(0).contains("written recently"));
+    node.kvadmin(["cold", "prune", "--unused-for=1ms"]).expect_code(5);
+    assert!(place.objects(old_home) > 0);
+    node.kvadmin(["cold", "prune", "--unused-for=1ms", "--yes"]).expect_code(0);
+    assert_eq!(place.objects(old_home), 0);
+
+    let other = next_node(replaced);
+    cluster.terminate_one(other);
+    let found = offline(&["find", "key09", "--data-dir", cluster.data_dir(other).to_str().unwrap()]);
+    files::remove(&place.path("store").join(found.json_with_code(0)["object"].as_str().unwrap()));
+    cluster.launch(other);
+    let node = &cluster.nodes[&other];
+    node.kvadmin(["verify", "--cold"]).expect_code(6);
+    check(&node.client().stale()).await;
+    node.kvadmin(["scrub", "run"]).expect_code(0);
+    for node in cluster.nodes.values() {
+        node.kvadmin(["verify", "--cold"]).expect_code(0);
+    }
+    cluster.terminate();
+}
