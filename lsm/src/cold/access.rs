@@ -127,6 +127,8 @@ pub(crate) struct ObjectAccess {
 struct AccessState {
     running: usize,
     is_stopped: bool,
+    /// True if reads are allowed again after the stop.
+    serves_reads: bool,
 }
 
 impl ObjectAccess {
@@ -148,11 +150,20 @@ impl ObjectAccess {
         &self,
         send: impl FnOnce(&dyn Objects) -> Result<T, ObjectError>,
     ) -> Result<T, ObjectError> {
+        let is_read = false;
+        self.send(is_read, send)
+    }
+
+    fn send<T>(
+        &self,
+        is_read: bool,
+        send: impl FnOnce(&dyn Objects) -> Result<T, ObjectError>,
+    ) -> Result<T, ObjectError> {
         let objects = self.configured()?;
         {
             let mut state = self.state.lock();
-            if state.is_stopped {
-                let cause = "the node is stopping".into();
+            if state.is_stopped && !(is_read && state.serves_reads) {
+                let cause = "the store is being closed".into();
                 return Err(ObjectError {
                     kind: ObjectErrorKind::Unreachable,
                     request: objects.url(),
@@ -170,11 +181,16 @@ impl ObjectAccess {
     /// Ends the running requests, and refuses later ones. So a shutdown does not wait for a timeout.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
-        state.is_stopped = true;
+        (state.is_stopped, state.serves_reads) = (true, false);
         while state.running > 0 {
             self.interrupt();
             self.ended.wait_for(&mut state, INTERRUPT_INTERVAL);
         }
+    }
+
+    /// Allows reads again once the workers have ended: iterators and exports outlive their store.
+    pub(crate) fn resume_reads(&self) {
+        self.state.lock().serves_reads = true;
     }
 }
 
@@ -184,7 +200,8 @@ impl Objects for ObjectAccess {
     }
 
     fn get(&self, name: &str, range: Range<u64>, patience: Patience) -> Result<Vec<u8>, ObjectError> {
-        self.request(|objects| objects.get(name, range, patience))
+        let is_read = true;
+        self.send(is_read, |objects| objects.get(name, range, patience))
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), ObjectError> {

@@ -100,7 +100,7 @@ impl WarmCache {
         let Some(others_max) = (self.bytes_max / 10 * 9).checked_sub(needed) else { return };
         let _changing = self.changing.lock();
         let free_min = self.free_bytes_min.load(Ordering::Relaxed).saturating_add(needed);
-        let is_disk_low = || !self.vfs.space(&self.dir).is_ok_and(|space| space.available >= free_min);
+        let is_disk_low = || !self.vfs.space(&self.dir).is_ok_and(|space| space.available > free_min);
         while self.bytes() > others_max || is_disk_low() {
             let Some(oldest) = self.oldest() else { return };
             self.delete(oldest);

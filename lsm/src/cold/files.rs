@@ -167,6 +167,11 @@ impl ColdFiles {
         self.files.lock().insert(number, Arc::new(file));
     }
 
+    /// Makes reads write no files.
+    pub(crate) fn forbid_cache(&self) {
+        self.cache.free_bytes_min.store(u64::MAX, Ordering::Relaxed);
+    }
+
     /// Returns true if there is an object store.
     pub(crate) fn is_enabled(&self) -> bool {
         self.access.configured().is_ok()

@@ -9,6 +9,8 @@ use kv_vfs::Objects;
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Settings of cold files. Without `objects`, no file moves, and nothing about cold files is written.
+///
+/// With `objects`, read values inside [`waiting`](super::waiting): elsewhere, reads of cold values fail.
 #[derive(Clone, Debug)]
 pub struct ColdOptions {
     /// The object store. Default: none; values in cold files then cannot be read.

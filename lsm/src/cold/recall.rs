@@ -207,6 +207,7 @@ impl StoreInner {
         local.mark_deferrable();
         let mut hash = Xxh3::new();
         for offset in (0..bytes).step_by(OBJECT_PART_BYTES) {
+            self.check_running()?;
             let range = offset..bytes.min(offset + OBJECT_PART_BYTES as u64);
             let part = if_found(files.access.get(&name, range, Patience::Background))?;
             let part = part.ok_or_else(|| lost("is missing"))?;

@@ -29,7 +29,7 @@ pub(crate) struct ColdState {
     /// True after all files were recalled: nothing moves any more.
     pub(super) is_off: AtomicBool,
     /// True if moves are about to free disk space.
-    pub(super) can_free_space: AtomicBool,
+    pub can_free_space: AtomicBool,
     pub worker: OnceLock<Arc<dyn WorkerHandle>>,
     pub(super) move_failure: FailureSlot,
     pub(super) tidy_failure: FailureSlot,

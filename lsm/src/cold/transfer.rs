@@ -58,8 +58,8 @@ impl Transfer {
         let verified = kv_vlog::walk_segment(&*files.vfs, segment, &mut |_| {})?;
         let file = files.vfs.open_read(&segment.path, IoMode::Direct)?;
         let bytes = file.len()?;
-        // A segment that recovery has cut has no footer, and may be followed by much unused space.
-        let footer_at = if verified.bytes > verified.end { verified.end } else { bytes };
+        // Much unused space may follow a segment of the log, which the stub must not copy. Such a file has no remap.
+        let footer_at = if verified.bytes == bytes { verified.end } else { bytes };
         let reservation = cold.new_object();
         let stub = Stub::new(cold.home, reservation.object, bytes, footer_at);
         let reserved = Edit::ColdObject { object: stub.object, state: ColdObjectState::Reserved };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_manifest::names;
+use kv_manifest::{SegmentMeta, names};
 use kv_vfs::{Objects, Patience, Step, Worker};
 use kv_vlog::{SegmentDescriptor, ValueReader};
 
@@ -124,13 +124,9 @@ impl ColdWorker {
         if to_move.is_none() {
             shared.note_result(&cold.move_failure, None);
         }
-        let is_sealed = |standing| !matches!(standing, Eligibility::Active);
-        let moves_after_purge = options.cold.age_min.is_zero()
-            && verdicts
-                .iter()
-                .any(|v| matches!(v.decision, ColdDecision::Needed(standing) if is_sealed(standing)));
         let has_failed = cold.move_failure.get().is_some();
-        cold.can_free_space.store(!has_failed && (to_move.is_some() || moves_after_purge), Ordering::Release);
+        cold.can_free_space
+            .store(!has_failed && (to_move.is_some() || self.moves_after_purge()), Ordering::Release);
         self.limit_cache()?;
         if let Some(file) = to_move {
             if has_failed {
@@ -240,6 +236,21 @@ impl ColdWorker {
         };
         let local: BTreeMap<_, _> = owners.into_iter().map(history).collect();
         cold.notes.lock().local = local;
+    }
+
+    /// Returns true if a file will probably move as soon as its entries are flushed and purged.
+    fn moves_after_purge(&self) -> bool {
+        let options = &self.shared.tree.options.cold;
+        let has_long_values = |owner: &SegmentMeta| {
+            let mean = owner.sealed.as_ref().and_then(|info| info.value_bytes.checked_div(info.values));
+            mean.is_some_and(|mean| mean >= options.value_bytes_min)
+        };
+        options.age_min.is_zero()
+            && self.shared.manifest.with_state(|state| {
+                let mut needed =
+                    state.segments.values().filter(|s| eligibility(state, s) != Eligibility::Complete);
+                needed.any(has_long_values)
+            })
     }
 
     /// Keeps the cache from using the disk space that writes need.

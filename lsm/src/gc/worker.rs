@@ -120,7 +120,14 @@ impl Collector {
         shared.limit_recycled_files(Some(&report.footprint))?;
         // Some files wait for running compactions. Later compactions must not redirect pointers to these files.
         shared.gc_state.reservations.set_awaiting_compaction(report.awaiting_compaction());
-        let decision = report.decision;
+        let mut decision = report.decision;
+        // Urgent GC copies a file to free a few percent of it. A move to the object store frees all of it.
+        let gains_little = |plan: &mut Plan| {
+            (plan.reclaimed_bytes() as f64) < gc.garbage_ratio_min * plan.freed_bytes as f64
+        };
+        if decision.priority == Priority::Emergency && shared.cold.can_free_space.load(Ordering::Acquire) {
+            decision.plan.take_if(gains_little);
+        }
         usage_tracker.set_can_free_space(decision.plan.is_some() || shared.compactions.lock().is_busy());
         let Some(plan) = decision.plan else { return Ok(Step::After(gc.interval)) };
         usage_tracker.set_collector_idle(false);

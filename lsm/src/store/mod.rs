@@ -409,6 +409,7 @@ impl Store {
             worker.wake();
             worker.join();
         }
+        self.shared.cold.files.access.resume_reads();
         self.shared.compactions.lock().clear();
         // Waiting callers would block for ever: the workers have ended.
         self.shared.wake_waiters();

@@ -115,6 +115,9 @@ impl Store {
         // From here on, cold files look like local ones. Only `vfs` still tells an orphan from its stub.
         let cold_files =
             ColdFiles::open([vfs.clone(), unpaced], dir, environment.clock.clone(), &options, &state)?;
+        if is_read_only {
+            cold_files.forbid_cache();
+        }
         let mut cold = ColdState::new(cold_files, &options.cold, state.epoch);
         let environment = &Environment { vfs: cold.files.as_vfs(), ..environment.clone() };
         let (tree, mut applier) = LsmTree::open(environment.vfs.clone(), dir, options, &state)?;

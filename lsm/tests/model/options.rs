@@ -1,12 +1,16 @@
 //! Option sets with extreme values.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::Options;
+use kv_lsm::cold::ColdOptions;
+use kv_lsm::gc::GcOptions;
+use kv_vfs::MemObjects;
 use kv_vlog::Compression;
 
 /// Number of option sets.
-pub const SETS: usize = 25;
+pub const SETS: usize = 26;
 
 /// Returns limits so small that a sequence flushes, begins a segment or compacts every few steps.
 fn small() -> Options {
@@ -30,6 +34,21 @@ fn small() -> Options {
         read_threads: 2,
         ..Options::default()
     }
+}
+
+/// Returns options with which each file moves to a new object store as soon as it is complete.
+fn all_cold() -> Options {
+    let cold = ColdOptions {
+        objects: Some(Arc::new(MemObjects::new())),
+        disk_percent: 0,
+        age_min: Duration::ZERO,
+        value_bytes_min: 0,
+        cache_bytes: 200 << 10,
+        ..ColdOptions::default()
+    };
+    let gc =
+        GcOptions { garbage_ratio_min: 0.99, interval: Duration::from_millis(5), ..GcOptions::default() };
+    Options { cold, gc, value_cache_bytes: 0, separate_bytes_min: 0, ..small() }
 }
 
 /// Returns the option set of a seed, with its name.
@@ -80,6 +99,7 @@ pub fn of(seed: u64) -> (&'static str, Options) {
             "large memtables, small tables",
             Options { block_bytes: 64, table_bytes: 1 << 10, ..Options::default() },
         ),
+        ("all complete files cold", all_cold()),
     ];
     all[(seed % SETS as u64) as usize].clone()
 }

@@ -9,7 +9,9 @@ use kv_lsm::{
     Db, Durability, Environment, Expect, Expiry, LogTime, Options, ScanRange, Snapshot, StoreError,
     WriteBatch, WriteOutcome,
 };
-use kv_vfs::{Clock, ManualClock, MemVfs, SteppedExecutor, Survival, SystemClock, ThreadExecutor, Vfs};
+use kv_vfs::{
+    Clock, ManualClock, MemVfs, Patience, SteppedExecutor, Survival, SystemClock, ThreadExecutor, Vfs,
+};
 
 use crate::dice::Dice;
 use crate::iterators::{self, Walked};
@@ -23,13 +25,15 @@ const DIR: &str = "/above/data";
 
 /// Runs the sequence of a seed.
 pub fn run(seed: u64) {
-    let mut run = Run::new(seed);
-    for _ in 0..STEPS {
-        run.step();
-    }
-    run.reopen(End::Close);
-    run.check_all();
-    run.db().verify().unwrap();
+    kv_lsm::cold::waiting(Patience::Client, || {
+        let mut run = Run::new(seed);
+        for _ in 0..STEPS {
+            run.step();
+        }
+        run.reopen(End::Close);
+        run.check_all();
+        run.db().verify().unwrap();
+    });
 }
 
 /// End of a process, without a power loss.
@@ -99,7 +103,9 @@ impl Run {
     }
 
     fn open_in(&self, environment: &Environment, dir: &str) -> Db {
-        let db = Db::open_in(environment, dir, self.options.clone()).unwrap();
+        let mut options = self.options.clone();
+        options.cold.home = if dir == DIR { 0 } else { self.checkpoints };
+        let db = Db::open_in(environment, dir, options).unwrap();
         self.key_space.map_or_else(|| db.clone(), |name| Db::clone(&db.keyspace(name).unwrap()))
     }
 

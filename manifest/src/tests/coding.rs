@@ -79,6 +79,13 @@ fn any_edit() -> impl Strategy<Value = Edit> {
         any::<(u64, u32)>().prop_map(|(index, time)| Edit::LogTime(TimeStep { index, time })),
         any::<Option<u64>>().prop_map(Edit::HistoryFloor),
         any::<Vec<u8>>().prop_map(Edit::Sessions),
+        any::<(u128, u64, usize)>().prop_map(|(object, number, kind)| {
+            use crate::ColdObjectState::{Gone, InUse, Released, Reserved};
+            let states = [Reserved, InUse { file: number }, Released { unix_s: number }, Gone];
+            Edit::ColdObject { object, state: states[kind % 4] }
+        }),
+        any::<(u64, u64)>()
+            .prop_map(|(current, previous)| Edit::ColdClaim(crate::ColdClaim { current, previous })),
         any::<(u64, u64)>().prop_map(|(index, checksum)| Edit::LogChecksum(LogChecksum { index, checksum })),
         any::<(u64, u64, u32, u64, u64, u64, u64)>().prop_map(
             |(segment, file, generation, epoch, end, values, value_bytes)| {

@@ -1,6 +1,7 @@
 //! Tests of the whole crate, one file per subject.
 
 mod coding;
+mod cold;
 mod crash;
 mod current;
 mod directory;

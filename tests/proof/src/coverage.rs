@@ -27,8 +27,13 @@ impl Coverage {
     /// Counts a crash point: by the stage of the workload, and by operation, kind of file and worker.
     pub fn note_point(&self, stage: &str, worker: Option<String>, op: &Op) {
         self.note(format!("in {stage}"));
-        let worker = worker.as_deref().unwrap_or("the caller");
-        self.note(format!("{:?} {} by {worker}", op.kind, kind_of_file(op)));
+        self.note(kind_of_point(worker, op));
+    }
+
+    /// Returns the number of crash points with the same operation, kind of file and worker.
+    #[must_use]
+    pub fn count_points(&self, worker: Option<String>, op: &Op) -> u64 {
+        self.count(&kind_of_point(worker, op))
     }
 
     /// Counts the file operations of a recovery.
@@ -59,6 +64,10 @@ impl Coverage {
     }
 }
 
+fn kind_of_point(worker: Option<String>, op: &Op) -> String {
+    format!("{:?} {} by {}", op.kind, kind_of_file(op), worker.as_deref().unwrap_or("the caller"))
+}
+
 /// Returns the kind of an operation's file, by its name; after a rename, by the new name.
 fn kind_of_file(op: &Op) -> &'static str {
     let name = op.to.as_ref().unwrap_or(&op.path).file_name().and_then(|name| name.to_str());
@@ -77,6 +86,7 @@ fn kind_of_file(op: &Op) -> &'static str {
         Some(FileName::Reserve) => "RESERVE",
         Some(FileName::Stub(_)) => "stub",
         Some(FileName::Warm(_)) => "cache",
+        None if name == Some("requests") => "mark of a request",
         None => "directory",
     }
 }

@@ -3,6 +3,7 @@
 //! - [`crash`]: power loss at every mutating file operation, and again during recovery;
 //! - [`corruption`]: damaged files: flipped bits, truncation, swapped sectors and files;
 //! - [`errors`]: a failing file operation at every call site in the engine;
+//! - [`cold`]: cold files, and faults of their object store;
 //! - [`scenarios`]: faults that broke other systems, one test each;
 //! - [`planted`]: intentional bugs, which the other tests must find.
 //!
@@ -20,6 +21,7 @@
 )]
 
 pub mod allocator;
+pub mod cold;
 pub mod corruption;
 pub mod coverage;
 pub mod crash;

@@ -1,12 +1,13 @@
 //! Simulated process: clock, executor, options with small limits, and a model of the data.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Options};
-use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
+use kv_vfs::{Clock, ManualClock, MemObjects, MemVfs, SteppedExecutor, Vfs};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Data directory.
@@ -64,6 +65,7 @@ pub struct TestProcess<K> {
     fatal: Arc<AtomicU64>,
     refused: Mutex<Option<bool>>,
     stage: Mutex<&'static str>,
+    objects: OnceLock<MemObjects>,
 }
 
 impl<K> TestProcess<K> {
@@ -72,7 +74,39 @@ impl<K> TestProcess<K> {
         let clock = Arc::new(ManualClock::default());
         let executor = SteppedExecutor::new(clock.clone());
         let (known, stage) = (Mutex::new(known), Mutex::new("open"));
-        Arc::new(Self { clock, executor, known, fatal: Arc::default(), refused: Mutex::default(), stage })
+        let (fatal, refused, objects) = Default::default();
+        Arc::new(Self { clock, executor, known, fatal, refused, stage, objects })
+    }
+
+    /// Returns the process that starts if this one crashes now. With an object store, it gets a copy of that, and the
+    /// clock continues.
+    pub fn successor(&self) -> Arc<Self>
+    where
+        K: Clone,
+    {
+        let next = Self::new(self.known().clone());
+        if let Some(objects) = self.objects.get() {
+            next.objects.get_or_init(|| objects.fork());
+            next.clock.advance(self.clock.monotonic());
+        }
+        next
+    }
+
+    /// Returns the object store. From the first call on, [`TestProcess::options`] move all complete files there.
+    pub fn objects(&self) -> MemObjects {
+        self.objects.get_or_init(MemObjects::new).clone()
+    }
+
+    /// Calls `observer` before each request to the object store. Panics if a worker sends one that must never wait for it.
+    pub fn observe_objects(&self, observer: impl Fn(&str, &str) + Send + Sync + 'static) {
+        let executor = self.executor.clone();
+        self.objects().observe(move |operation, name| {
+            // On this one thread, a worker that reads ahead inherits the right of its caller to wait.
+            let worker =
+                executor.stepping().filter(|worker| worker != "cold" && !worker.starts_with("reader"));
+            assert_eq!(worker, None, "a worker waits for the object store: {operation} {name}");
+            observer(operation, name);
+        });
     }
 
     /// Returns the environment of the engine, with this disk.
@@ -86,7 +120,24 @@ impl<K> TestProcess<K> {
     pub fn options(&self) -> Options {
         let fatal = self.fatal.clone();
         fatal.store(0, Ordering::SeqCst);
-        Options { on_fatal: Arc::new(move |_| _ = fatal.fetch_add(1, Ordering::SeqCst)), ..options() }
+        let mut options =
+            Options { on_fatal: Arc::new(move |_| _ = fatal.fetch_add(1, Ordering::SeqCst)), ..options() };
+        if let Some(objects) = self.objects.get() {
+            // Otherwise most of these short files would wait for GC.
+            (options.gc.garbage_ratio_min, options.gc.age_min) = (0.99, Duration::ZERO);
+            options.value_cache_bytes = 0;
+            options.cold = ColdOptions {
+                objects: Some(Arc::new(objects.clone())),
+                disk_percent: 0,
+                age_min: Duration::ZERO,
+                value_bytes_min: 0,
+                bytes_per_second_max: 0,
+                tidy_interval: Duration::from_secs(10),
+                deletion_delay: Duration::from_secs(30),
+                ..ColdOptions::default()
+            };
+        }
+        options
     }
 
     /// Returns the number of calls of `on_fatal`.
@@ -113,6 +164,12 @@ impl<K> TestProcess<K> {
     /// Advances the clock, and does the background work that becomes due.
     pub fn advance(&self, time: Duration) {
         self.executor.advance(time);
+    }
+
+    /// Moves the clock without stopping at timers, and does the background work that has become due.
+    pub fn skip(&self, time: Duration) {
+        self.clock.advance(time);
+        self.executor.run_timers();
     }
 
     /// Does background work until there is none left.

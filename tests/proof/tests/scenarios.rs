@@ -49,4 +49,11 @@ tests! {
     scenario_28 a_collection_fills_the_disk_that_it_is_to_free
     scenario_29 reported_disk_usage_lacks_obsolete_files
     scenario_30 memory_grows_with_the_unpurged_log
+    scenario_31 a_local_file_is_removed_before_its_object_is_verified
+    scenario_32 a_stub_is_not_durable_when_its_file_is_removed
+    scenario_33 an_object_is_deleted_under_a_reader
+    scenario_34 a_hold_is_ignored
+    scenario_35 a_copy_deletes_the_objects_of_its_original
+    scenario_36 the_manifest_is_read_before_the_listing
+    scenario_37 the_gc_thread_waits_for_the_object_store
 }

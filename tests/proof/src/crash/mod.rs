@@ -29,6 +29,8 @@ pub use subject::{Known, Subject};
 pub struct Share {
     /// Cuts the power at every `operations`-th operation. The seed selects the first one.
     pub operations: u64,
+    /// Also cuts the power at an operation until this many of its kind were tested: see [`Coverage::note_point`].
+    pub of_each_kind: u64,
     /// After every `recoveries`-th of these crashes, the recovery also crashes.
     pub recoveries: u64,
     /// Cuts the power again at every `recovering`-th operation of such a recovery.
@@ -37,9 +39,9 @@ pub struct Share {
 
 impl Share {
     /// Share for continuous integration.
-    pub const QUICK: Self = Self { operations: 2, recoveries: 12, recovering: 7 };
+    pub const QUICK: Self = Self { operations: 2, of_each_kind: 0, recoveries: 12, recovering: 7 };
     /// All operations of workloads, and a third of the operations in every 24th recovery.
-    pub const FULL: Self = Self { operations: 1, recoveries: 24, recovering: 3 };
+    pub const FULL: Self = Self { operations: 1, of_each_kind: 0, recoveries: 24, recovering: 3 };
 }
 
 /// Returns all crash models. The random ones use `seed`, which differs for each crash.
@@ -119,9 +121,9 @@ impl<S: Subject> Enumeration<S> {
     /// the end, because a panic would unwind through the engine in the middle of its work.
     fn crash_before(&self, pending: &PendingOperation<'_>, process: &TestProcess<S::Known>) {
         let n = pending.number();
-        if self.failed.load(Ordering::SeqCst)
-            || n % self.share.operations != self.seed % self.share.operations
-        {
+        let is_in_turn = n % self.share.operations == self.seed % self.share.operations;
+        let is_rare = || self.coverage.count_points(process.worker(), pending.op()) < self.share.of_each_kind;
+        if self.failed.load(Ordering::SeqCst) || !(is_in_turn || is_rare()) {
             return;
         }
         self.figures.lock().operations += 1;
@@ -157,7 +159,7 @@ impl<S: Subject> Enumeration<S> {
     /// continues to write.
     fn check(&self, crashed_disk: &MemVfs, process: &TestProcess<S::Known>, thoroughly: Option<u64>) {
         self.figures.lock().states += 1;
-        let process = TestProcess::new(process.known().clone());
+        let process = process.successor();
         let opened = self.open(crashed_disk, &process);
         match thoroughly {
             Some(seed) => self.subject.continue_after_crash(opened, crashed_disk, &process, seed),
@@ -182,7 +184,7 @@ impl<S: Subject> Enumeration<S> {
             self.crash_again(&pending.kill_clone(), process, n);
         }
         self.figures.lock().states += 1;
-        let (crashed_disk, process) = (pending.kill_clone(), TestProcess::new(process.known().clone()));
+        let (crashed_disk, process) = (pending.kill_clone(), process.successor());
         let opened = self.open(&crashed_disk, &process);
         let survival = second_survival(n);
         let _doing = PanicContext(format!("then power lost: {survival:?}"));
@@ -193,14 +195,19 @@ impl<S: Subject> Enumeration<S> {
 
     /// Cuts the power again during the recovery from a crash.
     fn crash_again(&self, crashed_disk: &MemVfs, process: &TestProcess<S::Known>, n: u64) {
-        let process = TestProcess::new(process.known().clone());
+        let process = process.successor();
         let second_crashes = Arc::new(Mutex::new(Vec::new()));
-        let (kept, every) = (second_crashes.clone(), self.share.recovering);
+        let (kept, every, recovering) = (second_crashes.clone(), self.share.recovering, process.clone());
         crashed_disk.before_each(move |pending| {
             if pending.number() % every == n % every {
                 // `n` shifts the order of the models, so that it differs between the first crashes.
                 let again = second_survival(n / 3 + pending.number() / every);
-                kept.lock().push((pending.number(), again, pending.crash_clone(&again)));
+                kept.lock().push((
+                    pending.number(),
+                    again,
+                    pending.crash_clone(&again),
+                    recovering.successor(),
+                ));
             }
         });
         let known_before = process.known().clone();
@@ -208,13 +215,14 @@ impl<S: Subject> Enumeration<S> {
         crashed_disk.unwatch();
         self.subject.stop(opened);
         let second_crashes = std::mem::take(&mut *second_crashes.lock());
-        for (operation, again, crashed_disk) in second_crashes {
+        for (operation, again, crashed_disk, process) in second_crashes {
             let _doing = PanicContext(format!(
                 "power lost again before operation {operation} of the recovery, {again:?}"
             ));
             self.figures.lock().recoveries += 1;
             let thoroughly = None;
-            self.check(&crashed_disk, &TestProcess::new(known_before.clone()), thoroughly);
+            *process.known() = known_before.clone();
+            self.check(&crashed_disk, &process, thoroughly);
         }
     }
 }

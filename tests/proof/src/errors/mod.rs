@@ -16,6 +16,7 @@ use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
 use parking_lot::Mutex;
 
+use crate::cold::ColdWorkload;
 use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::embedded::Embedded;
@@ -69,22 +70,30 @@ pub(crate) fn faults(op: OpKind) -> Vec<(Fault, Times)> {
 #[must_use]
 pub fn sweep(per_site: usize) -> Tally {
     let mut tally = Tally::default();
-    sweep_workload(Node, per_site, &mut tally);
-    sweep_workload(Embedded, per_site, &mut tally);
+    sweep_workload(Node, per_site, |_| true, &mut tally);
+    sweep_workload(Embedded, per_site, |_| true, &mut tally);
     recovery::sweep(per_site, &mut tally);
     rare::second_failures(&mut tally);
     rare::verification(&mut tally);
+    // The quickest sweep leaves out the call sites that the other workloads have tried.
+    let is_wanted = |site: &Site| per_site > 1 || site.file.contains("/cold/");
+    sweep_workload(ColdWorkload { marks_requests: false }, per_site, is_wanted, &mut tally);
     tally
 }
 
 /// Call sites, and the numbers of their operations. Operations of each kind are numbered separately.
 type Reached = BTreeMap<Site, Vec<u64>>;
 
-/// Makes operations fail at each call site that the workload of one program reaches.
-fn sweep_workload<S: Subject>(subject: S, per_site: usize, tally: &mut Tally) {
+/// Makes operations fail at each wanted call site that the workload of one program reaches.
+fn sweep_workload<S: Subject>(
+    subject: S,
+    per_site: usize,
+    is_wanted: impl Fn(&Site) -> bool,
+    tally: &mut Tally,
+) {
     let reached: Reached = sites::record(subject, SEED);
     let mut tries = Vec::new();
-    for (site, numbers) in &reached {
+    for (site, numbers) in reached.iter().filter(|(site, _)| is_wanted(site)) {
         tally.outcomes.entry(site.clone()).or_default().reached += numbers.len() as u64;
         for nth in spread(numbers, per_site) {
             tries.extend(faults(site.op).into_iter().map(|(fault, times)| (site, nth, fault, times)));
@@ -179,9 +188,11 @@ fn is_sync(op: OpKind) -> bool {
 /// Returns true if only a job fails, while the store continues.
 ///
 /// This applies to writes of new files during the installation of a snapshot and during GC: no data depends
-/// on the files before they are synced. It applies to all operations of a checkpoint.
+/// on the files before they are synced. It applies to all operations of a checkpoint, and to all but the syncs of a
+/// move or a recall.
 fn fails_only_a_job(stage: &str, op: OpKind) -> bool {
     stage == "checkpoint"
+        || stage == "cold" && !is_sync(op)
         || matches!(stage, "install" | "gc") && matches!(op, OpKind::Create | OpKind::Write | OpKind::SetLen)
 }
 
@@ -195,7 +206,7 @@ fn check_disk_after<S: Subject>(
 ) -> Result<(), String> {
     let torn = Survival::Torn { sector: 512, seed };
     for surviving_disk in [disk.crash_clone(&torn), disk.crash_clone(&Survival::Synced), disk.kill_clone()] {
-        let process = TestProcess::new(process.known().clone());
+        let process = process.successor();
         let opened = subject
             .open(&shared(&surviving_disk), &process)
             .map_err(|e| format!("does not open then: {e}"))?;

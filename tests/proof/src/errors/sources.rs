@@ -47,7 +47,7 @@ const NOT_SEARCHED: [&str; 9] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 32] = [
+const EXPLAINED: [(&str, &str); 35] = [
     // `TableWriter::abandon`, which only repair calls.
     ("lsm/src/table/writer.rs", "self.vfs.remove(&self.path)?"),
     // `TableReader::open_without_manifest`, which only repair calls. The second line also occurs in `open`,
@@ -89,6 +89,11 @@ const EXPLAINED: [(&str, &str); 32] = [
     ("lsm/src/table/reader.rs", "read_exact_at(&mut stored, handle.offset)"),
     // A wrapper of a file must have this method, but the verification of a table does not call it.
     ("lsm/src/table/verify.rs", "self.file.len()"),
+    // `ColdFiles::offline`, which only offline tools call.
+    ("lsm/src/cold/vfs.rs", "in vfs.list(dir)?"),
+    ("lsm/src/cold/vfs.rs", "vfs.exists(&files.segment_path(number))?"),
+    // Reads a file that was recalled after it was opened, tested in `tests/proof/tests/cold/reads.rs`.
+    ("lsm/src/cold/vfs.rs", "self.files.open_segment(self.file.number"),
     // Operations of intentional bugs.
     ("lsm/src/gc/job.rs", "tree.vfs.remove(&self.path_of(victim.file))"),
     ("lsm/src/compaction/worker.rs", "vfs.remove(table.reader.path())"),

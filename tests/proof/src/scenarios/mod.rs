@@ -3,6 +3,7 @@
 //! Each scenario lists the intentional bugs ([`crate::planted`]) that it must find. The numbers are those in
 //! `docs/testing.md`; 21 to 25 and 27 are not used.
 
+mod cold;
 mod collect;
 mod log;
 mod manifest;
@@ -10,6 +11,7 @@ mod memory;
 mod run;
 mod state;
 
+pub use cold::*;
 pub use collect::*;
 pub use log::*;
 pub use manifest::*;
@@ -78,4 +80,11 @@ scenarios! {
     28 a_collection_fills_the_disk_that_it_is_to_free ["collections take the last room"]
     29 reported_disk_usage_lacks_obsolete_files ["files that are still read are not reported"]
     30 memory_grows_with_the_unpurged_log ["offsets of sealed segments kept"]
+    31 a_local_file_is_removed_before_its_object_is_verified ["local file removed before its object is verified"]
+    32 a_stub_is_not_durable_when_its_file_is_removed ["stub not synced"]
+    33 an_object_is_deleted_under_a_reader ["object deleted under a reader"]
+    34 a_hold_is_ignored ["hold ignored"]
+    35 a_copy_deletes_the_objects_of_its_original ["copy deletes objects of its original"]
+    36 the_manifest_is_read_before_the_listing ["manifest read before the listing"]
+    37 the_gc_thread_waits_for_the_object_store ["GC thread waits for the store"]
 }

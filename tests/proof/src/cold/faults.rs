@@ -1,0 +1,192 @@
+//! Random steps on a store whose object store has all faults, with power losses and kills in the middle of steps. At the
+//! end, no value may be lost, and no object may be left.
+
+use std::sync::Arc;
+
+use kv_lsm::StoreError;
+use kv_vfs::{MemVfs, ObjectFaults, ObjectService, is_bad_sector};
+use parking_lot::Mutex;
+
+use super::driver::{ColdModel, ColdNode};
+use super::script::{ColdStep, random_step};
+use crate::coverage::Coverage;
+use crate::crash::survivals;
+use crate::dice::Dice;
+use crate::share::{PanicContext, for_each};
+use crate::world::{TestProcess, shared};
+
+/// Number of steps of a seed.
+const STEPS: u64 = 40;
+
+/// Rounds of healing after which all values must be readable.
+const HEALING_ROUNDS_MAX: usize = 30;
+
+/// Events that a few dozen seeds must reach.
+pub const REQUIRED: &[&str] = &[
+    "files moved",
+    "files recalled",
+    "cold files collected",
+    "objects deleted",
+    "wrong answers",
+    "objects lost or damaged",
+    "crashes",
+    "steps refused by the store",
+];
+
+/// Runs these seeds, and returns the counts of their events.
+///
+/// # Panics
+/// If a value is lost or wrong, or an object is left. Also prints the seed.
+#[must_use]
+pub fn run(seeds: &[u64]) -> Coverage {
+    let coverage = Coverage::default();
+    for_each(seeds, |seed| {
+        let _doing = PanicContext(format!("seed {seed} of the faults of the object store"));
+        FaultRun::new(*seed, &coverage).run();
+    });
+    coverage
+}
+
+struct FaultRun<'a> {
+    dice: Dice,
+    disk: MemVfs,
+    node: ColdNode,
+    faults: ObjectFaults,
+    /// True if the store loses and damages objects. Checkpoints and copies do not survive that: no replica heals them.
+    loses_objects: bool,
+    cache_bytes: u64,
+    coverage: &'a Coverage,
+}
+
+/// Opens the store. A copy needs the object store to start, so the faults of that must be off.
+fn open(disk: &MemVfs, process: &Arc<TestProcess<ColdModel>>, cache_bytes: u64) -> ColdNode {
+    process.observe_objects(|_, _| {});
+    process.objects().deliver_late_uploads();
+    let node =
+        ColdNode::open_with(&shared(disk), process, move |options| options.cold.cache_bytes = cache_bytes);
+    node.unwrap_or_else(|error| panic!("does not open: {error}"))
+}
+
+impl<'a> FaultRun<'a> {
+    fn new(seed: u64, coverage: &'a Coverage) -> Self {
+        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut rate = |max| if dice.once_in(3) { 0 } else { dice.below(max) as u32 };
+        let faults = ObjectFaults {
+            errors: rate(60),
+            lost_answers: rate(60),
+            late_uploads: rate(200),
+            wrong_reads: rate(200),
+            wrong_uploads: rate(200),
+            lost_uploads: rate(200),
+        };
+        let (disk, cache_bytes) = (MemVfs::new(), [1, 200 << 10, 0][dice.below(3) as usize]);
+        let node = open(&disk, &TestProcess::new(ColdModel::default()), cache_bytes);
+        Self { loses_objects: dice.once_in(3), dice, disk, node, faults, cache_bytes, coverage }
+    }
+
+    fn run(mut self) {
+        for _ in 0..STEPS {
+            let step = random_step(&mut self.dice);
+            if self.loses_objects && matches!(step, ColdStep::Checkpoint | ColdStep::Copy) {
+                self.lose_an_object();
+                continue;
+            }
+            let _doing = PanicContext(format!("{step:?}"));
+            self.change_weather(&step);
+            if self.dice.once_in(8) { self.crash_in(&step) } else { self.step(&step) }
+        }
+        self.calm();
+        self.node.run(&[ColdStep::Restart]);
+        let is_healed = |_| {
+            let is_readable = self.node.compare().is_ok() && self.node.store.tidy_cold().is_ok();
+            self.node.heal().unwrap();
+            is_readable
+                && self.node.store.damages().is_empty()
+                && self.node.store.cold_status().lost_objects.is_empty()
+        };
+        assert!((0..HEALING_ROUNDS_MAX).any(is_healed), "not healed: {:?}", self.node.store.cold_status());
+        self.count();
+        self.node.check_nothing_is_lost_or_left();
+    }
+
+    fn change_weather(&mut self, step: &ColdStep) {
+        use ObjectService::{Denied, Down, Slow, Up};
+        let objects = self.node.process.objects();
+        objects.set_faults(self.dice.below(1 << 30), self.faults);
+        objects.set_service([Down, Denied, Slow].get(self.dice.below(14) as usize).copied().unwrap_or(Up));
+        // A claim must not arrive after its deletion. Restarts ensure that, too.
+        if self.dice.once_in(2) || matches!(step, ColdStep::RecallAll) {
+            objects.deliver_late_uploads();
+        }
+    }
+
+    /// Ends all faults.
+    fn calm(&self) {
+        let objects = self.node.process.objects();
+        objects.set_faults(0, ObjectFaults::default());
+        objects.set_service(ObjectService::Up);
+    }
+
+    fn lose_an_object(&mut self) {
+        let (names, objects) = (self.node.used_objects(), self.node.process.objects());
+        let Some(name) = names.get(self.dice.below(names.len().max(1) as u64) as usize) else { return };
+        let is_done = if self.dice.once_in(2) {
+            objects.lose(name)
+        } else {
+            objects.damage(name, self.dice.below(40_000))
+        };
+        self.coverage.add("objects lost or damaged", is_done.into());
+    }
+
+    fn step(&mut self, step: &ColdStep) {
+        if matches!(step, ColdStep::Restart | ColdStep::Copy | ColdStep::Install) {
+            self.count();
+        }
+        let Err(error) = self.node.step(step) else { return };
+        let is_lost = matches!(&error, StoreError::Io(error) if is_bad_sector(error));
+        let is_read = matches!(step, ColdStep::RecallAll) && error.to_string().contains("still uses");
+        let needs_no_store =
+            matches!(step, ColdStep::Put { .. } | ColdStep::Thin(_) | ColdStep::Settle | ColdStep::Restart);
+        assert!(!needs_no_store && (error.object_error().is_some() || is_lost || is_read), "{error}");
+        self.coverage.note("steps refused by the store");
+        if matches!(step, ColdStep::Copy | ColdStep::Install) {
+            self.calm();
+            self.node.run(&[ColdStep::Restart]);
+        }
+        self.node.heal().unwrap();
+    }
+
+    /// Runs a step, and continues with what a crash at one of its file operations has left.
+    fn crash_in(&mut self, step: &ColdStep) {
+        let (at, model) = (self.disk.operations() + 1 + self.dice.below(40), self.dice.below(10) as usize);
+        let crashed = Arc::new(Mutex::new(None));
+        let (kept, process) = (crashed.clone(), self.node.process.clone());
+        self.disk.before_each(move |pending| {
+            if pending.number() == at {
+                let disk =
+                    survivals(at).get(model).map_or_else(|| pending.kill_clone(), |s| pending.crash_clone(s));
+                *kept.lock() = Some((disk, process.successor()));
+            }
+        });
+        self.step(step);
+        self.disk.unwatch();
+        let Some((disk, process)) = crashed.lock().take() else { return };
+        self.coverage.note("crashes");
+        self.count();
+        self.node.store.stop();
+        (self.node, self.disk) = (open(&disk, &process, self.cache_bytes), disk);
+        // This also decides whether an interrupted write has taken effect.
+        let is_readable = |_| self.node.compare().is_ok() || self.node.heal().map(|()| false).unwrap();
+        assert!((0..HEALING_ROUNDS_MAX).any(is_readable), "values are lost after a crash");
+    }
+
+    /// Adds the counters of a store that is about to stop.
+    fn count(&self) {
+        let counters = self.node.store.cold_status().counters;
+        self.coverage.add("files moved", counters.moved_files);
+        self.coverage.add("files recalled", counters.recalled_files);
+        self.coverage.add("cold files collected", counters.collected_files);
+        self.coverage.add("objects deleted", counters.deleted_objects);
+        self.coverage.add("wrong answers", counters.wrong_reads);
+    }
+}

@@ -1,0 +1,82 @@
+//! Cold files in an object store: crashes, faults of the store, and the behaviour of each command.
+//!
+//! - `KV_COLD_SEEDS`: number of seeds with random faults. Default: 30.
+//! - `KV_COLD_SEED`: runs only this seed. A failed test prints its seed.
+//! - `KV_COLD_ROUNDS`: length of the test with racing threads. Default: 20.
+//! - `KV_CRASH_ALL=1`: crashes at every operation, not only at some.
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
+
+mod copies;
+mod reads;
+mod space;
+mod threads;
+
+use std::sync::Arc;
+
+use kv_proof::cold::{AllCold, ColdModel, ColdNode, ColdStep, ColdWorkload, faults};
+use kv_proof::coverage::Coverage;
+use kv_proof::crash::{Figures, Share, Subject, enumerate};
+use kv_proof::embedded::Embedded;
+use kv_proof::node::Node;
+use kv_proof::world::{TestProcess, shared};
+use kv_vfs::MemVfs;
+
+const FILL: ColdStep = ColdStep::Put { keys: 0..12, seed: 1 };
+
+/// Returns a new store with these settings.
+fn empty_node(settings: impl Fn(&mut kv_lsm::Options) + Send + Sync + 'static) -> (MemVfs, ColdNode) {
+    let (disk, process) = (MemVfs::new(), TestProcess::new(ColdModel::default()));
+    process.observe_objects(|_, _| {});
+    let node = ColdNode::open_with(&shared(&disk), &process, settings).unwrap();
+    (disk, node)
+}
+
+/// Returns a store whose values are in cold files.
+fn cold_node() -> (MemVfs, ColdNode) {
+    let (disk, mut node) = empty_node(|_| {});
+    node.run(&[FILL, ColdStep::Settle]);
+    assert!(node.cold_files().len() >= 3, "{:?}", node.store.cold_report());
+    (disk, node)
+}
+
+fn number_from_env(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+/// Crashes at every `operations`-th operation of a workload, and at the first one of each kind.
+fn prove<S: Subject>(subject: S, operations: u64) -> Figures {
+    let quick = Share { operations, of_each_kind: 1, recoveries: 24, recovering: 7 };
+    let share = number_from_env("KV_CRASH_ALL").map_or(quick, |_| Share::FULL);
+    let (coverage, mut figures) = (Arc::new(Coverage::default()), Figures::default());
+    enumerate(subject, &[1], share, &coverage).iter().for_each(|(_seed, of_seed)| figures.add(of_seed));
+    eprintln!("{}: {figures}; reached:\n{}", S::NAME, coverage.table());
+    coverage.require(S::REQUIRED);
+    figures
+}
+
+#[test]
+fn no_crash_in_a_move_recall_collection_or_deletion_loses_a_value_or_leaves_an_object() {
+    let figures = prove(ColdWorkload { marks_requests: true }, 3);
+    assert!(figures.states >= 3_000, "{figures}");
+}
+
+#[test]
+fn no_crash_of_a_node_loses_a_write_if_all_files_are_cold() {
+    prove(AllCold(Node), 97);
+}
+
+#[test]
+fn no_crash_of_an_embedded_database_loses_a_write_if_all_files_are_cold() {
+    prove(AllCold(Embedded), 97);
+}
+
+#[test]
+fn no_fault_of_the_object_store_loses_a_value_or_leaves_an_object() {
+    if let Some(seed) = number_from_env("KV_COLD_SEED") {
+        return eprintln!("{}", faults::run(&[seed]).table());
+    }
+    let seeds: Vec<u64> = (1..=number_from_env("KV_COLD_SEEDS").unwrap_or(30)).collect();
+    let coverage = faults::run(&seeds);
+    eprintln!("{} seeds:\n{}", seeds.len(), coverage.table());
+    coverage.require(faults::REQUIRED);
+}
