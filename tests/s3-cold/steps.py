@@ -118,6 +118,26 @@ def fill():
     shutil.rmtree(node.data)
 
 
+def join():
+    """A node joins although the data is larger than its disk, and then keeps up with further puts."""
+    length, settings = MIB, dict(cold_url="s3://bucket/join", cold_age_ms=0)
+    first = Node(f"{DIR}/first", cold_disk_percent=100, **settings)
+    keys = [f"value/{number:07}" for number in range(2 * DISK_BYTES // length)]
+    before = len(keys) * 5 // 8
+    in_parallel(first.put, keys[:before], length)
+    first.kvadmin("flush")
+    began = time.monotonic()
+    second = Node(f"{DIR}/disk/second", ["--listen=127.0.0.1:0", "--node-id=2", f"--join={first.address}"], **settings)
+    wait_until("the node has its vote", lambda: not first.kvadmin("cluster", "health", codes=(0, 3))["problems"], 3600)
+    say(f"joined with {before} MiB in {time.monotonic() - began:.0f} s; {second.cold()['bytes'] // MIB} MiB are cold")
+    puts = in_parallel(lambda key, length: timed(first.put, key, length)[0], keys[before:], length)
+    say(f"  further puts: {percentiles(puts)}")
+    assert not first.kvadmin("cluster", "compare")["differing"]
+    for node in (first, second):
+        node.stop()
+        shutil.rmtree(node.data)
+
+
 def faults():
     """Three nodes work on while their store fails."""
     proxy = Proxy(os.environ["AWS_ENDPOINT"].removeprefix("http://"))
@@ -172,7 +192,7 @@ def faults():
 
 
 try:
-    for step in (measure, fill, faults):
+    for step in (measure, fill, join, faults):
         if step.__name__ in sys.argv[2:] or not sys.argv[2:]:
             step()
 except BaseException:

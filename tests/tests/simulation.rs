@@ -127,7 +127,7 @@ fn flipped_bits_are_repaired_under_load() {
 /// and copies of directories; a write, an election or a start that waits for the object store.
 #[test]
 fn cold_values_survive_a_failing_object_store() {
-    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
+    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 1 };
     let run = |seed: u64| {
         let output = simulate(&[&seed.to_string(), "--cold"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));

@@ -23,8 +23,9 @@ use parking_lot::Mutex;
 use tarpc::{RequestName, ServerError};
 use tokio_util::sync::CancellationToken;
 
+use super::attempts::read_healing;
 use super::kv::remaining_range;
-use super::shared::{Shared, USER_PREFIX, UserRecord, Users, read_healing};
+use super::shared::{Shared, USER_PREFIX, UserRecord, Users};
 use super::stopping::{self, Continues};
 use super::writing::write;
 use crate::metrics::requests::Reply;

@@ -11,7 +11,8 @@ use kv_lsm::key::InternalValue;
 use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
 use tokio_util::sync::CancellationToken;
 
-use super::shared::{Shared, check_keys, healing, hidden, read_healing};
+use super::attempts::{healing, read_healing};
+use super::shared::{Shared, check_keys, hidden};
 
 /// Number of the largest keys in an answer.
 const LARGEST_KEYS: usize = 3;

@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod attempts;
 mod cold;
 mod convert;
 mod figures;

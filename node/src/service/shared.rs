@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::cold::problems::problems;
-use super::cold::reads::{ColdReads, unless_cold};
+use super::cold::reads::ColdReads;
 use super::convert;
 use super::figures::Overviews;
 use super::long_work::LongWork;
@@ -235,38 +235,6 @@ impl Shared {
         let shared = self.clone();
         convert::read_result(tasks::run_blocking(move || work(&shared)).await)
     }
-
-    /// Runs a read of values like [`Self::blocking`]. If it needs object storage, runs it again on a thread that may
-    /// wait.
-    async fn read<T: Send + 'static>(
-        self: &Arc<Self>,
-        read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Clone + Send + 'static,
-    ) -> Result<T, KvError> {
-        let (again, store) = (read.clone(), self.store.clone());
-        if let Some(found) = self.blocking(move |shared| unless_cold(read(&shared.store))).await? {
-            return Ok(found);
-        }
-        // Local reads must not wait for the memory of this reply.
-        let memory = ReplyMemory::current();
-        let reserved = memory.release();
-        let (found, _slot) = Box::pin(self.cold_reads.run_in_slot(move || again(&store))).await?;
-        if reserved > 0 {
-            memory.reserve(reserved).await;
-        }
-        Ok(found)
-    }
-
-    /// Like [`Self::read`], on a thread for long values.
-    pub(super) async fn read_long<T: Send + 'static>(
-        &self,
-        read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Clone + Send + 'static,
-    ) -> Result<T, KvError> {
-        let (again, store, same_store) = (read.clone(), self.store.clone(), self.store.clone());
-        match self.long_reads.run(move || unless_cold(read(&store))).await? {
-            Some(found) => Ok(found),
-            None => self.cold_reads.run(move || again(&same_store)).await,
-        }
-    }
 }
 
 /// Maximum number of maintenance jobs at a time. Each one uses a thread, and reads or writes much data.
@@ -294,7 +262,7 @@ pub(super) struct LastUse {
 
 /// Times after which a client does not return.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct IdleLimits {
     /// Maximum time between two requests.
     pub(super) idle_max: Duration,
     /// Maximum time between the end of the connection and the next request. Shorter, because most of these
@@ -309,20 +277,20 @@ impl LastUse {
     }
 
     /// Returns true if the client probably does not return. Call this at short intervals.
-    pub(super) fn is_over(&mut self, now: Instant, patience: Patience) -> bool {
+    pub(super) fn is_over(&mut self, now: Instant, limits: IdleLimits) -> bool {
         if self.connection.has_ended() {
             self.lost.get_or_insert(now);
         }
-        let is_lost = self.lost.is_some_and(|lost| now.saturating_duration_since(lost) >= patience.lost_max);
-        is_lost || now.saturating_duration_since(self.time) >= patience.idle_max
+        let is_lost = self.lost.is_some_and(|lost| now.saturating_duration_since(lost) >= limits.lost_max);
+        is_lost || now.saturating_duration_since(self.time) >= limits.idle_max
     }
 }
 
 /// Maximum number of open scans. A further one ends the scan that has been idle for longest.
 const SCANS_MAX: usize = 1024;
 /// A client reads the last page while it fetches the next one, and may take long for that.
-const SCAN_PATIENCE: Patience =
-    Patience { idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
+const SCAN_IDLE_LIMITS: IdleLimits =
+    IdleLimits { idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
 
 /// Snapshots of open scans.
 #[derive(Debug)]
@@ -374,7 +342,7 @@ impl OpenScans {
     pub(super) fn prune(&self, keeps_too_much: impl Fn(u64) -> bool) {
         let now = Instant::now();
         let is_over = |scan: &mut OpenScan| {
-            scan.used.is_over(now, SCAN_PATIENCE) || keeps_too_much(scan.written_before)
+            scan.used.is_over(now, SCAN_IDLE_LIMITS) || keeps_too_much(scan.written_before)
         };
         self.inner.lock().open.retain(|_, scan| !is_over(scan));
     }
@@ -398,8 +366,8 @@ impl OpenScans {
 /// limit is high, so that this is an interrupted backup, and not a slow one that makes few calls.
 const BACKUPS_MAX: usize = 16;
 /// `kvadmin` makes a call at least every 30 s, and repeats a failed one for 60 s.
-const BACKUP_PATIENCE: Patience =
-    Patience { idle_max: Duration::from_secs(300), lost_max: Duration::from_secs(60) };
+const BACKUP_IDLE_LIMITS: IdleLimits =
+    IdleLimits { idle_max: Duration::from_secs(300), lost_max: Duration::from_secs(60) };
 /// Maximum number of parallel reads, so that the disk has time for other requests.
 const BACKUP_READS_MAX: usize = 2;
 
@@ -462,7 +430,7 @@ impl OpenBackups {
         let over = self
             .open
             .lock()
-            .extract_if(.., |_, (_, used)| used.is_over(now, BACKUP_PATIENCE))
+            .extract_if(.., |_, (_, used)| used.is_over(now, BACKUP_IDLE_LIMITS))
             .collect::<Vec<_>>();
         drop(over);
         if !disk_runs_low {
@@ -585,33 +553,6 @@ impl Access {
     /// Returns the number of requests that came without a token.
     pub(super) fn requests_without_token(&self) -> u64 {
         self.requests_without_token.load(Ordering::Relaxed)
-    }
-}
-
-/// Runs a read on a separate thread. After damage, runs it again with copies from other members.
-pub(super) async fn read_healing<T: Send + 'static>(
-    shared: &Arc<Shared>,
-    read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
-) -> Result<T, KvError> {
-    let read = Arc::new(read);
-    let attempt = || {
-        let read = read.clone();
-        shared.read(move |store| read(store))
-    };
-    healing(shared, attempt).await
-}
-
-/// Makes an attempt to read. After damage, makes another one with copies from other members.
-pub(super) async fn healing<T, F: Future<Output = Result<T, KvError>>>(
-    shared: &Shared,
-    attempt: impl Fn() -> F,
-) -> Result<T, KvError> {
-    match attempt().await {
-        Err(KvError::Corrupt(_)) => {
-            shared.raft.heal().await;
-            attempt().await
-        }
-        other => other,
     }
 }
 

@@ -9,15 +9,15 @@ use super::*;
 #[test]
 fn a_client_without_a_connection_has_less_time() {
     let account = ByteBudget::new(1).account();
-    let patience = Patience { idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
+    let limits = IdleLimits { idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
     let mut connected = LastUse { connection: account.watch(), ..LastUse::now() };
     let mut lost = LastUse { connection: account.watch(), time: connected.time, lost: None };
     let begun = connected.time;
     let after = |seconds| begun + Duration::from_secs(seconds);
-    assert_eq!([40, 59, 60].map(|seconds| connected.is_over(after(seconds), patience)), [false, false, true]);
-    assert!(!lost.is_over(after(40), patience));
+    assert_eq!([40, 59, 60].map(|seconds| connected.is_over(after(seconds), limits)), [false, false, true]);
+    assert!(!lost.is_over(after(40), limits));
     drop(account);
-    assert_eq!([41, 50, 51].map(|seconds| lost.is_over(after(seconds), patience)), [false, false, true]);
+    assert_eq!([41, 50, 51].map(|seconds| lost.is_over(after(seconds), limits)), [false, false, true]);
 }
 
 /// Catches: closing the snapshot after each page. The client could then not ask again if the reply was

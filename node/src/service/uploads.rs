@@ -17,7 +17,8 @@ use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::shared::{Shared, check_keys, healing, read_healing};
+use super::attempts::{healing, read_healing};
+use super::shared::{Shared, check_keys};
 use super::upload_limits::UploadSums;
 use crate::raft::features::PARTS;
 

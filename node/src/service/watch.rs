@@ -20,8 +20,9 @@ use kv_vfs::planted_bug;
 use kv_vlog::Expiry;
 use tokio::time::{Instant, sleep_until};
 
+use super::attempts::read_healing;
 use super::convert::to_wire;
-use super::shared::{Shared, read_healing};
+use super::shared::Shared;
 use super::watchers::{EXAMINED_MAX, Woken};
 use crate::metrics::Metrics;
 

@@ -22,8 +22,9 @@ use kv_lsm::key::check_not_reserved;
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome};
 use kv_vlog::{Expiry, Op, OpValue, StoredValue};
 
+use super::attempts::read_healing;
 use super::operations::{WriteContext, list_of, to_checks, to_ops};
-use super::shared::{Shared, check_keys, read_healing};
+use super::shared::{Shared, check_keys};
 use super::uploads;
 use crate::raft::features::{PARTS, SESSIONS};
 

@@ -175,7 +175,8 @@ async fn without_its_storage_a_node_serves_all_that_is_local() {
         let node = place.launch("data").setting("cold.url", url).start();
         node.kvadmin(["put", "local", "value"]).expect_code(0);
         assert_eq!(node.kvadmin(["get", "local"]).expect_code(0), "value");
-        node.kvadmin(["--timeout=1", "get", "key01"]).fails_with_code(7, &["the value is in object storage"]);
+        node.kvadmin(["--timeout=1", "get", "key01"])
+            .fails_with_code(7, &["unavailable", "object store", "denied"]);
         wait_for(&node, |now| now["problems"][0]["kind"] == "cold-denied");
         node.kvadmin(["verify"]).expect_code(0);
         node.kvadmin(["verify", "--cold"]).fails_with_code(1, &["object store"]);

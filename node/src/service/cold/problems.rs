@@ -28,7 +28,7 @@ pub(in crate::service) fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> V
     });
     let lost = stats.lost_objects.first().map(|first| {
         let what = format!("misses {} of its objects, such as {first}", stats.lost_objects.len());
-        let what = format!("{what}: remove any lifecycle rule, then run `kvadmin scrub run` on this node");
+        let what = format!("{what}: remove any lifecycle rule, then see docs/runbook.md");
         problem("cold-lost", what, None)
     });
     let clone = stats.foreign_claims.first().map(|claim| {
