@@ -20,6 +20,8 @@ struct Scope {
     patience: Patience,
     /// First failed request.
     failure: Option<ObjectError>,
+    /// Last object that was missing.
+    missing: Option<u128>,
 }
 
 /// Runs `read`, and lets it wait for the object store. Elsewhere, a read that needs the store fails at once: see
@@ -35,7 +37,7 @@ pub fn waiting<T>(patience: Patience, read: impl FnOnce() -> T) -> T {
             SCOPE.set(self.0.take());
         }
     }
-    let _restore = Restore(SCOPE.replace(Some(Scope { patience, failure: None })));
+    let _restore = Restore(SCOPE.replace(Some(Scope { patience, failure: None, missing: None })));
     read()
 }
 
@@ -56,6 +58,16 @@ pub(super) fn patience() -> io::Result<Patience> {
 /// Makes later reads in the [`waiting`] of this thread fail with this error.
 pub(super) fn end_waiting(error: &ObjectError) {
     SCOPE.with_borrow_mut(|scope| scope.iter_mut().for_each(|scope| scope.failure = Some(error.clone())));
+}
+
+/// Notes that an object is missing. Healing reads all its values in one [`waiting`], and needs no request for each.
+pub(super) fn note_missing(object: u128) {
+    SCOPE.with_borrow_mut(|scope| scope.iter_mut().for_each(|scope| scope.missing = Some(object)));
+}
+
+/// Returns true if the last object that this [`waiting`] has missed is this one.
+pub(super) fn was_missing(object: u128) -> bool {
+    SCOPE.with_borrow(|scope| scope.as_ref().is_some_and(|scope| scope.missing == Some(object)))
 }
 
 #[derive(Debug, thiserror::Error)]

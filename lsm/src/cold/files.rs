@@ -281,6 +281,9 @@ impl ColdFiles {
                 (names::segment_name(file.number), self.access.url(), stub.object_name());
             data_lost(format!("{name}, offset {}: its object {url}/{object} {why}", first * CHUNK_BYTES))
         };
+        if access::was_missing(file.object) {
+            return Err(lost("is missing"));
+        }
         // Wrong bytes get one more request: they may have changed only on their way.
         for _ in 0..2 {
             let key = (file.number, first, chunks.end, patience == Patience::Client);
@@ -291,7 +294,10 @@ impl ColdFiles {
                 answer
             });
             match answer.clone().inspect_err(access::end_waiting)? {
-                None => return Err(lost("is missing")),
+                None => {
+                    access::note_missing(file.object);
+                    return Err(lost("is missing"));
+                }
                 Some(bytes) if bytes.is_empty() => {}
                 Some(bytes) => return Ok(bytes),
             }

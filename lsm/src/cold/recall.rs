@@ -44,14 +44,12 @@ impl Store {
     /// [`StoreError::Invalid`] if a file is not cold. A full disk, a lost object, or a failure of the object store. The
     /// files before the failed one stay recalled.
     pub fn recall(&self, files: &[u64]) -> Result<ColdRecall, StoreError> {
-        self.without_worker(|| {
-            let is_local =
-                |file: &&u64| self.shared.manifest.with_state(|state| state.cold.object_of(**file).is_none());
-            match files.iter().find(is_local) {
-                Some(file) => Err(StoreError::Invalid(format!("file {file} is not a cold file"))),
-                None => self.recall_files(files),
-            }
-        })
+        let is_local =
+            |file: &&u64| self.shared.manifest.with_state(|state| state.cold.object_of(**file).is_none());
+        match files.iter().find(is_local) {
+            Some(file) => Err(StoreError::Invalid(format!("file {file} is not a cold file"))),
+            None => self.without_worker(|| self.recall_files(files)),
+        }
     }
 
     /// Brings all cold files back, and deletes their objects at once. No file moves until the next start, also after an

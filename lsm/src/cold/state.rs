@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kv_manifest::{ColdObjectState, Edit, ManifestState};
 use kv_vfs::{Latch, WorkerHandle};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::access::FailureSlot;
@@ -19,9 +19,9 @@ use super::options::ColdOptions;
 pub(crate) struct ColdState {
     pub files: Arc<ColdFiles>,
     pub(super) home: u64,
-    /// Held while a file becomes cold or local, and by a checkpoint. Taken before `file_set_lock`. A thread that holds
+    /// Held while a file becomes cold or local, by a checkpoint, and while a backup lists its files. Taken before `file_set_lock`. A thread that holds
     /// it never waits for a worker.
-    pub switch: Mutex<()>,
+    pub(super) switch: Mutex<()>,
     /// Held by a recall, and by a manual round of deletions. Taken first.
     pub(super) manual: Mutex<()>,
     /// `Some` while the worker must rest. It opens the latch when it has cancelled its job.
@@ -103,6 +103,11 @@ impl ColdState {
     /// Returns true if files may move.
     pub(crate) fn is_on(&self) -> bool {
         self.files.is_enabled() && !self.is_off.load(Ordering::Acquire)
+    }
+
+    /// Keeps files from becoming cold or local until the result is dropped.
+    pub(crate) fn keep_files_in_place(&self) -> Option<MutexGuard<'_, ()>> {
+        self.files.is_enabled().then(|| self.switch.lock())
     }
 
     pub(crate) fn wake_worker(&self) {

@@ -139,7 +139,11 @@ impl ColdWorker {
             let progress = shared.begin_work("move to the object store", 2 * transfer.bytes());
             self.job = Some(Job::Move(Box::new((reserved, transfer)), progress));
         } else if let Some(file) = chosen(ColdDecision::Collect).filter(|_| shared.collects()) {
-            let job = GcJob::begin(&shared, &[file]).inspect_err(|error| shared.note_damage(file, error))?;
+            let job = match GcJob::begin(&shared, &[file]) {
+                // The file was dropped since the report.
+                Err(StoreError::Invalid(why)) => Err(StoreError::Cancelled(why)),
+                begun => begun.inspect_err(|error| shared.note_damage(file, error)),
+            }?;
             self.job = Some(Job::Collect(file, Box::new(job)));
         } else {
             let until_tidy = self.tidy_at.saturating_sub(now);

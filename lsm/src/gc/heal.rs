@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use kv_vfs::Patience;
 
 use super::job::GcJob;
-use super::repairs::{COPIES_BYTES_MAX, DamagedValue, ValueName, is_lost};
+use super::repairs::{DamagedValue, ValueName, is_lost};
 use super::usage::{Eligibility, eligibility};
 use crate::cold::access::waiting;
 use crate::cold::files::ColdFile;
@@ -18,6 +18,9 @@ use crate::parts::PartPointers;
 use crate::read::values::{ScanItem, ScanRange};
 use crate::store::view::Table;
 use crate::store::{ExportRecord, ExportValue, Store};
+
+/// Maximum bytes of live values in a lost object that is written anew. Their copies are in memory meanwhile.
+const LOST_OBJECT_BYTES_MAX: u64 = 192 << 20;
 
 impl Store {
     /// Returns the values that reads could not read, and of which there is no copy yet.
@@ -51,11 +54,15 @@ impl Store {
     /// A failed write.
     pub fn repair_files(&self) -> Result<usize, StoreError> {
         let mut repaired = 0;
-        for file in self.files_to_repair() {
-            let result = match self.shared.cold.files.get(file) {
-                Some(cold) if !self.can_repair(&cold) => continue,
-                Some(_) => waiting(Patience::Client, || self.repair_file(file)),
-                None => self.repair_file(file),
+        let (cold, mut files) = (&self.shared.cold.files, self.files_to_repair());
+        files.retain(|file| self.unreadable_bytes(*file) <= LOST_OBJECT_BYTES_MAX);
+        let longest_lost = files.iter().map(|file| self.unreadable_bytes(*file)).max();
+        self.shared.gc_state.repairs.set_extra_bytes(longest_lost.unwrap_or(0));
+        for file in files {
+            let result = match cold.is_cold(file) {
+                true if cold.read_failure.get().is_some() => continue,
+                true => waiting(Patience::Client, || self.repair_file(file)),
+                false => self.repair_file(file),
             };
             match result {
                 Ok(()) => {
@@ -72,15 +79,15 @@ impl Store {
         Ok(repaired)
     }
 
-    /// Returns false if the object store fails, or if the copies of all values of a lost object would not fit into memory.
-    /// Each attempt would then fetch them again.
-    fn can_repair(&self, file: &ColdFile) -> bool {
-        let live_bytes: u64 = self.shared.manifest.with_state(|state| {
-            state.segments_in(file.number).map(|segment| state.references_to(segment.segment).bytes).sum()
-        });
-        let is_unreadable = file.is_lost.load(Ordering::Relaxed) || file.stub.is_err();
-        self.shared.cold.files.read_failure.get().is_none()
-            && !(is_unreadable && live_bytes > COPIES_BYTES_MAX)
+    /// Returns the bytes of the live values of a cold file if none of them can be read, and otherwise 0.
+    fn unreadable_bytes(&self, file: u64) -> u64 {
+        let is_unreadable = |cold: Arc<ColdFile>| cold.is_lost.load(Ordering::Relaxed) || cold.stub.is_err();
+        if !self.shared.cold.files.get(file).is_some_and(is_unreadable) {
+            return 0;
+        }
+        self.shared.manifest.with_state(|state| {
+            state.segments_in(file).map(|segment| state.references_to(segment.segment).bytes).sum()
+        })
     }
 
     /// Returns the files in which a read, a verification or value GC has found damage. Forgets the damage of files that

@@ -21,7 +21,7 @@ use crate::key::{Seq, ValuePointer, pointer};
 /// Maximum number of listed values. Later reads find the others again.
 const DAMAGED_MAX: usize = 1_000;
 /// Maximum memory for copies in bytes. A longer copy is kept alone.
-pub(super) const COPIES_BYTES_MAX: u64 = 64 << 20;
+const COPIES_BYTES_MAX: u64 = 64 << 20;
 
 /// Time between two compactions for the same damaged file.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(600);
@@ -76,6 +76,8 @@ struct State {
     damaged: BTreeMap<Location, DamagedValue>,
     copies: BTreeMap<Location, ValueCopy>,
     copies_bytes: u64,
+    /// Memory for copies besides [`COPIES_BYTES_MAX`], in bytes.
+    extra_bytes: u64,
     /// Damaged files for which a compaction was run, and when.
     compacted_at: BTreeMap<u64, Duration>,
 }
@@ -154,7 +156,7 @@ impl Repairs {
     pub(super) fn add(&self, damaged: &DamagedValue, value: StoredValue) {
         let state = &mut *self.0.lock();
         let bytes = value.stored_bytes() as u64;
-        while state.copies_bytes + bytes > COPIES_BYTES_MAX
+        while state.copies_bytes + bytes > COPIES_BYTES_MAX + state.extra_bytes
             && let Some((_, removed)) = state.copies.pop_first()
         {
             state.copies_bytes -= removed.value.stored_bytes() as u64;
@@ -165,6 +167,11 @@ impl Repairs {
             state.copies_bytes -= replaced.value.stored_bytes() as u64;
         }
         state.copies_bytes += bytes;
+    }
+
+    /// Sets the additional memory for copies. A lost object needs copies of all its values at once.
+    pub(super) fn set_extra_bytes(&self, bytes: u64) {
+        self.0.lock().extra_bytes = bytes;
     }
 
     /// Forgets the values of these segments, which are deleted: value GC has written the live ones anew.

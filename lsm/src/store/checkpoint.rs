@@ -58,7 +58,7 @@ impl Store {
         self.shared.log.make_durable()?;
         // Until the hold exists, no file may become cold or local.
         let cold = &self.shared.cold;
-        let _switch = cold.files.is_enabled().then(|| cold.switch.lock());
+        let _switch = cold.keep_files_in_place();
         let (view, copy) = self.copy_manifest(ColdFilesAs::Stubs)?;
         let _pin = view.pin.registered_for(PinOwner::Checkpoint);
         for id in copy.state.tables.keys() {
@@ -193,6 +193,8 @@ impl Store {
     /// The log cannot be written, or a file cannot be read.
     pub fn export_files(&self) -> Result<FilesExport, StoreError> {
         self.shared.log.make_durable()?;
+        // The open segment must not become cold meanwhile: its stub would lack the blocks that are read below.
+        let _switch = self.shared.cold.keep_files_in_place();
         let (view, copy) = self.copy_manifest(ColdFilesAs::Segments)?;
         let pin = view.pin.registered_for(PinOwner::Export);
         let (vfs, dir) = (self.shared.tree.vfs.clone(), self.shared.tree.dir.clone());

@@ -162,20 +162,18 @@ impl Store {
         }
         let input = segment_input(&tree.dir, &state, segment);
         let is_skipped = || self.shared.cold.files.is_cold(input.identity.file) && !may_wait();
-        if input.sealed.is_some() {
-            if is_skipped() {
-                return Ok(Verified::default());
-            }
-            // The file may have become cold just before it was opened.
-            let walked = kv_vlog::walk_segment(&*tree.vfs, &input, &mut |_| {});
-            return Ok(
-                walked.or_else(|error| if is_skipped() { Ok(Verified::default()) } else { Err(error) })?
-            );
-        }
-        // The segment is being written: check what was written before this call. If the log does not know the
-        // segment yet, only its header is written.
-        let header = u64::from(kv_vlog::format::SEGMENT_HEADER_BYTES);
-        let end = log.written(segment.segment).unwrap_or(header);
-        Ok(kv_vlog::verify_segment(&*tree.vfs, &input.path, &input.identity, Some(end))?)
+        let walked = if is_skipped() {
+            Ok(Verified::default())
+        } else if input.sealed.is_some() {
+            kv_vlog::walk_segment(&*tree.vfs, &input, &mut |_| {})
+        } else {
+            // The segment is being written: check what was written before this call. If the log does not know the
+            // segment yet, only its header is written.
+            let header = u64::from(kv_vlog::format::SEGMENT_HEADER_BYTES);
+            let end = log.written(segment.segment).unwrap_or(header);
+            kv_vlog::verify_segment(&*tree.vfs, &input.path, &input.identity, Some(end))
+        };
+        // The file may have become cold just before it was opened.
+        Ok(walked.or_else(|error| if is_skipped() { Ok(Verified::default()) } else { Err(error) })?)
     }
 }

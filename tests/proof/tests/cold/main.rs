@@ -4,7 +4,7 @@
 //! - `KV_COLD_SEED`: runs only this seed. A failed test prints its seed.
 //! - `KV_COLD_ROUNDS`: length of the test with racing threads. Default: 20.
 //! - `KV_CRASH_ALL=1`: crashes at every operation, not only at some.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod copies;
 mod reads;

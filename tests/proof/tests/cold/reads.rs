@@ -184,24 +184,37 @@ fn an_open_file_stays_readable_through_a_move_and_a_recall() {
     assert!(contents(&*cold) == expected);
 }
 
-/// Returns a store with one cold file of 20 MiB, which needs three parts. Its values have 64 KiB, and are in key order.
-fn node_with_a_long_file(cache_bytes: u64) -> ColdNode {
+/// Returns a store with one cold file, which has this number of values of 64 KiB, in key order.
+fn node_with_a_long_file(values: u64, cache_bytes: u64) -> ColdNode {
     let (_, mut node) = empty_node(move |options| {
-        options.segment_bytes = 64 << 20..=64 << 20;
-        options.log_flush_bytes_max = 64 << 20;
+        options.segment_bytes = 128 << 20..=128 << 20;
+        options.log_flush_bytes_max = 128 << 20;
         options.cold.cache_bytes = cache_bytes;
     });
     let value = Dice(1).bytes(64 << 10, INCOMPRESSIBLE);
-    (1000..1320).for_each(|number| node.write(key(number), Some(value.clone())).unwrap());
+    (1000..1000 + values).for_each(|number| node.write(key(number), Some(value.clone())).unwrap());
     node.run(&[Settle]);
     assert_eq!(node.cold_files().len(), 1);
     node
 }
 
+/// Catches: copies that push each other out of memory, so that healing never ends; a request for each lost value.
+#[test]
+fn a_lost_object_is_healed_although_its_values_exceed_the_usual_memory_for_copies() {
+    let mut node = node_with_a_long_file(1100, 1);
+    let objects = node.process.objects();
+    objects.lose(&node.used_objects()[0]);
+    node.run(&[Wait]);
+    let requests = objects.requests();
+    (0..3).for_each(|_| node.heal().unwrap());
+    assert!(node.cold_files().is_empty() && objects.requests() - requests < 10);
+    node.run(&[Read]);
+}
+
 #[test]
 fn scans_read_ahead_and_single_reads_do_not() {
     for cache_bytes in [1, 64 << 20] {
-        let node = node_with_a_long_file(cache_bytes);
+        let node = node_with_a_long_file(320, cache_bytes);
         let counters = || node.store.cold_status().counters;
         [1300, 1100, 1200].into_iter().for_each(|number| _ = get(&node, number).unwrap());
         assert!(counters().reads == 3 && counters().read_bytes <= 9 << 16, "{:?}", counters());

@@ -84,6 +84,7 @@ fn reads_backups_and_checkpoints_work_while_files_move_both_ways() {
         assert!((0..).zip(values).all(|(number, found)| found.unwrap().value.starts_with(&key(number))));
     };
     let back_up = || {
+        store.verify().unwrap();
         let export = store.export_files().unwrap();
         for file in export.files_after("", usize::MAX) {
             waiting(Patience::Background, || export.read(&file.name, 0, file.bytes as u32)).unwrap();
