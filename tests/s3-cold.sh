@@ -17,7 +17,7 @@ dir=$(mktemp -d)
 server=
 end() {
     if [ -n "$server" ]; then kill "$server" && wait "$server" || true; fi
-    if mountpoint -q "$dir/disk"; then umount "$dir/disk"; fi
+    if mountpoint -q "$dir/disk"; then umount --lazy "$dir/disk"; fi
     rm -rf "$dir"
 }
 trap end EXIT

@@ -191,6 +191,7 @@ def faults():
     say(f"stops with a slow store: {max(timed(node.stop)[0] for node in nodes.values()):.1f} s")
 
 
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 try:
     for step in (measure, fill, join, faults):
         if step.__name__ in sys.argv[2:] or not sys.argv[2:]:

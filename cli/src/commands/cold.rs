@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kv_api::cold::{ColdFileStatus, ColdStatus, RecallReport};
+use kv_api::admin::RecallReport;
+use kv_api::cold::{ColdFileStatus, ColdStatus};
 use kv_api::overview::short_size;
 use kv_client::{Admin, Error};
 use kv_lsm::cold::{self, ColdHome, ColdVerdict};
@@ -156,14 +157,15 @@ async fn recall(files: Option<&[u64]>, context: &mut Context) -> Result<Exit, Fa
     context.out.result(&report, &text)?;
     if kept_objects > 0 {
         message(&format!(
-            "{} not deleted, because a checkpoint or a reader needs them: see `kvadmin cold holds`, and repeat the command",
+            "kept {} for a checkpoint or a reader: see `kvadmin cold holds`, and repeat the command",
             count(kept_objects, "object")
         ));
     }
     Ok(Exit::Ok)
 }
 
-fn url_of(status: &ColdStatus) -> Result<StorageUrl, Failure> {
+async fn url_of_node(context: &mut Context) -> Result<StorageUrl, Failure> {
+    let status = decode(context.chosen_node().await?.1.cold_status(false).await)?;
     let unset = || Failure::error(format!("node {} has no cold.url", status.node_id));
     Ok(status.url.as_ref().ok_or_else(unset)?.parse()?)
 }
@@ -172,8 +174,9 @@ fn url_of(status: &ColdStatus) -> Result<StorageUrl, Failure> {
 async fn storage(given: ColdUrl, context: &mut Context) -> Result<BlockingObjects, Failure> {
     let url = match given.url {
         Some(url) => url,
-        None => url_of(&decode(context.chosen_node().await?.1.cold_status(false).await)?)
-            .map_err(|failure| failure.and(": name the object storage with --cold"))?,
+        None => {
+            url_of_node(context).await.map_err(|failure| failure.and("; --cold names the object storage"))?
+        }
     };
     Ok(BlockingObjects::open(&url)?)
 }
@@ -240,33 +243,27 @@ struct HomeRow {
     kept: Option<&'static str>,
 }
 
-/// Asks all members. Returns their object storage, and their folders.
-async fn homes_of_members(context: &Context) -> Result<(StorageUrl, BTreeSet<String>), Failure> {
-    let (admin, mut urls, mut homes) = (context.client()?.admin(), BTreeSet::new(), BTreeSet::new());
+/// Asks all members for their folders in the object storage at `url`.
+async fn homes_of_members(url: &StorageUrl, context: &Context) -> Result<BTreeSet<String>, Failure> {
+    let (admin, mut homes) = (context.client()?.admin(), BTreeSet::new());
     for member in admin.members().await? {
+        let node = format!("node {}", member.id);
         let status = status_of(&admin.clone().on(&member.addr), false).await;
         let needed = "; all members must answer, because each one knows its own folder";
-        let status = status.map_err(|failure| failure.of(format!("node {}", member.id)).and(needed))?;
+        let status = status.map_err(|failure| failure.of(&node).and(needed))?;
         if status.url.is_none() && status.files > 0 {
-            return Err(Failure::error(format!(
-                "node {} has cold files, but no cold.url: set it first",
-                member.id
-            )));
+            return Err(
+                Failure::error(format!("has cold files, but no cold.url: set it, perhaps to {url}")).of(node)
+            );
         }
-        urls.extend(status.url);
         homes.insert(status.home);
     }
-    match &urls.into_iter().collect::<Vec<_>>()[..] {
-        [url] => Ok((url.parse()?, homes)),
-        [] => Err(Failure::error("no member has a cold.url")),
-        urls => {
-            Err(Failure::error(format!("the members have different settings cold.url: {}", urls.join(", "))))
-        }
-    }
+    Ok(homes)
 }
 
 async fn prune(unused_for: Duration, yes: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let (url, members) = homes_of_members(context).await?;
+    let url = url_of_node(context).await?;
+    let members = homes_of_members(&url, context).await?;
     let (objects, storage) = (BlockingObjects::open(&url)?, ObjectStorage::open(&url)?);
     let (now, mut rows) = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), Vec::new());
     for found in cold::homes(&objects).map_err(failure)? {

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     KvError,
-    cold::RecallReport,
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     stats::Stats,
@@ -490,4 +489,17 @@ pub struct BackupPart {
     pub bytes: Bytes,
     /// XXH3 hash (64 bits) of the contents.
     pub checksum: u64,
+}
+
+/// Result of a recall, which moves cold files back to the disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecallReport {
+    /// Number of the node.
+    pub node_id: u64,
+    /// Number of files that are on the disk again.
+    pub files: u64,
+    /// Length of these files in bytes.
+    pub bytes: u64,
+    /// Number of objects that a recall of all files could not delete, because a checkpoint or a reader needs them.
+    pub kept_objects: u64,
 }

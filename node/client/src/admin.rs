@@ -6,10 +6,9 @@ use bytes::Bytes;
 use kv_api::{
     admin::{
         AdminRequest, AdminResponse, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus,
-        CompactReport, ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, ScrubReport,
-        SegmentStatus, TablesReport, VerifyReport,
+        CompactReport, ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport,
+        ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
-    cold::RecallReport,
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     stats::Stats,

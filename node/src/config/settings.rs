@@ -350,7 +350,7 @@ section! {
     age_ms: u64 = 7 * 86_400_000, SettingKind::millis(0, 3_650 * 86_400_000);
     /// Minimum mean size of the live values in a file that moves. Each read of a cold value costs a request.
     value_bytes_min: u64 = 16 * KIB, SettingKind::bytes(0, GIB);
-    /// Disk space for cold values that were read. 0: a tenth of the disk, but at least twice `limits.value_bytes_max`.
+    /// Disk space for cold values that were read. 0: a tenth of the disk.
     cache_bytes: u64 = 0, SettingKind::bytes(0, 1 << 50);
     /// Maximum rate of uploads, in bytes per second. 0: unlimited.
     bytes_per_second_max: u64 = 64 * MIB, SettingKind::bytes(0, TIB);

@@ -416,11 +416,26 @@ fn a_file_that_cannot_be_read_is_named() {
     assert!(text.starts_with("cannot read the configuration file no-such-directory/kvnode.toml: "), "{text}");
 }
 
+/// Catches: objects that are lost with the working directory, or fill the disk that they should free.
+#[test]
+fn a_directory_for_cold_files_is_absolute_and_outside_of_the_data() {
+    let validate =
+        |url| loaded("", &[("KVNODE_COLD_URL", url)], &["--data-dir=/srv/data"]).settings.validate();
+    for url in ["", "s3://bucket/path", "/srv/data-cold", "file:///mnt/cold"] {
+        validate(url).unwrap();
+    }
+    for (url, why) in [("bucket/path", "no absolute path"), ("/srv/data/cold", "is in the data directory")] {
+        let invalid = validate(url).unwrap_err();
+        assert!(invalid.key == "cold.url" && invalid.why.contains(why), "{invalid:?}");
+    }
+}
+
 #[test]
 fn names_end_in_their_unit() {
     for spec in all() {
         // Words such as `_max` may follow the unit.
-        let has = |unit: &str| spec.key.ends_with(unit) || spec.key.contains(&format!("{unit}_"));
+        let key = spec.key.replace('.', "_");
+        let has = |unit: &str| key.ends_with(unit) || key.contains(&format!("{unit}_"));
         assert_eq!(has("_bytes"), matches!(spec.kind, SettingKind::Bytes { .. }), "{}", spec.key);
         assert_eq!(has("_ms"), matches!(spec.kind, SettingKind::Millis { .. }), "{}", spec.key);
     }

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{
     Admin, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport,
-    ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, ScrubReport, SegmentStatus,
-    TablesReport, VerifyReport,
+    ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport, ScrubReport,
+    SegmentStatus, TablesReport, VerifyReport,
 };
-use kv_api::cold::RecallReport;
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage};
 use kv_api::stats::Stats;

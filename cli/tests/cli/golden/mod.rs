@@ -89,6 +89,12 @@ const NODE: &[&str] = &[
     "backup prune backups --keep 1",
     "restore backups --data-dir NEW",
     "verify",
+    "verify --cold",
+    "cold status",
+    "cold recall --all",
+    "cold holds --cold backups",
+    "cold release 000000000000002a/holds/none --cold backups",
+    "cold prune",
     "vlog list",
     "vlog verify",
     "vlog gc plan",
@@ -207,6 +213,9 @@ const USAGE: &[&str] = &[
     "check",
     "vlog inspect 1 --kind x --data-dir data",
     "repair data",
+    "cold recall",
+    "cold release none --cold tree",
+    "check --data-dir data --cold memory:///",
 ];
 
 /// Compares a text with the recorded one. With `KV_BLESS`, records it instead.

@@ -285,8 +285,8 @@ impl Admin for Services {
         Ok(r#"{"node_id":1}"#.into())
     }
 
-    async fn recall(self, _: Context, _: Option<Vec<u64>>) -> Result<kv_api::cold::RecallReport, KvError> {
-        Ok(kv_api::cold::RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 })
+    async fn recall(self, _: Context, _: Option<Vec<u64>>) -> Result<kv_api::admin::RecallReport, KvError> {
+        Ok(kv_api::admin::RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 })
     }
 
     async fn verify_cold(self, context: Context) -> Result<VerifyReport, KvError> {

@@ -423,7 +423,7 @@ impl Admin for Fake {
         self.begin("cold_status", b"").await.map(|()| "{}".into())
     }
 
-    async fn recall(self, _: Context, _: Option<Vec<u64>>) -> Result<kv_api::cold::RecallReport, KvError> {
+    async fn recall(self, _: Context, _: Option<Vec<u64>>) -> Result<kv_api::admin::RecallReport, KvError> {
         self.begin("recall", b"").await.map(|()| Default::default())
     }
 

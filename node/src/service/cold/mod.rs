@@ -6,8 +6,8 @@ pub(super) mod reads;
 use std::sync::Arc;
 
 use kv_api::KvError;
-use kv_api::admin::VerifyReport;
-use kv_api::cold::{ColdFileStatus, ColdStatus, RecallReport};
+use kv_api::admin::{RecallReport, VerifyReport};
+use kv_api::cold::{ColdFileStatus, ColdStatus};
 use kv_lsm::cold::{self, ColdStats, ColdVerdict};
 use kv_lsm::{Store, StoreError};
 use kv_vfs::Patience;

@@ -1,7 +1,6 @@
 //! Messages of the `Admin` service. The fields of a message have different numbers, so that the test notices if
 //! two fields change places.
 
-use kv_api::cold::RecallReport;
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage};
 use kv_api::{KvError, admin::*, members::*, stats::*, users::*};
 
