@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use kv_vfs::{File, IoMode, Vfs, planted_bug};
 
-use crate::entry::{Entry, Op, Payload, Position};
+use crate::entry::{Entry, Payload, Position};
 use crate::error::VlogError;
 use crate::format::footer::SegmentSummary;
 use crate::format::header::HardState;
-use crate::format::record::separate_value;
+use crate::format::record::{is_large, separate_value};
 use crate::index::LogIndex;
 use crate::options::{SealedSegment, SegmentDescriptor, SegmentKind};
 use crate::scan::verify::refuse_damage;
@@ -178,7 +178,9 @@ impl<R: ReplayHandler> Recovery<'_, R> {
         self.index.open(segment.identity.segment);
         loop {
             match scanner.next_group()? {
-                Ok(found) => self.apply_group(&segment.path, segment.identity.segment, found)?,
+                Ok(found) => {
+                    self.apply_group(&segment.path, segment.identity.segment, found, scanner.checksums())?
+                }
                 Err(ScanEnd::Complete { offset }) => {
                     if let Some(limit) = limit.filter(|limit| offset < *limit) {
                         let why = format!("the file ends here, but was durable up to {limit}");
@@ -217,11 +219,19 @@ impl<R: ReplayHandler> Recovery<'_, R> {
         self.advance_committed(log_state.committed_next)
     }
 
-    fn apply_group(&mut self, path: &Path, segment: u64, found: ScannedGroup) -> Result<(), R::Error> {
-        for (offset, _, record) in found.records {
+    fn apply_group(
+        &mut self,
+        path: &Path,
+        segment: u64,
+        found: ScannedGroup,
+        checksums: &[u32],
+    ) -> Result<(), R::Error> {
+        for ((offset, _, record), checksum) in found.records.into_iter().zip(checksums) {
             match record {
                 Record::Entry(entry, op_offsets) => {
-                    self.apply_entry(path, segment, offset, entry, &op_offsets)?
+                    debug_assert_eq!(entry.record_checksum(), Some(*checksum), "other replicas compute it");
+                    let entry = self.index_entry(path, segment, offset, entry, &op_offsets)?;
+                    self.replay.entry_with_checksum(entry, *checksum)?;
                 }
                 Record::Vote(vote) => self.end.vote = Some(vote),
                 Record::Truncate(_) if planted_bug::is("truncation not replayed") => {}
@@ -250,27 +260,25 @@ impl<R: ReplayHandler> Recovery<'_, R> {
         self.advance_committed(found.header.committed_next)
     }
 
-    fn apply_entry(
+    /// Adds an entry to the index. Returns it with pointers instead of large values.
+    fn index_entry(
         &mut self,
         path: &Path,
         segment: u64,
         offset: u32,
-        entry: Entry,
+        mut entry: Entry,
         op_offsets: &[u32],
-    ) -> Result<(), R::Error> {
+    ) -> Result<Entry, VlogError> {
         self.check_no_gap(path, offset, entry.at.index)?;
         self.index.push(segment, offset, &entry);
-        let payload = match &entry.payload {
-            Payload::Ops(list) => {
-                let separate =
-                    |(op, offset): (&Op, &u32)| separate_value(op, segment, *offset, self.separate_bytes_min);
-                Payload::Ops(list.iter().zip(op_offsets).map(separate).collect())
+        if let Payload::Ops(ops) = &mut entry.payload {
+            for (op, offset) in ops.iter_mut().zip(op_offsets) {
+                if is_large(op, self.separate_bytes_min) {
+                    *op = separate_value(op, segment, *offset, self.separate_bytes_min);
+                }
             }
-            other => other.clone(),
-        };
-        // A scanned entry has all of its values, so it has a checksum.
-        let checksum = entry.record_checksum().unwrap_or_default();
-        self.replay.entry_with_checksum(Entry { payload, ..entry }, checksum)
+        }
+        Ok(entry)
     }
 
     /// Returns an error if entries before `index` are missing. At or below the purge floor they may be

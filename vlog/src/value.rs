@@ -364,9 +364,7 @@ pub(crate) fn parse_chunks(head: &[u8], value_bytes: u64) -> Result<Vec<Chunk>, 
 /// Returns the checksum of a value. `covered` is the head of a chunked value, or the body of any other. The
 /// checksum covers the expiry only if there is one.
 pub(crate) fn value_crc(key: &[u8], codec: Codec, value_bytes: u64, expires: Expiry, covered: &[u8]) -> u32 {
-    // A new hasher would ask each time which instructions the processor has.
-    static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
-    let mut crc = EMPTY.clone();
+    let mut crc = new_crc();
     crc.update(key);
     // One update for all fields: each call costs as much as several bytes.
     let mut fields = [codec as u8; 13];
@@ -375,6 +373,13 @@ pub(crate) fn value_crc(key: &[u8], codec: Codec, value_bytes: u64, expires: Exp
     crc.update(if expires == Expiry::NEVER { &fields[..9] } else { &fields });
     crc.update(covered);
     crc.finalize()
+}
+
+/// Returns an empty CRC32. A new hasher would ask each time which instructions the processor has.
+#[inline]
+pub(crate) fn new_crc() -> crc32fast::Hasher {
+    static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
+    EMPTY.clone()
 }
 
 /// Returns chunk table and body of a large value. If no chunk is compressed, the body is `raw` itself.

@@ -272,8 +272,8 @@ pub(crate) fn later_change_set(
     Ok(first.filter(|number| *number > state.number))
 }
 
-/// Replays the log into the memtable. With a `manifest`, flushes full memtables on the way. Without one,
-/// changes nothing on disk.
+/// Replays the log into memtables. With a `manifest`, full ones wait for the flusher, as many as in a running store;
+/// older ones are flushed on the way. Without one, changes nothing on disk.
 ///
 /// Returns the state of the log, and the entries that are not known to be committed.
 pub(crate) fn recover(
@@ -293,7 +293,9 @@ pub(crate) fn recover(
     let newest = input.segments.iter().rfind(|segment| segment.kind == SegmentKind::Log).cloned();
     let pending = VecDeque::new();
     let mut replayer = Replayer { tree, applier, manifest, newest, pending, is_undecided: false };
+    tree.view().active.defer_sorting();
     let recovered = kv_vlog::recover(&tree.vfs, input, &mut replayer)?;
+    tree.view().active.sort();
     Ok((recovered, replayer.pending.into_iter().map(|(entry, _)| entry).collect()))
 }
 
@@ -361,26 +363,35 @@ impl Replayer<'_> {
         Ok(())
     }
 
+    /// Flushes the oldest frozen memtable. This does not advance the replay position; the next flush of the running
+    /// store does.
+    fn flush_oldest(&mut self, manifest: &SharedManifest) -> Result<(), StoreError> {
+        // Check before the first new change-set: it would reuse the number of a lost change-set and hide the loss.
+        if let Some(newest) = self.newest.take() {
+            manifest.require(kv_vlog::scan_newest_change_set(&self.tree.vfs, &newest)?)?;
+        }
+        let Some(oldest) = self.tree.view().frozen.first().cloned() else { return Ok(()) };
+        let number = manifest.allocate_file_number();
+        flush::flush(self.tree, &oldest, number, &super::WorkProgress::default(), |edits| {
+            manifest.commit("flush in recovery", edits).map(drop)
+        })
+    }
+
     fn apply(&mut self, entry: &Entry, record_checksum: Option<u32>) -> Result<(), StoreError> {
         if let Some(manifest) = self.manifest
             && self.tree.is_memtable_full()
         {
-            // Check before the first new change-set: it would reuse the number of a lost change-set and hide
-            // the loss.
-            if let Some(newest) = self.newest.take() {
-                manifest.require(kv_vlog::scan_newest_change_set(&self.tree.vfs, &newest)?)?;
+            if self.tree.view().frozen.len() >= self.tree.options.memtables_waiting_max {
+                self.flush_oldest(manifest)?;
             }
             // `None`: the next memtable begins with entries that were written before this process.
             let begin_of_next = None;
+            self.tree.view().active.sort();
             self.tree.freeze(self.applier, begin_of_next);
-            let frozen = self.tree.view().frozen.first().cloned();
-            if let Some(frozen) = frozen {
-                // This flush does not advance the replay position; the next flush of the running store does.
-                let number = manifest.allocate_file_number();
-                flush::flush(self.tree, &frozen, number, &super::WorkProgress::default(), |edits| {
-                    manifest.commit("flush in recovery", edits).map(drop)
-                })?;
-            }
+            self.tree.view().active.defer_sorting();
+        }
+        if entry.payload.ops().iter().any(Op::reads_keys) {
+            self.tree.view().active.sort();
         }
         let padding_bytes = 0; // `add_recovered_padding` adds it for all entries
         let record_checksum = record_checksum.filter(|_| self.tree.needs_checksum(self.applier, entry));

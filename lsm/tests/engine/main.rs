@@ -16,5 +16,6 @@ mod long_values;
 mod offline;
 mod options_recorded;
 mod read_only;
+mod recovery;
 mod transactions;
 mod world;

@@ -20,7 +20,7 @@ impl World {
         Self::on(MemVfs::new())
     }
 
-    fn on(disk: MemVfs) -> Self {
+    pub fn on(disk: MemVfs) -> Self {
         let clock = Arc::new(ManualClock::default());
         Self { disk, executor: SteppedExecutor::new(clock.clone()), clock }
     }

@@ -14,7 +14,7 @@ use crate::format::{
     Fields, FixedFields, KEY_BYTES_MAX, OP_HEADER_BYTES, RECORD_HEADER_BYTES, kind, op, payload,
 };
 use crate::parts::UploadId;
-use crate::value::{Codec, Expiry, StoredValue};
+use crate::value::{Codec, Expiry, StoredValue, new_crc};
 
 const RECORD_HEAD: usize = RECORD_HEADER_BYTES as usize;
 const OP_HEAD: usize = OP_HEADER_BYTES as usize;
@@ -164,7 +164,7 @@ pub(crate) fn record_crc(head: &[u8], op_crcs: impl Iterator<Item = u32>, blob: 
 
 /// Begins the checksum of a record with its header. Bytes 8 to 11 are the checksum field, which is left out.
 fn record_digest(head: &[u8]) -> crc32fast::Hasher {
-    let mut digest = crc32fast::Hasher::new();
+    let mut digest = new_crc();
     let f = Fields(head);
     digest.update(f.slice(0, 8).unwrap_or_default());
     digest.update(f.slice(12, RECORD_HEADER_BYTES as usize - 12).unwrap_or_default());
@@ -224,7 +224,7 @@ fn value_header(key: &[u8], seq: u64, value: &StoredValue) -> ([u8; OP_HEAD], u3
 
 /// Returns the checksum of an operation's header and key, without the checksum field (bytes 0 to 3).
 fn op_crc(head: &[u8], key: &[u8]) -> u32 {
-    let mut crc = crc32fast::Hasher::new();
+    let mut crc = new_crc();
     crc.update(head.get(4..OP_HEADER_BYTES as usize).unwrap_or_default());
     crc.update(key);
     crc.finalize()

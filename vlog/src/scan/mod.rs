@@ -78,6 +78,8 @@ pub struct SegmentScanner {
     at: u64,
     previous_crc: u32,
     number: u32,
+    /// Checksums of the records of the last group.
+    checksums: Vec<u32>,
 }
 
 impl SegmentScanner {
@@ -109,6 +111,7 @@ impl SegmentScanner {
             at: u64::from(SEGMENT_HEADER_BYTES),
             previous_crc: header.crc,
             number: 0,
+            checksums: Vec::new(),
         })
     }
 
@@ -146,6 +149,11 @@ impl SegmentScanner {
             }
             Err(why) => Err(ScanEnd::Broken { offset, why, is_stale }),
         })
+    }
+
+    /// Returns the checksums of the records that [`SegmentScanner::next_group`] has returned last.
+    pub(crate) fn checksums(&self) -> &[u32] {
+        &self.checksums
     }
 
     /// Returns the highest durable end in this segment that a valid group header after `offset` names.
@@ -236,7 +244,7 @@ impl SegmentScanner {
             return Ok(Err(format!("group of {} bytes is cut short by the end of the file", header.length)));
         };
         let bytes = Bytes::copy_from_slice(bytes.get(..header.used as usize).unwrap_or_default());
-        let records = parse_records(&header, offset, &bytes);
+        let records = parse_records(&header, offset, &bytes, &mut self.checksums);
         if (records.is_err() || header.has_unknown)
             && let Some(what) = crate::format::newer::find_unknown(&header, &bytes)
         {
@@ -269,7 +277,9 @@ fn parse_records(
     header: &GroupHeader,
     offset: u64,
     bytes: &Bytes,
+    checksums: &mut Vec<u32>,
 ) -> Result<Vec<(u32, u32, Record)>, String> {
+    checksums.clear();
     let mut found =
         Vec::with_capacity((header.records as usize).min(bytes.len() / RECORD_HEADER_BYTES as usize));
     let mut digest = crc32fast::Hasher::new();
@@ -282,6 +292,7 @@ fn parse_records(
         let (length, _) = record::peek(&rest).ok_or("record is cut short")?;
         let (parsed, crc) = record::parse(&rest)?;
         digest.update(&crc.to_le_bytes());
+        checksums.push(crc);
         let start = offset as u32 + at as u32;
         found.push((start, length, to_record(parsed, start)));
         at += length as usize;

@@ -1,10 +1,10 @@
 //! The memtable: a sorted map of versions in memory, until a flush writes them to a table.
 
-use std::borrow::Borrow;
-use std::cmp::Ordering;
+mod versions;
+
 use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, Deref};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{self, AtomicBool, AtomicU64, AtomicUsize};
 
@@ -15,8 +15,9 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::error::TableError;
-use crate::key::{AsVersion, InternalValue, Seq, compare};
+use crate::key::{InternalValue, Seq};
 use crate::parts::{PartPointers, StoredVersion};
+use versions::{Key, SHORT_KEY_BYTES, Tree, Version, Versions, versions_before, versions_from};
 
 /// Length in bytes of a chunk of memory into which keys and values of many entries are copied. So most
 /// entries need no allocation of their own. A scan is faster, too: it increments one reference count for many
@@ -34,7 +35,7 @@ pub struct Memtable {
     /// The versions. Insert, lookup and step take half the time of a skip list, because neighbouring entries
     /// of the tree are next to each other in memory. Readers hold the lock only while they copy a few
     /// entries.
-    map: RwLock<Tree>,
+    map: RwLock<Versions>,
     /// Parts of the joined versions, by sequence number. They are added before their versions.
     parts: RwLock<BTreeMap<Seq, PartPointers>>,
     /// Current chunk for copies of keys and values.
@@ -87,7 +88,7 @@ impl Default for Memtable {
 impl Drop for Memtable {
     fn drop(&mut self) {
         if let Some(disposal) = &self.disposal {
-            disposal.dispose(std::mem::take(self.map.get_mut()));
+            disposal.dispose(std::mem::take(&mut self.map.get_mut().tree));
         }
     }
 }
@@ -98,6 +99,19 @@ impl Memtable {
         let mut memtable = Self::default();
         memtable.disposal = Some(disposal.clone());
         memtable
+    }
+
+    /// Makes an empty memtable collect new versions unsorted, which is twice as fast. Reads do not see them until
+    /// [`Memtable::sort`] is called, and no version may be added twice. Does nothing if the memtable has versions.
+    pub(crate) fn defer_sorting(&self) {
+        if self.is_empty() {
+            self.map.write().unsorted.get_or_insert_default();
+        }
+    }
+
+    /// Ends [`Memtable::defer_sorting`].
+    pub(crate) fn sort(&self) {
+        self.map.write().sort();
     }
 
     /// Adds a version, or replaces it if it exists. Key and inline value are copied. Otherwise they could
@@ -162,7 +176,7 @@ impl Memtable {
     #[must_use]
     pub fn get(&self, key: &[u8], seq: Seq) -> Option<(Seq, InternalValue)> {
         let map = self.map.read();
-        let (found, value) = versions_from(&map, key, seq).next()?;
+        let (found, value) = versions_from(&map.tree, key, seq).next()?;
         (*found.key == *key).then(|| (found.seq, value.clone()))
     }
 
@@ -261,14 +275,15 @@ impl MemtableCursor {
     fn fill(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
         self.begin(FORWARD);
         let map = self.memtable.map.read();
-        self.batch.extend(range_in(&map).take(self.fetch).map(|entry| self.memtable.copied(entry)));
+        self.batch.extend(range_in(&map.tree).take(self.fetch).map(|entry| self.memtable.copied(entry)));
     }
 
     /// Copies the last versions of the range that `range_in` returns, in backward order.
     fn fill_back(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
         self.begin(BACKWARD);
         let map = self.memtable.map.read();
-        self.batch.extend(range_in(&map).rev().take(self.fetch).map(|entry| self.memtable.copied(entry)));
+        self.batch
+            .extend(range_in(&map.tree).rev().take(self.fetch).map(|entry| self.memtable.copied(entry)));
     }
 
     fn begin(&mut self, backward: bool) {
@@ -352,128 +367,6 @@ impl BidirectionalCursor for MemtableCursor {
     fn prev(&mut self) -> Result<(), TableError> {
         self.step(BACKWARD);
         Ok(())
-    }
-}
-
-/// Longest key that is stored directly in the tree, in bytes.
-const SHORT_KEY_BYTES: usize = 23;
-
-type Tree = BTreeMap<Version, InternalValue>;
-
-/// User key of a version.
-#[derive(Clone, Debug)]
-enum Key {
-    /// Key stored directly in the tree, so that a search follows no pointer to it. Format: the bytes of the
-    /// key, then zeros, then the length in the last byte. The order of these 24 bytes is the order of the
-    /// keys.
-    Short([u8; SHORT_KEY_BYTES + 1]),
-    /// Longer key, stored elsewhere.
-    Long(Bytes),
-}
-
-/// Key of the tree: user key and sequence number. Ordered by user key, then newest first.
-#[derive(Clone, Debug)]
-struct Version {
-    pub key: Key,
-    pub seq: Seq,
-}
-
-impl Key {
-    /// Returns the key as [`Key::Short`]; `None` if it is too long.
-    fn short(key: &[u8]) -> Option<Self> {
-        if key.len() > SHORT_KEY_BYTES {
-            return None;
-        }
-        let mut bytes = [0; SHORT_KEY_BYTES + 1];
-        bytes.get_mut(..key.len())?.copy_from_slice(key);
-        if let Some(len) = bytes.last_mut() {
-            *len = key.len() as u8;
-        }
-        Some(Self::Short(bytes))
-    }
-}
-
-impl Deref for Key {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        match self {
-            Key::Short(bytes) => {
-                let len = bytes.last().copied().unwrap_or_default();
-                bytes.get(..usize::from(len)).unwrap_or_default()
-            }
-            Key::Long(key) => key,
-        }
-    }
-}
-
-impl AsVersion for Version {
-    fn version(&self) -> (&[u8], Seq) {
-        (&self.key, self.seq)
-    }
-}
-
-impl<'a> Borrow<dyn AsVersion + 'a> for Version {
-    fn borrow(&self) -> &(dyn AsVersion + 'a) {
-        self
-    }
-}
-
-impl Ord for Version {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        match (&self.key, &other.key) {
-            (Key::Short(a), Key::Short(b)) => compare_short(a, b).then_with(|| other.seq.cmp(&self.seq)),
-            _ => compare(self.version(), other.version()),
-        }
-    }
-}
-
-/// Compares short keys as three big-endian numbers, which have the same order. That is faster than a call of `memcmp`.
-#[inline]
-fn compare_short(a: &[u8; SHORT_KEY_BYTES + 1], b: &[u8; SHORT_KEY_BYTES + 1]) -> Ordering {
-    for (a, b) in a.as_chunks().0.iter().zip(b.as_chunks().0) {
-        let (a, b) = (u64::from_be_bytes(*a), u64::from_be_bytes(*b));
-        if a != b {
-            return if a < b { Ordering::Less } else { Ordering::Greater };
-        }
-    }
-    Ordering::Equal
-}
-
-impl PartialOrd for Version {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Version {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for Version {}
-
-/// Returns the versions from `(key, seq)` on.
-fn versions_from<'a>(tree: &'a Tree, key: &[u8], seq: Seq) -> Range<'a, Version, InternalValue> {
-    match Key::short(key) {
-        Some(key) => tree.range(Version { key, seq }..),
-        None => {
-            let first: &dyn AsVersion = &(key, seq);
-            tree.range::<dyn AsVersion, _>((Bound::Included(first), Bound::Unbounded))
-        }
-    }
-}
-
-/// Returns the versions before `(key, seq)`.
-fn versions_before<'a>(tree: &'a Tree, key: &[u8], seq: Seq) -> Range<'a, Version, InternalValue> {
-    match Key::short(key) {
-        Some(key) => tree.range(..Version { key, seq }),
-        None => {
-            let end: &dyn AsVersion = &(key, seq);
-            tree.range::<dyn AsVersion, _>((Bound::Unbounded, Bound::Excluded(end)))
-        }
     }
 }
 
@@ -577,5 +470,4 @@ impl Disposal {
 }
 
 #[cfg(test)]
-#[path = "memtable_tests.rs"]
 mod tests;

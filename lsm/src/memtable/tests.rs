@@ -1,9 +1,10 @@
-//! Tests of `memtable.rs`.
+//! Tests of the memtable.
 
 use kv_vfs::{Executor, ManualClock, Step, SteppedExecutor, Worker};
 use proptest::prelude::*;
 
 use super::*;
+use crate::key::compare;
 use crate::table::testing::{any_versions, collect, collect_back, example_versions, inline, lookup, version};
 
 proptest! {
@@ -169,4 +170,28 @@ fn the_worker_frees_the_entries_after_the_last_reader() {
     disposal.detach();
     drop(late);
     assert_eq!(waiting(), 0, "no worker would free a queued tree");
+}
+
+#[test]
+fn deferred_sorting_gives_the_same_versions() {
+    let (sorted, deferred) = (Arc::new(Memtable::default()), Arc::new(Memtable::default()));
+    deferred.defer_sorting();
+    for seq in 1..2000_u64 {
+        // Short and long keys, each with several versions.
+        let key = (seq * 7919 % 500).to_string().repeat(1 + seq as usize % 2 * 20);
+        for memtable in [&sorted, &deferred] {
+            memtable.insert_inline(key.as_bytes(), seq, &seq.to_le_bytes(), Expiry::NEVER);
+        }
+        if seq == 1500 {
+            deferred.sort();
+            deferred.defer_sorting();
+        }
+    }
+    let [sorted, deferred] = [sorted, deferred].map(|memtable| {
+        let mut cursor = memtable.cursor();
+        cursor.seek_first().unwrap();
+        (collect(&mut cursor).unwrap(), memtable.entries(), memtable.approximate_bytes())
+    });
+    assert_eq!(sorted.0.len(), 1999);
+    assert_eq!(sorted, deferred);
 }
