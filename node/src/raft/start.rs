@@ -22,7 +22,7 @@ use super::features::{Feature, Features};
 use super::health::{Health, QuorumAge, heartbeat_timeout_ms, send_heartbeats};
 use super::node::{RaftNode, RaftNodeInner, wait_for_recovery};
 use super::node_clock::NodeClock;
-use super::peer::{Contacts, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
+use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
 use super::repairs::Healer;
 use super::restored::Comparison;
 use super::retention::{LeaderFirstEntry, PurgeFloor, Retention};
@@ -144,6 +144,7 @@ impl RaftNode {
             quorum_age: QuorumAge::default(),
             contacts: Contacts::default(),
             control: Arc::default(),
+            deferral: Deferral::default(),
             transfers: SnapshotTransfers::default(),
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
         };

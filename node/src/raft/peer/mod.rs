@@ -4,6 +4,7 @@
 //! for large ones.
 
 pub(crate) mod connection;
+mod deferral;
 mod network;
 pub mod server;
 pub(crate) mod snapshot;
@@ -16,6 +17,7 @@ use kv_api::transport::{ServeOptions, Service};
 use parking_lot::Mutex;
 
 pub(crate) use connection::{CallError, Contact, Contacts, PeerConnection};
+pub(crate) use deferral::Deferral;
 pub(crate) use network::Peers;
 pub(crate) use snapshot::{SnapshotReceiver, SnapshotTransfers};
 pub use wire::{Peer, PeerRequest, PeerResponse, StatusReport, WireVote};

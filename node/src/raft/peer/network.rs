@@ -26,6 +26,7 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use super::connection::{CallError, Contact, Contacts, OpenConnection, PeerConnection, PeerTarget};
+use super::deferral::Deferral;
 use super::snapshot::{SnapshotTransfers, TransferTarget, send_snapshot};
 use super::wire::{
     AppendEntries, AppendEntriesReply, RequestVote, SnapshotHead, TransferLeadership, WireEntry,
@@ -62,6 +63,7 @@ pub(crate) struct Peers {
     /// Connections for small and urgent messages, one to each member. All such messages to a member share its
     /// connection, so that a candidate has open connections for its vote requests.
     pub control: Arc<Mutex<BTreeMap<u64, PeerConnection>>>,
+    pub deferral: Deferral,
     pub transfers: SnapshotTransfers,
     /// Maximum rate at which a snapshot is sent, in bytes per second; 0: unlimited.
     pub snapshot_bytes_per_second_max: u64,
@@ -92,13 +94,16 @@ pub(crate) struct PeerNetwork {
     control: PeerConnection,
     entries: PeerConnection,
     snapshots: TransferTarget,
-    leader: Leader,
+    leader: Arc<Leader>,
+    /// True if openraft uses this for heartbeats.
+    sends_heartbeats: bool,
 }
 
 /// State of this leader that each request to one follower needs.
-#[derive(Clone)]
 struct Leader {
     member: u64,
+    admission: Admission,
+    deferral: Deferral,
     transfers: SnapshotTransfers,
     floor: PurgeFloor,
     quorum_age: QuorumAge,
@@ -111,6 +116,8 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     async fn new_client(&mut self, member: u64, _: &RaftMember) -> PeerNetwork {
         let leader = Leader {
             member,
+            admission: self.admission.clone(),
+            deferral: self.deferral.clone(),
             transfers: self.transfers.clone(),
             floor: self.floor.clone(),
             quorum_age: self.quorum_age.clone(),
@@ -129,8 +136,13 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
                 store: self.store.clone(),
                 healer: self.healer.clone(),
             },
-            leader,
+            leader: Arc::new(leader),
+            sends_heartbeats: false,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, member: u64, node: &RaftMember) -> PeerNetwork {
+        PeerNetwork { sends_heartbeats: true, ..self.new_client(member, node).await }
     }
 }
 
@@ -168,18 +180,36 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let (connection, leader) = (self.entries.clone(), self.leader.clone());
+        let sends_heartbeats = self.sends_heartbeats;
         Box::pin(async move {
             // Wait for the first request before dialling. After a failure, openraft delays this request.
             // Without the wait, an unreachable peer would be dialled in a tight loop.
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
             let connected = connection.connect().await.map_err(unreachable)?;
             let requests = stream::iter([first]).chain(input);
+            if sends_heartbeats {
+                return Ok(requests
+                    .then(move |rpc| heartbeat(connected.clone(), leader.clone(), rpc))
+                    .boxed());
+            }
+            let mut deferral = leader.deferral.stream();
             let sent = requests.then(move |rpc| {
                 let (bare, last) = (rpc.entries.is_empty(), last_of(&rpc));
-                let call = queue_now(append_in_stream(connected.clone(), leader.clone(), rpc));
-                call.map(move |answer| Sent { last, bare, answer })
+                let is_due = deferral.next(bare && rpc.leader_commit >= last);
+                let (connected, leader) = (connected.clone(), leader.clone());
+                // A replaced request has no answer. openraft takes the answer to the next one for both.
+                let call = async move {
+                    if let Some(is_due) = is_due
+                        && !is_due.await
+                    {
+                        return (None, true);
+                    }
+                    let (answer, is_complete) = append_in_stream(connected, leader, rpc).await;
+                    (Some(answer), is_complete)
+                };
+                queue_now(call).map(move |answer| Sent { last, bare, answer })
             });
-            Ok(answers(sent).boxed())
+            Ok(answers(sent).filter_map(std::future::ready).boxed())
         })
     }
 
@@ -318,11 +348,23 @@ async fn append(
     })
 }
 
+/// Sends a heartbeat when it is due.
+async fn heartbeat(
+    connected: OpenConnection,
+    leader: Arc<Leader>,
+    rpc: AppendEntriesRequest<TypeConfig>,
+) -> StreamAnswer {
+    let Leader { member, admission, deferral, .. } = &*leader;
+    let voters: Vec<u64> = admission.membership().membership().voter_ids().collect();
+    deferral.heartbeat_due(*member, admission.credentials().node, &voters).await;
+    deferral.time_heartbeat(*member, append_in_stream(connected, leader.clone(), rpc)).await.0
+}
+
 /// Sends one request of a pipeline. The second result is true if the follower has stored all entries of the
 /// request.
 async fn append_in_stream(
     connected: OpenConnection,
-    leader: Leader,
+    leader: Arc<Leader>,
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> (StreamAnswer, bool) {
     let previous = rpc.prev_log_id;

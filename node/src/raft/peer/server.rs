@@ -279,7 +279,10 @@ impl Peer for PeerService {
         _: Context,
         envelope: Envelope,
     ) -> Answer<Result<Option<WirePosition>, KvError>> {
-        let reading = async { Ok(self.node.read_index().await.map(|at| at.map(WirePosition::from))) };
+        let reading = async {
+            self.node.peers.deferral.note_follower_read();
+            Ok(self.node.read_index().await.map(|at| at.map(WirePosition::from)))
+        };
         self.answer(envelope, reading).await
     }
 
