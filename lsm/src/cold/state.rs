@@ -19,8 +19,8 @@ use super::options::ColdOptions;
 pub(crate) struct ColdState {
     pub files: Arc<ColdFiles>,
     pub(super) home: u64,
-    /// Held while a file becomes cold or local, by a checkpoint, and while a backup lists its files. Taken before `file_set_lock`. A thread that holds
-    /// it never waits for a worker.
+    /// Held while a file becomes cold or local, by a checkpoint, and while a backup lists its files. Taken before
+    /// `file_set_lock`. A thread that holds it never waits for a worker.
     pub(super) switch: Mutex<()>,
     /// Held by a recall, and by a manual round of deletions. Taken first.
     pub(super) manual: Mutex<()>,
