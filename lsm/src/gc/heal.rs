@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kv_vfs::Patience;
 
 use super::job::GcJob;
 use super::repairs::{DamagedValue, ValueName, is_lost};
 use super::usage::{Eligibility, eligibility};
+use crate::cold::access::waiting;
+use crate::cold::files::ColdFile;
 use crate::compaction::KeyRange;
 use crate::error::StoreError;
 use crate::key::{InternalValue, ValuePointer};
@@ -13,6 +18,9 @@ use crate::parts::PartPointers;
 use crate::read::values::{ScanItem, ScanRange};
 use crate::store::view::Table;
 use crate::store::{ExportRecord, ExportValue, Store};
+
+/// Maximum bytes of live values in a lost object that is written anew. Their copies are in memory meanwhile.
+const LOST_OBJECT_BYTES_MAX: u64 = 192 << 20;
 
 impl Store {
     /// Returns the values that reads could not read, and of which there is no copy yet.
@@ -40,25 +48,46 @@ impl Store {
 
     /// Writes the damaged files of values anew, with the copies in place of damaged values. Returns the number of files.
     /// Files that value GC cannot take yet stay as they are, and so do files with lost values of which there is no copy:
-    /// call this again later.
+    /// call this again later. The same holds for cold files while the object store fails: an outage heals nothing.
     ///
     /// # Errors
     /// A failed write.
     pub fn repair_files(&self) -> Result<usize, StoreError> {
         let mut repaired = 0;
-        for file in self.files_to_repair() {
-            match self.repair_file(file) {
+        let (cold, mut files) = (&self.shared.cold.files, self.files_to_repair());
+        files.retain(|file| self.unreadable_bytes(*file) <= LOST_OBJECT_BYTES_MAX);
+        let longest_lost = files.iter().map(|file| self.unreadable_bytes(*file)).max();
+        self.shared.gc_state.repairs.set_extra_bytes(longest_lost.unwrap_or(0));
+        for file in files {
+            let result = match cold.is_cold(file) {
+                true if cold.read_failure.get().is_some() => continue,
+                true => waiting(Patience::Client, || self.repair_file(file)),
+                false => self.repair_file(file),
+            };
+            match result {
                 Ok(()) => {
                     tracing::info!(file, "a damaged file of values was written anew");
                     repaired += 1;
                 }
                 // Value GC cannot take the file yet, or other damage must be repaired first.
                 Err(StoreError::Invalid(_) | StoreError::Cancelled(_)) => {}
-                Err(error) if is_lost(&error) => {}
+                Err(error)
+                    if is_lost(&error) || error.needs_object_store() || error.object_error().is_some() => {}
                 Err(error) => return Err(error),
             }
         }
         Ok(repaired)
+    }
+
+    /// Returns the bytes of the live values of a cold file if none of them can be read, and otherwise 0.
+    fn unreadable_bytes(&self, file: u64) -> u64 {
+        let is_unreadable = |cold: Arc<ColdFile>| cold.is_lost.load(Ordering::Relaxed) || cold.stub.is_err();
+        if !self.shared.cold.files.get(file).is_some_and(is_unreadable) {
+            return 0;
+        }
+        self.shared.manifest.with_state(|state| {
+            state.segments_in(file).map(|segment| state.references_to(segment.segment).bytes).sum()
+        })
     }
 
     /// Returns the files in which a read, a verification or value GC has found damage. Forgets the damage of files that
