@@ -2,6 +2,8 @@
 
 mod access;
 mod admin;
+mod attempts;
+mod cold;
 mod convert;
 mod figures;
 mod inventory;

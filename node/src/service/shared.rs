@@ -14,11 +14,14 @@ use kv_api::stats::Stats;
 use kv_api::transport::{ConnectionWatch, ReplyMemory};
 use kv_api::users::{TokenHash, User, UserRole};
 use kv_api::{KvError, Limits};
+use kv_lsm::cold::ColdStats;
 use kv_lsm::{FilesExport, ScanRange, Snapshot, Store, StoreError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+use super::cold::problems::problems;
+use super::cold::reads::ColdReads;
 use super::convert;
 use super::figures::Overviews;
 use super::long_work::LongWork;
@@ -55,6 +58,7 @@ pub struct Shared {
     pub(super) scans: OpenScans,
     pub(super) backups: OpenBackups,
     pub(super) long_reads: LongWork,
+    pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
     pub(super) turns: KeyTurns,
     pub(super) uploads: Uploads,
@@ -67,6 +71,8 @@ pub struct Shared {
     pub(super) scrubbed: Mutex<ScrubReport>,
     /// Cached statistics of the store.
     pub(super) cached_stats: Mutex<Option<Stats>>,
+    /// The same for its cold files.
+    pub(super) cached_cold: Mutex<ColdStats>,
     /// End of the last round of [`Shared::housekeeping`].
     last_round: Mutex<tokio::time::Instant>,
 }
@@ -107,6 +113,7 @@ impl Shared {
             scans,
             backups: OpenBackups::default(),
             long_reads: LongWork::default(),
+            cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
             turns: KeyTurns::default(),
             uploads: Uploads { limits: uploads, ..Uploads::default() },
@@ -116,6 +123,7 @@ impl Shared {
             inventory_turn: tokio::sync::Mutex::default(),
             scrubbed: Mutex::default(),
             cached_stats,
+            cached_cold: Mutex::default(),
             last_round: Mutex::new(tokio::time::Instant::now()),
         })
     }
@@ -177,6 +185,9 @@ impl Shared {
     /// Reports damage that the store has found, and updates the cached statistics.
     fn check_store(&self) {
         self.raft.set_problems("storage", self.damage());
+        let cold = self.store.cold_status();
+        self.raft.set_problems("cold", problems(self.raft.id(), &cold, self.store.unix_ms()));
+        *self.cached_cold.lock() = cold;
         match self.store.stats() {
             Ok(stats) => *self.cached_stats.lock() = Some(convert::stats(self.raft.id(), &stats)),
             Err(error) => tracing::warn!(%error, "cannot collect storage statistics; /metrics keeps the \
@@ -251,7 +262,7 @@ pub(super) struct LastUse {
 
 /// Times after which a client does not return.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct IdleLimits {
     /// Maximum time between two requests.
     pub(super) idle_max: Duration,
     /// Maximum time between the end of the connection and the next request. Shorter, because most of these
@@ -266,20 +277,20 @@ impl LastUse {
     }
 
     /// Returns true if the client probably does not return. Call this at short intervals.
-    pub(super) fn is_over(&mut self, now: Instant, patience: Patience) -> bool {
+    pub(super) fn is_over(&mut self, now: Instant, limits: IdleLimits) -> bool {
         if self.connection.has_ended() {
             self.lost.get_or_insert(now);
         }
-        let is_lost = self.lost.is_some_and(|lost| now.saturating_duration_since(lost) >= patience.lost_max);
-        is_lost || now.saturating_duration_since(self.time) >= patience.idle_max
+        let is_lost = self.lost.is_some_and(|lost| now.saturating_duration_since(lost) >= limits.lost_max);
+        is_lost || now.saturating_duration_since(self.time) >= limits.idle_max
     }
 }
 
 /// Maximum number of open scans. A further one ends the scan that has been idle for longest.
 const SCANS_MAX: usize = 1024;
 /// A client reads the last page while it fetches the next one, and may take long for that.
-const SCAN_PATIENCE: Patience =
-    Patience { idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
+const SCAN_IDLE_LIMITS: IdleLimits =
+    IdleLimits { idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
 
 /// Snapshots of open scans.
 #[derive(Debug)]
@@ -331,7 +342,7 @@ impl OpenScans {
     pub(super) fn prune(&self, keeps_too_much: impl Fn(u64) -> bool) {
         let now = Instant::now();
         let is_over = |scan: &mut OpenScan| {
-            scan.used.is_over(now, SCAN_PATIENCE) || keeps_too_much(scan.written_before)
+            scan.used.is_over(now, SCAN_IDLE_LIMITS) || keeps_too_much(scan.written_before)
         };
         self.inner.lock().open.retain(|_, scan| !is_over(scan));
     }
@@ -355,8 +366,8 @@ impl OpenScans {
 /// limit is high, so that this is an interrupted backup, and not a slow one that makes few calls.
 const BACKUPS_MAX: usize = 16;
 /// `kvadmin` makes a call at least every 30 s, and repeats a failed one for 60 s.
-const BACKUP_PATIENCE: Patience =
-    Patience { idle_max: Duration::from_secs(300), lost_max: Duration::from_secs(60) };
+const BACKUP_IDLE_LIMITS: IdleLimits =
+    IdleLimits { idle_max: Duration::from_secs(300), lost_max: Duration::from_secs(60) };
 /// Maximum number of parallel reads, so that the disk has time for other requests.
 const BACKUP_READS_MAX: usize = 2;
 
@@ -366,12 +377,12 @@ pub(super) struct OpenBackups {
     /// Files and time of the last call, by the number of the backup.
     open: Mutex<BTreeMap<u64, (Arc<FilesExport>, LastUse)>>,
     /// Permits for parallel reads.
-    pub(super) reads: Semaphore,
+    pub(super) reads: Arc<Semaphore>,
 }
 
 impl Default for OpenBackups {
     fn default() -> Self {
-        Self { open: Mutex::default(), reads: Semaphore::new(BACKUP_READS_MAX) }
+        Self { open: Mutex::default(), reads: Semaphore::new(BACKUP_READS_MAX).into() }
     }
 }
 
@@ -419,7 +430,7 @@ impl OpenBackups {
         let over = self
             .open
             .lock()
-            .extract_if(.., |_, (_, used)| used.is_over(now, BACKUP_PATIENCE))
+            .extract_if(.., |_, (_, used)| used.is_over(now, BACKUP_IDLE_LIMITS))
             .collect::<Vec<_>>();
         drop(over);
         if !disk_runs_low {
@@ -542,33 +553,6 @@ impl Access {
     /// Returns the number of requests that came without a token.
     pub(super) fn requests_without_token(&self) -> u64 {
         self.requests_without_token.load(Ordering::Relaxed)
-    }
-}
-
-/// Runs a read on a separate thread. After damage, runs it again with copies from other members.
-pub(super) async fn read_healing<T: Send + 'static>(
-    shared: &Arc<Shared>,
-    read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
-) -> Result<T, KvError> {
-    let read = Arc::new(read);
-    let attempt = || {
-        let read = read.clone();
-        shared.blocking(move |shared| read(&shared.store))
-    };
-    healing(shared, attempt).await
-}
-
-/// Makes an attempt to read. After damage, makes another one with copies from other members.
-pub(super) async fn healing<T, F: Future<Output = Result<T, KvError>>>(
-    shared: &Shared,
-    attempt: impl Fn() -> F,
-) -> Result<T, KvError> {
-    match attempt().await {
-        Err(KvError::Corrupt(_)) => {
-            shared.raft.heal().await;
-            attempt().await
-        }
-        other => other,
     }
 }
 

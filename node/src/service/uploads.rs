@@ -17,7 +17,8 @@ use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::shared::{Shared, check_keys, healing, read_healing};
+use super::attempts::{healing, read_healing};
+use super::shared::{Shared, check_keys};
 use super::upload_limits::UploadSums;
 use crate::raft::features::PARTS;
 
@@ -243,11 +244,7 @@ pub(super) async fn parts(
         }
         Ok(listed)
     };
-    let attempt = || {
-        let (read, store) = (read.clone(), shared.store.clone());
-        shared.long_reads.run(move || read(&store))
-    };
-    healing(shared, attempt).await
+    healing(shared, || shared.read_long(read.clone())).await
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.

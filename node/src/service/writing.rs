@@ -22,8 +22,9 @@ use kv_lsm::key::check_not_reserved;
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome};
 use kv_vlog::{Expiry, Op, OpValue, StoredValue};
 
+use super::attempts::read_healing;
 use super::operations::{WriteContext, list_of, to_checks, to_ops};
-use super::shared::{Shared, check_keys, read_healing};
+use super::shared::{Shared, check_keys};
 use super::uploads;
 use crate::raft::features::{PARTS, SESSIONS};
 
@@ -224,6 +225,7 @@ async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {
     let admitting = async {
         if write.changes.iter().any(KeyChange::stores_value) {
             let check_voters = || shared.raft.check_space_of_voters();
+            shared.disk.pace_put(&shared.store, write.payload_bytes()).await;
             shared.disk.wait_for_put(&shared.store, check_voters).await?;
         }
         shared.disk.admit_write(&shared.store, write.payload_bytes()).await
