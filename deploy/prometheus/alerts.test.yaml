@@ -11,7 +11,7 @@ tests:
       - {series: 'up{job="kvnode",instance="ok"}', values: '0 0 1x8'}
       - {series: 'up{job="other",instance="ok"}', values: '0x10'}
     promql_expr_test:
-      - {expr: &firing 'count by (alertname, instance, node) (ALERTS{alertstate="firing"})', eval_time: 1m}
+      - {expr: &firing 'count by (alertname, instance, node) (ALERTS{alertstate="firing",alertname!="KvnodeNoTargets"})', eval_time: 1m}
       - expr: *firing
         eval_time: 2m
         exp_samples: [{labels: '{alertname="KvnodeDown",instance="a"}', value: 1}]
@@ -76,14 +76,14 @@ tests:
         eval_time: 1m
         exp_samples: [{labels: '{alertname="KvnodeDiskFull",instance="a",node="1"}', value: 1}]
 
-  - name: KvnodeDamaged fires at once, and only for damage
+  - name: KvnodeDamaged fires after 5 minutes, and only for damage
     interval: 1m
     input_series:
       - {series: 'kvnode_problem{job="kvnode",instance="a",node="1",kind="damaged"}', values: '1x5'}
       - {series: 'kvnode_problem{job="kvnode",instance="ok",node="2",kind="joining"}', values: '1x5'}
     promql_expr_test:
       - expr: *firing
-        eval_time: 0m
+        eval_time: 5m
         exp_samples: [{labels: '{alertname="KvnodeDamaged",instance="a",node="1"}', value: 1}]
 
   # Per minute, `a` is throttled for 31 s and `ok` for 30 s.

@@ -209,6 +209,17 @@ impl ColdFiles {
         self.discard(&self.stub_path(number));
     }
 
+    /// Forgets the bytes of a file that were read, so that the next read asks the object store.
+    pub(crate) fn forget_cached(&self, number: u64) {
+        self.cache.remove(number);
+        for answer in &self.last_answers {
+            let (file, _, bytes) = &mut *answer.lock();
+            if *file == number {
+                *bytes = Bytes::new();
+            }
+        }
+    }
+
     /// Deletes a file that the manifest does not need, if it exists. Readers can go on.
     pub(super) fn discard(&self, path: &Path) {
         warn_if_left(self.unpaced.remove(path));

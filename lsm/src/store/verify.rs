@@ -165,6 +165,8 @@ impl Store {
         let walked = if is_skipped() {
             Ok(Verified::default())
         } else if input.sealed.is_some() {
+            // The cache would hide a missing or damaged object.
+            self.shared.cold.files.forget_cached(input.identity.file);
             kv_vlog::walk_segment(&*tree.vfs, &input, &mut |_| {})
         } else {
             // The segment is being written: check what was written before this call. If the log does not know the

@@ -163,6 +163,14 @@ async fn each_kind_of_read_gets_cold_values() {
     }
     let parts = &node.kvadmin(["-o", "json", "top", "--once"]).json_with_code(0)["disk"]["parts"];
     assert!(parts["cold"].is_u64() && parts["cold cache"].is_u64(), "{parts}");
+    // The export has filled the cache, which must not hide the loss of the objects.
+    files::remove_dir(&place.path("store").join(status(&node)["home"].as_str().unwrap()));
+    let verified = node.kvadmin(["-o", "json", "verify", "--cold"]).json_with_code(6);
+    assert_eq!(
+        verified["segments"]["damages"].as_array().unwrap().len(),
+        status(&node)["files"],
+        "{verified}"
+    );
 }
 
 /// Catches: an outage that counts as damage, stops a start or a write, or has no reason in the error of a client.

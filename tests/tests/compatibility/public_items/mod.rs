@@ -5,7 +5,7 @@
 //! - [`client`], [`lsm`], [`api`]: items of commit 2e300d3, the oldest supported version;
 //! - [`of_9768bfed`]: all further items of commit 9768bfed. `kv-vfs`, `kv-vlog` and `kv-manifest` are covered from
 //!   this commit on;
-//! - [`newer`], [`newer_lsm`]: items that were added later.
+//! - [`newer`], [`newer_cold`], [`newer_lsm`]: items that were added later.
 //!
 //! If a function no longer compiles, programs of users break, too. Restore the old name as a deprecated alias
 //! in `old_names.rs` of its crate. Add a function for each new public item to [`newer`].
@@ -36,5 +36,6 @@ mod client;
 #[rustfmt::skip]
 mod lsm;
 mod newer;
+mod newer_cold;
 mod newer_lsm;
 mod of_9768bfed;
