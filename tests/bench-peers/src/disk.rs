@@ -53,6 +53,17 @@ pub fn print_limits(when: &str, time: Duration) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns the MB/s that each of three files takes, if they were written before, with a sync after each MiB.
+///
+/// # Errors
+/// A file cannot be created or written.
+pub fn three_raw_logs(time: Duration) -> anyhow::Result<f64> {
+    let (is_preallocated, write_bytes) = (true, 1 << 20);
+    let logs: Vec<Log> = (0..3).map(|_| Log::create(is_preallocated)).collect::<Result<_, _>>()?;
+    let (syncs_per_second, _) = measure(&logs, write_bytes, time)?;
+    Ok(syncs_per_second * write_bytes as f64 / logs.len() as f64 / 1e6)
+}
+
 /// Writes to all logs at the same time, with a thread for each. Returns the syncs per second of all logs
 /// together, and the latencies of a write with its sync.
 fn measure(logs: &[Log], write_bytes: usize, time: Duration) -> anyhow::Result<(f64, Histogram<u64>)> {

@@ -6,6 +6,7 @@
 mod chart;
 mod disk;
 mod etcd;
+mod goals;
 mod kvnode;
 mod load;
 mod nodes;
@@ -26,9 +27,12 @@ use load::Load;
 /// Three nodes of kvnode against three of etcd.
 #[derive(Parser)]
 struct Args {
-    /// Directory with the release builds of kvnode and kvadmin.
-    #[arg(long, default_value = "target/release")]
-    programs: PathBuf,
+    /// Directory with the release builds of kvnode and kvadmin [default: target/release; with --goals, a new build].
+    #[arg(long)]
+    programs: Option<PathBuf>,
+    /// Print the table of goals, with its rows of the embedded engine and of the build.
+    #[arg(long, conflicts_with_all = ["loads", "svg"])]
+    goals: bool,
     /// Path of the etcd server.
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
@@ -84,11 +88,17 @@ async fn stop_signal() -> anyhow::Result<()> {
 }
 
 async fn compare(args: Args) -> anyhow::Result<()> {
-    let advice = "run `cargo build --release` in the repository, and pass its target/release with --programs";
-    let kvnode = version(&args.programs.join("kvnode"), advice).await?;
-    version(&args.programs.join("kvadmin"), advice).await?;
     let etcd = version(&args.etcd, "install etcd, or pass its path with --etcd").await?;
+    let build = if args.goals && args.programs.is_none() { Some(goals::Build::run().await?) } else { None };
+    let programs = args.programs.clone().or(build.as_ref().map(goals::Build::programs));
+    let programs = &programs.unwrap_or("target/release".into());
+    let advice = "run `cargo build --release` in the repository, and pass its target/release with --programs";
+    let kvnode = version(&programs.join("kvnode"), advice).await?;
+    version(&programs.join("kvadmin"), advice).await?;
     println!("{kvnode}; {etcd}\n");
+    if args.goals {
+        return goals::print(&args, programs, build.as_ref()).await;
+    }
     let mut bars = Vec::new();
     write_chart(&args, &bars)?;
     let disk_time = Duration::try_from_secs_f64(args.disk_seconds)?;
@@ -105,7 +115,7 @@ async fn compare(args: Args) -> anyhow::Result<()> {
     for load in &args.loads {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..args.rounds {
-            ours.push(kvnode::run(&args.programs, &args.kvnode_env, *load).await?);
+            ours.push(kvnode::run(programs, &args.kvnode_env, *load).await?);
             theirs.push(etcd::run(&args.etcd, *load).await?);
         }
         let ratio = report::print_load(*load, &ours, &theirs)?;

@@ -24,6 +24,14 @@ impl Spread {
     }
 }
 
+/// Returns the median of a figure in all rounds.
+///
+/// # Errors
+/// There are no rounds.
+pub fn median(numbers: impl IntoIterator<Item = f64>) -> anyhow::Result<f64> {
+    Ok(Spread::of(numbers).context("no rounds")?.median)
+}
+
 /// Prints the head of the table.
 pub fn print_head() {
     println!(

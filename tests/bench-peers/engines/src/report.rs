@@ -92,11 +92,17 @@ struct Spread {
 
 impl Spread {
     fn of(rounds: &[Outcome], figure: fn(&Outcome) -> f64, unit: f64) -> Self {
-        let mut all: Vec<f64> = rounds.iter().map(|outcome| figure(outcome) / unit).collect();
-        all.sort_by(f64::total_cmp);
-        let median = (all[(all.len() - 1) / 2] + all[all.len() / 2]) / 2.0;
-        Self { median, least: all[0], most: all[all.len() - 1] }
+        let all = || rounds.iter().map(|outcome| figure(outcome) / unit);
+        let (least, most) = (all().fold(f64::INFINITY, f64::min), all().fold(0.0, f64::max));
+        Self { median: median(all()).unwrap_or_default(), least, most }
     }
+}
+
+/// Returns `None` if there are no numbers.
+pub fn median(numbers: impl Iterator<Item = f64>) -> Option<f64> {
+    let mut all: Vec<f64> = numbers.collect();
+    all.sort_by(f64::total_cmp);
+    Some((all[all.len().checked_sub(1)? / 2] + all[all.len() / 2]) / 2.0)
 }
 
 impl fmt::Display for Spread {

@@ -21,7 +21,7 @@ const OVERWRITES: u64 = 3;
 const SCANNED: usize = 100;
 
 /// Operation that is repeated until the time is over. Returns the number of its items.
-type Repeated<'a> = Box<dyn FnMut() -> anyhow::Result<usize> + 'a>;
+pub type Repeated<'a> = Box<dyn FnMut() -> anyhow::Result<usize> + 'a>;
 
 /// Figures of one run. A number at the end of a name is the number of threads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -101,21 +101,28 @@ impl fmt::Display for Work {
 }
 
 /// Source of new values. Each thread has its own.
-struct Source<'a> {
+pub struct Source<'a> {
     noise: &'a [u8],
     value_bytes: usize,
-    random: SmallRng,
+    pub random: SmallRng,
 }
 
 impl<'a> Source<'a> {
-    fn value(&mut self) -> &'a [u8] {
+    pub fn value(&mut self) -> &'a [u8] {
         let from = self.random.random_range(0..=self.noise.len() - self.value_bytes);
         &self.noise[from..from + self.value_bytes]
     }
 }
 
+/// Returns the bytes of which all values are parts.
+pub fn noise() -> Vec<u8> {
+    let mut noise = vec![0; NOISE_BYTES];
+    SmallRng::seed_from_u64(1).fill_bytes(&mut noise);
+    noise
+}
+
 /// Returns a key of 16 bytes. Each number has a different key, and the keys are in random order (splitmix64).
-fn key(number: u64) -> [u8; 16] {
+pub fn key(number: u64) -> [u8; 16] {
     let mut mixed = number;
     for (shift, factor) in [(30, 0xbf58_476d_1ce4_e5b9), (27, 0x94d0_49bb_1331_11eb), (31, 1)] {
         mixed = (mixed ^ (mixed >> shift)).wrapping_mul(factor);
@@ -132,13 +139,8 @@ impl Work {
     pub fn run(&self, kind: Kind, dir: &Path, times: Times) -> anyhow::Result<Outcome> {
         let time = Duration::try_from_secs_f64(times.seconds)?;
         let settle = Duration::try_from_secs_f64(times.settle_seconds)?;
-        let mut noise = vec![0; NOISE_BYTES];
-        SmallRng::seed_from_u64(1).fill_bytes(&mut noise);
-        let source = |seed| Source {
-            noise: &noise,
-            value_bytes: self.value_bytes,
-            random: SmallRng::seed_from_u64(seed),
-        };
+        let noise = noise();
+        let source = |seed| self.source(&noise, seed);
         let (data_dir, durable_dir) = (dir.join("data"), dir.join("durable"));
         for dir in [&data_dir, &durable_dir] {
             fs::create_dir(dir)?;
@@ -195,12 +197,16 @@ impl Work {
         })
     }
 
+    pub fn source<'a>(&self, noise: &'a [u8], seed: u64) -> Source<'a> {
+        Source { noise, value_bytes: self.value_bytes, random: SmallRng::seed_from_u64(seed) }
+    }
+
     /// Returns the size of all keys, of 16 bytes each, and values, written this many times.
-    fn user_bytes(&self, times: u64) -> f64 {
+    pub fn user_bytes(&self, times: u64) -> f64 {
         (times * self.keys * (16 + self.value_bytes as u64)) as f64
     }
 
-    fn fill(&self, db: &dyn Engine, source: &mut Source<'_>) -> anyhow::Result<(f64, f64)> {
+    pub fn fill(&self, db: &dyn Engine, source: &mut Source<'_>) -> anyhow::Result<(f64, f64)> {
         let (mut longest, began) = (0.0_f64, Instant::now());
         let mut before = began;
         let durable = false;
@@ -226,7 +232,7 @@ impl Work {
     }
 
     /// Reads each key once, to fill the caches.
-    fn warm(&self, db: &dyn Engine) -> anyhow::Result<()> {
+    pub fn warm(&self, db: &dyn Engine) -> anyhow::Result<()> {
         for number in 0..self.keys {
             let found = db.get(&key(number))?.with_context(|| format!("key {number} is not there"))?;
             anyhow::ensure!(found == self.value_bytes, "a value of {found} bytes");
@@ -234,7 +240,7 @@ impl Work {
         Ok(())
     }
 
-    fn get<'a>(&self, db: &'a dyn Engine, thread: u64) -> Repeated<'a> {
+    pub fn get<'a>(&self, db: &'a dyn Engine, thread: u64) -> Repeated<'a> {
         let (keys, mut random) = (self.keys, SmallRng::seed_from_u64(thread));
         Box::new(move || {
             let number = random.random_range(0..keys);
@@ -243,12 +249,12 @@ impl Work {
         })
     }
 
-    fn scan<'a>(&self, db: &'a dyn Engine, thread: u64) -> Repeated<'a> {
+    pub fn scan<'a>(&self, db: &'a dyn Engine, thread: u64) -> Repeated<'a> {
         let (keys, mut random) = (self.keys, SmallRng::seed_from_u64(thread));
         Box::new(move || db.scan(&key(random.random_range(0..keys)), SCANNED))
     }
 
-    fn durable<'a>(&self, db: &'a dyn Engine, thread: u64, mut source: Source<'a>) -> Repeated<'a> {
+    pub fn durable<'a>(&self, db: &'a dyn Engine, thread: u64, mut source: Source<'a>) -> Repeated<'a> {
         let mut number = thread << 32;
         Box::new(move || {
             number += 1;
@@ -261,7 +267,7 @@ impl Work {
 
 /// Repeats an operation on several threads until the time is over. `make` creates the operation of each
 /// thread. Returns the items per second of all threads together.
-fn repeat<'a>(
+pub fn repeat<'a>(
     threads: u64,
     time: Duration,
     make: impl Fn(u64) -> Repeated<'a> + Sync,
@@ -287,7 +293,7 @@ fn repeat<'a>(
 
 /// Repeats an operation on this thread until the time is over. Returns the operations per second, and the
 /// median latency in microseconds.
-fn latencies(time: Duration, mut once: Repeated<'_>) -> anyhow::Result<(f64, f64)> {
+pub fn latencies(time: Duration, mut once: Repeated<'_>) -> anyhow::Result<(f64, f64)> {
     let (began, mut latencies_us) = (Instant::now(), Vec::new());
     while began.elapsed() < time {
         let before = Instant::now();
@@ -314,7 +320,7 @@ fn disk_bytes(dir: &Path) -> anyhow::Result<f64> {
 }
 
 /// Number of bytes that this process has written to the disk.
-fn written() -> anyhow::Result<f64> {
+pub fn written() -> anyhow::Result<f64> {
     number("/proc/self/io", "write_bytes:")
 }
 
