@@ -79,7 +79,9 @@ pub fn failure(error: impl Into<StoreError>) -> Failure {
     match &error {
         _ if error.is_damage() => Failure::new(Exit::Corruption, error.to_string()),
         _ if error.object_error().is_some_and(|error| error.kind == ObjectErrorKind::Denied) => {
-            Failure::error(format!("{error}; cold files need --cold URL, and credentials in the environment"))
+            Failure::error(format!(
+                "{error}; check the URL of the cold files (offline: --cold URL), and the credentials in the environment"
+            ))
         }
         StoreError::Table(TableError::Foreign { .. }) => Failure::new(Exit::Corruption, error.to_string()),
         StoreError::Io(io) | StoreError::Table(TableError::Io(io)) if io.kind() == ErrorKind::NotFound => {

@@ -45,12 +45,20 @@ pub enum Cold {
     /// List the objects of data directories that are no longer members, and delete them with --yes.
     Prune {
         /// Keep folders that were written within this time. A node writes to its folder once a day.
-        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = positive_duration)]
+        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time_with_unit)]
         unused_for: Duration,
         /// Delete them.
         #[arg(long)]
         yes: bool,
     },
+}
+
+/// Parses a time that decides on a deletion: `7` might mean days, but would be seconds.
+fn time_with_unit(text: &str) -> Result<Duration, String> {
+    if text.trim().parse::<f64>().is_ok() {
+        return Err("add a unit, as in 7d".into());
+    }
+    positive_duration(text)
 }
 
 /// Object storage of a data directory.

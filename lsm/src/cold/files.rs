@@ -151,6 +151,12 @@ impl ColdFiles {
         Ok(Arc::new(files))
     }
 
+    /// Returns true if there are cold files, and all their objects are missing. The URL is then probably wrong.
+    pub(super) fn are_all_lost(&self) -> bool {
+        let files = self.all();
+        !files.is_empty() && files.iter().all(|file| file.is_lost.load(Ordering::Relaxed))
+    }
+
     /// Reads the header of a stub. The inner error describes its damage.
     pub(super) fn read_stub(&self, number: u64) -> Result<Result<Stub, String>, StoreError> {
         match Stub::read(&*self.vfs, &self.dir, number) {

@@ -201,6 +201,10 @@ impl ColdState {
         if objects.is_empty() {
             return Ok(());
         }
+        if self.files.are_all_lost() {
+            let why = "all objects are missing; check cold.url";
+            return Err(wrong_answer(&self.files.access, &home_name(self.home), why));
+        }
         let name = format!("checkpoint-{:016x}", self.random() as u64);
         ColdHold { name, note: format!("checkpoint in {}", dir.display()), objects }
             .write(&self.files.access, self.home)

@@ -4,6 +4,7 @@
 //! download to a temporary file -> verify -> sync -> rename -> sync the directory -> released -> delete the stub
 //! ```
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -52,8 +53,8 @@ impl Store {
         }
     }
 
-    /// Brings all cold files back, and deletes their objects at once. No file moves until the next start, also after an
-    /// error. After a rewrite of the manifest, programs without cold files can open the directory.
+    /// Brings all cold files back, and deletes their objects at once. Once all are back, no file moves until the next
+    /// start. After a rewrite of the manifest, programs without cold files can open the directory.
     ///
     /// # Errors
     /// Those of [`Store::recall`]. [`StoreError::Invalid`] if an object is still in use. A repeated call continues.
@@ -63,10 +64,10 @@ impl Store {
             if !cold.files.is_enabled() && manifest.with_state(|state| state.cold.is_empty()) {
                 return Ok(ColdRecall::default());
             }
-            cold.is_off.store(true, Ordering::Release);
             let files: Vec<u64> =
                 manifest.with_state(|state| state.cold.files().map(|(file, _)| file).collect());
             let recalled = self.recall_files(&files)?;
+            cold.is_off.store(true, Ordering::Release);
             while self.shared.tidy(Duration::ZERO)? {}
             Ok(ColdRecall { kept_objects: self.shared.leave_home()?, ..recalled })
         })
@@ -104,17 +105,18 @@ impl Store {
 
     fn recall_files(&self, numbers: &[u64]) -> Result<ColdRecall, StoreError> {
         let shared = &self.shared;
+        let numbers: BTreeSet<u64> = numbers.iter().copied().collect();
         let files: Vec<Arc<ColdFile>> =
-            numbers.iter().filter_map(|file| shared.cold.files.get(*file)).collect();
-        let progress =
-            self.begin_work("recall from the object store", files.iter().map(|file| file.bytes).sum());
+            numbers.into_iter().filter_map(|file| shared.cold.files.get(file)).collect();
+        let bytes = files.iter().map(|file| file.bytes).sum();
+        let progress = self.begin_work("recall from the object store", bytes);
         let mut recalled = ColdRecall::default();
         for file in files {
             let is_cold = || shared.manifest.with_state(|state| state.cold.object_of(file.number).is_some());
             if !is_cold() {
-                continue; // named twice, or dropped meanwhile
+                continue; // dropped meanwhile
             }
-            self.check_space_for(&file)?;
+            self.check_space_for(bytes - recalled.bytes)?;
             match shared.recall_file(&file, &progress) {
                 // The damage may be in garbage only. GC needs only the live values.
                 Err(error) if is_lost(&error) => {
@@ -130,12 +132,12 @@ impl Store {
         Ok(recalled)
     }
 
-    /// Returns an error if a recall of this file would use the disk space that writes need.
-    fn check_space_for(&self, file: &ColdFile) -> Result<(), StoreError> {
+    /// Returns an error if a recall of so many bytes would use the disk space that writes need.
+    fn check_space_for(&self, bytes: u64) -> Result<(), StoreError> {
         let missing = || {
             let space = self.disk_space()?;
             Ok::<_, StoreError>(
-                space.reserve_bytes.saturating_add(file.bytes).saturating_sub(space.available_bytes),
+                space.reserve_bytes.saturating_add(bytes).saturating_sub(space.available_bytes),
             )
         };
         if missing()? > 0 {
@@ -144,9 +146,8 @@ impl Store {
         match missing()? {
             0 => Ok(()),
             bytes => {
-                let name = names::segment_name(file.number);
                 let why = format!(
-                    "cannot recall {name}: the disk lacks {bytes} bytes; free disk space, and recall again"
+                    "cannot recall the files: the disk lacks {bytes} bytes; free disk space, and recall again"
                 );
                 Err(io::Error::new(io::ErrorKind::StorageFull, why).into())
             }

@@ -73,6 +73,18 @@ impl StoreInner {
         catalog.objects().filter(is_due).map(|(object, _)| object).collect()
     }
 
+    /// Lists the home, and notes lost objects and damaged stubs. Changes nothing in the object store.
+    pub(super) fn look_for_lost(&self) -> Result<(), StoreError> {
+        let Self { cold, gc_state, .. } = self;
+        let files = cold.files.all();
+        for file in &files {
+            if let Err(why) = &file.stub {
+                gc_state.note_damage(&names::segment_name(file.number), why);
+            }
+        }
+        self.find_lost(&files, &list_objects(&cold.files.access, cold.home)?.into_iter().collect())
+    }
+
     /// Marks the files whose objects are missing, or have a wrong length, as lost, and lists them for healing.
     fn find_lost(&self, files: &[Arc<ColdFile>], listed: &BTreeMap<u128, u64>) -> Result<(), StoreError> {
         let cold = &self.cold;

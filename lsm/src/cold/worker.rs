@@ -54,6 +54,8 @@ pub(crate) struct ColdWorker {
     retry_delay: Duration,
     tidy_at: Duration,
     probe_at: Duration,
+    /// True once a listing has shown which objects are there.
+    has_listed: bool,
     /// Next time at which the counts of reads are halved.
     halve_at: Duration,
 }
@@ -95,6 +97,7 @@ impl ColdWorker {
             retry_delay: RETRY_DELAY_MIN,
             tidy_at,
             probe_at: now,
+            has_listed: false,
             halve_at: now + DAY,
         }
     }
@@ -120,11 +123,13 @@ impl ColdWorker {
         let verdicts = shared.cold_report()?;
         let chosen =
             |wanted| verdicts.iter().find(|verdict| verdict.decision == wanted).map(|verdict| verdict.file);
-        let to_move = chosen(ColdDecision::Move);
+        // With a wrong URL, the only copy of a value would be where nobody looks for it.
+        let is_home = self.has_listed && !cold.files.are_all_lost();
+        let to_move = chosen(ColdDecision::Move).filter(|_| is_home);
         if to_move.is_none() {
             shared.note_result(&cold.move_failure, None);
         }
-        let has_failed = cold.move_failure.get().is_some();
+        let has_failed = !is_home || cold.move_failure.get().is_some();
         cold.can_free_space
             .store(!has_failed && (to_move.is_some() || self.moves_after_purge()), Ordering::Release);
         self.limit_cache()?;
@@ -206,16 +211,18 @@ impl ColdWorker {
         Ok(())
     }
 
-    /// Ends a failure of reads once the store answers again, even if no client reads a cold value.
+    /// Finds wrong settings after the start, and ends a failure of reads once the store answers again. Both happen even if
+    /// no client reads a cold value.
     fn probe_reads(&mut self, now: Duration) {
-        let (slot, clock) = (&self.shared.cold.files.read_failure, &self.shared.clock);
-        if now >= self.probe_at && slot.get().is_some() {
-            slot.set(
-                self.probe(Patience::Client).as_ref().err().and_then(StoreError::object_error),
-                clock.unix_ms(),
-            );
-            self.probe_at = clock.monotonic() + RETRY_DELAY_MAX;
+        let shared = &self.shared;
+        let slot = &shared.cold.files.read_failure;
+        if now < self.probe_at || self.has_listed && slot.get().is_none() {
+            return;
         }
+        let result = if self.has_listed { self.probe(Patience::Client) } else { shared.look_for_lost() };
+        self.has_listed |= result.is_ok();
+        shared.note_result(slot, result.as_ref().err());
+        self.probe_at = shared.clock.monotonic() + RETRY_DELAY_MAX;
     }
 
     /// Updates the ages and the counts of reads of the local files that are complete.

@@ -319,6 +319,7 @@ async fn a_member_is_replaced_and_a_lost_object_is_healed() {
 
     let old_home = &homes[replaced as usize - 1];
     assert!(node.kvadmin(["cold", "prune", "--yes"]).expect_code(0).contains("written recently"));
+    node.kvadmin(["cold", "prune", "--unused-for=7", "--yes"]).expect_code(2);
     node.kvadmin(["cold", "prune", "--unused-for=1ms"]).expect_code(5);
     assert!(place.objects(old_home) > 0);
     node.kvadmin(["cold", "prune", "--unused-for=1ms", "--yes"]).expect_code(0);

@@ -1,6 +1,6 @@
 //! Requests to object storage, and the limits of their duration.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use object_store::{
     Error, GetOptions, GetResult, GetResultPayload, MultipartUpload, ObjectStore, ObjectStoreExt as _,
     PutPayload,
 };
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 use tokio::time::{sleep, timeout};
 
 use crate::error::Failed;
@@ -169,11 +170,17 @@ impl ObjectStorage {
         self.named("list", folder, request.await)
     }
 
-    /// Copies an object inside the store.
+    /// Copies an object inside the store. The copy counts as written now.
     pub(crate) async fn copy(&self, from: &str, to: &str) -> Result<(), ObjectError> {
         let request = async {
             let store = self.store(Patience::Background).await?;
-            self.while_alive(from, store.copy(&Path::from(from), &Path::from(to))).await
+            self.while_alive(from, store.copy(&Path::from(from), &Path::from(to))).await?;
+            let Place::Directory(directory) = &self.place else { return Ok(()) };
+            // The copy is a hard link, which has the time of the original.
+            let (path, now) = (directory.join(to), Timespec { tv_sec: 0, tv_nsec: UTIME_NOW });
+            let times = Timestamps { last_access: now, last_modification: now };
+            let touch = move || Ok(utimensat(CWD, path, &times, AtFlags::empty()).map_err(io::Error::from)?);
+            on_disk(Patience::Background, touch).await
         };
         self.named("copy", from, request.await)
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_vfs::{IoMode, ObjectEntry, ObjectErrorKind, Objects as _, Patience, RealVfs, Vfs as _};
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 use tokio::time::Instant;
 
 use crate::{BlockingObjects, ObjectStorage};
@@ -71,6 +72,21 @@ fn a_directory_stores_objects() {
         objects.delete(name).unwrap();
     }
     assert!(RealVfs.list(dir.path()).unwrap().is_empty());
+}
+
+/// Catches: a new home of a copied directory that `cold prune` takes for long unused.
+#[test]
+fn a_copy_in_a_directory_counts_as_written_now() {
+    let dir = tempfile::tempdir().unwrap();
+    let (objects, modified) =
+        (in_directory(dir.path()), |name| RealVfs.modified_ms(&dir.path().join(name)).unwrap());
+    objects.put("old/a", b"bytes").unwrap();
+    let written = modified("old/a");
+    let long_ago = Timespec { tv_sec: 1, tv_nsec: 0 };
+    let times = Timestamps { last_access: long_ago, last_modification: long_ago };
+    utimensat(CWD, dir.path().join("old/a"), &times, AtFlags::empty()).unwrap();
+    objects.copy("old/a", "new/a").unwrap();
+    assert!(written.is_some() && modified("new/a") >= written);
 }
 
 /// Catches: objects that count as lost, or are written to the wrong disk, while their disk is not mounted.

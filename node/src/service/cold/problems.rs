@@ -28,8 +28,11 @@ pub(in crate::service) fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> V
     });
     let lost = stats.lost_objects.first().map(|first| {
         let what = format!("misses {} of its objects, such as {first}", stats.lost_objects.len());
-        let what = format!("{what}: remove any lifecycle rule, then see docs/runbook.md");
-        problem("cold-lost", what, None)
+        let advice = match stats.lost_objects.len() as u64 >= stats.files {
+            true => "these are all, so it moves no file; check cold.url",
+            false => "remove any lifecycle rule",
+        };
+        problem("cold-lost", format!("{what}: {advice}, then see docs/runbook.md"), None)
     });
     let clone = stats.foreign_claims.first().map(|claim| {
         let home = cold::home_name(stats.home);

@@ -253,3 +253,13 @@ fn a_stub_has_the_documented_layout() {
     let copies = object[..4096].iter().chain(&object[number(40, 8) as usize..]).copied();
     assert!(bytes[4096..].iter().copied().eq(copies.chain(checksums)));
 }
+
+/// Catches: a recall that fills the disk before it fails, and leaves the moves switched off.
+#[test]
+fn a_recall_that_does_not_fit_changes_nothing() {
+    let (disk, node) = cold_node();
+    let (files, bytes) = (node.cold_files(), node.store.cold_status().bytes);
+    disk.set_space(node.store.disk_space().unwrap().reserve_bytes + bytes / 2);
+    assert!(node.store.recall_all().unwrap_err().to_string().contains("the disk lacks"));
+    assert!(node.cold_files() == files && !node.store.cold_status().is_paused);
+}

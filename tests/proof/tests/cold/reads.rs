@@ -46,6 +46,34 @@ fn a_read_waits_for_the_store_only_if_it_may() {
     assert_eq!(node.store.multi_get(&keys).unwrap(), values);
 }
 
+/// Catches: wrong credentials that show only days later, at the first move or read.
+#[test]
+fn a_start_is_followed_by_a_test_of_the_store() {
+    let (_, mut node) = empty_node(|_| {});
+    let objects = node.process.objects();
+    objects.set_service(ObjectService::Denied);
+    node.run(&[Restart]);
+    node.process.skip(Duration::ZERO);
+    assert_eq!(node.store.cold_status().failure.unwrap().error.kind, ObjectErrorKind::Denied);
+    objects.set_service(ObjectService::Up);
+    node.run(&[Wait]);
+    assert_eq!(node.store.cold_status().failure, None);
+}
+
+/// Catches: files that move to a mistyped URL, where they are missed once the URL is corrected.
+#[test]
+fn no_file_moves_to_a_store_that_has_none_of_the_objects() {
+    let (_, mut node) = cold_node();
+    let (objects, files) = (node.process.objects(), node.cold_files());
+    objects.names().iter().for_each(|name| assert!(objects.lose(name)));
+    node.run(&[Restart, Put { keys: 20..30, seed: 2 }, Settle]);
+    assert_eq!(
+        (node.cold_files(), node.store.cold_status().lost_objects.len()),
+        (files.clone(), files.len())
+    );
+    assert!(node.store.checkpoint("/copy".as_ref()).unwrap_err().to_string().contains("check cold.url"));
+}
+
 /// Catches: a read of many values that waits for a timeout for each; an outage that counts as damage, or stays in the
 /// status after its end.
 #[test]
@@ -153,9 +181,12 @@ fn a_damaged_stub_does_not_prevent_the_start_and_a_recall_repairs_it() {
         disk.corrupt(&path, offset.unwrap_or(disk.read_file(&path).unwrap().len() as u64 - 1), 1).unwrap();
         node.run(&[Restart]);
         if offset == Some(20) {
+            node.process.skip(Duration::ZERO);
+            assert_eq!(node.store.damages().len(), 1, "before any read");
             assert!(is_lost(&node.compare().unwrap_err()));
         }
         assert_eq!(node.store.recall(&[file]).unwrap().files, 1);
+        assert_eq!(node.store.damages().len(), 0);
         node.check_nothing_is_lost_or_left();
     }
 }
