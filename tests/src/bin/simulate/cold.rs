@@ -221,6 +221,11 @@ async fn clean_up(cluster: &mut Cluster, objects: &MemObjects) -> (usize, u64) {
             "unused objects stay: {:?}, {claims:?}, {status:?}",
             stored.difference(&used)
         );
+        // A claim that arrives after the next process has deleted it looks like that of a clone. The operator releases it.
+        for stats in &status {
+            let release = |claim: &u64| cold::release_claim(objects, stats.home, *claim).expect("a release");
+            stats.foreign_claims.iter().for_each(release);
+        }
         // A move may be running, or a scan may still read a released file.
         sleep(Duration::from_secs(10)).await;
     }
