@@ -184,6 +184,9 @@ impl StoreInner {
         reserved.reader.reopen();
         // The damage of the object or of the stub has ended.
         self.gc_state.forget_damage(&[number].into());
+        let segments: Vec<u64> =
+            manifest.with_state(|state| state.segments_in(number).map(|segment| segment.segment).collect());
+        self.gc_state.repairs.forget(segments.into_iter());
         Ok(())
     }
 

@@ -219,9 +219,9 @@ impl ColdWorker {
         if now < self.probe_at || self.has_listed && slot.get().is_none() {
             return;
         }
-        let result = if self.has_listed { self.probe(Patience::Client) } else { shared.look_for_lost() };
-        self.has_listed |= result.is_ok();
-        shared.note_result(slot, result.as_ref().err());
+        let listing = if self.has_listed { Ok(()) } else { shared.look_for_lost() };
+        self.has_listed = listing.is_ok();
+        shared.note_result(slot, listing.and_then(|()| self.probe(Patience::Client)).as_ref().err());
         self.probe_at = shared.clock.monotonic() + RETRY_DELAY_MAX;
     }
 
