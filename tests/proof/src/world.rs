@@ -1,7 +1,7 @@
 //! Simulated process: clock, executor, options with small limits, and a model of the data.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -66,6 +66,7 @@ pub struct TestProcess<K> {
     refused: Mutex<Option<bool>>,
     stage: Mutex<&'static str>,
     objects: OnceLock<MemObjects>,
+    is_successor: AtomicBool,
 }
 
 impl<K> TestProcess<K> {
@@ -74,8 +75,8 @@ impl<K> TestProcess<K> {
         let clock = Arc::new(ManualClock::default());
         let executor = SteppedExecutor::new(clock.clone());
         let (known, stage) = (Mutex::new(known), Mutex::new("open"));
-        let (fatal, refused, objects) = Default::default();
-        Arc::new(Self { clock, executor, known, fatal, refused, stage, objects })
+        let (fatal, refused, objects, is_successor) = Default::default();
+        Arc::new(Self { clock, executor, known, fatal, refused, stage, objects, is_successor })
     }
 
     /// Returns the process that starts if this one crashes now. With an object store, it gets a copy of that, and the
@@ -85,6 +86,7 @@ impl<K> TestProcess<K> {
         K: Clone,
     {
         let next = Self::new(self.known().clone());
+        next.is_successor.store(true, Ordering::SeqCst);
         if let Some(objects) = self.objects.get() {
             next.objects.get_or_init(|| objects.fork());
             next.clock.advance(self.clock.monotonic());
@@ -122,6 +124,10 @@ impl<K> TestProcess<K> {
         fatal.store(0, Ordering::SeqCst);
         let mut options =
             Options { on_fatal: Arc::new(move |_| _ = fatal.fetch_add(1, Ordering::SeqCst)), ..options() };
+        if self.is_successor.load(Ordering::SeqCst) && self.objects.get().is_none() {
+            // With the old limits, recovery would leave all flushes to the flusher.
+            (options.memtables_waiting_max, options.memtable_entries_max) = (1, 6);
+        }
         if let Some(objects) = self.objects.get() {
             // Otherwise most of these short files would wait for GC.
             (options.gc.garbage_ratio_min, options.gc.age_min) = (0.99, Duration::ZERO);
