@@ -17,8 +17,9 @@ impl ProcessResult {
     /// Returns standard output. Panics unless the exit code is `code`.
     #[track_caller]
     pub fn expect_code(self, code: i32) -> String {
-        assert_eq!(self.code, Some(code), "standard error: {}", self.stderr);
-        String::from_utf8_lossy(&self.stdout).into_owned()
+        let stdout = String::from_utf8_lossy(&self.stdout).into_owned();
+        assert_eq!(self.code, Some(code), "standard error: {}\nstandard output: {stdout:.4000}", self.stderr);
+        stdout
     }
 
     /// Parses standard output as one JSON document. Panics unless the exit code is `code`.

@@ -310,7 +310,8 @@ pub struct RepairReport {
     pub by_manifest: bool,
     /// Last log entry that the new directory includes; `None`: the directory is empty.
     pub applied: Option<Position>,
-    /// Number of later entries that were left out, because they are not known to be committed.
+    /// Number of later entries that were left out, because they are not known to be committed; 0 if none of them has
+    /// operations.
     pub uncommitted: u64,
     /// Keys in the new directory, without the reserved keys of the system.
     pub keys: u64,

@@ -382,7 +382,10 @@ impl<'a> LogReading<'a> {
         if with_uncommitted {
             self.restore_committed(u64::MAX)?;
         }
-        self.report.uncommitted = self.pending.len() as u64;
+        // When a whole cluster stops, a log often ends with the blank entry of the leader's successor.
+        if self.pending.iter().any(|entry| !entry.payload.ops().is_empty()) {
+            self.report.uncommitted = self.pending.len() as u64;
+        }
         self.scratch.spill()?;
         Ok(self.last)
     }

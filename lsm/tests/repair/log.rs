@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use kv_lsm::repair::RepairOptions;
-use kv_lsm::{Batch, Db, Expect, Options};
+use kv_lsm::{Batch, Db, Expect, Options, Store, StoreIdentity};
 use kv_manifest::names;
 use kv_vfs::RealVfs;
-use kv_vlog::{Compression, GroupHeader, Record, SegmentScanner};
+use kv_vlog::{Compression, Entry, GroupHeader, Op, Payload, Position, Record, SegmentScanner};
 
 use crate::fixture::*;
 
@@ -55,6 +55,23 @@ fn uncommitted_entries_of_an_embedded_database_are_kept_by_default() {
     let committed = repaired(dir.path(), only_committed);
     assert!(committed.contents.len() < 2, "{:?}", committed.report);
     assert_eq!(committed.contents.len() as u64 + committed.report.uncommitted, 2);
+}
+
+/// Catches: "data is missing" for a member whose cluster was stopped just after an election.
+#[test]
+fn uncommitted_entries_count_only_if_one_has_operations() {
+    let delete = Payload::Ops(vec![Op::Delete { key: "a".into() }]);
+    for (payloads, left_out) in [(vec![Payload::Blank], 0), (vec![Payload::Blank, delete], 2)] {
+        let (dir, (environment, _executor)) = (tempfile::tempdir().unwrap(), stepped());
+        let identity = StoreIdentity { cluster_id: [7; 16], node_id: 1, incarnation: 3 };
+        let store = Store::open(&environment, dir.path(), small(), Some(identity)).unwrap();
+        let entry = |(index, payload)| Entry { at: Position { term: 1, index }, time: 0, payload };
+        store.log().append((1..).zip(payloads).map(entry).collect(), Box::new(|_| {})).unwrap();
+        store.log().wait_durable().unwrap();
+        drop(store);
+        let report = repaired(dir.path(), RepairOptions::default()).report;
+        assert_eq!((report.uncommitted, report.is_complete()), (left_out, left_out == 0));
+    }
 }
 
 #[test]
