@@ -1,10 +1,12 @@
 //! Limits of unfinished uploads, and what each user has of them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::uploads::UPLOADS_MAX;
+use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
 use crate::disk::DiskGuard;
@@ -29,8 +31,13 @@ impl Default for UploadLimits {
 pub(super) struct Uploads {
     pub limits: UploadLimits,
     /// Sums by user, with the time at which they were computed. Writes since then are added with their full length.
-    pub sums: tokio::sync::Mutex<Option<(Instant, BTreeMap<String, UploadSums>)>>,
+    pub sums: Mutex<Option<(Instant, BTreeMap<String, UploadSums>)>>,
+    /// Held by each write that the sums include, and the store does not have yet. New sums wait for these writes.
+    pub counted: Arc<RwLock<()>>,
 }
+
+/// Must be kept until its write is applied, or has failed.
+pub(super) type CountedWrite = OwnedRwLockReadGuard<()>;
 
 /// Unfinished uploads of one user.
 #[derive(Clone, Copy, Debug, Default)]

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::attempts::{healing, read_healing};
 use super::shared::{Shared, check_keys};
-use super::upload_limits::UploadSums;
+use super::upload_limits::{CountedWrite, UploadSums};
 use crate::raft::features::PARTS;
 
 /// Number in the key of an upload's record.
@@ -67,11 +67,14 @@ pub(super) fn user() -> String {
     USER.try_with(String::clone).unwrap_or_default()
 }
 
-/// Counts the new uploads and parts of a write for its user.
+/// Counts the new uploads and parts of a write for its user. Returns `None` if it has none.
 ///
 /// # Errors
 /// The user has reached a limit.
-pub(super) async fn admit(shared: &Arc<Shared>, write: &AtomicWrite) -> Result<(), KvError> {
+pub(super) async fn admit(
+    shared: &Arc<Shared>,
+    write: &AtomicWrite,
+) -> Result<Option<CountedWrite>, KvError> {
     let mut added = UploadSums::default();
     for change in &write.changes {
         match change {
@@ -85,7 +88,7 @@ pub(super) async fn admit(shared: &Arc<Shared>, write: &AtomicWrite) -> Result<(
         }
     }
     if (added.uploads, added.stored_bytes) == (0, 0) {
-        return Ok(());
+        return Ok(None);
     }
     let (user, mut known) = (user(), shared.uploads.sums.lock().await);
     let check = |sums: &BTreeMap<String, UploadSums>| {
@@ -95,13 +98,16 @@ pub(super) async fn admit(shared: &Arc<Shared>, write: &AtomicWrite) -> Result<(
     let (_, sums) = match known.take().filter(|(at, sums)| at.elapsed() < SUMS_AGE_MAX && check(sums).is_ok())
     {
         Some(recent) => known.insert(recent),
-        None => known.insert((Instant::now(), read_healing(shared, sums_by_user).await?)),
+        None => {
+            drop(shared.uploads.counted.write().await);
+            known.insert((Instant::now(), read_healing(shared, sums_by_user).await?))
+        }
     };
     check(sums)?;
     let sums = sums.entry(user).or_default();
     sums.uploads += added.uploads;
     sums.stored_bytes += added.stored_bytes;
-    Ok(())
+    Ok(Some(shared.uploads.counted.clone().read_owned().await))
 }
 
 fn sums_by_user(store: &Arc<Store>) -> Result<BTreeMap<String, UploadSums>, StoreError> {

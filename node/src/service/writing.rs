@@ -25,6 +25,7 @@ use kv_vlog::{Expiry, Op, OpValue, StoredValue};
 use super::attempts::read_healing;
 use super::operations::{WriteContext, list_of, to_checks, to_ops};
 use super::shared::{Shared, check_keys};
+use super::upload_limits::CountedWrite;
 use super::uploads;
 use crate::raft::features::{PARTS, SESSIONS};
 
@@ -150,9 +151,9 @@ async fn propose(
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
     let keeps_ttl = write.changes.iter().any(|change| change.ttl() == Some(PutTtl::Keep));
     let has_parts = write.changes.iter().any(KeyChange::has_parts);
-    let mut context = WriteContext::default();
+    let (mut context, mut counted) = (WriteContext::default(), None);
     if has_parts {
-        context = Box::pin(prepare_parts(&shared, &write)).await?;
+        (context, counted) = Box::pin(prepare_parts(&shared, &write)).await?;
     }
     if has_sums || keeps_ttl {
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
@@ -167,7 +168,7 @@ async fn propose(
     }
     // Run to the end even if the caller stops waiting: a write must not be abandoned halfway.
     run_to_end(async move {
-        let compression = shared.store.options().compression;
+        let (_counted, compression) = (counted, shared.store.options().compression);
         if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
             context.now = shared.raft.log_time().await?;
         }
@@ -187,11 +188,14 @@ async fn propose(
 }
 
 /// Admits a write that concerns uploads or joined values, and reads the names of the parts that it joins.
-async fn prepare_parts(shared: &Arc<Shared>, write: &AtomicWrite) -> Result<WriteContext, KvError> {
+async fn prepare_parts(
+    shared: &Arc<Shared>,
+    write: &AtomicWrite,
+) -> Result<(WriteContext, Option<CountedWrite>), KvError> {
     shared.raft.require(PARTS).await?.map_err(KvError::Failed)?;
     // Waits for the entries of earlier leaders, which may have stored parts.
     shared.raft.log_time().await?;
-    uploads::admit(shared, write).await?;
+    let counted = uploads::admit(shared, write).await?;
     let (user, upload_ttl) = (uploads::user(), shared.uploads.limits.ttl);
     let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
     for (number, change) in write.changes.iter().enumerate() {
@@ -214,7 +218,7 @@ async fn prepare_parts(shared: &Arc<Shared>, write: &AtomicWrite) -> Result<Writ
             _ => {}
         }
     }
-    Ok(context)
+    Ok((context, counted))
 }
 
 fn not_started(why: impl std::fmt::Display) -> KvError {

@@ -315,9 +315,12 @@ async fn unfinished_uploads_are_limited() {
 
     let node = launch("count").start();
     let (client, one_part) = (node.client(), Content { seed: 1, bytes: 4 << 10 });
+    // The limit is reached while other uploads are about to begin.
     let uploading =
-        stream::iter(0..UPLOADS_MAX).map(|number| client.upload(number.to_string(), one_part.stream()));
-    let mut uploads: Vec<_> = uploading.buffer_unordered(32).try_collect().await.unwrap();
+        stream::iter(0..UPLOADS_MAX + 64).map(|number| client.upload(number.to_string(), one_part.stream()));
+    let results: Vec<_> = uploading.buffer_unordered(32).collect().await;
+    let mut uploads: Vec<_> = results.into_iter().flatten().collect();
+    assert_eq!(uploads.len(), UPLOADS_MAX);
     assert_eq!(client.uploads(Scan::all()).await.unwrap().len(), UPLOADS_MAX);
     fails_with(client.upload("one more", one_part.stream()).await, "1000 unfinished uploads");
     let join = |uploads: &[kv_client::Upload]| {
