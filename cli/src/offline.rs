@@ -2,7 +2,7 @@
 //! need a stopped node; and checks the paths at which commands create directories.
 
 use std::io::ErrorKind;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv_lsm::table::TableError;
@@ -11,6 +11,7 @@ use kv_manifest::names::{self, FileName};
 use kv_manifest::{ManifestDump, ManifestState};
 use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
+    resolved,
 };
 
 use crate::exit::{Exit, Failure};
@@ -157,25 +158,7 @@ fn containing(path: &Path) -> Option<PathBuf> {
         matches!(RealVfs.exists(&dir.join(names::CURRENT)), Ok(true))
             && RealVfs.list(dir).is_ok_and(|entries| entries.into_iter().any(is_manifest))
     };
-    resolved(path).ok()?.ancestors().find(|dir| has_data(dir)).map(Path::to_owned)
-}
-
-/// Returns the absolute path without links and `..`. The path need not exist.
-fn resolved(path: &Path) -> std::io::Result<PathBuf> {
-    let mut resolved = PathBuf::new();
-    for component in std::path::absolute(path)?.components() {
-        if component == Component::ParentDir {
-            // The path before `..` has no links any more, so its parent is the one that the system uses.
-            resolved.pop();
-            continue;
-        }
-        resolved.push(component);
-        // `resolve` fails for a directory that does not exist yet. Then there is no link to follow.
-        if let Ok(real) = RealVfs.resolve(&resolved) {
-            resolved = real;
-        }
-    }
-    Ok(resolved)
+    resolved(&RealVfs, path).ok()?.ancestors().find(|dir| has_data(dir)).map(Path::to_owned)
 }
 
 /// Checks that a path is outside of all data directories: nodes do not expect other files there.
@@ -200,7 +183,7 @@ pub fn require_outside(path: &Path) -> Result<(), Failure> {
 pub fn new_directory(path: &Path) -> Result<PathBuf, Failure> {
     // `components` drops a slash at the end: for the path `link/`, `is_link` would follow the link.
     let absolute: PathBuf = std::path::absolute(path)?.components().collect();
-    let new = resolved(&absolute)?;
+    let new = resolved(&RealVfs, &absolute)?;
     if local::is_link(&absolute) {
         let real =
             RealVfs.resolve(&absolute).map_or_else(|_| String::new(), |real| format!(" {}", real.display()));

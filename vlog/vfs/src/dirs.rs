@@ -1,7 +1,7 @@
-//! Creates directories durably.
+//! Creates directories durably, and compares their paths.
 
 use std::io;
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
 use crate::file::Vfs;
 use crate::planted_bug;
@@ -33,6 +33,33 @@ pub fn create_dir(vfs: &dyn Vfs, dir: &Path) -> io::Result<()> {
         sync_parent(vfs, dir)?;
     }
     Ok(())
+}
+
+/// Returns the absolute path without links and `..`. The path need not exist.
+///
+/// # Errors
+/// The path is empty, or it is relative and the working directory is unknown.
+pub fn resolved(vfs: &dyn Vfs, path: &Path) -> io::Result<PathBuf> {
+    let mut resolved = PathBuf::new();
+    for component in std::path::absolute(path)?.components() {
+        if component == Component::ParentDir {
+            // The path before `..` has no links any more, so its parent is the one that the system uses.
+            resolved.pop();
+            continue;
+        }
+        resolved.push(component);
+        // `resolve` fails for a directory that does not exist yet. Then there is no link to follow.
+        if let Ok(real) = vfs.resolve(&resolved) {
+            resolved = real;
+        }
+    }
+    Ok(resolved)
+}
+
+/// Returns true if `path` is `dir`, or is below it, also through links. Neither need exist.
+#[must_use]
+pub fn is_inside(vfs: &dyn Vfs, path: &Path, dir: &Path) -> bool {
+    matches!((resolved(vfs, path), resolved(vfs, dir)), (Ok(path), Ok(dir)) if path.starts_with(&dir))
 }
 
 fn sync_parent(vfs: &dyn Vfs, dir: &Path) -> io::Result<()> {

@@ -18,11 +18,12 @@ mod open_files;
 mod owner;
 pub mod planted_bug;
 pub mod real;
+mod reserve;
 mod testing;
 mod wrappers;
 
 pub use aligned_buf::AlignedBuf;
-pub use dirs::create_dir;
+pub use dirs::{create_dir, is_inside, resolved};
 pub use exec::{
     Clock, Executor, Latch, ManualClock, Step, SystemClock, ThreadExecutor, Worker, WorkerHandle,
     abort_on_panic, write_last_message, write_or_give_up,
@@ -37,13 +38,14 @@ pub use objects::{
 };
 pub use open_files::{Hashes, OpenFiles, SharedFile};
 pub use real::RealVfs;
+pub use reserve::{Reserve, ReserveVfs, is_full};
 pub use testing::crash::Survival;
 pub use testing::disk::Op;
 pub use testing::fault::{FaultVfs, OpKind};
 pub use testing::mem::{MemVfs, PendingOperation};
 pub use testing::mem_objects::{MemObjects, ObjectFaults, ObjectService};
 pub use testing::stepped::SteppedExecutor;
-pub use wrappers::{CountingVfs, RemovalVfs, Reserve, ReserveVfs, Tally, is_full};
+pub use wrappers::{CountingVfs, RemovalVfs, Tally};
 
 /// Frames with a checksum: `[payload length u32][crc32 u32 of the length's bytes and the payload][payload]`.
 pub mod frame {

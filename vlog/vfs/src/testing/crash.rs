@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::content::Content;
 use super::disk::{
-    Content, DirChange, DirNode, FileChange, FileNode, FileState, Names, Node, SimulatedDisk, SimulatedSpace,
-    apply,
+    DirChange, DirNode, FileChange, FileNode, FileState, Names, Node, SimulatedDisk, SimulatedSpace, apply,
 };
 use crate::encoding::split_mix64;
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::content::Content;
 use super::crash::{Survival, fork, survivors};
 use super::disk::{
-    Content, DirNode, FileNode, Names, Node, Observer, Op, SharedDisk, SimulatedDisk, SimulatedSpace, names,
+    DirNode, FileNode, Names, Node, Observer, Op, SharedDisk, SimulatedDisk, SimulatedSpace, names,
 };
 use super::fault::OpKind;
 use super::mem_file::{MemFile, MemLock};

@@ -6,6 +6,7 @@
 //! - [`MemObjects`](mem_objects::MemObjects): object store in memory, with seeded faults.
 //! - [`SteppedExecutor`](stepped::SteppedExecutor): runs all workers on one thread, with simulated time.
 
+mod content;
 pub(crate) mod crash;
 pub(crate) mod disk;
 pub(crate) mod fault;

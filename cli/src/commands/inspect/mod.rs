@@ -1,0 +1,393 @@
+//! `vlog inspect`: shows the groups and records of a segment.
+
+mod rows;
+
+use std::path::Path;
+
+use kv_lsm::offline::segment_input;
+use kv_manifest::names;
+use kv_vlog::{
+    Entry, Op, Payload, Record, ScanEnd, ScannedGroup, SegmentDescriptor, SegmentHeader, SegmentScanner,
+    read_moves,
+};
+use serde_json::{Value, json};
+
+use self::rows::{
+    columns, group_json, group_row, header_json, op_kind, payload_kind, record_rows, vote_text,
+};
+use super::find::value_at;
+use crate::args::{ColdUrl, InspectFilter};
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::local::AtomicFile;
+use crate::offline::{OfflineDirectory, failure, not_found};
+use crate::output::{Align, Output, TextTable};
+use crate::progress::message;
+
+/// Bytes before the key of an operation.
+const OP_HEADER_BYTES: u64 = kv_vlog::format::OP_HEADER_BYTES as u64;
+
+/// A record with its offset and its length.
+type Placed = (u32, u32, Record);
+
+/// Runs the command.
+///
+/// # Errors
+/// The directory has no data or no such segment, or the segment cannot be read.
+pub fn run(
+    segment: u64,
+    dir: &Path,
+    options: &InspectFilter,
+    cold: &ColdUrl,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let directory =
+        OfflineDirectory::open(dir)?.with_cold_files(crate::cold_storage::open(cold.url.as_ref())?)?;
+    let meta = directory.state().segments.get(&segment);
+    let meta = meta.ok_or_else(|| not_found("segment", segment, &directory))?;
+    let input = segment_input(dir, directory.state(), meta);
+    match inspect(&directory, &input, options, context) {
+        Err(failure) if failure.exit == Exit::Corruption && is_deleted(&directory, &input)? => {
+            Err(deleted_meanwhile(&input))
+        }
+        result => result,
+    }
+}
+
+fn inspect(
+    directory: &OfflineDirectory,
+    input: &SegmentDescriptor,
+    options: &InspectFilter,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    if options.remap {
+        return remap(directory, input, options.limit, context);
+    }
+    let mut scanner = open(directory, input)?;
+    match options.dump_value {
+        Some(offset) => match dump(&mut scanner, offset, options.out.as_deref(), context) {
+            // Any error counts: in a recycled file, the scan ends early and does not find the value.
+            Err(_) if is_deleted(directory, input)? => Err(deleted_meanwhile(input)),
+            dumped => dumped,
+        },
+        None => list(directory, input, &mut scanner, options, &mut context.out),
+    }
+}
+
+fn open(directory: &OfflineDirectory, input: &SegmentDescriptor) -> Result<SegmentScanner, Failure> {
+    let end = input.sealed.as_ref().map(|summary| summary.end);
+    let scanner = SegmentScanner::open(&*directory.vfs, &input.path, end).map_err(failure)?;
+    scanner.check_identity(&input.identity).map_err(failure)?;
+    Ok(scanner)
+}
+
+/// Data at which the scan of a segment stopped.
+struct Unreadable {
+    /// True: the data is damaged. False: it is an unfinished write.
+    was_durable: bool,
+    /// File, offset and reason.
+    what: String,
+}
+
+fn list(
+    directory: &OfflineDirectory,
+    input: &SegmentDescriptor,
+    scanner: &mut SegmentScanner,
+    options: &InspectFilter,
+    out: &mut Output,
+) -> Result<Exit, Failure> {
+    let sealed_end = input.sealed.as_ref().map(|summary| summary.end);
+    let mut listing = Listing::begin(input, scanner.header(), out)?;
+    let ended = walk(scanner, options, &mut listing, out)?;
+    let unreadable = match &ended {
+        Some(ScanEnd::Broken { offset, why, is_stale }) => {
+            // The broken group was durable if the segment was sealed after it, or if the header of a later
+            // group says so. A valid later group alone proves nothing: the log writes a group while the one
+            // before it is synced.
+            let named_end = scanner.durable_end_named_after(*offset).map_err(failure)?;
+            let was_durable = sealed_end.or(named_end).is_some_and(|durable_end| durable_end > *offset)
+                && !scanner.is_valid_now().map_err(failure)?;
+            // Stale bytes that were never durable are unused space: neither damage nor a torn write.
+            let what = format!("{}, offset {offset}: {why}", names::segment_name(input.identity.file));
+            (was_durable || !is_stale).then_some(Unreadable { was_durable, what })
+        }
+        _ => None,
+    };
+    if unreadable.is_some() && is_deleted(directory, input)? {
+        return Err(deleted_meanwhile(input));
+    }
+    listing.end(ended.as_ref(), unreadable.as_ref(), out)?;
+    match unreadable {
+        Some(Unreadable { was_durable: true, what }) => {
+            message(&format!("damaged: {what}"));
+            Ok(Exit::Corruption)
+        }
+        Some(Unreadable { was_durable: false, what }) => {
+            message(&format!(
+                "note: {what}; the data from there on was never acknowledged, or is still being written"
+            ));
+            Ok(Exit::Ok)
+        }
+        None => Ok(Exit::Ok),
+    }
+}
+
+/// Returns true if the file was deleted after the manifest was read. The running node has dropped the
+/// segment, and may have recycled the file under another name.
+fn is_deleted(directory: &OfflineDirectory, input: &SegmentDescriptor) -> Result<bool, Failure> {
+    Ok(!directory.vfs.exists(&input.path)?)
+}
+
+fn deleted_meanwhile(input: &SegmentDescriptor) -> Failure {
+    let (segment, file) = (input.identity.segment, names::segment_name(input.identity.file));
+    Failure::error(format!(
+        "cannot read segment {segment}: {file} was deleted or reused while it was read. Run the command again. If no node \
+         runs, the file is lost: see `kvadmin check`"
+    ))
+}
+
+/// Lists the matching records of each group. Returns `None` if it stopped at the limit.
+fn walk(
+    scanner: &mut SegmentScanner,
+    options: &InspectFilter,
+    listing: &mut Listing,
+    out: &mut Output,
+) -> Result<Option<ScanEnd>, Failure> {
+    let filter = RecordFilter(options);
+    let mut left = usize::try_from(options.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
+    while left > 0 {
+        let found = match scanner.next_group().map_err(failure)? {
+            Ok(found) => found,
+            Err(end) => return Ok(Some(end)),
+        };
+        let records: Vec<Placed> =
+            found.records.iter().filter_map(|record| filter.part(record)).take(left).collect();
+        left -= records.len();
+        // With a filter, groups without matching records are left out.
+        if !records.is_empty() || !filter.is_set() {
+            listing.group(&found, &records, out)?;
+        }
+    }
+    Ok(None)
+}
+
+/// Output of the command. The JSON form is collected in memory, because the size of a segment is limited.
+enum Listing {
+    Json { head: Value, groups: Vec<Value> },
+    Table(TextTable),
+}
+
+impl Listing {
+    fn begin(input: &SegmentDescriptor, header: &SegmentHeader, out: &mut Output) -> Result<Self, Failure> {
+        if out.is_json() {
+            return Ok(Self::Json { head: header_json(header), groups: Vec::new() });
+        }
+        let (identity, log_state) = (&header.identity, &header.log_state);
+        let file = names::segment_name(identity.file);
+        out.text(&format!(
+            "segment {}  {file}  generation {}  epoch {}",
+            identity.segment, identity.generation, identity.epoch
+        ))?;
+        out.text(&format!(
+            "begins {}, committed below {}, change-set {}, vote {}",
+            log_state.last.map_or_else(|| "with the log".into(), |at| format!("after entry {}", at.index)),
+            log_state.committed_next,
+            log_state.change_set,
+            log_state.vote.map_or_else(|| "none".into(), vote_text)
+        ))?;
+        let sealed = input.sealed.as_ref();
+        out.line(&sealed.map_or_else(|| "open".into(), |summary| format!("sealed at {}", summary.end)))?;
+        out.line("")?;
+        Ok(Self::Table(TextTable::new(&columns())))
+    }
+
+    fn group(&mut self, found: &ScannedGroup, records: &[Placed], out: &mut Output) -> Result<(), Failure> {
+        match self {
+            Self::Json { groups, .. } => groups.push(group_json(found, records.iter())),
+            Self::Table(table) => {
+                table.row(out, group_row(found.offset, &found.header))?;
+                for (offset, length, record) in records {
+                    for row in record_rows(*offset, *length, record) {
+                        table.row(out, row)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn end(
+        self,
+        ended: Option<&ScanEnd>,
+        unreadable: Option<&Unreadable>,
+        out: &mut Output,
+    ) -> Result<(), Failure> {
+        let (head, groups) = match self {
+            Self::Json { head, groups } => (head, groups),
+            Self::Table(table) => return table.end(out),
+        };
+        let end = ended.map(|ended| match ended {
+            ScanEnd::Complete { offset } | ScanEnd::Broken { offset, .. } => *offset,
+        });
+        let (torn, damaged) = match unreadable {
+            Some(Unreadable { was_durable: false, what }) => (Some(what), None),
+            Some(Unreadable { was_durable: true, what }) => (None, Some(what)),
+            None => (None, None),
+        };
+        out.json(&json!({
+            "header": head,
+            "groups": groups,
+            "end": end,
+            "torn": torn,
+            "damaged": damaged,
+        }))
+    }
+}
+
+/// Conditions for a record. Of the operations of an entry, only the matching ones are shown.
+struct RecordFilter<'a>(&'a InspectFilter);
+
+impl RecordFilter<'_> {
+    /// Returns true if there is any condition.
+    fn is_set(&self) -> bool {
+        let InspectFilter { from, from_index, to_index, term, kind, key, .. } = self.0;
+        from.is_some()
+            || from_index.is_some()
+            || to_index.is_some()
+            || term.is_some()
+            || kind.is_some()
+            || key.is_some()
+    }
+
+    /// Returns the matching part of a record, if any.
+    fn part(&self, (offset, length, record): &Placed) -> Option<Placed> {
+        if !self.is_set() {
+            return Some((*offset, *length, record.clone()));
+        }
+        if self.0.from.is_some_and(|from| u64::from(*offset) < from) {
+            return None;
+        }
+        let record = match record {
+            Record::Entry(entry, offsets) => self.entry(entry, offsets)?,
+            Record::Values(values) => {
+                if !self.allows_index(None) || self.0.term.is_some() {
+                    return None;
+                }
+                // If the kind of the record matches, the kinds of its operations do not matter.
+                let allows_kind = self.allows_kind("values") || self.allows_kind("put");
+                let wanted = values.iter().filter(|value| allows_kind && self.allows_key(&value.key));
+                let values: Vec<_> = wanted.cloned().collect();
+                (!values.is_empty()).then_some(Record::Values(values))?
+            }
+            Record::Vote(vote) => self.plain_record("vote", Some(vote.term), record)?,
+            Record::Truncate(_) => self.plain_record("truncate", None, record)?,
+            Record::Footer => self.plain_record("footer", None, record)?,
+        };
+        Some((*offset, *length, record))
+    }
+
+    fn entry(&self, entry: &Entry, offsets: &[u32]) -> Option<Record> {
+        if self.0.term.is_some_and(|term| entry.at.term != term) || !self.allows_index(Some(entry.at.index)) {
+            return None;
+        }
+        let allows_record_kind = self.allows_kind(payload_kind(&entry.payload));
+        let Payload::Ops(ops) = &entry.payload else {
+            let shown = allows_record_kind && self.0.key.is_none();
+            return shown.then(|| Record::Entry(entry.clone(), offsets.to_vec()));
+        };
+        let wanted = |op: &Op| {
+            // Only the first word: `--kind check` matches both kinds of checks.
+            let kind = op_kind(op).split(' ').next().unwrap_or_default();
+            self.allows_key(op.key()) && (allows_record_kind || self.allows_kind(kind))
+        };
+        let (ops, offsets): (Vec<Op>, Vec<u32>) =
+            ops.iter().zip(offsets).filter(|(op, _)| wanted(op)).map(|(op, at)| (op.clone(), *at)).unzip();
+        let entry = Entry { at: entry.at, time: entry.time, payload: Payload::Ops(ops) };
+        (!offsets.is_empty()).then_some(Record::Entry(entry, offsets))
+    }
+
+    /// Returns a record without entries and values (vote, truncation or footer) if it matches.
+    fn plain_record(&self, kind: &str, term: Option<u64>, record: &Record) -> Option<Record> {
+        let allows_term = self.0.term.is_none() || term == self.0.term;
+        let shown = allows_term && self.allows_index(None) && self.allows_kind(kind) && self.0.key.is_none();
+        shown.then(|| record.clone())
+    }
+
+    fn allows_kind(&self, kind: &str) -> bool {
+        self.0.kind.as_ref().is_none_or(|wanted| wanted == kind)
+    }
+
+    /// Returns true if the index of a record matches. A record without an index (`None`) matches only if there is
+    /// no filter by index.
+    fn allows_index(&self, index: Option<u64>) -> bool {
+        let InspectFilter { from_index, to_index, .. } = self.0;
+        match index {
+            Some(index) => {
+                from_index.is_none_or(|from| index >= from) && to_index.is_none_or(|to| index <= to)
+            }
+            None => from_index.is_none() && to_index.is_none(),
+        }
+    }
+
+    fn allows_key(&self, key: &[u8]) -> bool {
+        self.0.key.as_ref().is_none_or(|wanted| key == &wanted.0[..])
+    }
+}
+
+/// Shows the remap of a file: the offsets of the values that GC has moved there from other segments.
+fn remap(
+    directory: &OfflineDirectory,
+    owner: &SegmentDescriptor,
+    limit: Option<u64>,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let file = owner.identity.file;
+    // Only a file that has values of other segments has a remap.
+    let is_shared = directory.state().segments_in(file).any(|segment| segment.remapped);
+    let moves = if is_shared { read_moves(&directory.vfs, owner).map_err(failure)? } else { Vec::new() };
+    let shown =
+        moves.iter().take(limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX)));
+    if context.out.is_json() {
+        let moves: Vec<_> = shown
+            .map(|moved| json!({ "segment": moved.segment, "offset": moved.from, "to": moved.to }))
+            .collect();
+        context.out.json(&json!({ "segment": owner.identity.segment, "file": file, "moves": moves }))?;
+        return Ok(Exit::Ok);
+    }
+    let mut table = TextTable::new(&["SEGMENT", "OFFSET", "TO"].map(|name| (name, Align::Right)));
+    for moved in shown {
+        let cells = [moved.segment, moved.from.into(), moved.to.into()].map(|number| number.to_string());
+        table.row(&mut context.out, cells.to_vec())?;
+    }
+    table.end(&mut context.out)?;
+    Ok(Exit::Ok)
+}
+
+/// Writes the value whose record begins at this offset to `file`, or to standard output.
+fn dump(
+    scanner: &mut SegmentScanner,
+    offset: u64,
+    file: Option<&Path>,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let value = loop {
+        // The inner `Err` is the end of the scan.
+        let Ok(found) = scanner.next_group().map_err(failure)? else {
+            let why = format!("no value begins at offset {offset}; `vlog inspect` lists all values");
+            return Err(Failure::new(Exit::NotFound, why));
+        };
+        if let Some(value) = found.records.iter().find_map(|(_, _, record)| value_at(record, offset)) {
+            break value;
+        }
+    };
+    let exit = if value.part_list().is_some() { Exit::Error } else { Exit::Corruption };
+    let bytes = value.decode().map_err(|why| Failure::new(exit, why))?;
+    match file {
+        None => context.out.bytes(&bytes)?,
+        Some(file) => AtomicFile::write_whole(file, &bytes)?,
+    }
+    Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,166 @@
+use kv_vlog::{Compression, Expiry, Position};
+
+use kv_vlog::{Expect, OpValue, StoredValue, ValueRecord, Vote};
+
+use super::rows::record_json;
+use super::*;
+use crate::args::Key;
+use crate::keys;
+
+#[test]
+fn an_entry_comes_with_its_operations() {
+    let expires = Expiry::at(1_700_000_060);
+    let value = StoredValue::expiring(b"k\0", vec![7; 4000].into(), &Compression::default(), expires);
+    let ops = vec![
+        Op::Check { key: "k".into(), expect: Expect::Seq(9) },
+        Op::Put { key: b"k\0"[..].into(), value: OpValue::Full(value) },
+        Op::Delete { key: "d".into() },
+    ];
+    let at = Position { term: 2, index: 5 };
+    let entry = Entry { at, time: 1_700_000_000, payload: Payload::Ops(ops) };
+    let op_offsets = vec![100, 141, 300];
+    let record = Record::Entry(entry, op_offsets);
+    let (offset, length) = (68, 500);
+    let rows = record_rows(offset, length, &record);
+    // Cells by column: 0 offset, 2 kind, 5 length of the value, 7 codec, 8 CRC, 9 expiry, 10 key or time.
+    assert_eq!(rows[0][..5], ["68", "500", "entry", "2", "5"]);
+    assert_eq!((&rows[1][2][..], &rows[3][2][..]), ("  check version", "  delete"));
+    assert_eq!((&rows[2][0][..], &rows[2][5][..], &rows[2][7][..]), ("141", "4000", "zstd"));
+    assert_eq!((&rows[0][10][..], &rows[2][9][..]), ("(at 2023-11-14T22:13:20Z)", "2023-11-14T22:14:20Z"));
+    assert_eq!(rows[2][10], r"k\x00");
+    assert_eq!(rows[2][8].len(), 8);
+    assert!(rows.iter().all(|row| row.len() == 11));
+    let json = record_json(offset, length, &record);
+    assert_eq!((&json["kind"], &json["index"]), (&json!("entry"), &json!(5)));
+    assert_eq!(
+        (&json["time"], &json["ops"][1]["expires_at"]),
+        (&json!(1_700_000_000), &json!(1_700_000_060))
+    );
+    assert_eq!((&json["ops"][0]["expected_seq"], &json["ops"][1]["key"]), (&json!(9), &json!("awA=")));
+    // The deletion: a header of 40 bytes, and a key of one byte.
+    assert_eq!(json["ops"][2]["bytes"], json!(41));
+}
+
+#[test]
+fn votes_truncations_and_footers_have_rows_of_their_own() {
+    let (offset, length) = (1, 2);
+    let vote = Vote { term: 3, node: Some(2), committed: true };
+    for (record, what) in
+        [(Record::Vote(vote), "vote"), (Record::Truncate(4), "truncate"), (Record::Footer, "footer")]
+    {
+        assert_eq!(record_json(offset, length, &record)["kind"], what);
+        let rows = record_rows(offset, length, &record);
+        assert_eq!((rows.len(), rows[0].len(), &rows[0][2][..]), (1, 11, what));
+    }
+    assert_eq!(vote_text(vote), "for node 2 in term 3, committed");
+}
+
+/// Returns the matching records as text: entries with their index and keys, other records with their kind or
+/// keys.
+fn matching(shown: &InspectFilter, records: &[Placed]) -> Vec<String> {
+    let text = |(_, _, record): Placed| match &record {
+        Record::Entry(entry, offsets) => {
+            assert_eq!(entry.payload.ops().len(), offsets.len());
+            let keys = entry.payload.ops().iter().map(|op| keys::format(op.key()));
+            format!("{}:{}", entry.at.index, keys.collect::<Vec<_>>().join(","))
+        }
+        Record::Values(values) => values.iter().map(|value| keys::format(&value.key)).collect(),
+        other => format!("{other:?}").split(['(', ' ']).next().unwrap_or_default().to_owned(),
+    };
+    records.iter().filter_map(|record| RecordFilter(shown).part(record)).map(text).collect()
+}
+
+#[test]
+fn records_must_match_all_filters() {
+    let put = |key: &'static str| {
+        let value = StoredValue::new(key.as_bytes(), key.into(), &Compression::default());
+        Op::Put { key: key.into(), value: OpValue::Full(value) }
+    };
+    // The offsets of the operations do not matter here.
+    let entry = |term, index, ops| {
+        Record::Entry(Entry { at: Position { term, index }, time: 0, payload: Payload::Ops(ops) }, vec![0, 0])
+    };
+    let value = StoredValue::new(b"v", "v".into(), &Compression::default());
+    let values = vec![ValueRecord { offset: 9, length: 9, seq: 1, key: "v".into(), value }];
+    let records: Vec<Placed> = [
+        entry(1, 4, vec![put("a"), put("b")]),
+        entry(2, 5, vec![put("b"), Op::Delete { key: "c".into() }]),
+        Record::Vote(Vote { term: 2, node: None, committed: false }),
+        Record::Values(values),
+        Record::Footer,
+    ]
+    .into_iter()
+    .zip((100u32..).step_by(100))
+    .map(|(record, offset)| {
+        let length = 50;
+        (offset, length, record)
+    })
+    .collect();
+    let all = ["4:a,b", "5:b,c", "Vote", "v", "Footer"];
+    assert_eq!(matching(&InspectFilter::default(), &records), all);
+    assert!(!RecordFilter(&InspectFilter::default()).is_set());
+    let cases = [
+        (InspectFilter { from: Some(200), ..InspectFilter::default() }, vec!["5:b,c", "Vote", "v", "Footer"]),
+        (InspectFilter { from_index: Some(5), ..InspectFilter::default() }, vec!["5:b,c"]),
+        (InspectFilter { to_index: Some(4), ..InspectFilter::default() }, vec!["4:a,b"]),
+        (InspectFilter { term: Some(2), ..InspectFilter::default() }, vec!["5:b,c", "Vote"]),
+        (InspectFilter { kind: Some("vote".into()), ..InspectFilter::default() }, vec!["Vote"]),
+        (InspectFilter { kind: Some("entry".into()), ..InspectFilter::default() }, vec!["4:a,b", "5:b,c"]),
+        (InspectFilter { kind: Some("delete".into()), ..InspectFilter::default() }, vec!["5:c"]),
+        (InspectFilter { kind: Some("put".into()), ..InspectFilter::default() }, vec!["4:a,b", "5:b", "v"]),
+        (InspectFilter { key: Some(Key(b"b".to_vec())), ..InspectFilter::default() }, vec!["4:b", "5:b"]),
+        (InspectFilter { key: Some(Key(b"v".to_vec())), ..InspectFilter::default() }, vec!["v"]),
+        (
+            InspectFilter { key: Some(Key(b"b".to_vec())), term: Some(1), ..InspectFilter::default() },
+            vec!["4:b"],
+        ),
+        (InspectFilter { key: Some(Key(b"x".to_vec())), ..InspectFilter::default() }, vec![]),
+    ];
+    for (shown, expected) in cases {
+        assert!(RecordFilter(&shown).is_set());
+        assert_eq!(matching(&shown, &records), expected, "{shown:?}");
+    }
+}
+
+/// Lists a segment, and lets `meddle` change its file after it was opened.
+fn list_while(meddle: impl FnOnce(&Path)) -> Result<Exit, Failure> {
+    let dir = tempfile::tempdir().unwrap();
+    let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default()).unwrap();
+    for n in 0..200u8 {
+        db.put(&[n], vec![n; 5000]).unwrap();
+    }
+    db.close().unwrap();
+    let directory = OfflineDirectory::open(dir.path()).unwrap();
+    let meta = directory.state().segments.values().next().unwrap();
+    let input = segment_input(dir.path(), directory.state(), meta);
+    let mut scanner = open(&directory, &input).unwrap();
+    meddle(&input.path);
+    let mut out = Output::new(crate::output::Format::Json);
+    list(&directory, &input, &mut scanner, &InspectFilter::default(), &mut out)
+}
+
+/// Catches: a `vlog inspect` that reports damage if a node recycles or deletes the file of a segment during
+/// the read.
+#[test]
+fn a_file_that_is_dropped_meanwhile_is_not_damaged() {
+    use kv_vfs::{IoMode, RealVfs, Vfs};
+    // Overwrites groups of the segment, but not its header.
+    let write_over = |path: &Path| {
+        RealVfs.open(path, IoMode::Buffered).unwrap().write_at(&[7; 64 << 10], 8192).unwrap();
+    };
+    assert_eq!(list_while(|_| {}).unwrap(), Exit::Ok);
+    assert_eq!(list_while(|path| write_over(path)).unwrap(), Exit::Corruption);
+    let written_over = list_while(|path| {
+        write_over(path);
+        RealVfs.rename(path, &path.with_extension("free")).unwrap();
+    });
+    // A node deletes a long file in steps: it renames the file, and then truncates it.
+    let being_deleted = list_while(|path| {
+        RealVfs.rename(path, &path.with_extension("gone")).unwrap();
+        RealVfs.open(&path.with_extension("gone"), IoMode::Buffered).unwrap().set_len(64 << 10).unwrap();
+    });
+    for error in [written_over, being_deleted].map(Result::unwrap_err) {
+        assert_eq!(error.exit, Exit::Error);
+        assert!(error.to_string().contains("deleted or reused while it was read"), "{error}");
+    }
+}
