@@ -9,15 +9,18 @@ use kv_objects::{BlockingObjects, StorageUrl};
 use kv_vfs::{IoMode, Objects, RealVfs, Vfs as _};
 
 use crate::exit::Failure;
-use crate::offline::{OfflineDirectory, require_existing};
+use crate::offline::{OfflineDirectory, require_existing, require_outside};
 
 /// Opens the object storage, if there is a URL.
 ///
 /// # Errors
-/// The settings in the environment are invalid, or there is no such directory.
+/// The settings in the environment are invalid, or the directory is missing, or is in a data directory.
 pub fn open(url: Option<&StorageUrl>) -> Result<Option<Arc<dyn Objects>>, Failure> {
     let Some(url) = url else { return Ok(None) };
-    url.directory().map(require_existing).transpose()?;
+    if let Some(directory) = url.directory() {
+        require_existing(directory)?;
+        require_outside(directory).map_err(|failure| failure.of("--cold"))?;
+    }
     Ok(Some(Arc::new(BlockingObjects::open(url)?)))
 }
 

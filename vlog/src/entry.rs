@@ -62,6 +62,10 @@ pub enum Payload {
     Membership(Bytes),
 }
 
+/// Beginning of the keys that contain the users of a cluster. Their values are in tables, so that they never move to
+/// object storage: a node that cannot read its users refuses all tokens.
+pub const USER_PREFIX: &[u8] = b"\0kv/user/";
+
 /// One operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {

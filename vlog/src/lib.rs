@@ -49,7 +49,8 @@ mod write;
 mod tests;
 
 pub use entry::{
-    Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, ValueRecord, Vote, seq_of, with_seqs,
+    Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, USER_PREFIX, ValueRecord, Vote,
+    seq_of, with_seqs,
 };
 pub use error::VlogError;
 pub use format::footer::{RemapCache, RemapEntry, SegmentSummary};

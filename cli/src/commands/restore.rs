@@ -35,6 +35,11 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let dir = new_directory(&args.data_dir.unwrap_or_default())?;
     let work = working_directory(&dir)?;
     let catalogue = chosen(&target, args.at.as_deref()).await?;
+    if args.cold.as_ref().is_some_and(|url| url.to_string() == target.location()) {
+        return Err(
+            Failure::error("is the place of the backups: cold values need one of their own").of("--cold")
+        );
+    }
     let cold = cold_storage::for_new_directory(args.cold.as_ref())?;
     let stays = catalogue.files.iter().filter(|file| args.cold.is_none() || !is_segment(file));
     let advice = if args.cold.is_none() {

@@ -17,6 +17,8 @@ use crate::store::manifest::SharedManifest;
 
 /// Attempts of a transfer for which a caller waits.
 const ATTEMPTS: usize = 3;
+/// Length of one read of the local file. A write of the log may have to wait for it.
+const READ_BYTES: usize = 256 << 10;
 
 /// A transfer in progress. If it is dropped, its object is abandoned.
 pub(super) struct Transfer {
@@ -131,13 +133,20 @@ impl Transfer {
 
     /// Reads the next part by direct I/O, so that a move does not push hot data out of the page cache.
     fn read_part(&self, length: u64) -> io::Result<Vec<u8>> {
-        let mut buffer = AlignedBuf::new();
-        buffer.resize(length as usize);
+        let (length, mut buffer) = (length as usize, AlignedBuf::new());
+        buffer.resize(READ_BYTES.min(length));
         buffer.pad_to_block();
-        let got = self.file.read_at(buffer.as_mut_slice(), self.offset)?;
-        let part = buffer.as_slice().get(..length as usize).filter(|part| got >= part.len());
-        let why = || format!("{} became shorter while it was moved", self.file.path().display());
-        part.map(<[u8]>::to_vec).ok_or_else(|| io::Error::new(io::ErrorKind::UnexpectedEof, why()))
+        let mut part = Vec::with_capacity(length);
+        while part.len() < length {
+            let got = self.file.read_at(buffer.as_mut_slice(), self.offset + part.len() as u64)?;
+            let piece = buffer.as_slice().get(..READ_BYTES.min(length - part.len()));
+            let Some(piece) = piece.filter(|piece| got >= piece.len()) else {
+                let why = format!("{} became shorter while it was moved", self.file.path().display());
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
+            };
+            part.extend_from_slice(piece);
+        }
+        Ok(part)
     }
 
     /// Stores compute ETags in different ways, so only the bytes themselves prove that the object is right.

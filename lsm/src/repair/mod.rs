@@ -78,7 +78,7 @@ pub fn repair(
     progress: &dyn Fn(CheckProgress),
 ) -> Result<RepairReport, StoreError> {
     let vfs = &environment.vfs;
-    if std::path::absolute(into)?.starts_with(std::path::absolute(dir)?) {
+    if kv_vfs::is_inside(&**vfs, into, dir) {
         let why = format!("{} is in the damaged directory, in which nothing is written", into.display());
         return Err(StoreError::Invalid(why));
     }

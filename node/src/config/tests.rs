@@ -424,7 +424,11 @@ fn a_directory_for_cold_files_is_absolute_and_outside_of_the_data() {
     for url in ["", "s3://bucket/path", "/srv/data-cold", "file:///mnt/cold"] {
         validate(url).unwrap();
     }
-    for (url, why) in [("bucket/path", "no absolute path"), ("/srv/data/cold", "is in the data directory")] {
+    for (url, why) in [
+        ("bucket/path", "no absolute path"),
+        ("/srv/data/cold", "is in the data directory"),
+        ("/srv/other/../data/cold", "is in the data directory"),
+    ] {
         let invalid = validate(url).unwrap_err();
         assert!(invalid.key == "cold.url" && invalid.why.contains(why), "{invalid:?}");
     }

@@ -41,8 +41,7 @@ impl Settings {
         require(directory.is_absolute(), "cold.url", || {
             format!("{} is no URL such as s3://bucket/path, and no absolute path", directory.display())
         })?;
-        let is_inside = std::path::absolute(&self.data_dir).is_ok_and(|data| directory.starts_with(data));
-        require(!is_inside, "cold.url", || {
+        require(!kv_vfs::is_inside(&kv_vfs::RealVfs, directory, &self.data_dir), "cold.url", || {
             "is in the data directory: name a directory on another disk".into()
         })
     }

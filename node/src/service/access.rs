@@ -19,13 +19,14 @@ use kv_api::transport::{Connection, ConnectionSlot};
 use kv_api::users::{TokenHash, User, UserRole};
 use kv_api::watch::WatchRequest;
 use kv_lsm::{ScanOrder, ScanRange};
+use kv_vlog::USER_PREFIX;
 use parking_lot::Mutex;
 use tarpc::{RequestName, ServerError};
 use tokio_util::sync::CancellationToken;
 
 use super::attempts::read_healing;
 use super::kv::remaining_range;
-use super::shared::{Shared, USER_PREFIX, UserRecord, Users};
+use super::shared::{Shared, UserRecord, Users};
 use super::stopping::{self, Continues};
 use super::writing::write;
 use crate::metrics::requests::Reply;

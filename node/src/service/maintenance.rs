@@ -253,7 +253,12 @@ pub(super) async fn read_backup(
         let _slot = slot;
         yield_processor();
         // The number of slots also limits the threads that wait for object storage.
-        let bytes = kv_lsm::cold::waiting(Patience::Background, || files.read(&file, offset, length))?;
+        let bytes = kv_lsm::cold::waiting(Patience::Background, || files.read(&file, offset, length));
+        // Only this node has the file, so another attempt cannot help.
+        let bytes = bytes.map_err(|error| match error {
+            StoreError::Io(lost) if kv_vfs::is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
+            other => other,
+        })?;
         Ok(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })
     };
     shared.blocking(read).await

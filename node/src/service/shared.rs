@@ -16,6 +16,7 @@ use kv_api::users::{TokenHash, User, UserRole};
 use kv_api::{KvError, Limits};
 use kv_lsm::cold::ColdStats;
 use kv_lsm::{FilesExport, ScanRange, Snapshot, Store, StoreError};
+use kv_vlog::USER_PREFIX;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -447,9 +448,6 @@ impl OpenBackups {
         }
     }
 }
-
-/// Start of the keys that contain users. Clients cannot read or change them as keys.
-pub(super) const USER_PREFIX: &[u8] = b"\0kv/user/";
 
 /// Returns what a key contains, if it belongs to the cluster itself. Clients cannot read or change such a key.
 pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {

@@ -194,6 +194,21 @@ async fn without_its_storage_a_node_serves_all_that_is_local() {
     check(&place.launch("data").start().client()).await;
 }
 
+/// Catches: a user with long prefixes that becomes cold, so that an outage makes the node refuse all tokens.
+#[tokio::test(flavor = "multi_thread")]
+async fn users_never_become_cold() {
+    let place = Place::new();
+    let (node, prefix) = (place.launch("data").start(), "p".repeat(1024));
+    let token = node.kvadmin(["user", "add", "app", "--role=write", "--prefix", &prefix]).expect_code(0);
+    fill(&node.client()).await;
+    wait_until_cold(&node, 4 << 20);
+    node.kill();
+    rename(&place.path("store"), &place.path("unmounted"));
+    let node = place.launch("data").start();
+    let client = Client::builder().endpoints([&node.listen]).token(token.trim_end()).build().unwrap();
+    client.put(prefix, "value").await.unwrap();
+}
+
 /// Catches: a recall that leaves objects, or a trace in the manifest that earlier versions refuse; commands that take a
 /// stub for damage, or do not notice a damaged object.
 #[tokio::test(flavor = "multi_thread")]
@@ -258,6 +273,16 @@ async fn a_backup_has_the_cold_values() {
     );
     offline(&["restore", &backups, "--data-dir", &place.text("restored")]).expect_code(0);
     check(&Node::start(&place.path("restored")).client()).await;
+    for (wrong, why) in [(&backups, "place of the backups"), (&place.text("data"), "data directory")] {
+        offline(&["restore", &backups, "--data-dir", &place.text("wrong"), "--cold", wrong])
+            .fails_with_code(1, &[why]);
+    }
+    node.kill();
+    let node = place.launch("data").start();
+    files::remove_dir(&place.path("store").join(status(&node)["home"].as_str().unwrap()));
+    node.kvadmin(["backup", "create", &place.text("incomplete"), "--init"])
+        .fails_with_code(6, &["is missing"]);
+    node.kill();
 
     let Some(disk) = Disk::mount(&place.path("small")) else { return };
     disk.fill_except(4 << 20);

@@ -46,7 +46,7 @@ impl From<Error> for Failed {
         let has = |parts: &[&str]| parts.iter().any(|part| cause.contains(part));
         let kind = match &error {
             _ if has(&ARCHIVED) => ObjectErrorKind::NotFound,
-            _ if has(&DENIED) || lacks_permission(&error) => ObjectErrorKind::Denied,
+            _ if has(&DENIED) || is_refused_by_directory(&error) => ObjectErrorKind::Denied,
             Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => ObjectErrorKind::Denied,
             Error::NotFound { .. } => ObjectErrorKind::NotFound,
             _ => ObjectErrorKind::Unreachable,
@@ -62,10 +62,17 @@ impl From<io::Error> for Failed {
 }
 
 /// Returns true if a directory refuses the request.
-fn lacks_permission(error: &Error) -> bool {
+fn is_refused_by_directory(error: &Error) -> bool {
     let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
     let mut kinds = causes.filter_map(|cause| cause.downcast_ref()).map(io::Error::kind);
-    kinds.any(|kind| matches!(kind, io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem))
+    kinds.any(|kind| {
+        matches!(
+            kind,
+            io::ErrorKind::PermissionDenied
+                | io::ErrorKind::ReadOnlyFilesystem
+                | io::ErrorKind::NotADirectory
+        )
+    })
 }
 
 /// Returns the text of an error with the causes that it does not contain yet.

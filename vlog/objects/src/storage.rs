@@ -294,7 +294,8 @@ impl ObjectStorage {
             Place::Directory(directory) => directory.clone(),
         };
         let open = move || {
-            if !RealVfs.exists(&directory)? {
+            // With `.`, a regular file is an error.
+            if !RealVfs.exists(&directory.join("."))? {
                 let cause = format!("there is no directory {}; is its disk mounted?", directory.display());
                 return Err(Failed { kind: ObjectErrorKind::Denied, cause });
             }

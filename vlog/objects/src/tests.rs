@@ -93,11 +93,16 @@ fn a_copy_in_a_directory_counts_as_written_now() {
 #[test]
 fn a_missing_directory_is_no_missing_object() {
     let dir = tempfile::tempdir().unwrap();
-    let objects = in_directory(&dir.path().join("unmounted"));
-    for error in
-        [objects.size("a").unwrap_err(), objects.list("").unwrap_err(), objects.put("a", b"").unwrap_err()]
-    {
-        assert_eq!(error.kind, ObjectErrorKind::Denied, "{error}");
+    RealVfs.create(&dir.path().join("file"), IoMode::Buffered).unwrap();
+    let [objects, in_file] = ["unmounted", "file"].map(|name| in_directory(&dir.path().join(name)));
+    for objects in [&objects, &in_file] {
+        for error in [
+            objects.size("a").unwrap_err(),
+            objects.list("").unwrap_err(),
+            objects.put("a", b"").unwrap_err(),
+        ] {
+            assert_eq!(error.kind, ObjectErrorKind::Denied, "{error}");
+        }
     }
     RealVfs.create_dir_all(&dir.path().join("unmounted")).unwrap();
     objects.put("a", b"").unwrap();

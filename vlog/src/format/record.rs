@@ -7,7 +7,8 @@ use bytes::Bytes;
 use kv_vfs::AlignedBuf;
 
 use crate::entry::{
-    Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, ValueRecord, Vote, with_seqs,
+    Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, USER_PREFIX, ValueRecord, Vote,
+    with_seqs,
 };
 use crate::format::header::{decode_vote, encode_vote};
 use crate::format::{
@@ -483,9 +484,12 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
 
 /// Returns true if the operation sets a large value: one of at least `separate_bytes_min` bytes. Large values
 /// stay in the segment, and the tables have pointers to them. So do parts and their lists, however short they are.
+/// Users never do, however long they are.
 pub(crate) fn is_large(op: &Op, separate_bytes_min: u64) -> bool {
     let Op::Put { key, value: OpValue::Full(value) } = op else { return false };
-    value.value_bytes >= separate_bytes_min || value.codec == Codec::Parts || UploadId::of_key(key).is_some()
+    value.value_bytes >= separate_bytes_min && !key.starts_with(USER_PREFIX)
+        || value.codec == Codec::Parts
+        || UploadId::of_key(key).is_some()
 }
 
 /// Returns the operation with a pointer instead of a large value. `offset` is that of the operation in
