@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Cold values with an S3 server on this machine: a node stores ten times its disk, and a cluster meets faults of the
-# store. Prints measurements. Needs root for the loop mount, python3, `minio`, and the programs:
+# store. Prints measurements. Needs root for mounts, python3, `minio`, and the programs:
 #   cargo build --release -p kvnode -p kvadmin
 #
 # usage: tests/s3-cold.sh [measure] [fill] [join] [faults]      (default: all)
@@ -14,9 +14,15 @@ export KV_PROGRAMS=${KV_PROGRAMS:-${CARGO_TARGET_DIR:-target}/release}
 export DISK_MIB=${DISK_MIB:-2048} DATA_MIB=${DATA_MIB:-20480} VALUE_KIB=${VALUE_KIB:-1024}
 port=${S3_PORT:-9420}
 dir=$(mktemp -d)
+mkdir "$dir/disk" "$dir/s3"
 server=
-end() {
+remove_store() {
     if [ -n "$server" ]; then kill "$server" && wait "$server" || true; fi
+    server=
+    if mountpoint -q "$dir/s3"; then umount --lazy "$dir/s3"; else find "$dir/s3" -mindepth 1 -delete; fi
+}
+end() {
+    remove_store
     if mountpoint -q "$dir/disk"; then umount --lazy "$dir/disk"; fi
     rm -rf "$dir"
 }
@@ -24,19 +30,27 @@ trap end EXIT
 
 truncate --size="${DISK_MIB}M" "$dir/image"
 mkfs.ext4 -q -F -m 0 "$dir/image"
-mkdir -p "$dir/disk" "$dir/s3/bucket"
 mount -o loop "$dir/image" "$dir/disk"
 
 # Keys are always set, so that no other source of credentials is asked.
 export AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=testtest AWS_REGION=us-east-1
 export AWS_ENDPOINT=http://127.0.0.1:$port AWS_ALLOW_HTTP=true NO_PROXY=127.0.0.1
-MINIO_ROOT_USER=test MINIO_ROOT_PASSWORD=testtest MINIO_BROWSER=off MINIO_UPDATE=off \
-    "${MINIO:-minio}" server --quiet --certs-dir "$dir/certs" --address "127.0.0.1:$port" "$dir/s3" >"$dir/s3.log" 2>&1 &
-server=$!
-until curl -sf "$AWS_ENDPOINT/minio/health/cluster"; do
-    kill -0 "$server" || { cat "$dir/s3.log"; exit 1; }
-    sleep 0.1
-done
+export MINIO_ROOT_USER=test MINIO_ROOT_PASSWORD=testtest MINIO_BROWSER=off MINIO_UPDATE=off
 
-python3 -B tests/s3-cold/steps.py "$dir" "$@"
+[ $# -gt 0 ] || set -- measure fill join faults
+for step; do
+    # A real store has processors and disks of its own. So this one gets only idle processor time, and while latencies
+    # are measured, its files are in memory.
+    [ "$step" != measure ] || mount -t tmpfs tmpfs "$dir/s3"
+    mkdir "$dir/s3/bucket"
+    chrt --idle 0 "${MINIO:-minio}" server --quiet --certs-dir "$dir/certs" --address "127.0.0.1:$port" "$dir/s3" \
+        >"$dir/s3.log" 2>&1 &
+    server=$!
+    until curl -sf "$AWS_ENDPOINT/minio/health/cluster"; do
+        kill -0 "$server" || { cat "$dir/s3.log"; exit 1; }
+        sleep 0.1
+    done
+    python3 -B tests/s3-cold/steps.py "$dir" "$step"
+    remove_store
+done
 echo "all steps passed"

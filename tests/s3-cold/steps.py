@@ -44,8 +44,8 @@ def costs(node):
 
 
 def other_calls(node, until):
-    """Makes 200 short gets and puts a second. Returns their p99 in ms by kind, the seconds, and the costs."""
-    bench = ["bench", "--workload=a", "--keys=100", "--value-size=100", "--clients=4", "--rate=200", "--seconds=3600"]
+    """Makes 500 short gets and puts a second. Returns their p99 in ms by kind, the seconds, and the costs."""
+    bench = ["bench", "--workload=a", "--keys=100", "--value-size=100", "--clients=4", "--rate=500", "--seconds=3600"]
     began, before = time.monotonic(), costs(node)
     with subprocess.Popen(node.command(*bench), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as calls:
         try:
@@ -68,12 +68,18 @@ def measure():
     say(f"local read of 64 KiB: {percentiles([node.verify(key, LENGTH) for key in sample])}")
     node.stop()
     node.start()
-    quiet, quiet_seconds, quiet_costs = other_calls(node, lambda: time.sleep(15))
+
+    def polls():
+        # They start a process, as during the moves.
+        for _ in range(8):
+            node.cold()
+            time.sleep(2)
+
+    quiet, quiet_seconds, quiet_costs = other_calls(node, polls)
     node.stop()
     node.start(cold_url="s3://bucket/measure", cold_age_ms=0, cold_disk_percent=0)
 
     def most_has_moved():
-        # A poll starts a process, which must not disturb the other calls.
         while not (status := node.cold())["bytes"] >= DISK_BYTES // 2 * 0.7:
             assert not status["problems"], status
             time.sleep(2)
@@ -193,9 +199,7 @@ def faults():
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 try:
-    for step in (measure, fill, join, faults):
-        if step.__name__ in sys.argv[2:] or not sys.argv[2:]:
-            step()
+    {step.__name__: step for step in (measure, fill, join, faults)}[sys.argv[2]]()
 except BaseException:
     for log in {node.log for node in started}:
         subprocess.run(["tail", "-v", "-n", "20", log])
