@@ -206,7 +206,9 @@ impl RaftNode {
         let is_wanted = |state: &Arc<StateExport>| state.at().map_or(0, |at| at.index) == index;
         let state = self.contents.pinned.lock().as_ref().map(|(state, _)| state.clone());
         let state = state.filter(is_wanted).ok_or("it has released the state to compare")?;
-        self.healer.read_export(&state, move |state| state.hash_range(range.clone(), bytes_max)).await
+        self.healer
+            .read_export(&state, Duration::ZERO, move |state| state.hash_range(range.clone(), bytes_max))
+            .await
     }
 
     /// Releases the pinned state of a comparison whose leader has not ended it.

@@ -14,6 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Maximum number of queued requests. Further callers wait for a place.
 pub(super) const REQUESTS_MAX: usize = 1_024;
+/// Time between two attempts to read from object storage that fails.
+const OUTAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time in which another member must send a damaged entry that is not applied yet. After it, the node stops.
 const ENTRY_DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two attempts to get such an entry.
@@ -89,18 +91,20 @@ impl Healer {
 
     /// Runs `read` on a separate thread, which may wait for object storage. Repeats it after a round of repairs as
     /// long as it meets other damage than before. An export keeps its damaged tables, so only a new export gets past these.
+    /// While the object storage fails, repeats it for `outage_max`.
     pub(super) async fn read_export<T: Send + 'static>(
         &self,
         export: &Arc<StateExport>,
+        outage_max: Duration,
         read: impl Fn(&StateExport) -> Result<T, StoreError> + Clone + Send + 'static,
     ) -> Result<T, String> {
         let mut last_error = String::new();
         for _ in 0..EXPORT_ROUNDS_MAX {
-            let (export, read) = (export.clone(), read.clone());
-            match crate::tasks::run_blocking(move || cold::waiting(Patience::Background, || read(&export)))
-                .await
-                .map_err(|panic| panic.to_string())?
-            {
+            let attempt = || {
+                let (export, read) = (export.clone(), read.clone());
+                crate::tasks::run_blocking(move || cold::waiting(Patience::Background, || read(&export)))
+            };
+            match through_outage(outage_max, attempt).await.map_err(|panic| panic.to_string())? {
                 Ok(found) => return Ok(found),
                 // No repair helps while the object storage fails.
                 Err(error) if error.object_error().is_some() => return Err(error.to_string()),
@@ -158,10 +162,25 @@ impl Healer {
     }
 }
 
+/// Repeats an attempt that fails because of the object storage, for at most `outage_max`.
+async fn through_outage<T, E, F: Future<Output = Result<Result<T, StoreError>, E>>>(
+    outage_max: Duration,
+    mut attempt: impl FnMut() -> F,
+) -> F::Output {
+    let began = Instant::now();
+    loop {
+        match attempt().await {
+            Ok(Err(error)) if error.object_error().is_some() && began.elapsed() < outage_max => {}
+            ended => return ended,
+        }
+        sleep(OUTAGE_INTERVAL).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use kv_lsm::{Environment, Options, StoreIdentity};
-    use kv_vfs::{SystemClock, ThreadExecutor};
+    use kv_vfs::{ObjectError, ObjectErrorKind, SystemClock, ThreadExecutor};
     use kv_vlog::{Compression, Op, OpValue, Payload, Position, StoredValue};
 
     use super::*;
@@ -209,5 +228,24 @@ mod tests {
         });
         assert_eq!(healer.read_entries(&store, 0..9, u64::MAX, false).await.unwrap().unwrap(), expected);
         store.stop();
+    }
+
+    /// Catches: a snapshot of terabytes that begins again after one failed request, or waits for ever.
+    #[tokio::test(start_paused = true)]
+    async fn a_read_outlasts_a_short_outage_only() {
+        let outage_max = 10 * OUTAGE_INTERVAL;
+        for (outage, succeeds) in [(outage_max, true), (outage_max + OUTAGE_INTERVAL, false)] {
+            let began = Instant::now();
+            let attempt = || async {
+                let down = ObjectError {
+                    kind: ObjectErrorKind::Unreachable,
+                    request: "get".into(),
+                    cause: "down".into(),
+                };
+                Ok::<_, ()>(if began.elapsed() < outage { Err(down.into()) } else { Ok(()) })
+            };
+            assert_eq!(through_outage(outage_max, attempt).await.unwrap().is_ok(), succeeds);
+            assert_eq!(began.elapsed(), outage_max);
+        }
     }
 }

@@ -23,7 +23,7 @@ const PAGE_BYTES: usize = 1 << 20;
 const PAGE_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum time in which a follower must make the whole snapshot durable.
 const END_DEADLINE: Duration = Duration::from_secs(600);
-/// Time that a transfer waits for an unreachable follower before it is cancelled.
+/// Time that a transfer waits for an unreachable follower, or for object storage, before it is cancelled.
 const RESUME_MAX: Duration = Duration::from_secs(300);
 /// Time between two attempts to reach an unreachable follower.
 const RESUME_INTERVAL: Duration = Duration::from_secs(1);
@@ -253,7 +253,10 @@ async fn read_page(
     export: &Arc<StateExport>,
     after: Option<ExportPosition>,
 ) -> Result<Vec<ExportRecord>, String> {
-    target.healer.read_export(export, move |export| export.page_at(after.as_ref(), PAGE_BYTES)).await
+    target
+        .healer
+        .read_export(export, RESUME_MAX, move |export| export.page_at(after.as_ref(), PAGE_BYTES))
+        .await
 }
 
 /// Time without a new page after which a transfer is cancelled, because its leader must be down or replaced.
