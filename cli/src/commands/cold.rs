@@ -157,7 +157,7 @@ async fn recall(files: Option<&[u64]>, context: &mut Context) -> Result<Exit, Fa
     context.out.result(&report, &text)?;
     if kept_objects > 0 {
         message(&format!(
-            "kept {} for a checkpoint or a reader: see `kvadmin cold holds`, and repeat the command",
+            "kept {} for a checkpoint or a clone: see `kvadmin cold holds` and `cold status`, and repeat the command",
             count(kept_objects, "object")
         ));
     }

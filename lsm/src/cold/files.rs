@@ -61,7 +61,7 @@ pub(crate) struct ColdFile {
     pub stub: Result<Stub, String>,
     /// Length in bytes; without the footer if the stub is damaged.
     pub bytes: u64,
-    /// True if the store did not have the object when it was last asked.
+    /// True if the object was missing in the last listing, or in a read since then.
     pub is_lost: AtomicBool,
     /// True once the file is local again.
     pub is_recalled: AtomicBool,
@@ -361,7 +361,8 @@ impl ColdFiles {
             }
         }
         let answer = answer?;
-        file.is_lost.store(answer.is_none(), Ordering::Relaxed);
+        // Only a listing ends this: an object that is too short still answers.
+        file.is_lost.fetch_or(answer.is_none(), Ordering::Relaxed);
         let Some(mut bytes) = answer else { return Ok(None) };
         if keep_verified(&mut bytes, checksums) {
             self.counters.lock().wrong_reads += 1;

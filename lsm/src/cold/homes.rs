@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use kv_manifest::{ManifestState, names, replace_file};
 use kv_vfs::{ObjectError, Objects, Patience, frame, planted_bug, varint};
@@ -188,7 +189,7 @@ impl ColdState {
             let mut own = stub;
             own.home = home;
             // The new file replaces the name only. A checkpoint may have a link to the old one.
-            let contents = own.encode(&stub.read_body(&*files.vfs, &files.dir, number)?);
+            let contents = own.with_body_of(&*files.vfs, &files.dir, number)?;
             replace_file(&*files.vfs, &files.dir, &names::stub_name(number), &contents)?;
             files.insert(number, own.object, Ok(own), own.bytes);
         }
@@ -201,9 +202,10 @@ impl ColdState {
         if objects.is_empty() {
             return Ok(());
         }
-        if self.files.are_all_lost() {
-            let why = "all objects are missing; check cold.url";
-            return Err(wrong_answer(&self.files.access, &home_name(self.home), why));
+        let mut files = state.cold.files().filter_map(|(number, _)| self.files.get(number));
+        if let Some(lost) = files.find(|file| file.is_lost.load(Ordering::Relaxed)) {
+            let why = "it is missing, so the checkpoint could not start; see `kvadmin cold status`, and check cold.url";
+            return Err(wrong_answer(&self.files.access, &lost.object_name(self.home), why));
         }
         let name = format!("checkpoint-{:016x}", self.random() as u64);
         ColdHold { name, note: format!("checkpoint in {}", dir.display()), objects }
@@ -217,12 +219,18 @@ impl ColdState {
             stubs.len(),
             home_name(old_home)
         );
+        // A damaged stub does not name its home. A recall of its file needs the object in the own one.
+        let damaged = self.files.all().into_iter().filter(|file| file.stub.is_err());
+        let of_damaged: Vec<u128> = damaged.map(|file| file.object).collect();
         let hold = ColdHold {
             name: format!("copy-{}", home_name(home)),
             note: format!("copy of the directory in {}", self.files.dir.display()),
-            objects: stubs.iter().map(|stub| stub.object).collect(),
+            objects: stubs.iter().map(|stub| stub.object).chain(of_damaged.clone()).collect(),
         };
         hold.write(objects, old_home)?;
+        for object in of_damaged {
+            if_found(objects.copy(&object_name(old_home, object), &object_name(home, object)))?;
+        }
         let mut missing = None;
         for stub in stubs {
             let (from, to) = (stub.object_name(), object_name(home, stub.object));

@@ -34,8 +34,8 @@ pub(crate) struct ColdState {
     pub(super) move_failure: FailureSlot,
     pub(super) tidy_failure: FailureSlot,
     pub(super) notes: Mutex<ColdNotes>,
-    /// Reserved objects whose move has not ended. Taken after the lock of the manifest.
-    uploading: Arc<Mutex<BTreeSet<u128>>>,
+    /// Objects that this process has reserved, each with true until its move ends. Taken after the lock of the manifest.
+    uploading: Arc<Mutex<BTreeMap<u128, bool>>>,
     /// Monotonic time of the start.
     pub(super) started: Duration,
     /// Numbers that distinguish this process from all others, and the count of random numbers so far.
@@ -69,12 +69,12 @@ pub(super) struct FileHistory {
 #[derive(Debug)]
 pub(crate) struct ObjectReservation {
     pub object: u128,
-    uploading: Arc<Mutex<BTreeSet<u128>>>,
+    uploading: Arc<Mutex<BTreeMap<u128, bool>>>,
 }
 
 impl Drop for ObjectReservation {
     fn drop(&mut self) {
-        self.uploading.lock().remove(&self.object);
+        self.uploading.lock().insert(self.object, false);
     }
 }
 
@@ -125,17 +125,26 @@ impl ColdState {
     /// Chooses a new object. The caller records it as reserved.
     pub(super) fn new_object(&self) -> ObjectReservation {
         let object = self.random();
-        self.uploading.lock().insert(object);
+        self.uploading.lock().insert(object, true);
         ObjectReservation { object, uploading: self.uploading.clone() }
     }
 
-    /// Returns the edits that forget the objects of moves that have failed, also in earlier processes. No file has ever
-    /// used them. If an upload has created one, a listing finds it as an unknown object.
+    /// Returns the edits for the objects of moves that have failed. No file has ever used them.
+    ///
+    /// Those of this process are forgotten: if an upload has created one, a listing finds it as an unknown object. Those
+    /// of earlier processes are released, because no listing shows what a killed upload has left in a directory.
     pub(super) fn forget_abandoned(&self, state: &ManifestState) -> Vec<Edit> {
-        let uploading = self.uploading.lock();
+        let mut uploading = self.uploading.lock();
+        uploading.retain(|object, is_running| {
+            *is_running || state.cold.state_of(*object) == ColdObjectState::Reserved
+        });
         let reserved = state.cold.objects().filter(|(_, state)| *state == ColdObjectState::Reserved);
-        let abandoned = reserved.filter(|(object, _)| !uploading.contains(object));
-        abandoned.map(|(object, _)| Edit::ColdObject { object, state: ColdObjectState::Gone }).collect()
+        let edit = |(object, _)| match uploading.get(&object) {
+            Some(true) => None,
+            Some(false) => Some(Edit::ColdObject { object, state: ColdObjectState::Gone }),
+            None => Some(self.release(object)),
+        };
+        reserved.filter_map(edit).collect()
     }
 
     /// Returns the edit that releases an object now.

@@ -94,6 +94,16 @@ impl Stub {
     /// Returns the whole stub. `body` has the copied ranges, and then the checksums.
     pub(super) fn encode(&mut self, body: &[u8]) -> Vec<u8> {
         self.body_crc = crc32fast::hash(body);
+        self.with_body(body)
+    }
+
+    /// Returns the stub of a file with this header in place of its own. Damage in the body stays, and can still be found.
+    pub(super) fn with_body_of(&self, vfs: &dyn Vfs, dir: &Path, file: u64) -> io::Result<Vec<u8>> {
+        let whole = vfs.read_all(&dir.join(names::stub_name(file)), FILE_BYTES_MAX)?;
+        Ok(self.with_body(whole.get(BLOCK..).unwrap_or_default()))
+    }
+
+    fn with_body(&self, body: &[u8]) -> Vec<u8> {
         let is_shared = [0u8; 4];
         let mut fields = [
             &self.object.to_le_bytes()[..],

@@ -85,17 +85,21 @@ impl StoreInner {
         self.find_lost(&files, &list_objects(&cold.files.access, cold.home)?.into_iter().collect())
     }
 
-    /// Marks the files whose objects are missing, or have a wrong length, as lost, and lists them for healing.
+    /// Marks the files whose objects are missing, archived, or of a wrong length as lost, and lists them for healing.
     fn find_lost(&self, files: &[Arc<ColdFile>], listed: &BTreeMap<u128, u64>) -> Result<(), StoreError> {
         let cold = &self.cold;
         let (mut lost, mut found_again) = (Vec::new(), BTreeSet::new());
-        for file in files {
+        // A listing also shows archived objects. Only a read tells them apart, and rules archive the oldest ones first.
+        let mut reads_all = false;
+        for (position, file) in files.iter().enumerate() {
             let is_whole =
                 |bytes: Option<u64>| bytes.is_some_and(|bytes| bytes == file.bytes || file.stub.is_err());
             let name = file.object_name(cold.home);
+            let is_listed = is_whole(listed.get(&file.object).copied());
             // Some stores list new objects only after a while.
-            let is_lost = !is_whole(listed.get(&file.object).copied())
-                && !is_whole(if_found(cold.files.access.size(&name))?);
+            let is_read = !is_listed || position == 0 || reads_all || file.is_lost.load(Ordering::Relaxed);
+            let is_lost = is_read && !is_whole(if_found(cold.files.access.size(&name))?);
+            reads_all |= is_listed && is_lost;
             match (file.is_lost.swap(is_lost, Ordering::Relaxed), is_lost) {
                 (_, true) => lost.push((file.number, name)),
                 (true, false) => _ = found_again.insert(file.number),

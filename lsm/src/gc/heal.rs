@@ -55,9 +55,14 @@ impl Store {
     pub fn repair_files(&self) -> Result<usize, StoreError> {
         let mut repaired = 0;
         let (cold, mut files) = (&self.shared.cold.files, self.files_to_repair());
-        files.retain(|file| self.unreadable_bytes(*file) <= LOST_OBJECT_BYTES_MAX);
-        let longest_lost = files.iter().map(|file| self.unreadable_bytes(*file)).max();
-        self.shared.gc_state.repairs.set_extra_bytes(longest_lost.unwrap_or(0));
+        let is_unreadable = |cold: Arc<ColdFile>| cold.is_lost.load(Ordering::Relaxed) || cold.stub.is_err();
+        files.retain(|file| {
+            !cold.get(*file).is_some_and(is_unreadable) || self.live_bytes_in(*file) <= LOST_OBJECT_BYTES_MAX
+        });
+        // Any damage of an object may concern all its values.
+        let longest =
+            files.iter().filter(|file| cold.is_cold(**file)).map(|file| self.live_bytes_in(*file)).max();
+        self.shared.gc_state.repairs.set_extra_bytes(longest.unwrap_or(0).min(LOST_OBJECT_BYTES_MAX));
         for file in files {
             let result = match cold.is_cold(file) {
                 true if cold.read_failure.get().is_some() => continue,
@@ -79,12 +84,7 @@ impl Store {
         Ok(repaired)
     }
 
-    /// Returns the bytes of the live values of a cold file if none of them can be read, and otherwise 0.
-    fn unreadable_bytes(&self, file: u64) -> u64 {
-        let is_unreadable = |cold: Arc<ColdFile>| cold.is_lost.load(Ordering::Relaxed) || cold.stub.is_err();
-        if !self.shared.cold.files.get(file).is_some_and(is_unreadable) {
-            return 0;
-        }
+    fn live_bytes_in(&self, file: u64) -> u64 {
         self.shared.manifest.with_state(|state| {
             state.segments_in(file).map(|segment| state.references_to(segment.segment).bytes).sum()
         })

@@ -175,7 +175,10 @@ impl Store {
             let end = log.written(segment.segment).unwrap_or(header);
             kv_vlog::verify_segment(&*tree.vfs, &input.path, &input.identity, Some(end))
         };
-        // The file may have become cold just before it was opened.
-        Ok(walked.or_else(|error| if is_skipped() { Ok(Verified::default()) } else { Err(error) })?)
+        // The file may have become cold just before it was opened, and may be local again.
+        match walked.map_err(StoreError::from) {
+            Err(error) if error.needs_object_store() || is_skipped() => Ok(Verified::default()),
+            walked => walked,
+        }
     }
 }

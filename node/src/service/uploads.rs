@@ -110,9 +110,10 @@ pub(super) async fn admit(
     Ok(Some(shared.uploads.counted.clone().read_owned().await))
 }
 
+/// Leaves out the uploads whose records are in object storage: a write must not wait for it.
 fn sums_by_user(store: &Arc<Store>) -> Result<BTreeMap<String, UploadSums>, StoreError> {
     let mut by_user = BTreeMap::<String, UploadSums>::new();
-    each_upload(store, ScanRange::prefix(PART_PREFIX), |found| {
+    each_upload(store, ScanRange::prefix(PART_PREFIX), StoreError::needs_object_store, |found| {
         let sums = by_user.entry(found.upload.user).or_default();
         sums.uploads += 1;
         sums.stored_bytes += found.stored_bytes;
@@ -132,10 +133,12 @@ struct FoundUpload {
     ttl_seconds: u64,
 }
 
-/// Calls `each` for the uploads in a range of hidden keys, until it returns false. Skips parts without a record.
+/// Calls `each` for the uploads in a range of hidden keys, until it returns false. Skips parts without a record,
+/// and those whose record fails with an error for which `skips` returns true.
 fn each_upload(
     store: &Store,
     range: ScanRange,
+    skips: fn(&StoreError) -> bool,
     mut each: impl FnMut(FoundUpload) -> bool,
 ) -> Result<(), StoreError> {
     let (mut current, mut parts, mut bytes, mut stored_bytes, mut newest) = (None, 0, 0, 0, (0, 0));
@@ -152,12 +155,12 @@ fn each_upload(
             stored_bytes += stored_length(&item);
             continue;
         }
-        // A newer version has written a record that cannot be decoded.
-        let Ok(UploadRecord::V1 { user, key, ttl_seconds }) =
-            postcard::from_bytes(&store.read(&item, None)?.value)
-        else {
-            continue;
+        let record = match store.read(&item, None) {
+            Err(error) if skips(&error) => continue,
+            read => read?.value,
         };
+        // A newer version has written a record that cannot be decoded.
+        let Ok(UploadRecord::V1 { user, key, ttl_seconds }) = postcard::from_bytes(&record) else { continue };
         let name = UploadName { key, number: id.0.last_chunk().copied().map_or(0, u64::from_be_bytes) };
         let upload = UnfinishedUpload { name, user, parts, bytes, revision: newest.0, idle_seconds: 0 };
         if !each(FoundUpload {
@@ -201,6 +204,7 @@ pub(super) async fn list(shared: &Arc<Shared>, request: UploadsRequest) -> Resul
         each_upload(
             store,
             hidden.clone(),
+            |_| false,
             |FoundUpload { upload, expires: [ends, newest], ttl_seconds, .. }| {
                 let key = &upload.name.key;
                 if ends > now && *key >= from && to.as_ref().is_none_or(|to| key < to) {

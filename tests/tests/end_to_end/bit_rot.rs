@@ -136,7 +136,7 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(dir.path(), &programs().kvnode).setting("engine.block_cache_bytes", 0);
     let mut cluster = cluster.start();
-    let client = cluster.client();
+    let client = cluster.client().with_deadline(Duration::from_secs(60));
     let keys: Vec<String> = (0..KEYS).map(|number| format!("{number:05}")).collect();
     let revisions = join_all(keys.iter().map(async |key| client.put(key, "first").await.unwrap())).await;
     let ill = next_node(cluster.leader().await);

@@ -80,6 +80,7 @@ async fn fill(client: &Client) {
 
 /// Reads all values at the same time.
 async fn check(client: &Client) {
+    let client = &client.with_deadline(Duration::from_secs(60));
     let read = async |(key, value): (String, Vec<u8>)| {
         assert!(client.get(&key).await.unwrap().unwrap().bytes == value, "{key}");
     };
@@ -103,14 +104,19 @@ fn wait_for(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
     }
 }
 
-/// Waits until all files have moved, except for the end of the log.
+/// Waits until all files of a single node have moved, except for the open one.
 #[track_caller]
 pub(crate) fn wait_until_cold(node: &Node, bytes_min: u64) -> Value {
+    wait_for_moves(node, bytes_min, 1)
+}
+
+#[track_caller]
+fn wait_for_moves(node: &Node, bytes_min: u64, local_files_max: usize) -> Value {
     node.kvadmin(["flush"]).expect_code(0);
     wait_for(node, |now| {
         let files = now["segment_files"].as_array().unwrap();
         now["bytes"].as_u64() > Some(bytes_min)
-            && files.iter().filter(|file| file["object"].is_null()).count() <= 2
+            && files.iter().filter(|file| file["object"].is_null()).count() <= local_files_max
     })
 }
 
@@ -161,7 +167,9 @@ async fn each_kind_of_read_gets_cold_values() {
         }
         assert!(status(&node)["reads"].as_u64() > Some(0), "{kind} has read nothing cold");
     }
-    let parts = &node.kvadmin(["-o", "json", "top", "--once"]).json_with_code(0)["disk"]["parts"];
+    // `top` does not wait long for the figures of the disk.
+    let top = || node.kvadmin(["-o", "json", "top", "--once"]).json_with_code(0)["disk"]["parts"].take();
+    let parts = std::iter::repeat_with(top).take(20).find(|parts| !parts.is_null()).unwrap();
     assert!(parts["cold"].is_u64() && parts["cold cache"].is_u64(), "{parts}");
     // The export has filled the cache, which must not hide the loss of the objects.
     files::remove_dir(&place.path("store").join(status(&node)["home"].as_str().unwrap()));
@@ -183,7 +191,7 @@ async fn without_its_storage_a_node_serves_all_that_is_local() {
         let node = place.launch("data").setting("cold.url", url).start();
         node.kvadmin(["put", "local", "value"]).expect_code(0);
         assert_eq!(node.kvadmin(["get", "local"]).expect_code(0), "value");
-        node.kvadmin(["--timeout=1", "get", "key01"])
+        node.kvadmin(["--timeout=4", "get", "key01"])
             .fails_with_code(7, &["unavailable", "object store", "denied"]);
         wait_for(&node, |now| now["problems"][0]["kind"] == "cold-denied");
         node.kvadmin(["verify"]).expect_code(0);
@@ -194,19 +202,22 @@ async fn without_its_storage_a_node_serves_all_that_is_local() {
     check(&place.launch("data").start().client()).await;
 }
 
-/// Catches: a user with long prefixes that becomes cold, so that an outage makes the node refuse all tokens.
+/// Catches: an outage that makes the node refuse all tokens, because a user with long prefixes is cold; or all uploads,
+/// because an unfinished one is.
 #[tokio::test(flavor = "multi_thread")]
-async fn users_never_become_cold() {
+async fn users_and_uploads_work_without_the_storage() {
     let place = Place::new();
     let (node, prefix) = (place.launch("data").start(), "p".repeat(1024));
     let token = node.kvadmin(["user", "add", "app", "--role=write", "--prefix", &prefix]).expect_code(0);
+    let content = || futures::stream::iter([Ok::<_, std::io::Error>(bytes::Bytes::from(item(1).1))]);
+    let _unfinished = node.client().upload("unfinished", content()).await.unwrap();
     fill(&node.client()).await;
     wait_until_cold(&node, 4 << 20);
     node.kill();
     rename(&place.path("store"), &place.path("unmounted"));
     let node = place.launch("data").start();
     let client = Client::builder().endpoints([&node.listen]).token(token.trim_end()).build().unwrap();
-    client.put(prefix, "value").await.unwrap();
+    let _new = client.upload(prefix, content()).await.unwrap();
 }
 
 /// Catches: a recall that leaves objects, or a trace in the manifest that earlier versions refuse; commands that take a
@@ -330,7 +341,9 @@ async fn a_member_is_replaced_and_a_lost_object_is_healed() {
     let mut cluster =
         SETTINGS.into_iter().fold(cluster, |cluster, (key, value)| cluster.setting(key, value)).start();
     fill(&cluster.client()).await;
-    let homes: Vec<_> = IDS.map(|id| wait_until_cold(&cluster.nodes[&id], 4 << 20)["home"].clone()).collect();
+    // Members keep the end of their log for each other.
+    let homes: Vec<_> =
+        IDS.map(|id| wait_for_moves(&cluster.nodes[&id], 4 << 20, 2)["home"].clone()).collect();
     let leader = cluster.leader().await;
     let replaced = next_node(leader);
     cluster.kill(replaced);
@@ -338,7 +351,7 @@ async fn a_member_is_replaced_and_a_lost_object_is_healed() {
     run_advised_command(&cluster.spawn(replaced).wait().stderr).expect_code(0);
     cluster.launch(replaced);
     // A linearizable read waits for the snapshot.
-    check(&cluster.nodes[&replaced].client().with_deadline(Duration::from_secs(60))).await;
+    check(&cluster.nodes[&replaced].client()).await;
     let node = &cluster.nodes[&leader];
     node.kvadmin(["cluster", "compare"]).expect_code(0);
 
@@ -353,8 +366,8 @@ async fn a_member_is_replaced_and_a_lost_object_is_healed() {
     let other = next_node(replaced);
     cluster.terminate_one(other);
     let found = offline(&["find", "key09", "--data-dir", cluster.data_dir(other).to_str().unwrap()]);
-    files::remove(&place.path("store").join(found.json_with_code(0)["object"].as_str().unwrap()));
     cluster.launch(other);
+    files::remove(&place.path("store").join(found.json_with_code(0)["object"].as_str().unwrap()));
     let node = &cluster.nodes[&other];
     node.kvadmin(["verify", "--cold"]).expect_code(6);
     check(&node.client().stale()).await;

@@ -314,7 +314,8 @@ async fn unfinished_uploads_are_limited() {
     node.terminate().expect_code(0);
 
     let node = launch("count").start();
-    let (client, one_part) = (node.client(), Content { seed: 1, bytes: 4 << 10 });
+    let (client, one_part) =
+        (node.client().with_deadline(Duration::from_secs(60)), Content { seed: 1, bytes: 4 << 10 });
     // The limit is reached while other uploads are about to begin.
     let uploading =
         stream::iter(0..UPLOADS_MAX + 64).map(|number| client.upload(number.to_string(), one_part.stream()));

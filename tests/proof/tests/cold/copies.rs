@@ -109,6 +109,21 @@ fn clones_notice_each_other_and_delete_nothing() {
     original.check_nothing_is_lost_or_left();
 }
 
+/// Catches: the rest of a killed upload that stays in a directory for ever. Only a deletion of its object removes it.
+#[test]
+fn the_object_of_a_killed_move_is_deleted_although_no_listing_shows_it() {
+    let (disk, node) = cold_node();
+    node.store.close().unwrap();
+    let mut manifest = Manifest::open(shared(&disk), Arc::new(ManualClock::default()), dir()).unwrap();
+    let reserved = Edit::ColdObject { object: 7, state: kv_manifest::ColdObjectState::Reserved };
+    manifest.append("cold reserve", vec![reserved]).unwrap();
+    drop(manifest);
+    let mut node = ColdNode::open(&shared(&disk), &node.process).unwrap();
+    node.run(&[Wait, Wait]);
+    node.process.advance(2 * node.store.options().cold.deletion_delay);
+    assert_eq!(node.store.cold_status().counters.deleted_objects, 1);
+}
+
 #[test]
 fn a_copy_does_not_start_without_its_objects() {
     let (_, mut node) = cold_node();

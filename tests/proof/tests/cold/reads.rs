@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kv_lsm::cold::{ColdOptions, waiting};
 use kv_lsm::{DiskPart, StoreError};
 use kv_manifest::names;
-use kv_proof::cold::ColdNode;
 use kv_proof::cold::ColdStep::{Put, Read, Restart, Settle, Thin, Wait};
+use kv_proof::cold::{ColdNode, ColdStep};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::world::dir;
 use kv_vfs::{
@@ -161,6 +161,21 @@ fn a_lost_object_is_reported_and_healed_once_the_store_answers() {
     node.check_nothing_is_lost_or_left();
 }
 
+/// Catches: a listing that takes archived objects for readable; a checkpoint that can never start.
+#[test]
+fn archived_objects_are_reported_and_prevent_checkpoints() {
+    let (_, mut node) = cold_node();
+    let (objects, names) = (node.process.objects(), node.used_objects());
+    let archived = [names[0].clone(), names[2].clone()];
+    archived.iter().for_each(|name| objects.archive(name));
+    for _ in 0..2 {
+        node.store.tidy_cold().unwrap();
+        assert_eq!(node.store.cold_status().lost_objects, archived);
+    }
+    let error = node.step(&ColdStep::Checkpoint).unwrap_err();
+    assert!(error.to_string().contains(&names[0]), "{error}");
+}
+
 /// Catches: a wrong URL that makes the node fetch all values from other nodes.
 #[test]
 fn a_listing_without_most_objects_heals_nothing() {
@@ -171,15 +186,18 @@ fn a_listing_without_most_objects_heals_nothing() {
     assert!(node.store.damages().is_empty());
 }
 
-/// Damages the header, the copy of the first block, and the last checksum.
+/// Damages the header, the copy of the first block, and the last checksum. The next start may be that of a copy.
 #[test]
 fn a_damaged_stub_does_not_prevent_the_start_and_a_recall_repairs_it() {
-    for offset in [Some(20), Some(4096 + 20), None] {
+    let offsets = [Some(20), Some(4096 + 20), None];
+    for (offset, start) in
+        offsets.into_iter().flat_map(|offset| [(offset, Restart), (offset, ColdStep::Copy)])
+    {
         let (disk, mut node) = cold_node();
         let file = node.cold_files()[0];
         let path = dir().join(names::stub_name(file));
         disk.corrupt(&path, offset.unwrap_or(disk.read_file(&path).unwrap().len() as u64 - 1), 1).unwrap();
-        node.run(&[Restart]);
+        node.run(&[start]);
         if offset == Some(20) {
             node.process.skip(Duration::ZERO);
             assert_eq!(node.store.damages().len(), 1, "before any read");
@@ -232,14 +250,19 @@ fn node_with_a_long_file(values: u64, cache_bytes: u64) -> ColdNode {
 /// Catches: copies that push each other out of memory, so that healing never ends; a request for each lost value.
 #[test]
 fn a_lost_object_is_healed_although_its_values_exceed_the_usual_memory_for_copies() {
-    let mut node = node_with_a_long_file(1100, 1);
-    let objects = node.process.objects();
-    objects.lose(&node.used_objects()[0]);
-    node.run(&[Wait]);
-    let requests = objects.requests();
-    (0..3).for_each(|_| node.heal().unwrap());
-    assert!(node.cold_files().is_empty() && objects.requests() - requests < 10);
-    node.run(&[Read]);
+    for is_truncated in [false, true] {
+        let mut node = node_with_a_long_file(1100, 1);
+        let (objects, name) = (node.process.objects(), node.used_objects().remove(0));
+        objects.lose(&name);
+        if is_truncated {
+            kv_vfs::Objects::put(&objects, &name, b"short").unwrap();
+        }
+        node.run(&[Wait]);
+        let requests = objects.requests();
+        (0..3).for_each(|_| node.heal().unwrap());
+        assert!(node.cold_files().is_empty() && (is_truncated || objects.requests() - requests < 10));
+        node.run(&[Read]);
+    }
 }
 
 #[test]

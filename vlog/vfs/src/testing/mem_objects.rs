@@ -65,6 +65,8 @@ struct Shared {
 #[derive(Default)]
 struct State {
     objects: BTreeMap<String, Arc<Vec<u8>>>,
+    /// Objects that only listings show.
+    archived: Vec<String>,
     /// Objects whose uploads have failed, but will take effect.
     late: Vec<(String, Arc<Vec<u8>>)>,
     faults: ObjectFaults,
@@ -87,7 +89,12 @@ impl State {
     }
 
     fn object(&self, name: &str) -> Result<Arc<Vec<u8>>, Failure> {
-        self.objects.get(name).cloned().ok_or((ObjectErrorKind::NotFound, "no such key"))
+        let is_archived = self.archived.iter().any(|archived| archived == name);
+        self.objects
+            .get(name)
+            .filter(|_| !is_archived)
+            .cloned()
+            .ok_or((ObjectErrorKind::NotFound, "no such key"))
     }
 
     fn store(&mut self, name: &str, bytes: Arc<Vec<u8>>) -> Result<(), Failure> {
@@ -144,6 +151,11 @@ impl MemObjects {
     /// Removes an object, as a lifecycle rule would. Returns false if there is none.
     pub fn lose(&self, name: &str) -> bool {
         self.shared.state.lock().objects.remove(name).is_some()
+    }
+
+    /// Archives an object, as a lifecycle rule would: listings show it, but it cannot be read.
+    pub fn archive(&self, name: &str) {
+        self.shared.state.lock().archived.push(name.to_owned());
     }
 
     /// Changes the byte at `offset` of an object for good. Returns false if there is no such byte.
