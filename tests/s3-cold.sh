@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Cold values with an S3 server on this machine: a node stores ten times its disk, and a cluster meets faults of the
-# store. Prints measurements. Needs root for mounts, python3, `minio`, and the programs:
+# store. Prints measurements. Needs root for mounts, two cores, python3, `minio`, and the programs:
 #   cargo build --release -p kvnode -p kvadmin
 #
 # usage: tests/s3-cold.sh [measure] [fill] [join] [faults]      (default: all)
@@ -39,18 +39,21 @@ export MINIO_ROOT_USER=test MINIO_ROOT_PASSWORD=testtest MINIO_BROWSER=off MINIO
 
 [ $# -gt 0 ] || set -- measure fill join faults
 for step; do
-    # A real store has processors and disks of its own. So this one gets only idle processor time, and while latencies
-    # are measured, its files are in memory.
-    [ "$step" != measure ] || mount -t tmpfs tmpfs "$dir/s3"
+    for_store=() for_node=()
+    # A real store has processors and disks of its own. So this one gets a core and memory while latencies are measured.
+    if [ "$step" = measure ]; then
+        mount -t tmpfs tmpfs "$dir/s3"
+        for_store=(taskset -c 0) for_node=(taskset -c "1-$(($(nproc) - 1))")
+    fi
     mkdir "$dir/s3/bucket"
-    chrt --idle 0 "${MINIO:-minio}" server --quiet --certs-dir "$dir/certs" --address "127.0.0.1:$port" "$dir/s3" \
+    "${for_store[@]}" "${MINIO:-minio}" server --quiet --certs-dir "$dir/certs" --address "127.0.0.1:$port" "$dir/s3" \
         >"$dir/s3.log" 2>&1 &
     server=$!
     until curl -sf "$AWS_ENDPOINT/minio/health/cluster"; do
         kill -0 "$server" || { cat "$dir/s3.log"; exit 1; }
         sleep 0.1
     done
-    python3 -B tests/s3-cold/steps.py "$dir" "$step"
+    "${for_node[@]}" python3 -B tests/s3-cold/steps.py "$dir" "$step"
     remove_store
 done
 echo "all steps passed"

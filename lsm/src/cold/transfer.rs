@@ -5,20 +5,22 @@ use std::io;
 use std::sync::Arc;
 
 use kv_manifest::{ColdObjectState, Edit};
-use kv_vfs::{AlignedBuf, File, IoMode, OBJECT_PART_BYTES, ObjectUpload, Objects, Patience, planted_bug};
+use kv_vfs::{
+    AlignedBuf, File, IoMode, OBJECT_PART_BYTES, ObjectUpload, Objects, Patience, Yielder, planted_bug,
+};
 use kv_vlog::SegmentDescriptor;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::access::{if_found, wrong_answer};
 use super::state::{ColdState, ObjectReservation};
-use super::stub::{Stub, checksums};
+use super::stub::{CHUNK_BYTES, Stub, checksums};
 use crate::error::StoreError;
 use crate::store::manifest::SharedManifest;
 
 /// Attempts of a transfer for which a caller waits.
 const ATTEMPTS: usize = 3;
 /// Length of one read of the local file. A write of the log may have to wait for it.
-const READ_BYTES: usize = 256 << 10;
+const READ_BYTES: usize = 4 * CHUNK_BYTES as usize;
 
 /// A transfer in progress. If it is dropped, its object is abandoned.
 pub(super) struct Transfer {
@@ -57,7 +59,10 @@ impl Transfer {
         if files.is_cold(segment.identity.file) {
             return Err(StoreError::Cancelled(format!("file {} is cold already", segment.identity.file)));
         }
-        let verified = kv_vlog::walk_segment(&*files.vfs, segment, &mut |_| {})?;
+        let mut yielder = Yielder::default();
+        let verified = kv_vlog::walk_segment(&*files.vfs, segment, &mut |group| {
+            yielder.count(group.header.length as usize)
+        })?;
         let file = files.vfs.open_read(&segment.path, IoMode::Direct)?;
         let bytes = file.len()?;
         // Much unused space may follow a segment of the log, which the stub must not copy. Such a file has no remap.
@@ -119,8 +124,6 @@ impl Transfer {
             let in_part = |offset: u64| (offset.clamp(start, end) - start) as usize;
             copy.extend_from_slice(part.get(in_part(range.start)..in_part(range.end)).unwrap_or_default());
         }
-        self.checksums.extend(checksums(&part).flatten());
-        self.hash.update(&part);
         cold.files.access.request(|_| upload.write_part(part))?;
         if end < self.stub.bytes {
             (self.offset, self.upload) = (end, Some(upload));
@@ -132,11 +135,12 @@ impl Transfer {
     }
 
     /// Reads the next part by direct I/O, so that a move does not push hot data out of the page cache.
-    fn read_part(&self, length: u64) -> io::Result<Vec<u8>> {
+    /// Adds it to the checksums and to the hash.
+    fn read_part(&mut self, length: u64) -> io::Result<Vec<u8>> {
         let (length, mut buffer) = (length as usize, AlignedBuf::new());
         buffer.resize(READ_BYTES.min(length));
         buffer.pad_to_block();
-        let mut part = Vec::with_capacity(length);
+        let (mut part, mut yielder) = (Vec::with_capacity(length), Yielder::default());
         while part.len() < length {
             let got = self.file.read_at(buffer.as_mut_slice(), self.offset + part.len() as u64)?;
             let piece = buffer.as_slice().get(..READ_BYTES.min(length - part.len()));
@@ -144,6 +148,9 @@ impl Transfer {
                 let why = format!("{} became shorter while it was moved", self.file.path().display());
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
             };
+            yielder.count(piece.len());
+            self.checksums.extend(checksums(piece).flatten());
+            self.hash.update(piece);
             part.extend_from_slice(piece);
         }
         Ok(part)
@@ -153,8 +160,8 @@ impl Transfer {
     fn read_part_back(&mut self, cold: &ColdState, length: u64) -> Result<(), StoreError> {
         let (objects, name) = (&cold.files.access, self.stub.object_name());
         let part = if_found(objects.get(&name, self.offset..self.offset + length, Patience::Background))?;
-        self.hash
-            .update(&part.ok_or_else(|| wrong_answer(objects, &name, "it is missing after its upload"))?);
+        let part = part.ok_or_else(|| wrong_answer(objects, &name, "it is missing after its upload"))?;
+        Yielder::pieces(&part).for_each(|piece| self.hash.update(piece));
         self.offset += length;
         if self.offset == self.stub.bytes && self.hash.digest128() != self.stub.hash {
             // Otherwise a store that damages each upload would collect a week of attempts.

@@ -12,6 +12,7 @@
 mod blocking;
 mod error;
 mod location;
+mod s3;
 mod storage;
 #[cfg(test)]
 mod tests;

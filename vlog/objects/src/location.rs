@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 
-use object_store::ObjectStore;
 use object_store::prefix::PrefixStore;
+use object_store::{ObjectStore, ObjectStoreScheme};
 use url::Url;
 
 use crate::error::with_causes;
@@ -86,8 +86,14 @@ impl StorageUrl {
         let invalid = |why: String| InvalidStorage::new(&self.text, why);
         let url = Url::parse(&self.text).map_err(|error| invalid(error.to_string()))?;
         let variables = variables.iter().map(|(name, value)| (&**name, &**value));
-        let (store, path) = object_store::parse_url_opts(&url, DEFAULTS.into_iter().chain(variables))
-            .map_err(|error| invalid(with_causes(&error)))?;
+        let settings = DEFAULTS.into_iter().chain(variables);
+        let parsed = match ObjectStoreScheme::parse(&url) {
+            Ok((ObjectStoreScheme::AmazonS3, path)) => {
+                crate::s3::client(url.as_str(), settings).map(|store| (Box::new(store) as _, path))
+            }
+            _ => object_store::parse_url_opts(&url, settings),
+        };
+        let (store, path) = parsed.map_err(|error| invalid(with_causes(&error)))?;
         Ok(Arc::new(PrefixStore::new(store, path)))
     }
 }

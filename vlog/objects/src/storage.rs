@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use kv_vfs::{ObjectEntry, ObjectError, ObjectErrorKind, Patience, RealVfs, Vfs as _};
+use kv_vfs::{ObjectEntry, ObjectError, ObjectErrorKind, Patience, RealVfs, Vfs as _, Yielder};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
@@ -339,7 +339,9 @@ async fn body(answer: GetResult, patience: Patience) -> Result<Vec<u8>, Failed> 
     let announced = answer.range.end.saturating_sub(answer.range.start);
     let (mut bytes, mut pieces) =
         (Vec::with_capacity(announced.min(RESERVED_BYTES_MAX) as usize), answer.into_stream());
+    let mut yielder = Yielder::default();
     while let Some(piece) = next(&mut pieces, patience).await? {
+        yielder.count(piece.len());
         bytes.extend_from_slice(&piece);
     }
     Ok(bytes)

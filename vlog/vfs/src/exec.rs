@@ -127,6 +127,32 @@ pub trait Worker: Send {
     fn step(&mut self) -> Step;
 }
 
+/// Yields the processor to short calls during long work. The kernel would let them wait for some milliseconds.
+#[derive(Debug, Default)]
+pub struct Yielder {
+    bytes: usize,
+}
+
+impl Yielder {
+    /// Bytes of work between two yields. Each yield may cost a time slice on a busy machine.
+    const BYTES: usize = 256 << 10;
+
+    /// Counts work on so many bytes, and yields if that is due.
+    pub fn count(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        if self.bytes >= Self::BYTES {
+            self.bytes = 0;
+            std::thread::yield_now();
+        }
+    }
+
+    /// Returns `bytes` in pieces, and yields before each long one.
+    pub fn pieces(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let mut yielder = Self::default();
+        bytes.chunks(Self::BYTES).inspect(move |piece| yielder.count(piece.len()))
+    }
+}
+
 /// Handle of a worker, to wake it and to wait for its end. A wake is cheap, and allowed from any thread, any
 /// number of times.
 pub trait WorkerHandle: Send + Sync + Debug {

@@ -25,7 +25,7 @@ mod wrappers;
 pub use aligned_buf::AlignedBuf;
 pub use dirs::{create_dir, is_inside, resolved};
 pub use exec::{
-    Clock, Executor, Latch, ManualClock, Step, SystemClock, ThreadExecutor, Worker, WorkerHandle,
+    Clock, Executor, Latch, ManualClock, Step, SystemClock, ThreadExecutor, Worker, WorkerHandle, Yielder,
     abort_on_panic, write_last_message, write_or_give_up,
 };
 pub use file::{
