@@ -53,7 +53,7 @@ for step; do
         kill -0 "$server" || { cat "$dir/s3.log"; exit 1; }
         sleep 0.1
     done
-    "${for_node[@]}" python3 -B tests/s3-cold/steps.py "$dir" "$step"
+    STORE_PID=$server "${for_node[@]}" python3 -B tests/s3-cold/steps.py "$dir" "$step"
     remove_store
 done
 echo "all steps passed"

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from statistics import median
 
 from nodes import Node, started, timed, wait_until
 from proxy import FAULTS, Proxy
@@ -18,6 +19,7 @@ DIR = os.environ["LOGS"] = sys.argv[1]
 DISK_BYTES, DATA_BYTES = (int(os.environ[name]) * MIB for name in ("DISK_MIB", "DATA_MIB"))
 # Length of the values whose reads are measured.
 LENGTH = 64 << 10
+BENCH = ["bench", "--workload=a", "--keys=100", "--value-size=100", "--clients=4", "--rate=500"]
 
 
 def say(line):
@@ -43,19 +45,36 @@ def costs(node):
     return node.processor_seconds(), fields[9] / 1000, fields[2] / 2048, fields[6] / 2048
 
 
-def other_calls(node, until):
-    """Makes 500 short gets and puts a second. Returns their p99 in ms by kind, the seconds, and the costs."""
-    bench = ["bench", "--workload=a", "--keys=100", "--value-size=100", "--clients=4", "--rate=500", "--seconds=3600"]
-    began, before = time.monotonic(), costs(node)
-    with subprocess.Popen(node.command(*bench), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as calls:
-        try:
-            until()
-        finally:
-            calls.send_signal(signal.SIGINT)
-        report = json.loads(calls.stdout.read())
+def other_calls(node):
+    """Makes 500 short gets and puts a second, for 2 s. Returns their p99 in ms by kind, and the costs."""
+    before = costs(node)
+    report = node.kvadmin(*BENCH, "--warm-up=0.2", "--seconds=2")
     assert report["errors"] == 0, report
     p99 = {kind: found["latency_us"]["p99"] / 1000 for kind, found in report["calls"].items()}
-    return p99, time.monotonic() - began, [after - first for first, after in zip(before, costs(node))]
+    return p99, [after - first for first, after in zip(before, costs(node))]
+
+
+def measure_moves(node):
+    """Rounds with and without moves alternate, because the speed of a machine changes. The median round counts."""
+    store, rounds = int(os.environ["STORE_PID"]), []
+    while True:
+        status = node.kvadmin("cold", "status", "--files")
+        if sum(not file["object"] for file in status["segment_files"]) == 1:
+            break
+        assert len(rounds) < 100, status
+        moving = other_calls(node)
+        # The moves wait for a stopped store.
+        os.kill(store, signal.SIGSTOP)
+        try:
+            rounds.append((moving, other_calls(node)))
+        finally:
+            os.kill(store, signal.SIGCONT)
+    gib = status["bytes"] / (1 << 30)
+    processor, busy, read, written = (sum(on[1][at] - off[1][at] for on, off in rounds) / gib for at in range(4))
+    say(f"a GiB moved: processor {processor:.1f} s, disk {busy:.1f} s, {read:.0f} MiB read, {written:.0f} MiB written")
+    for kind in ("read", "update"):
+        moving, quiet = (median(pair[side][0][kind] for pair in rounds) for side in (0, 1))
+        say(f"p99 of a short {kind}: {quiet:.2f} ms, during moves {moving:.2f} ms ({moving / quiet:.2f} x)")
 
 
 def measure():
@@ -67,32 +86,8 @@ def measure():
     sample = random.Random(1).sample(keys[: len(keys) // 2], min(1000, len(keys) // 8))
     say(f"local read of 64 KiB: {percentiles([node.verify(key, LENGTH) for key in sample])}")
     node.stop()
-    node.start()
-
-    def polls():
-        # They start a process, as during the moves.
-        for _ in range(8):
-            node.cold()
-            time.sleep(2)
-
-    quiet, quiet_seconds, quiet_costs = other_calls(node, polls)
-    node.stop()
     node.start(cold_url="s3://bucket/measure", cold_age_ms=0, cold_disk_percent=0)
-
-    def most_has_moved():
-        while not (status := node.cold())["bytes"] >= DISK_BYTES // 2 * 0.7:
-            assert not status["problems"], status
-            time.sleep(2)
-
-    moving, seconds, moving_costs = other_calls(node, most_has_moved)
-    gib = node.cold()["bytes"] / (1 << 30)
-    processor, busy, read, written = ((a - b * seconds / quiet_seconds) / gib for a, b in zip(moving_costs, quiet_costs))
-    say(
-        f"moves: {gib * 1024 / seconds:.0f} MiB/s; for each GiB: processor {processor:.1f} s, disk busy {busy:.1f} s, "
-        f"{read:.0f} MiB read, {written:.0f} MiB written"
-    )
-    for kind, p99 in quiet.items():
-        say(f"p99 of a short {kind}: {p99:.2f} ms, during moves {moving[kind]:.2f} ms ({moving[kind] / p99:.2f} x)")
+    measure_moves(node)
     before = node.cold()["reads"]
     say(f"cold read of 64 KiB: {percentiles([node.verify(key, LENGTH) for key in sample])}")
     say(f"  {node.cold()['reads'] - before} requests to the store for {len(sample)} reads")
