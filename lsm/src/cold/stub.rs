@@ -99,8 +99,7 @@ impl Stub {
 
     /// Returns the stub of a file with this header in place of its own. Damage in the body stays, and can still be found.
     pub(super) fn with_body_of(&self, vfs: &dyn Vfs, dir: &Path, file: u64) -> io::Result<Vec<u8>> {
-        let whole = vfs.read_all(&dir.join(names::stub_name(file)), FILE_BYTES_MAX)?;
-        Ok(self.with_body(whole.get(BLOCK..).unwrap_or_default()))
+        Ok(self.with_body(&unverified_body(vfs, dir, file)?))
     }
 
     fn with_body(&self, body: &[u8]) -> Vec<u8> {
@@ -148,11 +147,9 @@ impl Stub {
 
     /// Reads and verifies all that follows the header.
     pub(crate) fn read_body(&self, vfs: &dyn Vfs, dir: &Path, file: u64) -> Result<Vec<u8>, StoreError> {
-        let name = names::stub_name(file);
-        let whole = vfs.read_all(&dir.join(&name), FILE_BYTES_MAX)?;
-        let body = whole.get(BLOCK..).filter(|body| crc32fast::hash(body) == self.body_crc);
-        body.map(<[u8]>::to_vec)
-            .ok_or_else(|| damaged(&name, "the checksum of the stub does not match".into()))
+        let body =
+            Some(unverified_body(vfs, dir, file)?).filter(|body| crc32fast::hash(body) == self.body_crc);
+        body.ok_or_else(|| damaged(&names::stub_name(file), "the checksum of the stub does not match".into()))
     }
 
     /// Returns the offset in the stub of these bytes of the file; `None` if only the object has all of them.
@@ -197,6 +194,11 @@ pub(super) fn keep_verified(bytes: &mut Vec<u8>, expected: &[u8]) -> bool {
     let is_cut = verified < bytes.len();
     bytes.truncate(verified);
     is_cut
+}
+
+fn unverified_body(vfs: &dyn Vfs, dir: &Path, file: u64) -> io::Result<Vec<u8>> {
+    let mut whole = vfs.read_all(&dir.join(names::stub_name(file)), FILE_BYTES_MAX)?;
+    Ok(whole.split_off(BLOCK.min(whole.len())))
 }
 
 fn header_crc(before: &[u8], after: &[u8]) -> u32 {
