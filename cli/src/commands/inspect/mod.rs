@@ -24,9 +24,6 @@ use crate::offline::{OfflineDirectory, failure, not_found};
 use crate::output::{Align, Output, TextTable};
 use crate::progress::message;
 
-/// Bytes before the key of an operation.
-const OP_HEADER_BYTES: u64 = kv_vlog::format::OP_HEADER_BYTES as u64;
-
 /// A record with its offset and its length.
 type Placed = (u32, u32, Record);
 

@@ -11,7 +11,8 @@ use crate::commands::find::codec_name;
 use crate::output::{Align, Base64};
 use crate::{keys, views};
 
-use super::OP_HEADER_BYTES;
+/// Bytes before the key of an operation.
+const OP_HEADER_BYTES: u64 = kv_vlog::format::OP_HEADER_BYTES as u64;
 
 pub(super) fn payload_kind(payload: &Payload) -> &'static str {
     match payload {

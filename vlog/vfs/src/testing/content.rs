@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::disk::FileChange;
-
 const PAGE: usize = 4096;
+
+#[derive(Clone, Debug)]
+pub(super) enum FileChange {
+    Write { offset: u64, bytes: Vec<u8> },
+    SetLen(u64),
+}
 
 /// Contents of a file, in pages that are shared between the current data, the synced data and all clones. A missing
 /// page is all zeroes. Invariant: bytes of a page at or beyond `len` are zero.

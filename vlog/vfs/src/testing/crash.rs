@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::content::Content;
+use super::content::{Content, FileChange};
 use super::disk::{
-    DirChange, DirNode, FileChange, FileNode, FileState, Names, Node, SimulatedDisk, SimulatedSpace, apply,
+    DirChange, DirNode, FileNode, FileState, Names, Node, SimulatedDisk, SimulatedSpace, apply,
 };
 use crate::encoding::split_mix64;
 

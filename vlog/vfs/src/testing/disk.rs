@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::content::Content;
+use super::content::{Content, FileChange};
 use super::fault::OpKind;
 use crate::file::FileSystem;
 
@@ -234,12 +234,6 @@ pub(super) struct FileState {
     reserved: u64,
     /// SimulatedDisk space that the file uses. Invariant: the larger of its length and `reserved`.
     charged: u64,
-}
-
-#[derive(Clone, Debug)]
-pub(super) enum FileChange {
-    Write { offset: u64, bytes: Vec<u8> },
-    SetLen(u64),
 }
 
 impl FileNode {

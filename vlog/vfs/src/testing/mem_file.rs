@@ -4,7 +4,8 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::disk::{FileChange, FileNode, Op, SharedDisk, SimulatedDisk};
+use super::content::FileChange;
+use super::disk::{FileNode, Op, SharedDisk, SimulatedDisk};
 use super::fault::OpKind;
 use crate::BLOCK;
 use crate::file::{DirLock, File, IoMode, in_context, refuses_to_wait};
