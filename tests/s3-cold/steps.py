@@ -57,11 +57,8 @@ def other_calls(node):
 def measure_moves(node):
     """Rounds with and without moves alternate, because the speed of a machine changes. The median round counts."""
     store, rounds = int(os.environ["STORE_PID"]), []
-    while True:
-        status = node.kvadmin("cold", "status", "--files")
-        if sum(not file["object"] for file in status["segment_files"]) == 1:
-            break
-        assert len(rounds) < 100, status
+    while (status := node.cold())["bytes"] < DISK_BYTES // 2 * 0.7:
+        assert not status["problems"], status
         moving = other_calls(node)
         # The moves wait for a stopped store.
         os.kill(store, signal.SIGSTOP)
@@ -69,6 +66,7 @@ def measure_moves(node):
             rounds.append((moving, other_calls(node)))
         finally:
             os.kill(store, signal.SIGCONT)
+    # The costs include those of the file that is still moving.
     gib = status["bytes"] / (1 << 30)
     processor, busy, read, written = (sum(on[1][at] - off[1][at] for on, off in rounds) / gib for at in range(4))
     say(f"a GiB moved: processor {processor:.1f} s, disk {busy:.1f} s, {read:.0f} MiB read, {written:.0f} MiB written")
