@@ -135,7 +135,7 @@ impl Transfer {
     }
 
     /// Reads the next part by direct I/O, so that a move does not push hot data out of the page cache.
-    /// Adds it to the checksums and to the hash.
+    /// Also adds the part to the checksums and to the hash.
     fn read_part(&mut self, length: u64) -> io::Result<Vec<u8>> {
         let (length, mut buffer) = (length as usize, AlignedBuf::new());
         buffer.resize(READ_BYTES.min(length));

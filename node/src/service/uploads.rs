@@ -99,6 +99,7 @@ pub(super) async fn admit(
     {
         Some(recent) => known.insert(recent),
         None => {
+            // The new sums would lack the writes that were admitted, but are not applied yet.
             drop(shared.uploads.counted.write().await);
             known.insert((Instant::now(), read_healing(shared, sums_by_user).await?))
         }
