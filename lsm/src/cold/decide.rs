@@ -11,6 +11,8 @@ use crate::gc::{Eligibility, FileDecision, FileUsage, IneligibleReason};
 
 /// Highest minimum age if the disk is nearly full.
 const AGE_WHEN_FULL: Duration = Duration::from_secs(3600);
+/// Share of the rate limit that moves use on a disk that is only just full enough.
+const RATE_SHARE_MIN: f64 = 0.25;
 
 /// A segment file, with information that the manifest does not have.
 #[derive(Clone, Debug)]
@@ -191,6 +193,27 @@ fn reason_to_stay(
         }
         _ => ColdDecision::JustStarted { left: left.filter(|left| !left.is_zero())? },
     })
+}
+
+/// Returns the time that an upload of so many bytes must take. Moves delay other calls, so they hurry only as far as the
+/// disk needs it: their rate grows evenly from the use at which they begin, and is the limit on a nearly full disk.
+pub(super) fn upload_time(
+    bytes: u64,
+    options: &ColdOptions,
+    space: Space,
+    nearly_full_bytes: u64,
+) -> Duration {
+    let free_at_begin = space.total / 100 * (100 - options.disk_percent);
+    let urgency = match space.available {
+        free if free <= nearly_full_bytes => 1.0,
+        free if free >= free_at_begin => 0.0,
+        free => (free_at_begin - free) as f64 / (free_at_begin - nearly_full_bytes) as f64,
+    };
+    let share = RATE_SHARE_MIN + (1.0 - RATE_SHARE_MIN) * urgency;
+    match options.bytes_per_second_max {
+        0 => Duration::ZERO,
+        rate => Duration::from_secs_f64(bytes as f64 / (share * rate as f64)),
+    }
 }
 
 /// Returns true if a cold file is worth a download, and the disk has space for its live values.

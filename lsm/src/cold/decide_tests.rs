@@ -99,3 +99,19 @@ fn a_cold_file_is_collected_at_half_garbage_if_the_disk_has_space() {
     assert_eq!(decision(cold_file(4 * MIB + 1), disk(80)), ColdDecision::Cold);
     assert_eq!(decision(cold_file(4 * MIB), disk(90)), ColdDecision::Cold);
 }
+
+#[test]
+fn uploads_are_faster_the_fuller_the_disk_is() {
+    let mib_per_second = |percent, options: &ColdOptions| {
+        let ColdSituation { space, nearly_full_bytes, .. } = disk(percent);
+        (1.0 / upload_time(MIB, options, space, nearly_full_bytes).as_secs_f64()).round()
+    };
+    let rates = |options| [0, 70, 80, 90, 100].map(|percent| mib_per_second(percent, &options));
+    let beginning_at = |disk_percent| ColdOptions { disk_percent, ..ColdOptions::default() };
+    assert_eq!(rates(ColdOptions::default()), [16.0, 16.0, 40.0, 64.0, 64.0]);
+    assert_eq!(rates(beginning_at(0)), [16.0, 53.0, 59.0, 64.0, 64.0]);
+    for percent in [90, 100] {
+        assert_eq!(rates(beginning_at(percent)), [16.0, 16.0, 16.0, 64.0, 64.0]);
+    }
+    assert_eq!(rates(ColdOptions { bytes_per_second_max: 0, ..ColdOptions::default() }), [f64::INFINITY; 5]);
+}

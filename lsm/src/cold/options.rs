@@ -28,7 +28,8 @@ pub struct ColdOptions {
     pub value_bytes_min: u64,
     /// Disk space for cold values that were read, in bytes. Default 0: `max(disk / 10, 2 × part_bytes)`.
     pub cache_bytes: u64,
-    /// Maximum bytes that automatic moves upload per second; 0: no limit. Default 64 MiB.
+    /// Maximum bytes that automatic moves upload per second; 0: no limit. They use a quarter of it at `disk_percent`,
+    /// and all of it on a nearly full disk. Default 64 MiB.
     pub bytes_per_second_max: u64,
     /// Time between two rounds that list the home and delete objects. The first round follows the start after 1/24 of
     /// this time. Default 1 day.

@@ -12,7 +12,7 @@ use kv_vfs::{Objects, Patience, Step, Worker};
 use kv_vlog::{SegmentDescriptor, ValueReader};
 
 use super::access::{FailureSlot, if_found, waiting};
-use super::decide::ColdDecision;
+use super::decide::{ColdDecision, upload_time};
 use super::homes::claim_name;
 use super::options::DAY;
 use super::state::FileHistory;
@@ -162,12 +162,13 @@ impl ColdWorker {
         let shared = self.shared.clone();
         match job {
             Job::Move(mut running, progress) if !running.1.is_verified() => {
-                let (is_upload, rate) =
-                    (running.1.is_uploading(), shared.tree.options.cold.bytes_per_second_max);
+                let is_upload = running.1.is_uploading();
                 let bytes = running.1.step(&shared.cold)?;
                 progress.advance(bytes);
-                if is_upload && rate > 0 {
-                    self.resume_at = now + Duration::from_secs_f64(bytes as f64 / rate as f64);
+                if is_upload {
+                    let (options, space) = (&shared.tree.options, shared.tree.vfs.space(&shared.tree.dir)?);
+                    let nearly_full_bytes = options.nearly_full_bytes(shared.manifest.live_bytes(), space);
+                    self.resume_at = now + upload_time(bytes, &options.cold, space, nearly_full_bytes);
                 }
                 self.job = Some(Job::Move(running, progress));
             }

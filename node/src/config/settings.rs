@@ -352,7 +352,7 @@ section! {
     value_bytes_min: u64 = 16 * KIB, SettingKind::bytes(0, GIB);
     /// Disk space for cold values that were read. 0: a tenth of the disk.
     cache_bytes: u64 = 0, SettingKind::bytes(0, 1 << 50);
-    /// Maximum rate of uploads, in bytes per second. 0: unlimited.
+    /// Maximum rate of uploads, in bytes per second. It is reached only on a nearly full disk. 0: unlimited.
     bytes_per_second_max: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
 }
 
