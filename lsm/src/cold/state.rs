@@ -133,7 +133,7 @@ impl ColdState {
     ///
     /// Those of this process are forgotten: if an upload has created one, a listing finds it as an unknown object. Those
     /// of earlier processes are released, because no listing shows what a killed upload has left in a directory.
-    pub(super) fn forget_abandoned(&self, state: &ManifestState) -> Vec<Edit> {
+    pub(super) fn edits_for_abandoned(&self, state: &ManifestState) -> Vec<Edit> {
         let mut uploading = self.uploading.lock();
         uploading.retain(|object, is_running| {
             *is_running || state.cold.state_of(*object) == ColdObjectState::Reserved

@@ -31,7 +31,7 @@ impl StoreInner {
     pub(super) fn tidy(&self, delay: Duration) -> Result<bool, StoreError> {
         let Self { cold, manifest, .. } = self;
         self.check_running()?;
-        manifest.commit_with("cold tidy", |state| cold.forget_abandoned(state))?;
+        manifest.commit_with("cold tidy", |state| cold.edits_for_abandoned(state))?;
         let catalog = || manifest.with_state(|state| state.cold.clone());
         // These objects were complete before the listing began, so it must show them.
         let (files, catalog_before) = (cold.files.all(), catalog());

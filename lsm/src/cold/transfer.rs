@@ -70,8 +70,9 @@ impl Transfer {
         let reservation = cold.new_object();
         let stub = Stub::new(cold.home, reservation.object, bytes, footer_at);
         let reserved = Edit::ColdObject { object: stub.object, state: ColdObjectState::Reserved };
-        manifest
-            .commit_with("cold reserve", |state| [cold.forget_abandoned(state), vec![reserved]].concat())?;
+        manifest.commit_with("cold reserve", |state| {
+            [cold.edits_for_abandoned(state), vec![reserved]].concat()
+        })?;
         Ok(Self {
             number: segment.identity.file,
             reservation,
