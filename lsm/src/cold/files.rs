@@ -59,6 +59,8 @@ pub(crate) struct ColdFile {
     pub object: u128,
     /// The header of the stub, or its damage. A damaged stub makes reads fail, but not the start.
     pub stub: Result<Stub, String>,
+    /// Name of the object if a repair reads it without the damaged stub. Only the checksums in the segment then verify it.
+    pub(super) salvaged_object: Option<String>,
     /// Length in bytes; without the footer if the stub is damaged.
     pub bytes: u64,
     /// True if the object was missing in the last listing, or in a read since then.
@@ -168,8 +170,12 @@ impl ColdFiles {
     /// Makes reads of a file that begin later use its stub. `end`: its length if the stub is damaged.
     pub(super) fn insert(&self, number: u64, object: u128, stub: Result<Stub, String>, end: u64) {
         let bytes = stub.as_ref().map_or(end, |stub| stub.bytes);
-        let (is_lost, is_recalled, run) = Default::default();
-        let file = ColdFile { number, object, stub, bytes, is_lost, is_recalled, run };
+        self.files.lock().insert(number, Arc::new(ColdFile::new(number, object, stub, bytes)));
+    }
+
+    /// Makes reads of a file that begin later use this object of this length. `damage` is that of its stub.
+    pub(super) fn insert_salvaged(&self, number: u64, damage: String, (name, bytes): (String, u64)) {
+        let file = ColdFile { salvaged_object: Some(name), ..ColdFile::new(number, 0, Err(damage), bytes) };
         self.files.lock().insert(number, Arc::new(file));
     }
 
@@ -257,23 +263,34 @@ impl ColdFiles {
     ) -> io::Result<usize> {
         let stub = file.stub.as_ref().map_err(|why| data_lost(why.clone()))?;
         let length = stub.bytes.saturating_sub(offset).min(buf.len() as u64);
-        let (mut at, end) = (offset, offset + length);
-        let (mut rest, _) = buf.split_at_mut(length as usize);
-        if let Some(in_stub) = stub.offset_of(&(at..end)) {
+        if let Some(in_stub) = stub.offset_of(&(offset..offset + length)) {
+            let (rest, _) = buf.split_at_mut(length as usize);
             return stub_file.read_exact_at(rest, in_stub).map(|()| length as usize);
         }
-        while at < end {
-            let first = at / CHUNK_BYTES;
-            let chunks = first..end.div_ceil(CHUNK_BYTES).min(first + REQUEST_CHUNKS_MAX);
-            let bytes = self.read_chunks(file, stub, stub_file, chunks)?;
-            let bytes = bytes.get((at % CHUNK_BYTES) as usize..).unwrap_or_default();
-            let copied = io::Write::write(&mut rest, bytes)?;
-            if copied == 0 {
-                return Err(data_lost(format!("{} is shorter than its stub says", stub.object_name())));
+        file.fill(buf, offset, |chunks| self.read_chunks(file, stub, stub_file, chunks))
+    }
+
+    /// Reads the salvaged object of a file, as [`File::read_at`] does. Reads ahead, because a repair reads all of it.
+    pub(super) fn read_salvaged(
+        &self,
+        file: &ColdFile,
+        name: &str,
+        buf: &mut [u8],
+        offset: u64,
+    ) -> io::Result<usize> {
+        file.fill(buf, offset, |chunks| {
+            if let Some(bytes) = self.in_last_answers(file.number, chunks.start) {
+                return Ok(bytes);
             }
-            at += copied as u64;
-        }
-        Ok(length as usize)
+            let range = chunks.start * CHUNK_BYTES..file.end_with_read_ahead(&chunks) * CHUNK_BYTES;
+            let answer = if_found(self.access.get(name, range, self.patience()?));
+            self.read_failure.set(answer.as_ref().err(), self.clock.unix_ms());
+            let bytes =
+                Bytes::from(answer?.ok_or_else(|| data_lost(format!("the object {name} is missing")))?);
+            let [_, read_ahead] = &self.last_answers;
+            *read_ahead.lock() = (file.number, chunks.start, bytes.clone());
+            Ok(bytes)
+        })
     }
 
     /// Returns verified chunks from the first one of `chunks` on: at least one, and perhaps more than `chunks`.
@@ -379,6 +396,37 @@ impl ColdFiles {
 }
 
 impl ColdFile {
+    fn new(number: u64, object: u128, stub: Result<Stub, String>, bytes: u64) -> Self {
+        let (salvaged_object, is_lost, is_recalled, run) = Default::default();
+        Self { number, object, stub, salvaged_object, bytes, is_lost, is_recalled, run }
+    }
+
+    /// Does the work of [`File::read_at`]. `read` returns the bytes from the first one of these chunks on.
+    fn fill(
+        &self,
+        mut buf: &mut [u8],
+        offset: u64,
+        read: impl Fn(Range<u64>) -> io::Result<Bytes>,
+    ) -> io::Result<usize> {
+        let length = self.bytes.saturating_sub(offset).min(buf.len() as u64);
+        let (mut at, end) = (offset, offset + length);
+        while at < end {
+            let first = at / CHUNK_BYTES;
+            let bytes = read(first..end.div_ceil(CHUNK_BYTES).min(first + REQUEST_CHUNKS_MAX))?;
+            let bytes = bytes.get((at % CHUNK_BYTES) as usize..).unwrap_or_default();
+            let needed = bytes.get(..(end - at) as usize).unwrap_or(bytes);
+            let copied = io::Write::write(&mut buf, needed)?;
+            if copied == 0 {
+                return Err(data_lost(format!(
+                    "the object of {} is too short",
+                    names::segment_name(self.number)
+                )));
+            }
+            at += copied as u64;
+        }
+        Ok(length as usize)
+    }
+
     /// Returns the end of the request for these chunks. Scans, backups and GC reach 8 MiB after a few requests.
     fn end_with_read_ahead(&self, needed: &Range<u64>) -> u64 {
         let mut run = self.run.lock();

@@ -137,7 +137,6 @@ pub fn release_claim(objects: &dyn Objects, home: u64, claim: u64) -> Result<(),
 /// # Errors
 /// The object store fails.
 pub fn homes(objects: &dyn Objects) -> Result<Vec<ColdHome>, StoreError> {
-    let folders = objects.list("")?.into_iter().filter(|entry| entry.bytes.is_none());
     let describe = |home: u64| {
         let (listed, holds) = (list_objects(objects, home)?, objects.list(&holds_folder(home))?.len() as u64);
         Ok(ColdHome {
@@ -147,7 +146,26 @@ pub fn homes(objects: &dyn Objects) -> Result<Vec<ColdHome>, StoreError> {
             holds,
         })
     };
-    folders.filter_map(|entry| Some(parse_number(&entry.name, 16)? as u64)).map(describe).collect()
+    list_homes(objects)?.into_iter().map(describe).collect()
+}
+
+fn list_homes(objects: &dyn Objects) -> Result<Vec<u64>, ObjectError> {
+    let folders = objects.list("")?.into_iter().filter(|entry| entry.bytes.is_none());
+    Ok(folders.filter_map(|entry| Some(parse_number(&entry.name, 16)? as u64)).collect())
+}
+
+/// Returns name and length of the first one of these objects that any home has. Copies of an object have its number.
+pub(super) fn find_object(
+    objects: &dyn Objects,
+    wanted: impl Iterator<Item = u128>,
+) -> Result<Option<(String, u64)>, ObjectError> {
+    let homes = list_homes(objects)?;
+    for name in wanted.flat_map(|object| homes.iter().map(move |home| object_name(*home, object))) {
+        if let Some(bytes) = if_found(objects.size(&name))? {
+            return Ok(Some((name, bytes)));
+        }
+    }
+    Ok(None)
 }
 
 /// Deletes the home of a directory that will never be used again. Returns the number of its objects.

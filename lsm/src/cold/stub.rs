@@ -19,6 +19,8 @@ const MAGIC: [u8; 8] = *b"KVCOLDFL";
 const FORMAT_VERSION: u32 = 1;
 /// Place of the header's CRC, which covers the rest of its block.
 const CRC: Range<usize> = 12..16;
+/// Offset of the number of the object.
+const OBJECT_AT: usize = CRC.end;
 /// Length of the header, and of the copy of the file's first block.
 const BLOCK_BYTES: u64 = BLOCK as u64;
 /// Limit for the length of a cold file, twice that of any segment. Keeps computed offsets from overflowing.
@@ -71,6 +73,12 @@ impl Stub {
             return Err(damaged(&name, format!("the stub is {found} bytes long instead of {expected}")));
         }
         Ok(stub)
+    }
+
+    /// Returns the object that a damaged stub names. It may be wrong.
+    pub(super) fn unverified_object(vfs: &dyn Vfs, dir: &Path, file: u64) -> Option<u128> {
+        let whole = vfs.read_all(&dir.join(names::stub_name(file)), FILE_BYTES_MAX).ok()?;
+        Some(u128::from_le_bytes(array(&whole, OBJECT_AT)))
     }
 
     /// Returns the name of the object in the object store: `HOME/OBJECT`.
@@ -132,7 +140,7 @@ impl Stub {
             return Err(VlogError::Unsupported { file: name.into(), why }.into());
         }
         let stub = Self {
-            object: u128_at(16),
+            object: u128_at(OBJECT_AT),
             bytes: u64_at(32),
             tail: u64_at(40),
             hash: u128_at(48),

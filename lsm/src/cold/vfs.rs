@@ -1,11 +1,13 @@
 //! File system that shows each cold file with the name and the length of its segment file. So the log reads cold files
 //! like local ones. Listings show the real names.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use kv_manifest::SalvagedManifest;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, ManualClock, Objects, Space, Vfs,
@@ -13,6 +15,8 @@ use kv_vfs::{
 };
 
 use super::files::{ColdFile, ColdFiles};
+use super::homes::find_object;
+use super::stub::Stub;
 use crate::error::StoreError;
 
 /// Returns a file system on which the cold files of a directory that is not open can be read as segment files. Reads
@@ -50,6 +54,32 @@ impl ColdFiles {
         Ok(Arc::new(files))
     }
 
+    /// Lets a repair read the objects of damaged and missing stubs. Returns number and damage of these stubs.
+    pub(crate) fn salvage(&self, manifest: &SalvagedManifest) -> Result<Vec<(u64, StoreError)>, StoreError> {
+        let catalog = &manifest.state.cold;
+        let mut numbers: BTreeSet<u64> = self.all().iter().map(|file| file.number).collect();
+        // A damaged manifest may name files that were dropped later.
+        for (number, _) in catalog.files().filter(|_| manifest.is_whole) {
+            if !self.vfs.exists(&self.segment_path(number))? {
+                numbers.insert(number);
+            }
+        }
+        let mut damages = Vec::new();
+        for number in numbers {
+            let (vfs, dir) = (&*self.vfs, &self.dir);
+            let Err(error) = Stub::read(vfs, dir, number).and_then(|stub| stub.read_body(vfs, dir, number))
+            else {
+                continue;
+            };
+            let named = [catalog.object_of(number), Stub::unverified_object(vfs, dir, number)];
+            if let Some(found) = find_object(&self.access, named.into_iter().flatten())? {
+                self.insert_salvaged(number, error.to_string(), found);
+            }
+            damages.push((number, error));
+        }
+        Ok(damages)
+    }
+
     /// Returns the file system for the log. It is the plain one if no file is cold, and none can become so.
     pub(crate) fn as_vfs(self: &Arc<Self>) -> Arc<dyn Vfs> {
         if !self.is_enabled() && self.all().is_empty() {
@@ -74,9 +104,12 @@ impl ColdFiles {
     }
 
     fn open_cold(self: &Arc<Self>, file: &Arc<ColdFile>) -> io::Result<Arc<dyn File>> {
-        let stub = self.vfs.open_read(&self.stub_path(file.number), IoMode::Buffered)?;
+        let source = match &file.salvaged_object {
+            Some(name) => Source::Object(name.clone()),
+            None => Source::Stub(self.vfs.open_read(&self.stub_path(file.number), IoMode::Buffered)?),
+        };
         let path = self.segment_path(file.number);
-        Ok(Arc::new(OpenColdFile { files: self.clone(), file: file.clone(), stub, path }))
+        Ok(Arc::new(OpenColdFile { files: self.clone(), file: file.clone(), source, path }))
     }
 }
 
@@ -131,8 +164,16 @@ impl Vfs for ColdVfs {
 struct OpenColdFile {
     files: Arc<ColdFiles>,
     file: Arc<ColdFile>,
-    stub: Arc<dyn File>,
+    source: Source,
     path: PathBuf,
+}
+
+#[derive(Debug)]
+enum Source {
+    /// The open stub.
+    Stub(Arc<dyn File>),
+    /// Name of a salvaged object.
+    Object(String),
 }
 
 impl OpenColdFile {
@@ -145,7 +186,10 @@ impl File for OpenColdFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let is_recalled = || self.file.is_recalled.load(Ordering::Acquire);
         if !is_recalled() {
-            let read = self.files.read(&self.file, &*self.stub, buf, offset);
+            let read = match &self.source {
+                Source::Stub(stub) => self.files.read(&self.file, &**stub, buf, offset),
+                Source::Object(name) => self.files.read_salvaged(&self.file, name, buf, offset),
+            };
             // A recall may have deleted the object during the read.
             if read.is_ok() || !is_recalled() {
                 return read;

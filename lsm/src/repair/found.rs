@@ -76,10 +76,15 @@ impl Inventory {
     ) -> Result<Self, StoreError> {
         let vfs = &cold.as_vfs();
         let manifest = salvage_manifest(&**vfs, dir)?;
+        for (number, damage) in cold.salvage(&manifest)? {
+            let problem = problem_of(&names::stub_name(number), damage)?;
+            report.add_problem(problem.file, problem.offset, problem.why);
+        }
         for problem in &manifest.problems {
             report.add_problem(&problem.file, None, &problem.why);
         }
         let (mut tables, mut segments) = (Vec::new(), Vec::new());
+        let mut numbers: Vec<u64> = cold.all().iter().map(|file| file.number).collect();
         for entry in vfs.list(dir)?.into_iter().filter(|entry| !entry.is_dir) {
             match names::parse(&entry.name) {
                 Some(FileName::Table(id)) => {
@@ -89,17 +94,19 @@ impl Inventory {
                     }
                     tables.push(TableFile { name: entry.name, id, opened });
                 }
-                Some(FileName::Stub(number)) if !cold.is_cold(number) => {} // The segment file is there, too.
-                Some(FileName::Segment(number) | FileName::Stub(number)) => {
-                    match SalvageFile::open(&**vfs, &dir.join(names::segment_name(number))) {
-                        Ok(file) => segments.push((number, file)),
-                        Err(error) => {
-                            let problem = problem_of(&entry.name, error.into())?;
-                            report.add_problem(problem.file, problem.offset, problem.why);
-                        }
-                    }
-                }
+                Some(FileName::Segment(number)) => numbers.push(number),
                 _ => {}
+            }
+        }
+        numbers.sort_unstable();
+        for number in numbers {
+            let name = names::segment_name(number);
+            match SalvageFile::open(&**vfs, &dir.join(&name)) {
+                Ok(file) => segments.push((number, file)),
+                Err(error) => {
+                    let problem = problem_of(&name, error.into())?;
+                    report.add_problem(problem.file, problem.offset, problem.why);
+                }
             }
         }
         let origin = origin_of_files(&manifest.state, &tables, &segments);

@@ -47,7 +47,7 @@ const NOT_SEARCHED: [&str; 9] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 35] = [
+const EXPLAINED: [(&str, &str); 37] = [
     // `TableWriter::abandon`, which only repair calls.
     ("lsm/src/table/writer.rs", "self.vfs.remove(&self.path)?"),
     // `TableReader::open_without_manifest`, which only repair calls. The second line also occurs in `open`,
@@ -92,6 +92,9 @@ const EXPLAINED: [(&str, &str); 35] = [
     // `ColdFiles::offline`, which only offline tools call.
     ("lsm/src/cold/vfs.rs", "in vfs.list(dir)?"),
     ("lsm/src/cold/vfs.rs", "vfs.exists(&files.segment_path(number))?"),
+    // `ColdFiles::salvage`, which only a repair calls.
+    ("lsm/src/cold/vfs.rs", "vfs.exists(&self.segment_path(number))?"),
+    ("lsm/src/cold/stub.rs", "FILE_BYTES_MAX).ok()?"),
     // Reads a file that was recalled after it was opened, tested in `tests/proof/tests/cold/reads.rs`.
     ("lsm/src/cold/vfs.rs", "self.files.open_segment(self.file.number"),
     // Operations of intentional bugs.

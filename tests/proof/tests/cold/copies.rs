@@ -245,6 +245,59 @@ fn a_repair_loses_only_the_values_of_missing_objects() {
     assert!(part.keys + part.lost_keys.count == 12 && (1..6).contains(&part.lost_keys.count), "{part:?}");
 }
 
+/// Catches: a repair that loses all values of an intact object. The first damaged byte is in the number of the object.
+#[test]
+fn a_repair_reads_the_object_of_a_damaged_or_missing_stub() {
+    for (damage, has_manifest) in
+        [(Some(20), true), (Some(40), false), (Some(4096 + 20), false), (Some(8200), true), (None, true)]
+    {
+        let (disk, node) = cold_node();
+        let (objects, stub) = (node.process.objects(), names::stub_name(node.cold_files()[0]));
+        let object = Stub::read(&disk, dir(), node.cold_files()[0]).unwrap().object_name();
+        node.store.close().unwrap();
+        let environment = node.process.environment(&shared(&disk));
+        let repair_into = |into: &str| {
+            let store = Options {
+                cold: ColdOptions { home: 9, ..node.process.options().cold },
+                ..Options::default()
+            };
+            repair(
+                &environment,
+                dir(),
+                Path::new(into),
+                RepairOptions { store, ..RepairOptions::default() },
+                &|_| {},
+            )
+        };
+        let intact = repair_into("/intact").unwrap();
+        match damage {
+            Some(offset) => disk.corrupt(&dir().join(&stub), offset, 1).unwrap(),
+            None => disk.remove(&dir().join(&stub)).unwrap(),
+        }
+        if !has_manifest {
+            disk.remove(&dir().join(names::CURRENT)).unwrap();
+            let manifests =
+                disk.list(dir()).unwrap().into_iter().filter(|file| file.name.starts_with("MANIFEST"));
+            assert!(manifests.map(|file| disk.remove(&dir().join(file.name)).unwrap()).count() > 0);
+        }
+        let whole = repair_into("/whole").unwrap();
+        assert!(
+            whole.content_hash == intact.content_hash && whole.lost_keys.count == 0,
+            "{damage:?}: {whole:?}"
+        );
+        assert!(whole.problems.iter().any(|problem| problem.file == stub), "{damage:?}: {whole:?}");
+        // Without the stub, the checksums in the segment find wrong bytes.
+        objects.damage(&object, 5000);
+        let part = repair_into("/part").unwrap();
+        assert!(
+            part.keys + part.lost_keys.count == 12 && part.problems.len() > whole.problems.len(),
+            "{part:?}"
+        );
+        objects.set_service(ObjectService::Down);
+        assert!(repair_into("/down").unwrap_err().object_error().is_some());
+    }
+}
+
 /// Reads a stub by the table in `docs/format/cold.md`.
 #[test]
 fn a_stub_has_the_documented_layout() {
