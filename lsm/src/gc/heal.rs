@@ -23,10 +23,23 @@ use crate::store::{ExportRecord, ExportValue, Store};
 const LOST_OBJECT_BYTES_MAX: u64 = 192 << 20;
 
 impl Store {
-    /// Returns the values that reads could not read, and of which there is no copy yet.
+    /// Returns the values that reads could not read, and of which there is no copy yet. Those in cold files come last:
+    /// other replicas probably need the object store for them.
     #[must_use]
     pub fn lost_values(&self) -> Vec<DamagedValue> {
-        self.shared.gc_state.repairs.without_copy()
+        let (shared, mut lost) = (&self.shared, self.shared.gc_state.repairs.without_copy());
+        if lost.is_empty() {
+            return lost; // without a wait for the manifest, which is locked during its syncs
+        }
+        shared.manifest.with_state(|state| {
+            lost.sort_by_cached_key(|value| {
+                state
+                    .segments
+                    .get(&value.segment())
+                    .is_some_and(|segment| state.cold.object_of(segment.file).is_some())
+            });
+        });
+        lost
     }
 
     /// Adds a copy of a damaged value. Reads return it from now on.

@@ -6,7 +6,7 @@
 //!
 //! In the background, the log is purged beyond each damaged **segment**, and value GC writes its file anew.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -35,6 +35,9 @@ const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(300);
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
 /// The same for rounds in the background.
 const BACKGROUND_ATTEMPT_INTERVAL: Duration = Duration::from_secs(60);
+/// Time in failed attempts after which a round leaves the other values to the next one. A member fails only after
+/// seconds if its copy is in object storage that does not answer.
+const FAILED_TIME_MAX: Duration = Duration::from_secs(1);
 /// Time between two rounds of questions to all members.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two repairs in the background.
@@ -62,8 +65,48 @@ impl<T: Into<String>> From<T> for Unrepaired {
 /// Times of the last failed repairs, of damage that the store still lists.
 #[derive(Default)]
 struct Failures {
-    values: Vec<(DamagedValue, Instant)>,
+    values: Attempts<DamagedValue>,
     tables: BTreeMap<u64, Instant>,
+}
+
+/// Chooses the lost values that a round fetches, and their order.
+struct Attempts<T> {
+    /// Values with the time of their last failure.
+    failed: Vec<(T, Instant)>,
+    due: VecDeque<T>,
+    /// Start of the last attempt, and the duration of the failed ones in this round.
+    began: Instant,
+    failed_time: Duration,
+}
+
+impl<T> Default for Attempts<T> {
+    fn default() -> Self {
+        Self { failed: Vec::new(), due: VecDeque::new(), began: Instant::now(), failed_time: Duration::ZERO }
+    }
+}
+
+impl<T: PartialEq> Attempts<T> {
+    /// New values come first, in their order. Then come those that have failed at least `interval` ago, the earliest first.
+    fn begin_round(&mut self, mut lost: Vec<T>, interval: Duration) {
+        self.failed.retain(|(value, _)| lost.contains(value));
+        let failed_at = |value: &T| self.failed.iter().find(|(known, _)| known == value).map(|(_, at)| *at);
+        lost.retain(|value| failed_at(value).is_none_or(|at| at.elapsed() >= interval));
+        lost.sort_by_cached_key(failed_at);
+        (self.due, self.failed_time) = (lost.into(), Duration::ZERO);
+    }
+
+    fn begin_next(&mut self) -> Option<T> {
+        self.began = Instant::now();
+        self.due.pop_front().filter(|_| self.failed_time < FAILED_TIME_MAX)
+    }
+
+    /// Records that the last attempt has failed. Returns true if it was the first one for this value.
+    fn note_failure(&mut self, value: T) -> bool {
+        self.failed_time += self.began.elapsed();
+        let is_first = self.failed.extract_if(.., |(known, _)| *known == value).count() == 0;
+        self.failed.push((value, Instant::now()));
+        is_first
+    }
 }
 
 /// One round of repairs.
@@ -141,14 +184,10 @@ impl Round<'_> {
         Ok(())
     }
 
-    async fn fetch_values(&mut self, failed: &mut Vec<(DamagedValue, Instant)>) {
-        let before = std::mem::take(failed);
-        for value in self.node.store().lost_values() {
-            let failed_at = before.iter().find(|(known, _)| *known == value).map(|(_, at)| *at);
-            if let Some(at) = failed_at.filter(|at| at.elapsed() < self.attempt_interval) {
-                failed.push((value, at));
-                continue;
-            }
+    async fn fetch_values(&mut self, attempts: &mut Attempts<DamagedValue>) {
+        let Ok(lost) = self.node.in_store(|store| Ok(store.lost_values())).await else { return };
+        attempts.begin_round(lost, self.attempt_interval);
+        while let Some(value) = attempts.begin_next() {
             let added = match self.fetch_value(&value.owner, value.revision).await {
                 Some(copy) => self.node.store().add_copy(&value, copy).map_err(|error| error.to_string()),
                 None => Err("no other member has it".to_owned()),
@@ -159,10 +198,9 @@ impl Round<'_> {
                     tracing::warn!("a damaged value is replaced by a copy from another node: check the disk");
                 }
                 Err(why) => {
-                    if failed_at.is_none() {
+                    if attempts.note_failure(value) {
                         tracing::warn!(why, "no copy of a damaged value was added; trying again");
                     }
-                    failed.push((value, Instant::now()));
                 }
             }
         }
@@ -407,5 +445,36 @@ impl RaftNode {
             Err(StoreError::Cancelled(why)) => Err(Unrepaired::Delayed(why)),
             done => done.map_err(|error| error.to_string().into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the values that a round attempts. Each attempt takes `duration`.
+    async fn round(attempts: &mut Attempts<u8>, lost: &[u8], duration: Duration, fails: bool) -> Vec<u8> {
+        let mut attempted = Vec::new();
+        attempts.begin_round(lost.to_vec(), ATTEMPT_INTERVAL);
+        while let Some(value) = attempts.begin_next() {
+            tokio::time::advance(duration).await;
+            attempted.push(value);
+            _ = fails && attempts.note_failure(value);
+        }
+        attempted
+    }
+
+    /// Catches: an outage of the object storage that stops all repairs, because each cold value waits for it.
+    #[tokio::test(start_paused = true)]
+    async fn slow_failures_end_a_round_and_each_value_gets_its_turn() {
+        let (mut attempts, slow) = (Attempts::default(), Duration::from_secs(8));
+        assert_eq!(round(&mut attempts, &[1, 2], slow, true).await, [1]);
+        assert_eq!(round(&mut attempts, &[1, 2], slow, true).await, [2]);
+        assert_eq!(round(&mut attempts, &[1, 2, 3], slow, true).await, [3]);
+        assert_eq!(round(&mut attempts, &[2, 1, 3], slow, true).await, [1]);
+        // The last failure of 1 is too recent.
+        assert_eq!(round(&mut attempts, &[1, 2, 3, 4], slow, false).await, [4, 2, 3]);
+        assert_eq!(round(&mut attempts, &[5, 6, 7], FAILED_TIME_MAX / 2, true).await, [5, 6]);
+        assert!(!attempts.note_failure(5) && attempts.note_failure(1));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_lsm::cold::{ColdOptions, waiting};
+use kv_lsm::cold::{ColdOptions, Stub, waiting};
 use kv_lsm::{DiskPart, StoreError};
 use kv_manifest::names;
 use kv_proof::cold::ColdStep::{Put, Read, Restart, Settle, Thin, Wait};
@@ -159,6 +159,26 @@ fn a_lost_object_is_reported_and_healed_once_the_store_answers() {
     (0..3).for_each(|_| node.heal().unwrap());
     assert!(!node.cold_files().contains(&file) && node.store.damages().is_empty());
     node.check_nothing_is_lost_or_left();
+}
+
+/// Catches: the repair of a local value that waits until other members have read their cold ones.
+#[test]
+fn lost_values_in_cold_files_are_listed_last() {
+    let (disk, node) = cold_node();
+    let files = node.cold_files();
+    let (first, last) = (files[0], files[files.len() - 1]);
+    node.store.recall(&[last]).unwrap();
+    node.process.objects().lose(&Stub::read(&disk, dir(), first).unwrap().object_name());
+    let lost_now = || {
+        (0..12).for_each(|number| _ = get(&node, number));
+        node.store.lost_values()
+    };
+    let cold = lost_now();
+    let path = dir().join(names::segment_name(last));
+    let length = disk.read_file(&path).unwrap().len() as u64;
+    (4096..length).step_by(512).for_each(|offset| disk.corrupt(&path, offset, 1).unwrap());
+    let all = lost_now();
+    assert!(!cold.is_empty() && all.len() > cold.len() && all.ends_with(&cold), "{all:?}");
 }
 
 /// Catches: a listing that takes archived objects for readable; a checkpoint that can never start.
