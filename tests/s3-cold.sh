@@ -6,7 +6,7 @@
 # usage: tests/s3-cold.sh [measure] [fill] [join] [faults]      (default: all)
 #   KV_PROGRAMS  folder with kvnode and kvadmin (target/release)    MINIO     the server (minio)
 #   DISK_MIB     disk of the node (2048)                            DATA_MIB  data that it stores (20480)
-#   VALUE_KIB    length of the values of `fill` (1024)              TMPDIR    needs space for 5 x DISK_MIB + DATA_MIB
+#   VALUE_KIB    length of the values of `fill` (1024)              TMPDIR    a disk with 5 x DISK_MIB + DATA_MIB
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

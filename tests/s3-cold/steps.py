@@ -54,12 +54,14 @@ def other_calls(node):
     return p99, [after - first for first, after in zip(before, costs(node))]
 
 
-def measure_moves(node):
+def measure_moves(node, end_bytes):
     """Rounds with and without moves alternate, because the speed of a machine changes. The median round counts."""
-    store, rounds = int(os.environ["STORE_PID"]), []
-    while (status := node.cold())["bytes"] < DISK_BYTES // 2 * 0.7:
+    store, rounds, seconds = int(os.environ["STORE_PID"]), [], 0
+    begin_bytes = node.cold()["bytes"]
+    while (status := node.cold())["bytes"] < end_bytes:
         assert not status["problems"], status
-        moving = other_calls(node)
+        duration, moving = timed(other_calls, node)
+        seconds += duration
         # The moves wait for a stopped store.
         os.kill(store, signal.SIGSTOP)
         try:
@@ -67,8 +69,9 @@ def measure_moves(node):
         finally:
             os.kill(store, signal.SIGCONT)
     # The costs include those of the file that is still moving.
-    gib = status["bytes"] / (1 << 30)
+    gib = (status["bytes"] - begin_bytes) / (1 << 30)
     processor, busy, read, written = (sum(on[1][at] - off[1][at] for on, off in rounds) / gib for at in range(4))
+    say(f"{len(rounds)} rounds with moves at {gib * 1024 / seconds:.0f} MiB/s, and as many without")
     say(f"a GiB moved: processor {processor:.1f} s, disk {busy:.1f} s, {read:.0f} MiB read, {written:.0f} MiB written")
     for kind in ("read", "update"):
         moving, quiet = (median(pair[side][0][kind] for pair in rounds) for side in (0, 1))
@@ -76,16 +79,27 @@ def measure_moves(node):
 
 
 def measure():
-    """Half of the disk moves at the default speed, beside other calls."""
-    node = Node(f"{DIR}/disk/measure", engine_value_cache_bytes=0)
-    keys = [f"value/{number:07}" for number in range(DISK_BYTES // 2 // LENGTH)]
+    """Files move beside other calls: from a disk that is only just full enough, and as from one that is nearly full."""
+    # Not on the loop device: it reads ahead into the page cache, and keeps a core for milliseconds meanwhile.
+    node = Node(f"{DIR}/measure", engine_value_cache_bytes=0)
+    keys = [f"value/{number:07}" for number in range(2 * DISK_BYTES // LENGTH)]
     in_parallel(node.put, keys, LENGTH)
     node.kvadmin("flush")
     sample = random.Random(1).sample(keys[: len(keys) // 2], min(1000, len(keys) // 8))
     say(f"local read of 64 KiB: {percentiles([node.verify(key, LENGTH) for key in sample])}")
     node.stop()
-    node.start(cold_url="s3://bucket/measure", cold_age_ms=0, cold_disk_percent=0)
-    measure_moves(node)
+    disk, stored = shutil.disk_usage(DIR), len(keys) * LENGTH
+    percent = max(0, (disk.total - disk.free - stored // 3) * 100 // disk.total)
+    node.start(cold_url="s3://bucket/measure", cold_age_ms=0, cold_disk_percent=percent)
+    measure_moves(node, stored * 0.25)
+    node.stop()
+    # A quarter of this limit is the default one.
+    percent = max(0, (disk.total - disk.free - stored) * 100 // disk.total)
+    node.start(cold_disk_percent=percent, cold_bytes_per_second_max="256MiB")
+    measure_moves(node, stored * 0.9)
+    # Without further moves, no read waits for the only core of the store.
+    node.stop()
+    node.start(cold_disk_percent=100)
     before = node.cold()["reads"]
     say(f"cold read of 64 KiB: {percentiles([node.verify(key, LENGTH) for key in sample])}")
     say(f"  {node.cold()['reads'] - before} requests to the store for {len(sample)} reads")
