@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_lsm::cold::ColdOptions;
+use kv_lsm::offline::Problem;
 use kv_manifest::{DirectoryIdentity, names};
 use kv_objects::{BlockingObjects, StorageUrl};
 use kv_vfs::{IoMode, Objects, RealVfs, Vfs as _};
 
 use crate::exit::Failure;
 use crate::offline::{OfflineDirectory, require_existing, require_outside};
+use crate::progress::message;
 
 /// Opens the object storage, if there is a URL.
 ///
@@ -56,4 +58,11 @@ pub fn record_home(dir: &Path, home: u64) -> Result<usize, Failure> {
         RealVfs.sync_dir(dir)?;
     }
     Ok(files)
+}
+
+/// Names the usual cause if objects are among the damage: a wrong URL.
+pub fn advise_if_objects_are_missing(problems: &[Problem]) {
+    if problems.iter().any(|problem| problem.why.contains("object") && problem.why.contains("is missing")) {
+        message("if all objects are missing, compare --cold with `cold.url` of the node");
+    }
 }

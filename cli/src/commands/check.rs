@@ -31,9 +31,7 @@ pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     if report.problems.is_empty() {
         return Ok(Exit::Ok);
     }
-    if args.cold.url.is_some() && report.problems.iter().any(|problem| problem.why.contains("is missing")) {
-        message("if all objects are missing, compare --cold with `cold.url` of the node");
-    }
+    cold_storage::advise_if_objects_are_missing(&report.problems);
     message(
         "the directory is damaged: leave it as it is until the data is safe on another node or in a backup",
     );

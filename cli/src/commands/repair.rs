@@ -51,6 +51,7 @@ pub fn create_repaired(
     if report.is_complete() {
         return Ok(Exit::Ok);
     }
+    cold_storage::advise_if_objects_are_missing(&report.problems);
     message(
         "repair finished, but data is missing or may be outdated (listed above): keep the damaged directory \
          until you have restored it from elsewhere",
@@ -104,7 +105,7 @@ fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<String>
     if !report.by_manifest {
         lines.push(
             "note: there was no readable manifest, so that all tables were used: deleted keys may have \
-             returned"
+             returned, and the loss of a single table is not noticed"
                 .into(),
         );
     }

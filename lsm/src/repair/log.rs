@@ -400,7 +400,7 @@ fn may_be_truncated(pending: &VecDeque<Entry>, term: u64) -> bool {
 
 /// Returns the last entry that is in tables: from the manifest, or, if that is damaged, from its readable
 /// part, the purge positions and the tables.
-fn flushed(inventory: &Inventory) -> Option<Position> {
+pub(super) fn flushed(inventory: &Inventory) -> Option<Position> {
     let flushed_in = |state: &kv_manifest::ManifestState| {
         state.flushed.map(|at| Position { term: at.term, index: at.index })
     };

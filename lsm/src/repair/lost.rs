@@ -75,6 +75,13 @@ impl Lost {
         Ok(Self(parts))
     }
 
+    /// Adds all versions up to entry `flushed`, because they were in tables of which nothing is known.
+    pub(super) fn add_all_tables(&mut self, flushed: u64) {
+        let range = LostRange { file: "all tables".into(), from: None, to: None, versions: None };
+        // Entry 0 has no operations.
+        self.0.push(LostPart { range, seqs: first_seq_of(1)..=first_seq_of(flushed + 1) - 1 });
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -132,6 +132,12 @@ fn fill(
 ) -> Result<(), StoreError> {
     let mut scratch = Scratch::new(vfs, work);
     let mut lost = Lost::salvage(vfs, &inventory.damaged, &inventory.missing, &mut scratch)?;
+    // Only a manifest can show that deletions have left no table.
+    let is_without_tables =
+        inventory.state.is_none() && inventory.tables.is_empty() && inventory.damaged.is_empty();
+    if let Some(at) = log::flushed(&inventory).filter(|at| is_without_tables && at.index > 0) {
+        lost.add_all_tables(at.index);
+    }
     let separate_bytes_min = store.options().separate_bytes_min;
     let mut reading = LogReading::new(&inventory, &lost, &mut scratch, report, separate_bytes_min);
     let last = reading.run(&inventory, whole_log)?;

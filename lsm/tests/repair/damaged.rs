@@ -120,6 +120,22 @@ fn a_manifest_with_a_flipped_bit_costs_nothing() {
     }
 }
 
+/// Catches: a repair that restores only the end of the log, and reports that nothing is lost.
+#[test]
+fn without_manifest_and_tables_the_values_are_searched_and_the_loss_is_reported() {
+    let old = Fixture::make(COLLECTED, CLOSED);
+    let (dir, manifest) = (old.copy(), old.manifest());
+    let mut files: Vec<String> = manifest.state.tables.keys().map(|id| names::table_name(*id)).collect();
+    files.extend([manifest.file, names::CURRENT.into()]);
+    files.iter().for_each(|file| fs::remove_file(dir.path().join(file)).unwrap());
+    let new = repaired(dir.path(), RepairOptions { whole_log: Some(true), ..RepairOptions::default() });
+    assert_nothing_invented(&old, &new);
+    assert_eq!(new.report.lost_ranges.len(), 1, "{:?}", new.report);
+    for (key, version) in old.contents.iter().filter(|(_, version)| version.segment.is_some()) {
+        assert_eq!(new.contents.get(key).map(|found| &found.value), Some(&version.value), "{key:?}");
+    }
+}
+
 #[test]
 fn files_that_exchanged_their_names_cost_nothing() {
     let old = Fixture::make(COLLECTED, CLOSED);
