@@ -155,11 +155,14 @@ fn list_homes(objects: &dyn Objects) -> Result<Vec<u64>, ObjectError> {
 }
 
 /// Returns name and length of the first one of these objects that any home has. Copies of an object have its number.
+/// Looks in `own_homes` first.
 pub(super) fn find_object(
     objects: &dyn Objects,
     wanted: impl Iterator<Item = u128>,
+    own_homes: &BTreeSet<u64>,
 ) -> Result<Option<(String, u64)>, ObjectError> {
-    let homes = list_homes(objects)?;
+    let mut homes = list_homes(objects)?;
+    homes.sort_by_key(|home| !own_homes.contains(home));
     for name in wanted.flat_map(|object| homes.iter().map(move |home| object_name(*home, object))) {
         if let Some(bytes) = if_found(objects.size(&name))? {
             return Ok(Some((name, bytes)));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kv_manifest::SalvagedManifest;
+use kv_manifest::ColdCatalog;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, ManualClock, Objects, Space, Vfs,
@@ -54,26 +54,40 @@ impl ColdFiles {
         Ok(Arc::new(files))
     }
 
-    /// Lets a repair read the objects of damaged and missing stubs. Returns number and damage of these stubs.
-    pub(crate) fn salvage(&self, manifest: &SalvagedManifest) -> Result<Vec<(u64, StoreError)>, StoreError> {
-        let catalog = &manifest.state.cold;
-        let mut numbers: BTreeSet<u64> = self.all().iter().map(|file| file.number).collect();
-        // A damaged manifest may name files that were dropped later.
-        for (number, _) in catalog.files().filter(|_| manifest.is_whole) {
-            if !self.vfs.exists(&self.segment_path(number))? {
+    /// Lets a repair read the objects of damaged and missing stubs. Returns number and damage of these stubs. `catalog` may
+    /// be outdated unless `is_current`.
+    pub(crate) fn salvage(
+        &self,
+        catalog: &ColdCatalog,
+        is_current: bool,
+    ) -> Result<Vec<(u64, StoreError)>, StoreError> {
+        let (vfs, dir, files) = (&*self.vfs, &self.dir, self.all());
+        let own_homes: BTreeSet<u64> =
+            files.iter().filter_map(|file| Some(file.stub.as_ref().ok()?.home)).collect();
+        let mut numbers: BTreeSet<u64> = files.iter().map(|file| file.number).collect();
+        for (number, _) in catalog.files() {
+            if !vfs.exists(&self.segment_path(number))? {
                 numbers.insert(number);
             }
         }
         let mut damages = Vec::new();
         for number in numbers {
-            let (vfs, dir) = (&*self.vfs, &self.dir);
-            let Err(error) = Stub::read(vfs, dir, number).and_then(|stub| stub.read_body(vfs, dir, number))
-            else {
-                continue;
+            let expected = catalog.object_of(number);
+            let verify = |stub: Stub| match expected {
+                Some(object) if is_current && object != stub.object => {
+                    Err(StoreError::Damaged("the stub names another object than the manifest".into()))
+                }
+                _ => stub.read_body(vfs, dir, number),
             };
-            let named = [catalog.object_of(number), Stub::unverified_object(vfs, dir, number)];
-            if let Some(found) = find_object(&self.access, named.into_iter().flatten())? {
-                self.insert_salvaged(number, error.to_string(), found);
+            let Err(error) = Stub::read(vfs, dir, number).and_then(verify) else { continue };
+            let named = [expected, Stub::unverified_object(vfs, dir, number)];
+            match find_object(&self.access, named.into_iter().flatten(), &own_homes)? {
+                Some(found) => self.insert_salvaged(number, error.to_string(), found),
+                // The file may have been dropped later.
+                None if !is_current && !self.is_cold(number) => continue,
+                None => {
+                    damages.push((number, StoreError::Damaged("its object is missing, or unknown".into())))
+                }
             }
             damages.push((number, error));
         }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::names::{self, FileName};
-use kv_manifest::{ManifestState, SalvagedManifest, SegmentKind, SegmentMeta, TableMeta, salvage_manifest};
+use kv_manifest::{
+    ColdCatalog, ManifestState, SalvagedManifest, SegmentKind, SegmentMeta, TableMeta, salvage_manifest,
+};
+use kv_vfs::Vfs;
 use kv_vlog::{Position, SalvageFile};
 
 use crate::cold::files::ColdFiles;
@@ -76,15 +79,10 @@ impl Inventory {
     ) -> Result<Self, StoreError> {
         let vfs = &cold.as_vfs();
         let manifest = salvage_manifest(&**vfs, dir)?;
-        for (number, damage) in cold.salvage(&manifest)? {
-            let problem = problem_of(&names::stub_name(number), damage)?;
-            report.add_problem(problem.file, problem.offset, problem.why);
-        }
         for problem in &manifest.problems {
             report.add_problem(&problem.file, None, &problem.why);
         }
         let (mut tables, mut segments) = (Vec::new(), Vec::new());
-        let mut numbers: Vec<u64> = cold.all().iter().map(|file| file.number).collect();
         for entry in vfs.list(dir)?.into_iter().filter(|entry| !entry.is_dir) {
             match names::parse(&entry.name) {
                 Some(FileName::Table(id)) => {
@@ -94,21 +92,24 @@ impl Inventory {
                     }
                     tables.push(TableFile { name: entry.name, id, opened });
                 }
-                Some(FileName::Segment(number)) => numbers.push(number),
+                Some(FileName::Segment(number)) => {
+                    segments.extend(open_segment(&**vfs, dir, number, report)?)
+                }
                 _ => {}
             }
         }
-        numbers.sort_unstable();
-        for number in numbers {
-            let name = names::segment_name(number);
-            match SalvageFile::open(&**vfs, &dir.join(&name)) {
-                Ok(file) => segments.push((number, file)),
-                Err(error) => {
-                    let problem = problem_of(&name, error.into())?;
-                    report.add_problem(problem.file, problem.offset, problem.why);
-                }
-            }
+        // The manifest of another directory names objects with the values of that directory.
+        let is_own =
+            origin_of_files(&manifest.state, &tables, &segments) == origin_in_manifest(&manifest.state);
+        let catalog = if is_own { &manifest.state.cold } else { &ColdCatalog::default() };
+        for (number, damage) in cold.salvage(catalog, manifest.is_whole)? {
+            let problem = problem_of(&names::stub_name(number), damage)?;
+            report.add_problem(problem.file, problem.offset, problem.why);
         }
+        for file in cold.all() {
+            segments.extend(open_segment(&**vfs, dir, file.number, report)?);
+        }
+        segments.sort_by_key(|(number, _)| *number);
         let origin = origin_of_files(&manifest.state, &tables, &segments);
         let mut inventory = Self::with_manifest(manifest, origin, &segments, report);
         inventory.add_tables(dir, tables, origin, report)?;
@@ -257,6 +258,24 @@ impl Inventory {
                 let remap_at = values_end.filter(|(end, has_footer)| *has_footer || file.bytes() > *end);
                 FoundSegment { remap_at: remap_at.map(|(end, _)| end), known: None, is_log, file }
             }
+        }
+    }
+}
+
+/// Opens a segment file. Returns it with its number; `None` if it is so damaged that it cannot be opened.
+fn open_segment(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    number: u64,
+    report: &mut RepairReport,
+) -> Result<Option<(u64, SalvageFile)>, StoreError> {
+    let name = names::segment_name(number);
+    match SalvageFile::open(vfs, &dir.join(&name)) {
+        Ok(file) => Ok(Some((number, file))),
+        Err(error) => {
+            let problem = problem_of(&name, error.into())?;
+            report.add_problem(problem.file, problem.offset, problem.why);
+            Ok(None)
         }
     }
 }

@@ -248,37 +248,43 @@ fn a_repair_loses_only_the_values_of_missing_objects() {
 /// Catches: a repair that loses all values of an intact object. The first damaged byte is in the number of the object.
 #[test]
 fn a_repair_reads_the_object_of_a_damaged_or_missing_stub() {
+    #[derive(Clone, Copy, Debug)]
+    enum Damage {
+        Flip(u64),
+        Remove,
+        Replace,
+    }
+    use Damage::{Flip, Remove, Replace};
+    let with_manifest = [Flip(20), Flip(8200), Remove, Replace].map(|damage| (damage, true));
     for (damage, has_manifest) in
-        [(Some(20), true), (Some(40), false), (Some(4096 + 20), false), (Some(8200), true), (None, true)]
+        with_manifest.into_iter().chain([(Flip(40), false), (Flip(4096 + 20), false)])
     {
-        let (disk, node) = cold_node();
-        let (objects, stub) = (node.process.objects(), names::stub_name(node.cold_files()[0]));
-        let object = Stub::read(&disk, dir(), node.cold_files()[0]).unwrap().object_name();
+        let (disk, mut node) = cold_node();
+        node.run(&[Copy]);
+        let (objects, files) = (node.process.objects(), node.cold_files());
+        let (stub, header) = (names::stub_name(files[0]), Stub::read(&disk, dir(), files[0]).unwrap());
+        // The home of the original is listed first.
+        objects.put(&format!("{}/{:032x}", home_name(0), header.object), b"damaged").unwrap();
         node.store.close().unwrap();
         let environment = node.process.environment(&shared(&disk));
         let repair_into = |into: &str| {
-            let store = Options {
-                cold: ColdOptions { home: 9, ..node.process.options().cold },
-                ..Options::default()
-            };
-            repair(
-                &environment,
-                dir(),
-                Path::new(into),
-                RepairOptions { store, ..RepairOptions::default() },
-                &|_| {},
-            )
+            let cold = ColdOptions { home: 9, ..node.process.options().cold };
+            let options =
+                RepairOptions { store: Options { cold, ..Options::default() }, ..RepairOptions::default() };
+            repair(&environment, dir(), Path::new(into), options, &|_| {})
         };
-        let intact = repair_into("/intact").unwrap();
+        let (intact, path) = (repair_into("/intact").unwrap(), dir().join(&stub));
         match damage {
-            Some(offset) => disk.corrupt(&dir().join(&stub), offset, 1).unwrap(),
-            None => disk.remove(&dir().join(&stub)).unwrap(),
+            Flip(offset) => disk.corrupt(&path, offset, 1).unwrap(),
+            Remove | Replace => disk.remove(&path).unwrap(),
+        }
+        if matches!(damage, Replace) {
+            disk.hard_link(&dir().join(names::stub_name(files[1])), &path).unwrap();
         }
         if !has_manifest {
-            disk.remove(&dir().join(names::CURRENT)).unwrap();
-            let manifests =
-                disk.list(dir()).unwrap().into_iter().filter(|file| file.name.starts_with("MANIFEST"));
-            assert!(manifests.map(|file| disk.remove(&dir().join(file.name)).unwrap()).count() > 0);
+            for name in [dump_manifest(&disk, dir()).unwrap().file, names::CURRENT.into()] {
+                disk.remove(&dir().join(name)).unwrap();
+            }
         }
         let whole = repair_into("/whole").unwrap();
         assert!(
@@ -287,7 +293,7 @@ fn a_repair_reads_the_object_of_a_damaged_or_missing_stub() {
         );
         assert!(whole.problems.iter().any(|problem| problem.file == stub), "{damage:?}: {whole:?}");
         // Without the stub, the checksums in the segment find wrong bytes.
-        objects.damage(&object, 5000);
+        objects.damage(&header.object_name(), 5000);
         let part = repair_into("/part").unwrap();
         assert!(
             part.keys + part.lost_keys.count == 12 && part.problems.len() > whole.problems.len(),
