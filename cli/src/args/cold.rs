@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use kv_manifest::names::{self, FileName};
 use kv_objects::StorageUrl;
 
 use super::cluster::Nodes;
@@ -24,6 +25,7 @@ pub enum Cold {
     Recall {
         /// Numbers of files, as `cold status --files` shows them.
         #[arg(value_name = "FILE", required_unless_present = "all", conflicts_with_all = ["all", "all_nodes"])]
+        #[arg(value_parser = file_number)]
         files: Vec<u64>,
         /// Recall all files, and delete their objects.
         #[arg(long)]
@@ -67,4 +69,12 @@ pub struct ColdUrl {
     /// Object storage with the cold files: the setting `cold.url` of the node.
     #[arg(long = "cold", value_name = "URL")]
     pub url: Option<StorageUrl>,
+}
+
+/// Parses the number of a file, or its name, as reports of damage show it.
+fn file_number(text: &str) -> Result<u64, String> {
+    match names::parse(text) {
+        Some(FileName::Segment(number) | FileName::Stub(number)) => Ok(number),
+        _ => text.parse().map_err(|_| "write the number of a file, or a name such as 00000003.cold".into()),
+    }
 }

@@ -252,6 +252,11 @@ async fn commands_know_cold_files_and_a_recall_brings_all_back() {
     let repaired =
         offline(&["repair", &data, "--into", &place.text("repaired"), "--cold", &store, "--whole-log"]);
     assert!(hash.is_string() && repaired.json_with_code(0)["content_hash"] == hash);
+    let empty = tempfile::tempdir().unwrap();
+    let elsewhere =
+        ["repair", &data, "--into", &place.text("wrong"), "--cold", empty.path().to_str().unwrap()];
+    let misled = offline(&elsewhere);
+    assert!(misled.stderr.contains("compare --cold"), "{}", misled.stderr);
     files::flip_bit(&place.path("store").join(object), 100_000);
     with_objects(&["check"]).expect_code(6);
     with_objects(&["vlog", "verify"]).expect_code(6);
@@ -260,8 +265,8 @@ async fn commands_know_cold_files_and_a_recall_brings_all_back() {
     let node = place.launch("data").start();
     let file =
         before["segment_files"].as_array().unwrap().iter().find(|file| file["object"] == object).unwrap();
-    let recalled =
-        node.kvadmin(["-o", "json", "cold", "recall", &file["file"].to_string()]).json_with_code(0);
+    let stub = format!("{:08}.cold", file["file"].as_u64().unwrap());
+    let recalled = node.kvadmin(["-o", "json", "cold", "recall", &stub]).json_with_code(0);
     assert_eq!(recalled["files"], 1);
     node.kvadmin(["cold", "recall", "--all"]).expect_code(0);
     assert!(files::names(&place.path("store")).is_empty());
