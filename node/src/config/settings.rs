@@ -344,7 +344,7 @@ section! {
     /// Object storage for files whose values are rarely read: `s3://bucket/path`, `gs://`, `az://`, or the absolute path
     /// of a directory. Credentials come from the environment: see `docs/cold.md`. Not set: no file moves.
     url: Option<StorageUrl> = None, SettingKind::Storage;
-    /// Files move while more than this percentage of the disk is used. 0: all files that may move.
+    /// Files move while more than this percentage of the disk is used, or it is nearly full. 0: always.
     disk_percent: u64 = 70, SettingKind::count(0, 100);
     /// Minimum age of a file that moves. At most one hour while the disk is nearly full.
     age_ms: u64 = 7 * 86_400_000, SettingKind::millis(0, 3_650 * 86_400_000);
