@@ -93,7 +93,7 @@ def measure():
     node.start(cold_url="s3://bucket/measure", cold_age_ms=0, cold_disk_percent=percent)
     measure_moves(node, stored * 0.25)
     node.stop()
-    # A quarter of this limit is the default one.
+    # A quarter of this limit is the rate that the default reaches on a nearly full disk.
     percent = max(0, (disk.total - disk.free - stored) * 100 // disk.total)
     node.start(cold_disk_percent=percent, cold_bytes_per_second_max="256MiB")
     measure_moves(node, stored * 0.9)
