@@ -11,7 +11,7 @@ use crate::gc::{Eligibility, FileDecision, FileUsage, IneligibleReason};
 
 /// Highest minimum age if the disk is nearly full.
 const AGE_WHEN_FULL: Duration = Duration::from_secs(3600);
-/// Share of the rate limit that moves use on a disk that is only just full enough.
+/// Share of the rate limit that moves use at `disk_percent`.
 const RATE_SHARE_MIN: f64 = 0.25;
 
 /// A segment file, with information that the manifest does not have.
@@ -195,8 +195,8 @@ fn reason_to_stay(
     })
 }
 
-/// Returns the time that an upload of so many bytes must take. Moves delay other calls, so they hurry only as far as the
-/// disk needs it: their rate grows evenly from the use at which they begin, and is the limit on a nearly full disk.
+/// Returns the minimum duration of an upload of so many bytes. Fast moves delay other calls. So the rate is low at
+/// `disk_percent`, and grows linearly up to its limit on a nearly full disk.
 pub(super) fn upload_time(
     bytes: u64,
     options: &ColdOptions,
@@ -204,12 +204,12 @@ pub(super) fn upload_time(
     nearly_full_bytes: u64,
 ) -> Duration {
     let free_at_begin = space.total / 100 * (100 - options.disk_percent);
-    let urgency = match space.available {
+    let fullness = match space.available {
         free if free <= nearly_full_bytes => 1.0,
         free if free >= free_at_begin => 0.0,
         free => (free_at_begin - free) as f64 / (free_at_begin - nearly_full_bytes) as f64,
     };
-    let share = RATE_SHARE_MIN + (1.0 - RATE_SHARE_MIN) * urgency;
+    let share = RATE_SHARE_MIN + (1.0 - RATE_SHARE_MIN) * fullness;
     match options.bytes_per_second_max {
         0 => Duration::ZERO,
         rate => Duration::from_secs_f64(bytes as f64 / (share * rate as f64)),
