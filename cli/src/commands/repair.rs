@@ -105,7 +105,7 @@ fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<String>
     if !report.by_manifest {
         lines.push(
             "note: there was no readable manifest, so that all tables were used: deleted keys may have \
-             returned, and the loss of a single table is not noticed"
+             returned, and missing tables are noticed only if all are missing"
                 .into(),
         );
     }

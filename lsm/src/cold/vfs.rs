@@ -65,7 +65,8 @@ impl ColdFiles {
         let own_homes: BTreeSet<u64> =
             files.iter().filter_map(|file| Some(file.stub.as_ref().ok()?.home)).collect();
         let mut numbers: BTreeSet<u64> = files.iter().map(|file| file.number).collect();
-        for (number, _) in catalog.files() {
+        // An outdated catalog must not demand an object store that the directory no longer uses.
+        for (number, _) in catalog.files().filter(|_| is_current || self.is_enabled()) {
             if !vfs.exists(&self.segment_path(number))? {
                 numbers.insert(number);
             }

@@ -99,10 +99,9 @@ impl Inventory {
             }
         }
         // The manifest of another directory names objects with the values of that directory.
-        let is_own =
-            origin_of_files(&manifest.state, &tables, &segments) == origin_in_manifest(&manifest.state);
-        let catalog = if is_own { &manifest.state.cold } else { &ColdCatalog::default() };
-        for (number, damage) in cold.salvage(catalog, manifest.is_whole)? {
+        let (state, origin) = (&manifest.state, origin_of_files(&manifest.state, &tables, &segments));
+        let catalog = if origin == origin_in_manifest(state) { &state.cold } else { &ColdCatalog::default() };
+        for (number, damage) in cold.salvage(catalog, is_current(&manifest, origin, &segments))? {
             let problem = problem_of(&names::stub_name(number), damage)?;
             report.add_problem(problem.file, problem.offset, problem.why);
         }
@@ -124,15 +123,16 @@ impl Inventory {
         segments: &[(u64, SalvageFile)],
         report: &mut RepairReport,
     ) -> Self {
+        let is_current = is_current(&manifest, origin, segments);
         let SalvagedManifest { file, state, is_whole, .. } = manifest;
         let file = file.unwrap_or_default();
         if state.number > 0 && origin != origin_in_manifest(&state) {
             report.add_problem(file, None, format!("{FOREIGN_MANIFEST}; left out"));
             return Self::default();
         }
-        let newest = newest_change_set(segments.iter().map(|(_, file)| file), origin);
-        report.by_manifest = is_whole && state.number >= newest;
-        if is_whole && !report.by_manifest {
+        report.by_manifest = is_current;
+        if is_whole && !is_current {
+            let newest = newest_change_set(segments.iter().map(|(_, file)| file), origin);
             report.add_problem(file, None, missing_change_sets(state.number, newest));
         }
         Self { state: report.by_manifest.then(|| state.clone()), partial_state: state, ..Self::default() }
@@ -260,6 +260,12 @@ impl Inventory {
             }
         }
     }
+}
+
+/// Returns true if the manifest is undamaged, and has each change-set that a segment names.
+fn is_current(manifest: &SalvagedManifest, origin: Origin, segments: &[(u64, SalvageFile)]) -> bool {
+    manifest.is_whole
+        && manifest.state.number >= newest_change_set(segments.iter().map(|(_, file)| file), origin)
 }
 
 /// Opens a segment file. Returns it with its number; `None` if it is so damaged that it cannot be opened.

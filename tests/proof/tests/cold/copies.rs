@@ -304,6 +304,26 @@ fn a_repair_reads_the_object_of_a_damaged_or_missing_stub() {
     }
 }
 
+/// Catches: a repair that demands an object store, because an outdated manifest still has cold files.
+#[test]
+fn a_repair_after_a_recall_needs_no_object_store() {
+    let (disk, mut node) = cold_node();
+    let segment = dir().join(names::segment_name(node.cold_files()[0]));
+    let outdated = [dump_manifest(&disk, dir()).unwrap().file, names::CURRENT.into()]
+        .map(|name| (disk.read_file(&dir().join(&name)).unwrap(), name));
+    node.store.recall_all().unwrap();
+    node.run(&[Put { keys: 0..12, seed: 2 }, Settle]);
+    node.store.close().unwrap();
+    assert!(!disk.exists(&segment).unwrap());
+    disk.remove(&dir().join(dump_manifest(&disk, dir()).unwrap().file)).unwrap();
+    for (contents, name) in outdated {
+        kv_manifest::replace_file(&disk, dir(), &name, &contents).unwrap();
+    }
+    let environment = node.process.environment(&shared(&disk));
+    let report = repair(&environment, dir(), Path::new("/new"), RepairOptions::default(), &|_| {}).unwrap();
+    assert!(!report.by_manifest && report.keys == 12, "{report:?}");
+}
+
 /// Reads a stub by the table in `docs/format/cold.md`.
 #[test]
 fn a_stub_has_the_documented_layout() {
