@@ -16,6 +16,7 @@ mod s3;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 pub use blocking::BlockingObjects;
 pub use location::{InvalidStorage, StorageUrl};

@@ -1,4 +1,4 @@
-//! Client for S3. It differs from that of the library only in how it computes checksums.
+//! Client for S3. It differs from that of the library only in that it yields the processor during uploads.
 
 use std::sync::Arc;
 
@@ -10,10 +10,15 @@ use object_store::client::{
 use object_store::{Error, Result};
 use ring::{digest, hmac};
 
+use crate::upload::YieldingConnector;
+
 /// Prepares requests to the bucket of `url`. Ignores the settings of other providers.
 pub(crate) fn client<'a>(url: &str, settings: impl Iterator<Item = (&'a str, &'a str)>) -> Result<AmazonS3> {
     let known = settings.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value)));
-    let builder = AmazonS3Builder::new().with_url(url).with_crypto_provider(Arc::new(YieldingCrypto));
+    let builder = AmazonS3Builder::new()
+        .with_url(url)
+        .with_crypto_provider(Arc::new(YieldingCrypto))
+        .with_http_connector(YieldingConnector);
     known.fold(builder, |builder, (name, value)| builder.with_config(name, value)).build()
 }
 

@@ -1,14 +1,19 @@
 //! Requests to a directory, and to a server on 127.0.0.1 that gives one answer to everything.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
-use kv_vfs::{IoMode, ObjectEntry, ObjectErrorKind, Objects as _, Patience, RealVfs, Vfs as _};
+use kv_vfs::{
+    IoMode, OBJECT_PART_BYTES, ObjectEntry, ObjectError, ObjectErrorKind, Objects as _, Patience, RealVfs,
+    Vfs as _, Yielder,
+};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 use tokio::time::Instant;
 
+use crate::upload::USER_AGENT;
 use crate::{BlockingObjects, ObjectStorage};
 
 fn in_directory(path: &std::path::Path) -> BlockingObjects {
@@ -17,6 +22,11 @@ fn in_directory(path: &std::path::Path) -> BlockingObjects {
 
 /// Returns a listener that accepts nothing yet, and the storage at its address.
 fn server() -> (TcpListener, ObjectStorage) {
+    server_with(&[])
+}
+
+/// The same, with further variables, which replace the usual ones.
+fn server_with(further: &[(&str, &str)]) -> (TcpListener, ObjectStorage) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let variables = [
@@ -27,7 +37,8 @@ fn server() -> (TcpListener, ObjectStorage) {
         // No proxy of the environment is used.
         ("AWS_PROXY_URL", &endpoint),
     ];
-    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let variables: Vec<_> =
+        variables.iter().chain(further).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
     (listener, ObjectStorage::open_with(&"s3://bucket/path".parse().unwrap(), &variables).unwrap())
 }
 
@@ -35,12 +46,36 @@ fn server() -> (TcpListener, ObjectStorage) {
 fn answering(status: &'static str, code: &'static str) -> BlockingObjects {
     let (listener, storage) = server();
     std::thread::spawn(move || {
-        let (mut connection, _) = listener.accept().unwrap();
-        BufReader::new(&connection).lines().find(|line| line.as_ref().unwrap().is_empty());
+        let mut connection = accept(&listener).0.into_inner();
         let body = format!("<Error><Code>{code}</Code></Error>");
         write!(connection, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
     });
     BlockingObjects::new(storage).unwrap()
+}
+
+/// Accepts a request, and reads its head. Returns the header lines in lower case.
+fn accept(listener: &TcpListener) -> (BufReader<TcpStream>, Vec<String>) {
+    let mut connection = BufReader::new(listener.accept().unwrap().0);
+    let lines = connection.by_ref().lines().map(|line| line.unwrap().to_ascii_lowercase());
+    let head = lines.take_while(|line| !line.is_empty()).collect();
+    (connection, head)
+}
+
+/// Accepts the upload of `contents`, and answers that it is stored. Returns true if it came in short writes.
+fn receive(listener: &TcpListener, contents: &[u8]) -> bool {
+    let (mut connection, head) = accept(listener);
+    assert!(head.contains(&format!("content-length: {}", contents.len())), "{head:?}");
+    let mut body = vec![0; contents.len()];
+    connection.read_exact(&mut body).unwrap();
+    assert!(body == contents);
+    write!(connection.get_ref(), "HTTP/1.1 200 OK\r\nETag: a\r\nContent-Length: 0\r\n\r\n").unwrap();
+    head.contains(&format!("user-agent: {USER_AGENT}"))
+}
+
+/// Begins a put of `length` bytes. Returns them, and the thread that waits for the result.
+fn begin_put(storage: ObjectStorage, length: usize) -> (Vec<u8>, JoinHandle<Result<(), ObjectError>>) {
+    let contents: Vec<_> = (0..length).map(|at| (at % 251) as u8).collect();
+    (contents.clone(), std::thread::spawn(move || BlockingObjects::new(storage).unwrap().put("a", &contents)))
 }
 
 /// Catches: an object that is visible before its upload ends; an error for a range at the end of an object; files of a
@@ -129,10 +164,58 @@ fn answers_of_a_server_have_their_kinds() {
     assert_eq!(answering("416 Range Not Satisfiable", "").get("a", 5..9, Patience::Client), Ok(Vec::new()));
 }
 
+/// Catches: long writes to the socket; an option that long uploads ignore.
+#[test]
+fn long_uploads_come_in_short_writes_unless_an_option_needs_the_library() {
+    let long = Yielder::BYTES + 1;
+    for (length, variables, is_in_short_writes) in [
+        (Yielder::BYTES, &[][..], false),
+        (long, &[], true),
+        (long, &[("AWS_ALLOW_HTTP", "On")], true),
+        (OBJECT_PART_BYTES, &[("AWS_TIMEOUT", "2h"), ("AWS_CONNECT_TIMEOUT", "20 s")], true),
+        (long, &[("AWS_ALLOW_INVALID_CERTIFICATES", "true")], false),
+        (long, &[("AWS_USER_AGENT", "mine")], false),
+    ] {
+        let (listener, storage) = server_with(variables);
+        let (contents, put) = begin_put(storage, length);
+        assert_eq!(receive(&listener, &contents), is_in_short_writes, "{length} bytes, {variables:?}");
+        put.join().unwrap().unwrap();
+    }
+}
+
+/// Catches: a move that begins again because of one connection.
+#[test]
+fn a_long_upload_is_repeated_after_a_broken_connection_and_after_its_timeout() {
+    let (listener, storage) = server();
+    let (contents, put) = begin_put(storage, OBJECT_PART_BYTES);
+    drop(accept(&listener));
+    accept(&listener).0.read_exact(&mut vec![0; contents.len()]).unwrap();
+    assert!(receive(&listener, &contents));
+    put.join().unwrap().unwrap();
+
+    let (listener, storage) = server_with(&[("AWS_TIMEOUT", "2s")]);
+    let ((contents, put), began) = (begin_put(storage, Yielder::BYTES + 1), std::time::Instant::now());
+    let _silent = accept(&listener);
+    assert!(receive(&listener, &contents) && began.elapsed() < Duration::from_secs(25));
+    put.join().unwrap().unwrap();
+}
+
+/// Catches: values that travel without TLS although that is not allowed.
+#[test]
+fn a_long_upload_needs_tls_unless_http_is_allowed() {
+    for no in ["false", "off"] {
+        let (listener, storage) = server_with(&[("AWS_ALLOW_HTTP", no)]);
+        let refused = begin_put(storage, Yielder::BYTES + 1).1.join().unwrap().unwrap_err();
+        assert!(refused.cause.contains("scheme is not allowed"), "{refused}");
+        listener.set_nonblocking(true).unwrap();
+        assert!(listener.accept().is_err());
+    }
+}
+
 /// Catches: a request that waits for an hour for a server that hangs.
 #[tokio::test(start_paused = true)]
 async fn requests_to_a_silent_server_end() {
-    async fn seconds<T>(request: impl Future<Output = Result<T, kv_vfs::ObjectError>>) -> u64 {
+    async fn seconds<T>(request: impl Future<Output = Result<T, ObjectError>>) -> u64 {
         let began = Instant::now();
         assert_eq!(request.await.err().unwrap().kind, ObjectErrorKind::Unreachable);
         began.elapsed().as_secs()

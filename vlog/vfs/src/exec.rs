@@ -135,7 +135,7 @@ pub struct Yielder {
 
 impl Yielder {
     /// Bytes of work between two yields. Each yield may cost a time slice on a busy machine.
-    const BYTES: usize = 256 << 10;
+    pub const BYTES: usize = 256 << 10;
 
     /// Counts work on so many bytes, and yields if that is due.
     pub fn count(&mut self, bytes: usize) {
