@@ -71,6 +71,6 @@ pub use read::segment_files::{LocatedValue, SegmentFiles};
 pub use recover::{RecoverInput, Recovered, ReplayHandler, recover, scan_newest_change_set};
 pub use salvage::values::{SalvageError, SalvageReader};
 pub use salvage::{SalvageFile, Salvaged, SalvagedValueInfo, SegmentStamp};
-pub use scan::verify::{Verified, verify_segment, walk_segment};
+pub use scan::verify::{Verified, verify_segment, walk_segment, walk_segment_in_short_reads};
 pub use scan::{Record, ScanEnd, ScannedGroup, SegmentScanner};
 pub use value::{Codec, Compression, Expiry, LogTime, StoredValue, UnknownCodec};

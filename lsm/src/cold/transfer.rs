@@ -60,7 +60,7 @@ impl Transfer {
             return Err(StoreError::Cancelled(format!("file {} is cold already", segment.identity.file)));
         }
         let mut yielder = Yielder::default();
-        let verified = kv_vlog::walk_segment(&*files.vfs, segment, &mut |group| {
+        let verified = kv_vlog::walk_segment_in_short_reads(&*files.vfs, segment, &mut |group| {
             yielder.count(group.header.length as usize)
         })?;
         let file = files.vfs.open_read(&segment.path, IoMode::Direct)?;

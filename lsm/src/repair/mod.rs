@@ -63,8 +63,8 @@ pub struct RepairOptions {
     pub store: Options,
 }
 
-/// Copies all intact data of `dir` to the new directory `into`, which appears when it is complete. A crash
-/// leaves `<into>.tmp`, which the user must remove.
+/// Copies all intact data of `dir` to the new directory `into`, which appears when it is complete. A crash or
+/// an error may leave `<into>.tmp`, which the user must remove.
 ///
 /// # Errors
 /// [`StoreError::Invalid`] if `into` or `<into>.tmp` exists, or if `into` is inside `dir`.

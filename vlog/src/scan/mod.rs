@@ -72,6 +72,8 @@ pub struct SegmentScanner {
     /// Bytes that were read ahead, and their offset in the file.
     window: AlignedBuf,
     window_at: u64,
+    /// Maximum length of one read of the file. Whole blocks, unless it exceeds each window.
+    read_bytes_max: usize,
     /// Offset at which the scan ends.
     end: u64,
     /// Offset, expected `previous_crc` and expected number of the next group.
@@ -107,6 +109,7 @@ impl SegmentScanner {
             header,
             window: AlignedBuf::new(),
             window_at: 0,
+            read_bytes_max: usize::MAX,
             end: end.map_or(len, |end| end.min(len)),
             at: u64::from(SEGMENT_HEADER_BYTES),
             previous_crc: header.crc,
@@ -265,7 +268,14 @@ impl SegmentScanner {
             self.window_at = offset;
             let bytes_left = round_up(self.end - offset);
             self.window.resize(round_up(len as u64).max(WINDOW_BYTES as u64).min(bytes_left) as usize);
-            let got = self.file.read_at(self.window.as_mut_slice(), offset)?;
+            let mut got = 0;
+            for piece in self.window.as_mut_slice().chunks_mut(self.read_bytes_max) {
+                let read = self.file.read_at(piece, offset + got as u64)?;
+                got += read;
+                if read < piece.len() {
+                    break;
+                }
+            }
             self.window.resize(got);
         }
         let start = (offset - self.window_at) as usize;

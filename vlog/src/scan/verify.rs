@@ -13,6 +13,9 @@ use crate::format::{SEGMENT_HEADER_BYTES, record};
 use crate::options::{SegmentDescriptor, SegmentKind};
 use crate::scan::{Record, ScanEnd, ScannedGroup, SegmentScanner};
 
+/// Length of the reads of [`walk_segment_in_short_reads`].
+const SHORT_READ_BYTES: usize = 256 << 10;
+
 /// Result of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
@@ -51,7 +54,25 @@ pub fn walk_segment(
     segment: &SegmentDescriptor,
     each: &mut dyn FnMut(&ScannedGroup),
 ) -> Result<Verified, VlogError> {
-    match walk_named(vfs, segment, each) {
+    walk(vfs, segment, usize::MAX, each)
+}
+
+/// Does the same as [`walk_segment`], more slowly. A write to the same disk then waits less for one of the reads.
+pub fn walk_segment_in_short_reads(
+    vfs: &dyn Vfs,
+    segment: &SegmentDescriptor,
+    each: &mut dyn FnMut(&ScannedGroup),
+) -> Result<Verified, VlogError> {
+    walk(vfs, segment, SHORT_READ_BYTES, each)
+}
+
+fn walk(
+    vfs: &dyn Vfs,
+    segment: &SegmentDescriptor,
+    read_bytes_max: usize,
+    each: &mut dyn FnMut(&ScannedGroup),
+) -> Result<Verified, VlogError> {
+    match walk_named(vfs, segment, read_bytes_max, each) {
         Err(VlogError::Corruption { .. }) if !vfs.exists(&segment.path)? => {
             let why = format!("{}: became obsolete while it was read", segment.path.display());
             Err(std::io::Error::new(std::io::ErrorKind::NotFound, why).into())
@@ -64,10 +85,12 @@ pub fn walk_segment(
 fn walk_named(
     vfs: &dyn Vfs,
     segment: &SegmentDescriptor,
+    read_bytes_max: usize,
     each: &mut dyn FnMut(&ScannedGroup),
 ) -> Result<Verified, VlogError> {
     let end = segment.sealed.as_ref().map(|summary| summary.end);
     let mut scanner = SegmentScanner::open(vfs, &segment.path, end)?;
+    scanner.read_bytes_max = read_bytes_max;
     scanner.check_identity(&segment.identity)?;
     if segment.kind == SegmentKind::Values {
         return walk_values(&mut scanner, segment, each);

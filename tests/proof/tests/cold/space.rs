@@ -1,13 +1,16 @@
 //! Disk space: when files move, and more data than the disk has.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::cold::ColdDecision;
 use kv_lsm::gc::Priority;
 use kv_lsm::{ExportRecord, ExportValue, Options, Position};
 use kv_proof::cold::ColdStep::{Put, Read, Settle, Thin};
+use kv_proof::cold::{ColdModel, ColdNode};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
-use kv_vfs::ObjectService;
+use kv_proof::world::{TestProcess, shared};
+use kv_vfs::{FaultVfs, MemVfs, ObjectService, OpKind, Vfs};
 use kv_vlog::{Compression, StoredValue};
 
 use crate::{FILL, cold_node, empty_node};
@@ -59,6 +62,32 @@ fn puts_slow_down_to_the_speed_of_the_moves_and_are_refused_only_in_an_outage() 
     assert!(put(0));
     assert!(node.store.recall_all().unwrap_err().to_string().contains("free disk space"));
     node.run(&[Read]);
+}
+
+/// Catches: moves that delay other calls: at their full rate although the disk has space, or with long reads.
+#[test]
+fn moves_from_a_disk_with_space_are_slow_and_make_short_reads() {
+    let (disk, process) =
+        (Arc::new(FaultVfs::new(shared(&MemVfs::new()))), TestProcess::new(ColdModel::default()));
+    let node = ColdNode::open_with(&(disk.clone() as Arc<dyn Vfs>), &process, |options| {
+        for_small_disk(options);
+        options.segment_bytes = 4 * MIB..=4 * MIB;
+        (options.gc.automatic, options.cold.disk_percent) = (false, 0);
+    })
+    .unwrap();
+    let value = Dice(1).bytes(128 << 10, INCOMPRESSIBLE);
+    (0..160).for_each(|number| node.write(key(number), Some(value.clone())).unwrap());
+    node.store.flush().unwrap();
+    let moved_after = |files| {
+        while node.store.cold_status().counters.moved_files < files {
+            process.advance(Duration::from_millis(100));
+        }
+        (node.store.unix_ms(), disk.count(OpKind::Read))
+    };
+    let (first, second) = (moved_after(2), moved_after(3));
+    let (ms, reads) = (second.0 - first.0, second.1 - first.1);
+    assert!((14_000..=17_000).contains(&ms), "4 MiB at a quarter of 1 MiB/s took {ms} ms");
+    assert!(reads >= 30, "verification and upload of 4 MiB made only {reads} reads");
 }
 
 #[test]

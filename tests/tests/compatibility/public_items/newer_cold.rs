@@ -47,6 +47,10 @@ fn running(store: &Store) -> Result<(ColdStats, Vec<ColdVerdict>, [ColdRecall; 2
     Ok((store.cold_status(), store.cold_report()?, recalled, store.cold_frees_disk_space()))
 }
 
+fn short_reads(vfs: &dyn Vfs, segment: &kv_vlog::SegmentDescriptor) -> Result<kv_vlog::Verified> {
+    Ok(kv_vlog::walk_segment_in_short_reads(vfs, segment, &mut |_| {})?)
+}
+
 fn errors(error: &StoreError) -> (bool, Option<&ObjectError>) {
     (error.needs_object_store(), error.object_error())
 }
