@@ -23,7 +23,7 @@ pub enum Cold {
     },
     /// Move cold files back to the disk of a node. They stay there until the node restarts.
     Recall {
-        /// Numbers of files, as `cold status --files` shows them.
+        /// Numbers of files, as `cold status --files` shows them, or their names.
         #[arg(value_name = "FILE", required_unless_present = "all", conflicts_with_all = ["all", "all_nodes"])]
         #[arg(value_parser = file_number)]
         files: Vec<u64>,
