@@ -19,6 +19,8 @@ DIR = os.environ["LOGS"] = sys.argv[1]
 DISK_BYTES, DATA_BYTES = (int(os.environ[name]) * MIB for name in ("DISK_MIB", "DATA_MIB"))
 # Length of the values whose reads are measured.
 LENGTH = 64 << 10
+# The p99 of a round is its fifth slowest call, so it takes many rounds to compare two of them.
+FAST_PASSES = 3
 BENCH = ["bench", "--workload=a", "--keys=100", "--value-size=100", "--clients=4", "--rate=500"]
 
 
@@ -54,8 +56,8 @@ def other_calls(node):
     return p99, [after - first for first, after in zip(before, costs(node))]
 
 
-def measure_moves(node, end_bytes):
-    """Rounds with and without moves alternate, because the speed of a machine changes. The median round counts."""
+def rounds_of_moves(node, end_bytes):
+    """Rounds with and without moves alternate, because the speed of a machine changes. Returns rounds, GiB, seconds."""
     store, rounds, seconds = int(os.environ["STORE_PID"]), [], 0
     begin_bytes = node.cold()["bytes"]
     while (status := node.cold())["bytes"] < end_bytes:
@@ -69,7 +71,13 @@ def measure_moves(node, end_bytes):
         finally:
             os.kill(store, signal.SIGCONT)
     # The costs include those of the file that is still moving.
-    gib = (status["bytes"] - begin_bytes) / (1 << 30)
+    return rounds, (status["bytes"] - begin_bytes) / (1 << 30), seconds
+
+
+def report_moves(passes):
+    """Prints the costs of the moves in all passes. The median round counts."""
+    rounds = [pair for pairs, _, _ in passes for pair in pairs]
+    gib, seconds = (sum(one[at] for one in passes) for at in (1, 2))
     processor, busy, read, written = (sum(on[1][at] - off[1][at] for on, off in rounds) / gib for at in range(4))
     say(f"{len(rounds)} rounds with moves at {gib * 1024 / seconds:.0f} MiB/s, and as many without")
     say(f"a GiB moved: processor {processor:.1f} s, disk {busy:.1f} s, {read:.0f} MiB read, {written:.0f} MiB written")
@@ -91,12 +99,16 @@ def measure():
     disk, stored = shutil.disk_usage(DIR), len(keys) * LENGTH
     percent = max(0, (disk.total - disk.free - stored // 3) * 100 // disk.total)
     node.start(cold_url="s3://bucket/measure", cold_age_ms=0, cold_disk_percent=percent)
-    measure_moves(node, stored * 0.25)
-    node.stop()
+    report_moves([rounds_of_moves(node, stored * 0.25)])
     # A quarter of this limit is the rate that the default reaches on a nearly full disk.
-    percent = max(0, (disk.total - disk.free - stored) * 100 // disk.total)
-    node.start(cold_disk_percent=percent, cold_bytes_per_second_max="256MiB")
-    measure_moves(node, stored * 0.9)
+    percent, passes = max(0, (disk.total - disk.free - stored) * 100 // disk.total), []
+    for _ in range(FAST_PASSES):
+        node.kvadmin("cold", "recall", "--all")
+        node.stop()
+        os.sync()
+        node.start(cold_disk_percent=percent, cold_bytes_per_second_max="256MiB")
+        passes.append(rounds_of_moves(node, stored * 0.9))
+    report_moves(passes)
     # Without further moves, no read waits for the only core of the store.
     node.stop()
     node.start(cold_disk_percent=100)
