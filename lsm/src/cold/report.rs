@@ -48,7 +48,7 @@ pub struct ColdStats {
     pub cache_bytes_max: u64,
     /// Oldest failure of reads, moves or deletions that has not ended.
     pub failure: Option<ColdFailure>,
-    /// Last error of the worker, of any kind.
+    /// Last error of the worker. One of the object store is left out once the store works again.
     pub last_error: Option<String>,
     /// Objects that the store does not have, as `HOME/OBJECT`.
     pub lost_objects: Vec<String>,
@@ -173,6 +173,8 @@ impl Store {
             .map(|error| ColdFailure { error, since_unix_ms: clock.unix_ms().saturating_sub(uptime_ms) });
         let failures =
             [&cold.files.read_failure, &cold.move_failure, &cold.tidy_failure].map(|slot| slot.get());
+        let failure =
+            failures.into_iter().flatten().chain(without_store).min_by_key(|failure| failure.since_unix_ms);
         let lost = files.iter().filter(|file| file.is_lost.load(Ordering::Relaxed));
         let notes = cold.notes.lock();
         ColdStats {
@@ -184,12 +186,8 @@ impl Store {
             released_objects: released_objects as u64,
             cache_bytes: cold.files.cache.bytes(),
             cache_bytes_max: cold.files.cache.bytes_max,
-            failure: failures
-                .into_iter()
-                .flatten()
-                .chain(without_store)
-                .min_by_key(|failure| failure.since_unix_ms),
-            last_error: notes.last_error.clone(),
+            last_error: notes.last_error.clone().filter(|_| failure.is_some() || !notes.is_error_of_store),
+            failure,
             lost_objects: lost.map(|file| file.object_name(cold.home)).collect(),
             foreign_claims: notes.foreign_claims.clone(),
             counters: *cold.files.counters.lock(),

@@ -55,6 +55,8 @@ pub(super) struct ColdNotes {
     /// Claims of clones in the last listing.
     pub foreign_claims: Vec<u64>,
     pub last_error: Option<String>,
+    /// True if the object store has caused `last_error`.
+    pub is_error_of_store: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -298,7 +298,9 @@ impl StoreInner {
         let Some(error) = error.filter(|_| !self.is_stopping()) else { return };
         self.poison_if_not_durable(error);
         tracing::warn!(%error, "work on cold files has failed");
-        self.cold.notes.lock().last_error = Some(error.to_string());
+        let mut notes = self.cold.notes.lock();
+        (notes.last_error, notes.is_error_of_store) =
+            (Some(error.to_string()), error.object_error().is_some());
     }
 
     /// Lists a file as damaged if the error says so. Jobs then leave it to healing.

@@ -55,9 +55,11 @@ fn a_start_is_followed_by_a_test_of_the_store() {
     node.run(&[Restart]);
     node.process.skip(Duration::ZERO);
     assert_eq!(node.store.cold_status().failure.unwrap().error.kind, ObjectErrorKind::Denied);
+    assert!(node.store.cold_status().last_error.is_some());
     objects.set_service(ObjectService::Up);
     node.run(&[Wait]);
-    assert_eq!(node.store.cold_status().failure, None);
+    let status = node.store.cold_status();
+    assert_eq!((status.failure, status.last_error), (None, None));
 }
 
 /// Catches: files that move to a mistyped URL, where they are missed once the URL is corrected.
