@@ -34,6 +34,11 @@ impl Failed {
         Self { kind: ObjectErrorKind::Unreachable, cause: cause.into() }
     }
 
+    /// Returns true if the library has given up, because its attempts were not answered in time.
+    pub(crate) fn is_timeout(&self) -> bool {
+        self.cause.contains("HTTP error: ") && self.cause.contains("operation timed out")
+    }
+
     /// Returns true if the object ends before the requested range begins.
     pub(crate) fn is_after_end(&self) -> bool {
         AFTER_END.iter().any(|part| self.cause.contains(part))

@@ -85,15 +85,15 @@ impl StorageUrl {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let invalid = |why: String| InvalidStorage::new(&self.text, why);
         let url = Url::parse(&self.text).map_err(|error| invalid(error.to_string()))?;
-        let variables = variables.iter().map(|(name, value)| (&**name, &**value));
-        let settings = DEFAULTS.into_iter().chain(variables);
+        let settings = DEFAULTS.into_iter().chain(variables.iter().map(|(name, value)| (&**name, &**value)));
         let parsed = match ObjectStoreScheme::parse(&url) {
             Ok((ObjectStoreScheme::AmazonS3, path)) => {
                 crate::s3::client(url.as_str(), settings).map(|store| (Box::new(store) as _, path))
             }
             _ => object_store::parse_url_opts(&url, settings),
         };
-        let (store, path) = parsed.map_err(|error| invalid(with_causes(&error)))?;
+        let (store, path) =
+            parsed.map_err(|error| invalid(with_variables(with_causes(&error), variables)))?;
         Ok(Arc::new(PrefixStore::new(store, path)))
     }
 }
@@ -104,6 +104,15 @@ pub(crate) fn variables() -> Vec<(String, String)> {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(name, _)| VARIABLES.iter().any(|prefix| name.starts_with(prefix)))
         .collect()
+}
+
+/// Adds the names of the variables whose value the library could not parse.
+fn with_variables(error: String, variables: &[(String, String)]) -> String {
+    let refused = variables.iter().filter(|(_, value)| error.contains(&format!("parse \"{value}\"")));
+    match refused.map(|(name, _)| &**name).collect::<Vec<_>>().join(", ") {
+        names if names.is_empty() => error,
+        names => format!("{error}; check {names}"),
+    }
 }
 
 /// Checks the address of the server in the variables that apply to this location. Without a scheme, the library would

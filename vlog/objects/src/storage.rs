@@ -259,8 +259,14 @@ impl ObjectStorage {
         let silence = async {
             loop {
                 sleep(CHECK_INTERVAL).await;
-                // An error is an answer, too.
-                let ask = async { drop(self.begin_get(name, Some(0..1), patience).await) };
+                // Other errors than a timeout are answers, too.
+                let ask = async {
+                    while self
+                        .begin_get(name, Some(0..1), patience)
+                        .await
+                        .is_err_and(|failed| failed.is_timeout())
+                    {}
+                };
                 tokio::select! {
                     biased;
                     () = sleep(patience.duration()) => return no_progress(patience),

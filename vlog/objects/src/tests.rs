@@ -14,7 +14,7 @@ use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 use tokio::time::Instant;
 
 use crate::upload::USER_AGENT;
-use crate::{BlockingObjects, ObjectStorage};
+use crate::{BlockingObjects, InvalidStorage, ObjectStorage};
 
 fn in_directory(path: &std::path::Path) -> BlockingObjects {
     BlockingObjects::open(&path.to_str().unwrap().parse().unwrap()).unwrap()
@@ -28,6 +28,11 @@ fn server() -> (TcpListener, ObjectStorage) {
 /// The same, with further variables, which replace the usual ones.
 fn server_with(further: &[(&str, &str)]) -> (TcpListener, ObjectStorage) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let storage = open(&listener, further).unwrap();
+    (listener, storage)
+}
+
+fn open(listener: &TcpListener, further: &[(&str, &str)]) -> Result<ObjectStorage, InvalidStorage> {
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let variables = [
         ("AWS_ACCESS_KEY_ID", "test"),
@@ -39,7 +44,7 @@ fn server_with(further: &[(&str, &str)]) -> (TcpListener, ObjectStorage) {
     ];
     let variables: Vec<_> =
         variables.iter().chain(further).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
-    (listener, ObjectStorage::open_with(&"s3://bucket/path".parse().unwrap(), &variables).unwrap())
+    ObjectStorage::open_with(&"s3://bucket/path".parse().unwrap(), &variables)
 }
 
 /// Returns storage that answers one request with this status and error code.
@@ -183,6 +188,22 @@ fn long_uploads_come_in_short_writes_unless_an_option_needs_the_library() {
     }
 }
 
+#[test]
+fn a_long_upload_finds_a_server_by_its_name() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let named = format!("http://localhost:{}", listener.local_addr().unwrap().port());
+    let storage = open(&listener, &[("AWS_PROXY_URL", &named)]).unwrap();
+    let (contents, put) = begin_put(storage, Yielder::BYTES + 1);
+    assert!(receive(&listener, &contents));
+    put.join().unwrap().unwrap();
+}
+
+#[test]
+fn a_wrong_value_is_refused_with_the_name_of_its_variable() {
+    let refused = open(&server().0, &[("AWS_TIMEOUT", "30")]).unwrap_err();
+    assert!(refused.to_string().ends_with("as Duration; check AWS_TIMEOUT"), "{refused}");
+}
+
 /// Catches: a move that begins again because of one connection.
 #[test]
 fn a_long_upload_is_repeated_after_a_broken_connection_and_after_its_timeout() {
@@ -226,6 +247,10 @@ async fn requests_to_a_silent_server_end() {
     assert!(seconds(storage.list("a")).await <= 60);
     assert_eq!(storage.while_alive("a", std::future::ready(Ok(5))).await.unwrap(), 5);
     assert!(seconds(storage.put("a", vec![0; 1 << 20].into())).await <= 90);
+    // Attempts that time out are no answers, although the library gives up in less than a minute.
+    let (_silent, storage) = server_with(&[("AWS_TIMEOUT", "1s")]);
+    let upload = storage.while_alive("a", std::future::pending::<object_store::Result<()>>());
+    assert!(tokio::time::timeout(Duration::from_secs(91), upload).await.unwrap().is_err());
 }
 
 /// Catches: a stop of the node that waits for a store that hangs.

@@ -13,6 +13,8 @@ use object_store::client::{
     HttpResponseBody, HttpService, ReqwestConnector,
 };
 use object_store::{ClientConfigKey, ClientOptions};
+use rand::seq::SliceRandom as _;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Body, Client, Method, Proxy, Request};
 
 /// Name of the second client in the logs of a server.
@@ -56,6 +58,7 @@ fn upload_client(options: &ClientOptions) -> Option<Client> {
     let mut builder = Client::builder()
         .user_agent(USER_AGENT)
         .http1_only()
+        .dns_resolver(ShuffledAddresses)
         .https_only(!TRUE.contains(&&*allow_http?.to_ascii_lowercase()))
         .connect_timeout(humantime::parse_duration(&connect_timeout?).ok()?)
         .timeout(humantime::parse_duration(&timeout?).ok()?);
@@ -63,6 +66,20 @@ fn upload_client(options: &ClientOptions) -> Option<Client> {
         builder = builder.proxy(Proxy::all(proxy).ok()?);
     }
     builder.build().ok()
+}
+
+/// Spreads connections over all servers that have a name, as the library does.
+struct ShuffledAddresses;
+
+impl Resolve for ShuffledAddresses {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let mut addresses: Vec<_> =
+                tokio::net::lookup_host(format!("{}:0", name.as_str())).await?.collect();
+            addresses.shuffle(&mut rand::rng());
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
+    }
 }
 
 #[derive(Debug)]
