@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -60,6 +61,9 @@ fn answering(status: &'static str, code: &'static str) -> BlockingObjects {
 
 /// Accepts a request, and reads its head. Returns the header lines in lower case.
 fn accept(listener: &TcpListener) -> (BufReader<TcpStream>, Vec<String>) {
+    // This option of the socket limits `accept`, too.
+    let socket = TcpStream::from(OwnedFd::from(listener.try_clone().unwrap()));
+    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let mut connection = BufReader::new(listener.accept().unwrap().0);
     let lines = connection.by_ref().lines().map(|line| line.unwrap().to_ascii_lowercase());
     let head = lines.take_while(|line| !line.is_empty()).collect();
@@ -225,7 +229,7 @@ fn a_long_upload_is_repeated_after_a_broken_connection_and_after_its_timeout() {
 #[test]
 fn a_long_upload_needs_tls_unless_http_is_allowed() {
     for no in ["false", "off"] {
-        let (listener, storage) = server_with(&[("AWS_ALLOW_HTTP", no)]);
+        let (listener, storage) = server_with(&[("AWS_ALLOW_HTTP", no), ("AWS_TIMEOUT", "1s")]);
         let refused = begin_put(storage, Yielder::BYTES + 1).1.join().unwrap().unwrap_err();
         assert!(refused.cause.contains("scheme is not allowed"), "{refused}");
         listener.set_nonblocking(true).unwrap();

@@ -131,22 +131,30 @@ pub trait Worker: Send {
 #[derive(Debug, Default)]
 pub struct Yielder {
     bytes: usize,
+    /// Time that other threads took at the last yield.
+    waited: Duration,
 }
 
 impl Yielder {
-    /// Bytes of work between two yields. Each yield may cost a time slice on a busy machine.
-    pub const BYTES: usize = 256 << 10;
+    /// Minimum bytes of work between two yields.
+    pub const BYTES: usize = 64 << 10;
+
+    /// Returns the bytes of work until the next yield. On a busy machine each yield costs a time slice, so there are fewer.
+    fn due_bytes(waited: Duration) -> usize {
+        Self::BYTES * (waited.as_micros() / 250).clamp(1, 4) as usize
+    }
 
     /// Counts work on so many bytes, and yields if that is due.
     pub fn count(&mut self, bytes: usize) {
         self.bytes += bytes;
-        if self.bytes >= Self::BYTES {
-            self.bytes = 0;
+        if self.bytes >= Self::due_bytes(self.waited) {
+            let began = Instant::now();
             std::thread::yield_now();
+            (self.bytes, self.waited) = (0, began.elapsed());
         }
     }
 
-    /// Returns `bytes` in pieces, and yields before each long one.
+    /// Returns `bytes` in pieces, and yields between them.
     pub fn pieces(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
         let mut yielder = Self::default();
         bytes.chunks(Self::BYTES).inspect(move |piece| yielder.count(piece.len()))

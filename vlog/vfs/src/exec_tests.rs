@@ -112,3 +112,15 @@ fn a_reader_that_has_stopped_does_not_block_the_process() {
     drop(reader);
     assert_eq!(write_or_give_up(writer, "gone").unwrap_err().kind(), io::ErrorKind::BrokenPipe);
 }
+
+/// Catches: moves that a busy machine slows down by a time slice for each short piece.
+#[test]
+fn a_long_wait_makes_the_next_yield_later() {
+    let kib = [0, 499, 500, 1000, 60_000_000].map(|us| Yielder::due_bytes(Duration::from_micros(us)) >> 10);
+    assert_eq!(kib, [64, 64, 128, 256, 256]);
+    let mut yielder = Yielder { bytes: 0, waited: Duration::from_millis(3) };
+    (0..3).for_each(|_| yielder.count(Yielder::BYTES));
+    assert_eq!(yielder.bytes, 3 * Yielder::BYTES);
+    yielder.count(Yielder::BYTES);
+    assert_eq!(yielder.bytes, 0);
+}
