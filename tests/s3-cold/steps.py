@@ -19,7 +19,7 @@ DIR = os.environ["LOGS"] = sys.argv[1]
 DISK_BYTES, DATA_BYTES = (int(os.environ[name]) * MIB for name in ("DISK_MIB", "DATA_MIB"))
 # Length of the values whose reads are measured.
 LENGTH = 64 << 10
-# The p99 of a round is its fifth slowest call, so it takes many rounds to compare two of them.
+# The p99 of a round is its fifth slowest call, and varies much. So the fast moves are repeated.
 FAST_PASSES = 3
 BENCH = ["bench", "--workload=a", "--keys=100", "--value-size=100", "--clients=4", "--rate=500"]
 

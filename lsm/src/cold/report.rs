@@ -48,7 +48,7 @@ pub struct ColdStats {
     pub cache_bytes_max: u64,
     /// Oldest failure of reads, moves or deletions that has not ended.
     pub failure: Option<ColdFailure>,
-    /// Last error of the worker. One of the object store is left out once the store works again.
+    /// Last error of the worker. An error of the object store is left out once the store works again.
     pub last_error: Option<String>,
     /// Objects that the store does not have, as `HOME/OBJECT`.
     pub lost_objects: Vec<String>,

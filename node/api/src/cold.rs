@@ -37,7 +37,7 @@ pub struct ColdStatus {
     pub failed_reads: u64,
     /// Names of objects that are needed, but missing.
     pub lost_objects: Vec<String>,
-    /// Last error that has delayed the work on cold files. One of the object store is left out once it has ended.
+    /// Last error that has delayed the work on cold files. An ended error of the object store is left out.
     pub last_error: Option<String>,
     /// Problems with the object storage, as `cluster health` shows them.
     pub problems: Vec<Problem>,

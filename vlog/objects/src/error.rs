@@ -34,7 +34,7 @@ impl Failed {
         Self { kind: ObjectErrorKind::Unreachable, cause: cause.into() }
     }
 
-    /// Returns true if the library has given up, because its attempts were not answered in time.
+    /// Returns true if the last attempt of the library has timed out.
     pub(crate) fn is_timeout(&self) -> bool {
         self.cause.contains("HTTP error: ") && self.cause.contains("operation timed out")
     }

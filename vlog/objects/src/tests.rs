@@ -251,7 +251,7 @@ async fn requests_to_a_silent_server_end() {
     assert!(seconds(storage.list("a")).await <= 60);
     assert_eq!(storage.while_alive("a", std::future::ready(Ok(5))).await.unwrap(), 5);
     assert!(seconds(storage.put("a", vec![0; 1 << 20].into())).await <= 90);
-    // Attempts that time out are no answers, although the library gives up in less than a minute.
+    // Attempts that time out are no answers, although the library stops them in less than a minute.
     let (_silent, storage) = server_with(&[("AWS_TIMEOUT", "1s")]);
     let upload = storage.while_alive("a", std::future::pending::<object_store::Result<()>>());
     assert!(tokio::time::timeout(Duration::from_secs(91), upload).await.unwrap().is_err());

@@ -72,7 +72,7 @@ pub struct SegmentScanner {
     /// Bytes that were read ahead, and their offset in the file.
     window: AlignedBuf,
     window_at: u64,
-    /// Maximum length of one read of the file. Whole blocks, unless it exceeds each window.
+    /// Maximum length of one read of the file. A multiple of the block size, or `usize::MAX`.
     read_bytes_max: usize,
     /// Offset at which the scan ends.
     end: u64,

@@ -57,7 +57,7 @@ pub fn walk_segment(
     walk(vfs, segment, usize::MAX, each)
 }
 
-/// Does the same as [`walk_segment`], more slowly. A write to the same disk then waits less for one of the reads.
+/// Does the same as [`walk_segment`] in reads of 256 KiB. That is slower, but delays writes to the disk less.
 pub fn walk_segment_in_short_reads(
     vfs: &dyn Vfs,
     segment: &SegmentDescriptor,
