@@ -179,6 +179,7 @@ pub mod compaction;
 pub mod cursor;
 mod db;
 mod error;
+mod fork;
 pub mod gc;
 mod input;
 pub mod key;
@@ -216,6 +217,8 @@ pub use compaction::jobs::CompactionStats;
 pub use compaction::repair::{ListedVersion, VersionList};
 pub use db::{Db, DbBatch as Batch, DbTransaction, Durability, KeySpace, WriteBatch};
 pub use error::StoreError;
+#[doc(hidden)]
+pub use fork::{Fork, ForkReaders};
 pub use gc::job::GcJob;
 pub use gc::repairs::DamagedValue;
 pub use gc::state::{GcStats, PointerRewriter};

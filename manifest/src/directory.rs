@@ -51,6 +51,7 @@ pub fn cross_check(vfs: &dyn Vfs, dir: &Path, state: &ManifestState) -> Result<C
     for entry in vfs.list(dir)? {
         let parsed = if entry.is_dir { None } else { names::parse(&entry.name) };
         let is_named = match parsed {
+            None if entry.name == names::FORK => continue,
             None => {
                 check.unknown.push(entry.name);
                 continue;

@@ -11,7 +11,7 @@ use kv_vfs::{Clock, DirEntry, File, IoMode, Vfs, planted_bug};
 use crate::apply::ChangeSetApplier;
 use crate::coding::{encode_change_set, encode_frame, whole_state_change_set};
 use crate::cold::ColdCatalog;
-use crate::edit::{ChangeSet, ColdObjectState, Edit, Identity};
+use crate::edit::{ChangeSet, ColdObjectState, Edit, Identity, TimeStep};
 use crate::error::ManifestError;
 use crate::files::{self, FIRST_NUMBER, TornTail};
 use crate::format::{self, ManifestHeader};
@@ -357,16 +357,30 @@ impl Manifest {
     /// # Errors
     /// The state is too large for one change-set.
     pub fn without_cold_files(&self) -> Result<Option<Vec<u8>>, ManifestError> {
-        if !self.has_cold_edits {
-            return Ok(None);
-        }
+        self.has_cold_edits.then(|| self.all_local(self.clock.unix_ms())).transpose()
+    }
+
+    /// Returns what [`Manifest::without_cold_files`] does, with the date at which log time had its last recorded value.
+    /// The [recorded log time](Manifest::recorded_log_time) of the copy then gives exactly `wall_offset_ms`, which is the
+    /// wall clock minus log time.
+    ///
+    /// # Errors
+    /// The state is too large for one change-set.
+    #[doc(hidden)]
+    pub fn dated_by_log_time(&self, wall_offset_ms: i64) -> Result<Vec<u8>, ManifestError> {
+        let date = |step: &TimeStep| (u64::from(step.time) * 1000).saturating_add_signed(wall_offset_ms);
+        self.all_local(self.state.times.last().map_or_else(|| self.clock.unix_ms(), date))
+    }
+
+    /// Returns a manifest file with the whole state, but without cold files, as one change-set of this date.
+    fn all_local(&self, unix_ms: u64) -> Result<Vec<u8>, ManifestError> {
         let state = ManifestState { cold: ColdCatalog::default(), ..self.state.clone() };
-        let frame = frame_of(&whole_state_change_set(&state, self.clock.unix_ms()))?;
+        let frame = frame_of(&whole_state_change_set(&state, unix_ms))?;
         let end = format::FIRST_FRAME_AT + frame.len() as u64;
         let mut bytes = ManifestHeader::new(&state.identity, end).encode().to_vec();
         bytes.resize(format::FIRST_FRAME_AT as usize, 0);
         bytes.extend(frame);
-        Ok(Some(bytes))
+        Ok(bytes)
     }
 
     /// Returns the edits that release the objects of the files that `edits` remove.

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::restore::{ColdRestore, Restored, make_independent};
+use kv_lsm::{ClockOffsets, Environment, StoreError};
+use kv_manifest::Manifest;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{DirLock, IoMode, LockError, RealVfs, Vfs as _};
 use serde_json::json;
@@ -195,6 +197,7 @@ pub async fn fill(
         catalogue.files.iter().partition(|file| cold.objects.is_some() && is_segment(file));
     let copies = others.into_iter().map(|file| copy(target, file, dir, &progress));
     futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
+    record_clock_offset(catalogue, dir)?;
     if !movable.is_empty() {
         let mover = ColdRestore::open(&environment(), dir, cold).map_err(failure)?;
         // One at a time, so that the disk needs space for only one. The newest first: the end of the log must stay.
@@ -206,6 +209,23 @@ pub async fn fill(
     drop(progress);
     RealVfs.sync_dir(dir)?;
     make_independent(&environment(), dir, node_id).map_err(failure)
+}
+
+/// Records how far the wall clock was ahead of log time, so that the time since the backup counts for keys that expire.
+///
+/// The manifest tells it exactly, except in backups of earlier versions: there, it has no log time if the store had never
+/// flushed, or an old one under a later date. The catalogue tells it, too, but is late by the age of the last entry.
+fn record_clock_offset(catalogue: &Catalogue, dir: &Path) -> Result<(), Failure> {
+    let Environment { vfs, clock, .. } = environment();
+    let manifest = Manifest::open(vfs, clock, dir).map_err(|error| failure(StoreError::from(error)))?;
+    let in_manifest = manifest.recorded_log_time().map(|recorded| (recorded.unix_ms, recorded.time.into()));
+    let in_catalogue =
+        (catalogue.log_time > 0).then(|| (catalogue.created.saturating_mul(1000), catalogue.log_time));
+    let offset = |(unix_ms, time): (u64, u64)| unix_ms.checked_signed_diff(time.saturating_mul(1000));
+    let Some(wall_offset_ms) = in_manifest.into_iter().chain(in_catalogue).filter_map(offset).min() else {
+        return Ok(());
+    };
+    Ok(ClockOffsets { wall_offset_ms, ..ClockOffsets::default() }.write(&RealVfs, dir)?)
 }
 
 fn is_segment(file: &StoredFile) -> bool {
@@ -239,4 +259,38 @@ async fn copy(
     blocking(move || written.sync_data()).await?;
     progress.count_file();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use kv_manifest::{Edit, Identity, TimeStep};
+    use kv_vfs::ManualClock;
+
+    use super::*;
+
+    /// Returns the offset for a backup of an earlier version. Its last entry has the log time 5,000 s, and it was
+    /// complete at 5,002 s. `flushed`: log time and wall clock of a change-set, in seconds.
+    fn offset_ms(flushed: Option<(u32, u64)>) -> i64 {
+        let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::default()));
+        let mut manifest =
+            Manifest::create(Arc::new(RealVfs), clock.clone(), dir.path(), Identity::default()).unwrap();
+        if let Some((time, wall_clock)) = flushed {
+            clock.advance(Duration::from_secs(wall_clock));
+            manifest.append("flush", vec![Edit::LogTime(TimeStep { index: 1, time })]).unwrap();
+        }
+        let catalogue = Catalogue { created: 5_002, log_time: 5_000, ..Catalogue::default() };
+        record_clock_offset(&catalogue, dir.path()).unwrap();
+        ClockOffsets::read(&RealVfs, dir.path()).unwrap().unwrap().wall_offset_ms
+    }
+
+    /// Catches: expired keys that return from a backup whose manifest has no log time, or an old one under a later date.
+    #[test]
+    fn lower_offset_of_manifest_and_catalogue_counts() {
+        assert_eq!(offset_ms(None), 2_000);
+        assert_eq!(offset_ms(Some((1_000, 5_001))), 2_000);
+        assert_eq!(offset_ms(Some((1_000, 1_001))), 1_000);
+    }
 }

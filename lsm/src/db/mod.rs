@@ -32,6 +32,7 @@ use turns::TransactionTurns;
 use write::{DbWriter, Reclaimer};
 
 use crate::error::StoreError;
+use crate::fork::{Fork, ForkReaders};
 use crate::input::AsDirectory;
 use crate::key_space::KeyScope;
 use crate::options::Options;
@@ -132,6 +133,7 @@ impl Db {
         if let Some(last) = store.log().state().last {
             store.log().set_committed(last.index + 1);
         }
+        skip_revisions_of_copy(environment, &store).inspect_err(|_| store.stop())?;
         let is_read_only = false;
         Self::start(environment, store, Some(lock), is_read_only)
     }
@@ -346,6 +348,15 @@ fn in_use(dir: &Path, error: LockError) -> StoreError {
         LockError::Held { holder } => StoreError::Invalid(format!("{} is in use by {holder}", dir.display())),
         LockError::Io(error) => error.into(),
     }
+}
+
+/// Keeps a restored or repaired store, which has applied its whole log, from using the revisions of its original again.
+fn skip_revisions_of_copy(environment: &Environment, store: &Store) -> Result<(), StoreError> {
+    let fork = Fork::of(store);
+    if !fork.is_marked()? {
+        return Ok(());
+    }
+    fork.skip_revisions(&[], new_identity(environment).incarnation, ForkReaders::Program)
 }
 
 /// Returns true if the store has a membership, or a vote for a leader that was elected (committed). A repaired

@@ -33,6 +33,7 @@ use crate::cold::files::ColdFiles;
 use crate::cursor::{Cursor, MergeCursor};
 use crate::db::new_identity;
 use crate::error::StoreError;
+use crate::fork::Fork;
 use crate::gc::GcOptions;
 use crate::key::{InternalValue, Seq, pointer};
 use crate::key_space::is_of_user;
@@ -109,6 +110,7 @@ pub fn repair(
     let closed = recorded.and_then(|()| store.close());
     store.stop();
     closed?;
+    Fork::mark(&**vfs, &work)?;
     // All data is durable, so the directory gets its final name.
     vfs.rename(&work, into)?;
     vfs.sync_dir(parent(into))?;
@@ -398,12 +400,14 @@ pub struct Restored {
 pub fn make_independent(environment: &Environment, dir: &Path, node_id: u64) -> Result<Restored, StoreError> {
     let store = open_copy(environment, dir)?;
     // Record the offsets before the manifest, from which they come, is written anew.
-    store.record_clock_offsets(|offsets| offsets)?;
+    // Without any, log time is the wall clock: the flush below would date the last entry to the time of the restore.
+    store.record_clock_offsets(|offsets| Some(offsets.unwrap_or_default())).inspect_err(|_| store.stop())?;
     let closed = end_log(&store, node_id).and_then(|()| store.close());
     let restored = Restored { applied: store.applied(), time: store.log_time() };
     store.stop();
     closed?;
     Manifest::open(environment.vfs.clone(), environment.clock.clone(), dir)?.leave_cluster(node_id)?;
+    Fork::mark(&*environment.vfs, dir)?;
     Ok(restored)
 }
 

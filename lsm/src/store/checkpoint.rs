@@ -12,11 +12,12 @@ use kv_vlog::format::{GROUP_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use kv_vlog::{GroupHeader, SegmentHeader};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use super::manifest::{ColdFilesAs, ManifestCopy};
+use super::manifest::{CopyKind, ManifestCopy};
 use super::progress::WorkProgress;
 use super::view::{Levels, Pin, PinOwner, TreeView};
 use super::{Store, StoreInner};
 use crate::error::StoreError;
+use crate::fork::Fork;
 
 /// Bytes copied at once.
 const COPY_BYTES: usize = 1 << 20;
@@ -59,7 +60,7 @@ impl Store {
         // Until the hold exists, no file may become cold or local.
         let cold = &self.shared.cold;
         let _switch = cold.keep_files_in_place();
-        let (view, copy) = self.copy_manifest(ColdFilesAs::Stubs)?;
+        let (view, copy) = self.copy_manifest(CopyKind::Checkpoint)?;
         let _pin = view.pin.registered_for(PinOwner::Checkpoint);
         for id in copy.state.tables.keys() {
             link(vfs, &tree.dir, dir, &names::table_name(*id), without_links)?;
@@ -78,6 +79,10 @@ impl Store {
             offsets.write(vfs, dir)?;
         }
         cold.hold_for_checkpoint(&copy.state, dir)?;
+        // The checkpoint of an embedded store keeps its past revisions.
+        if self.membership().is_some() {
+            Fork::mark(vfs, dir)?;
+        }
         // Write CURRENT last, when all other files and their names are durable. Without CURRENT, an
         // incomplete copy is not a store.
         vfs.sync_dir(dir)?;
@@ -89,14 +94,14 @@ impl Store {
     ///
     /// The caller first makes the log durable. That records the commit index: a store that opens the copy applies no
     /// entries after it.
-    fn copy_manifest(&self, cold_files: ColdFilesAs) -> Result<(Arc<TreeView>, ManifestCopy), StoreError> {
+    fn copy_manifest(&self, kind: CopyKind) -> Result<(Arc<TreeView>, ManifestCopy), StoreError> {
         let StoreInner { tree, manifest, log, file_set_lock, .. } = &*self.shared;
         // Get view and state under one lock: the view then keeps all files that the state names.
         let _file_set = file_set_lock.lock();
         self.shared.check()?;
         // If the log does not know a recorded segment yet, only its header is written.
         let header = u64::from(kv_vlog::format::SEGMENT_HEADER_BYTES);
-        Ok((tree.view(), manifest.copy(cold_files, |segment| log.written(segment).unwrap_or(header))?))
+        Ok((tree.view(), manifest.copy(kind, |segment| log.written(segment).unwrap_or(header))?))
     }
 }
 
@@ -192,10 +197,20 @@ impl Store {
     /// # Errors
     /// The log cannot be written, or a file cannot be read.
     pub fn export_files(&self) -> Result<FilesExport, StoreError> {
+        // A backup has no file `CLOCK`, which earlier versions would refuse. A log time in its manifest takes its place.
+        let offsets = self.clock_offsets().filter(|_| self.has_expiring_values());
+        if offsets.is_some() && self.shared.manifest.with_state(|state| state.times.is_empty()) {
+            match self.flush() {
+                // The restore then estimates the offset.
+                Err(error) if error.is_out_of_space() => {}
+                flushed => flushed?,
+            }
+        }
+        let wall_offset_ms = offsets.map(|offsets| offsets.wall_offset_ms);
         self.shared.log.make_durable()?;
         // The open segment must not become cold meanwhile: its stub would lack the blocks that are read below.
         let _switch = self.shared.cold.keep_files_in_place();
-        let (view, copy) = self.copy_manifest(ColdFilesAs::Segments)?;
+        let (view, copy) = self.copy_manifest(CopyKind::Backup { wall_offset_ms })?;
         let pin = view.pin.registered_for(PinOwner::Export);
         let (vfs, dir) = (self.shared.tree.vfs.clone(), self.shared.tree.dir.clone());
         // A copied directory continues with the same file numbers as its original, so the number of the

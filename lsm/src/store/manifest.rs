@@ -42,11 +42,16 @@ pub(crate) struct ManifestCopy {
     pub open: Vec<(u64, u64)>,
 }
 
-/// Form in which a copy of a store gets the cold files.
+/// Purpose of a copy of the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ColdFilesAs {
-    Stubs,
-    Segments,
+pub(crate) enum CopyKind {
+    /// The copy gets the stubs of cold files.
+    Checkpoint,
+    /// The copy gets cold files as segments.
+    Backup {
+        /// Wall clock minus log time, if the copy must tell it.
+        wall_offset_ms: Option<i64>,
+    },
 }
 
 impl SharedManifest {
@@ -144,15 +149,18 @@ impl SharedManifest {
     /// between. `written` returns the offset up to which a segment is written.
     pub(crate) fn copy(
         &self,
-        cold_files: ColdFilesAs,
+        kind: CopyKind,
         written: impl Fn(u64) -> u64,
     ) -> Result<ManifestCopy, StoreError> {
         let manifest = self.manifest.lock();
         let (state, name) = (manifest.state().clone(), manifest.file_name());
         let vfs = &*self.vfs;
         let read = |name: &str| vfs.read_all(&self.dir.join(name), u64::MAX);
-        let all_local =
-            if cold_files == ColdFilesAs::Segments { manifest.without_cold_files()? } else { None };
+        let all_local = match kind {
+            CopyKind::Checkpoint => None,
+            CopyKind::Backup { wall_offset_ms: None } => manifest.without_cold_files()?,
+            CopyKind::Backup { wall_offset_ms: Some(offset) } => Some(manifest.dated_by_log_time(offset)?),
+        };
         let (current, bytes) = (read(names::CURRENT)?, all_local.map_or_else(|| read(&name), Ok)?);
         let open = state.segments.values().filter(|segment| segment.sealed.is_none());
         let open = open.map(|segment| (segment.segment, written(segment.segment))).collect();

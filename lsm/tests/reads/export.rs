@@ -2,13 +2,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kv_lsm::offline::{CheckReport, check};
 use kv_lsm::restore::make_independent;
-use kv_lsm::{Environment, FilesExport, ScanRange};
+use kv_lsm::{Db, Environment, FilesExport, ScanRange};
 use kv_vfs::{IoMode, ManualClock, MemVfs, SteppedExecutor, Vfs};
 
-use crate::world::{contents, fill, open};
+use crate::world::{contents, fill, open, small};
 
 const DATA: &str = "/data";
 const COPY: &str = "/copy";
@@ -51,14 +52,73 @@ fn exported_files_form_a_store_with_the_contents_at_the_export() {
     copy(&files, &vfs);
     let copied = checked(&vfs);
     assert_eq!(copied.applied.map(|at| at.index), files.last());
-    let clock = Arc::new(ManualClock::default());
-    let executor = Arc::new(SteppedExecutor::new(clock.clone()));
-    let (environment, node_id) = (Environment { vfs: vfs.clone(), clock, executor }, 7);
+    let (environment, node_id) = (environment_at(&vfs, Duration::ZERO), 7);
     let restored = make_independent(&environment, Path::new(COPY), node_id).unwrap();
     let report = checked(&vfs);
     assert_eq!((restored.applied, report.applied), (copied.applied, copied.applied));
     assert_eq!(report.content_hash, copied.content_hash);
     assert_eq!(contents(&open(&vfs, COPY).unwrap()), expected);
+}
+
+/// Catches: a restored or repaired embedded store that uses revisions of its original again, or skips at each open.
+#[test]
+fn embedded_copies_continue_far_ahead() {
+    let repair = |environment: &Environment| {
+        let (from, into) = (Path::new(DATA), Path::new(COPY));
+        kv_lsm::repair::repair(environment, from, into, Default::default(), &|_| {}).unwrap();
+    };
+    for is_repaired in [false, true] {
+        let vfs: Arc<dyn Vfs> = Arc::new(MemVfs::new());
+        let environment = environment_at(&vfs, Duration::ZERO);
+        let db = open(&vfs, DATA).unwrap();
+        let kept = db.put("kept", "v").unwrap();
+        if is_repaired {
+            repair(&environment);
+        } else {
+            copy(&db.store().export_files().unwrap(), &vfs);
+            make_independent(&environment, Path::new(COPY), 0).unwrap();
+        }
+        let lost = db.put("lost", "v").unwrap();
+        let first = open(&vfs, COPY).unwrap().put("new", "v").unwrap();
+        let copied = open(&vfs, COPY).unwrap();
+        assert!((first - lost) >> 16 >= 1 << 29, "{first} follows {lost}");
+        assert_eq!(copied.put("new", "w").unwrap(), first + (1 << 16));
+        assert_eq!(copied.get("kept").unwrap().unwrap().revision, kept);
+        assert_eq!(contents(&copied).into_keys().collect::<Vec<_>>(), ["kept", "new"]);
+    }
+}
+
+/// Returns the environment of a process that starts at this time since 1970.
+fn environment_at(vfs: &Arc<dyn Vfs>, time: Duration) -> Environment {
+    let clock = Arc::new(ManualClock::default());
+    clock.advance(time);
+    Environment { vfs: vfs.clone(), executor: Arc::new(SteppedExecutor::new(clock.clone())), clock }
+}
+
+/// Catches: a restore in which the time since the backup does not count, because the store had never flushed, or had
+/// flushed long after its last write.
+#[test]
+fn keys_of_a_backup_expire_on_time() {
+    const BEGIN: Duration = Duration::from_secs(1_700_000_000);
+    let hours = |count: u64| Duration::from_secs(count * 3_600);
+    for is_flushed_late in [false, true] {
+        for (restored_after, is_alive) in [(hours(9), true), (hours(11), false)] {
+            let vfs: Arc<dyn Vfs> = Arc::new(MemVfs::new());
+            let open_at =
+                |dir: &str, time| Db::open_in(&environment_at(&vfs, BEGIN + time), Path::new(dir), small());
+            let mut db = open_at(DATA, hours(0)).unwrap();
+            db.put_with_ttl("session", "v", hours(10)).unwrap();
+            if is_flushed_late {
+                drop(db);
+                db = open_at(DATA, hours(5)).unwrap();
+                db.flush().unwrap();
+            }
+            copy(&db.store().export_files().unwrap(), &vfs);
+            make_independent(&environment_at(&vfs, BEGIN + restored_after), Path::new(COPY), 0).unwrap();
+            let found = open_at(COPY, restored_after).unwrap().get("session").unwrap();
+            assert_eq!(found.is_some(), is_alive, "{is_flushed_late} {restored_after:?}");
+        }
+    }
 }
 
 /// Catches: a backup that copies unchanged files again.

@@ -13,6 +13,7 @@
 mod crash;
 mod crash_helpers;
 mod faults;
+mod fork;
 mod install;
 mod interleave;
 mod node;

@@ -1,6 +1,7 @@
 //! Starts the Raft member of a node.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
@@ -8,9 +9,9 @@ use std::time::Duration;
 
 use kv_api::combining::Combiner;
 use kv_api::transport::Dialer;
-use kv_lsm::Store;
+use kv_lsm::{Fork, ForkReaders, Store};
 use kv_vfs::Clock;
-use kv_vlog::{OnFatal, Vote};
+use kv_vlog::{Entry, OnFatal, Payload, Vote};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::{Config, Raft, SnapshotPolicy};
@@ -27,7 +28,7 @@ use super::repairs::Healer;
 use super::restored::Comparison;
 use super::retention::{LeaderFirstEntry, PurgeFloor, Retention};
 use super::storage::{LogStore, StateMachine};
-use super::types::{TypeConfig, first_membership, sole_voter, to_vlog_vote};
+use super::types::{TypeConfig, decode_membership, first_membership, sole_voter, to_vlog_vote};
 use crate::disk::DiskGuard;
 use crate::tasks;
 
@@ -85,22 +86,47 @@ pub struct NodeConfig {
     pub join: Option<Join>,
 }
 
-/// Makes this node the only member if its data directory was repaired or restored: such a directory has data,
-/// but no members.
+/// Prepares a data directory that was repaired or restored, or is a checkpoint, for its own history. A repaired or
+/// restored one has data, but no members: this node becomes the only one.
 fn adopt(config: &NodeConfig, store: &Store) -> anyhow::Result<()> {
-    if store.applied().is_none() || store.membership().is_some() {
-        return Ok(());
-    }
-    match config.members.get(&config.node_id) {
-        Some(address) if config.members.len() == 1 && config.join.is_none() => {
-            let members = sole_voter(config.node_id, address, config.directory_number)?;
-            Ok(store.adopt_membership(members)?)
+    let lacks_members = || store.applied().is_some() && store.membership().is_none();
+    let alone_at =
+        config.members.get(&config.node_id).filter(|_| config.members.len() == 1 && config.join.is_none());
+    anyhow::ensure!(
+        alone_at.is_some() || !lacks_members(),
+        "this repaired or restored data directory has no members: start it without --initial-cluster and \
+         --join, and it forms a single-node cluster"
+    );
+    let fork = Fork::of(store);
+    // Earlier versions mark no directory.
+    if fork.is_marked()? || lacks_members() {
+        let tail = store.take_uncommitted();
+        if is_alone(config.node_id, store, &tail)?.unwrap_or(alone_at.is_some()) {
+            // The number of the directory is random, and differs between copies.
+            fork.skip_revisions(&tail, config.directory_number, ForkReaders::Clients)?;
+        } else {
+            fork.dismiss()?;
         }
-        _ => anyhow::bail!(
-            "this repaired or restored data directory has no members: start it without --initial-cluster and \
-             --join, and it forms a single-node cluster"
-        ),
     }
+    if let Some(address) = alone_at.filter(|_| lacks_members()) {
+        store.adopt_membership(sole_voter(config.node_id, address, config.directory_number)?)?;
+    }
+    Ok(())
+}
+
+/// Returns true if the node is the only member, before and after the uncommitted entries `tail`. `None`: the store has
+/// no members.
+fn is_alone(node_id: u64, store: &Store, tail: &[Entry]) -> io::Result<Option<bool>> {
+    let later = tail.iter().filter_map(|entry| match &entry.payload {
+        Payload::Membership(members) => Some(members.clone()),
+        _ => None,
+    });
+    let mut is_alone = None;
+    for members in store.membership().map(|(_, members)| members).into_iter().chain(later) {
+        let has_no_others = decode_membership(&members)?.nodes().all(|(id, _)| *id == node_id);
+        is_alone = Some(has_no_others && is_alone.unwrap_or(true));
+    }
+    Ok(is_alone)
 }
 
 impl RaftNode {

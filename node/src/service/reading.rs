@@ -306,7 +306,12 @@ fn find_at(shared: &Shared, key: &Bytes, revision: u64) -> Result<Option<ScanIte
         // That state is gone. But a version that is at least as old, and can still be read, was part of it.
         Err(compacted @ StoreError::Compacted { .. }) => {
             let is_old = |item: &ScanItem| item.revision >> 16 <= revision >> 16;
-            shared.store.oldest_snapshot().find(key)?.filter(is_old).map(Some).ok_or(compacted)
+            let oldest = shared.store.oldest_snapshot();
+            // A skipped revision may be that of a write which a restore has lost.
+            if kv_lsm::Fork::has_skipped(&oldest, revision)? {
+                return Err(compacted);
+            }
+            oldest.find(key)?.filter(is_old).map(Some).ok_or(compacted)
         }
         snapshot => snapshot?.find(key),
     }

@@ -457,6 +457,8 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("a feature that the cluster has switched on, and cannot be read or changed")
     } else if key.starts_with(kv_vlog::PART_PREFIX) {
         Some("a part of an unfinished upload: see `kvadmin uploads`")
+    } else if key.starts_with(kv_lsm::Fork::KEY_PREFIX) {
+        Some("a record of the revisions that a restore has skipped, and cannot be read or changed")
     } else {
         None
     }

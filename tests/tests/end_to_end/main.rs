@@ -43,6 +43,7 @@ mod recipes;
 mod repaired;
 mod resets;
 mod restored;
+mod revisions;
 mod snapshots;
 mod stops;
 mod sync;
