@@ -21,9 +21,9 @@ fn simulate(args: &[&str]) -> Output {
     Command::new(SIMULATE).args(args).env("RUST_BACKTRACE", "0").output().unwrap()
 }
 
-/// Runs a seed. Returns its output, or its error.
-fn run(seed: u64) -> Result<String, String> {
-    let output = simulate(&[&seed.to_string()]);
+/// Runs a seed with these flags. Returns its output, or its error.
+fn run(seed: u64, flags: &[&str]) -> Result<String, String> {
+    let output = simulate(&[&[seed.to_string().as_str()], flags].concat());
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
@@ -51,11 +51,14 @@ fn seeds() -> Range<u64> {
 }
 
 /// Runs the seeds on all processors, and returns the result of each, in any order.
-fn run_all(seeds: Range<u64>) -> Vec<(u64, Result<String, String>)> {
+fn run_all(seeds: Range<u64>, flags: &[&str]) -> Vec<(u64, Result<String, String>)> {
     let next = AtomicU64::new(seeds.start);
     let work = || {
         let next_seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        next_seeds.take_while(|seed| *seed < seeds.end).map(|seed| (seed, run(seed))).collect::<Vec<_>>()
+        next_seeds
+            .take_while(|seed| *seed < seeds.end)
+            .map(|seed| (seed, run(seed, flags)))
+            .collect::<Vec<_>>()
     };
     thread::scope(|scope| {
         let threads = thread::available_parallelism().map_or(1, usize::from);
@@ -65,7 +68,7 @@ fn run_all(seeds: Range<u64>) -> Vec<(u64, Result<String, String>)> {
 }
 
 /// Results of all seeds. The first test that reads them runs the seeds.
-static RESULTS: LazyLock<Vec<(u64, Result<String, String>)>> = LazyLock::new(|| run_all(seeds()));
+static RESULTS: LazyLock<Vec<(u64, Result<String, String>)>> = LazyLock::new(|| run_all(seeds(), &[]));
 
 /// Catches: an acknowledgement before the sync, or before a quorum has the write; a forgotten vote; a
 /// recovery that loses entries, or brings back truncated ones; a stale read; replicas that differ; a cluster
@@ -92,7 +95,7 @@ fn answers_to_clients_stay_consistent_under_faults() {
 #[test]
 fn the_seed_decides_everything() {
     let (seed, first) = RESULTS.first().unwrap();
-    assert_eq!(first, &run(*seed), "seed {seed}");
+    assert_eq!(first, &run(*seed, &[]), "seed {seed}");
     let differ = RESULTS.iter().any(|(_, result)| result != first);
     assert!(RESULTS.len() < 2 || differ, "the seed decides nothing");
 }
@@ -248,6 +251,21 @@ fn joined_values_stay_whole_under_faults() {
     for seed in seeds().take(count) {
         let output = simulate(&[&seed.to_string(), "--upload"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+/// Catches: an error that says that nothing has happened, after an earlier step or attempt of its call took effect; a
+/// success without an effect.
+#[test]
+fn callers_are_told_the_true_outcome_of_each_write() {
+    let seeds = if std::env::var_os("KV_SIM_SEEDS").is_some() { seeds() } else { 1..3 };
+    let results = run_all(seeds, &["--outcomes"]);
+    let failures: Vec<&str> =
+        results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    for never in ["done=0", "nothing=0", "unknown=0"] {
+        let mut outputs = results.iter().flat_map(|(_, result)| result);
+        assert!(outputs.any(|output| !output.contains(never)), "{never} in all seeds");
     }
 }
 

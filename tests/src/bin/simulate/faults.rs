@@ -138,7 +138,8 @@ pub async fn strike(cluster: &mut Cluster, rng: &Rng, round: &Round) {
     mend(cluster, rng).await;
 }
 
-async fn inject(cluster: &mut Cluster, rng: &Rng, fault: Fault) {
+/// Injects one fault.
+pub async fn inject(cluster: &mut Cluster, rng: &Rng, fault: Fault) {
     let target = |cluster: &Cluster, leader| if leader { cluster.leader() } else { follower(cluster, rng) };
     note!("fault {fault:?}, node {} leads", cluster.leader());
     match fault {
@@ -329,7 +330,7 @@ fn isolate(cluster: &Cluster, rng: &Rng, id: Host, cut: Cut) {
 }
 
 /// Repairs the network and the disks, and starts all nodes. Sometimes interrupts a node's recovery first.
-async fn mend(cluster: &mut Cluster, rng: &Rng) {
+pub async fn mend(cluster: &mut Cluster, rng: &Rng) {
     note!("mended");
     cluster.net.heal();
     cluster.net.set_latency(Duration::from_millis(1));

@@ -12,6 +12,7 @@
 //! - `--lose-first-bootstrap` and `--lose-new-member`: see [`bootstrap`];
 //! - `--count` and `--lose-answers`: see [`once`];
 //! - `--upload`: see [`uploads`];
+//! - `--outcomes`: see [`outcomes`];
 //! - `--watch`: see [`watchers`];
 //! - `--flip-bits`: see [`bit_rot`];
 //! - `--cold`: see [`cold`];
@@ -37,6 +38,7 @@ mod machine;
 mod net;
 mod once;
 mod operator;
+mod outcomes;
 mod restored;
 mod resume;
 mod rng;
@@ -76,7 +78,7 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers | --upload | --watch | --flip-bits | --cold] [--show]"
+             --lose-answers | --upload | --outcomes | --watch | --flip-bits | --cold] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -124,6 +126,8 @@ fn main() -> ExitCode {
         runtime.block_on(once::lose_answers(seed));
     } else if given("--upload") {
         runtime.block_on(uploads::upload(seed));
+    } else if given("--outcomes") {
+        runtime.block_on(outcomes::compare_with_effects(seed));
     } else if given("--watch") {
         runtime.block_on(watchers::follow(seed));
     } else if given("--flip-bits") {
