@@ -9,6 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_client::{Error, Expect, PutOptions, Scan, Ttl};
 use serde::Serialize;
 
+use super::node::failure_with_advice;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{self, PIECE_BYTES, Source};
@@ -196,7 +197,10 @@ async fn delete_prefix(prefix: &[u8], yes: bool, context: &mut Context) -> Resul
         };
         return Err(Failure::new(Exit::Refused, why));
     }
-    let deleted = client.delete_keys(keys).await?;
+    let deleted = client.delete_keys(keys).await.map_err(|error| match error.may_have_happened() {
+        true => failure_with_advice(error, "repeat the command to delete the remaining keys"),
+        false => error.into(),
+    })?;
     context.out.result(
         &Deleted { revision: None, deleted: Some(deleted) },
         &format!("deleted {}", count(deleted, "key")),

@@ -1,6 +1,9 @@
 //! Calls for operators.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use kv_api::{
@@ -202,7 +205,7 @@ impl Admin {
     pub async fn replace_node(&self, old: u64, new: u64, address: &str) -> Result<(), Error> {
         let request = || AdminRequest::ReplaceNode { old, new, address: address.to_owned() };
         // Only the leader changes the members.
-        self.ask(&Route::Leader, Repeat::WriteOnce, request, reply!(ReplaceNode)).await
+        self.ask_for_change(request, reply!(ReplaceNode)).await
     }
 
     /// Returns the members that the node knows; without [`Admin::on`], those that the leader knows. Nodes of
@@ -225,7 +228,10 @@ impl Admin {
     pub async fn change_members(&self, change: &MemberChange, dry_run: bool) -> Result<MembersChange, Error> {
         let request = || AdminRequest::ChangeMembers { change: change.clone(), dry_run };
         // Only the leader changes the members.
-        self.ask(&Route::Leader, Repeat::WriteOnce, request, reply!(ChangeMembers)).await
+        if dry_run {
+            return self.call_on(&Route::Leader, request, reply!(ChangeMembers)).await;
+        }
+        self.ask_for_change(request, reply!(ChangeMembers)).await
     }
 
     /// Adds a user, and returns the new token with which the user connects. The cluster stores only its hash,
@@ -284,7 +290,7 @@ impl Admin {
     pub async fn transfer_leader(&self, to: u64) -> Result<(), Error> {
         let request = move || AdminRequest::TransferLeader { to };
         // Only the leader can transfer its role.
-        self.call_on(&Route::Leader, request, reply!(TransferLeader)).await
+        self.ask(&Route::Leader, Repeat::WriteAgain, request, reply!(TransferLeader)).await
     }
 
     /// Writes the memtable of the node out as a table now.
@@ -320,7 +326,7 @@ impl Admin {
     /// See [`Error`].
     pub async fn gc_pause(&self, paused: bool) -> Result<(), Error> {
         let request = move || AdminRequest::GcPause { paused };
-        self.call(request, reply!(GcPause)).await
+        self.ask(&self.route(), Repeat::WriteAgain, request, reply!(GcPause)).await
     }
 
     /// Returns sizes and counters of the node's store.
@@ -439,6 +445,24 @@ impl Admin {
         take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
     ) -> Result<T, Error> {
         self.ask(route, Repeat::Read, request, take).await
+    }
+
+    /// Changes the members. A leader also answers `Unavailable` if it has proposed the change, and no majority has
+    /// confirmed it in time. So after this answer, the change may take effect.
+    async fn ask_for_change<T>(
+        &self,
+        request: impl Fn() -> AdminRequest,
+        take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
+    ) -> Result<T, Error> {
+        let may_be_proposed = AtomicBool::new(false);
+        let take = |response| {
+            let reply = take(response);
+            may_be_proposed
+                .fetch_or(matches!(reply, Some(Err(kv_api::KvError::Unavailable(_)))), Ordering::Relaxed);
+            reply
+        };
+        let changed = self.ask(&Route::Leader, Repeat::WriteOnce, request, take).await;
+        changed.map_err(|error| if may_be_proposed.into_inner() { error.after_unknown() } else { error })
     }
 
     /// Makes a call, and repeats it according to `repeat`. `take` returns the result in a response, or `None`

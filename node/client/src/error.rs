@@ -113,7 +113,8 @@ pub enum Error {
         current: Option<Revision>,
     },
     /// The write may or may not have happened, and may still happen. The client cannot repeat it safely: its session has
-    /// expired, a node has an older version, or a later attempt has failed. The text says which.
+    /// expired, a node has an older version, or a later attempt has failed. Or a call with several writes has failed after
+    /// the first one. The text says which.
     #[error("outcome unknown: {0}")]
     Unknown(String),
     /// The node could not decode the request, or this client could not decode the answer. No write happened:
@@ -128,8 +129,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns true if the failed write may have taken effect, or may still do so. If this returns false, the
-    /// write certainly has no effect.
+    /// Returns true if the failed write may have taken effect, as a whole or in part, or may still do so. If this returns
+    /// false, the write certainly has no effect.
     pub fn may_have_happened(&self) -> bool {
         matches!(self, Error::Unknown(_) | Error::Deadline { may_have_happened: true, .. })
     }
@@ -164,6 +165,17 @@ impl Error {
             Error::Unknown(_) => self,
             Error::Deadline { last, .. } => Error::Deadline { may_have_happened: true, last },
             other => Error::Unknown(format!("{other}; the write may have gone through")),
+        }
+    }
+
+    /// Adapts this error to a call of which an earlier step has taken effect. `effect` names it.
+    pub(crate) fn after_effect(self, effect: &str) -> Self {
+        let late = |last| Error::Deadline { may_have_happened: true, last: format!("{last}; {effect}") };
+        match self {
+            Error::Deadline { last, .. } => late(last),
+            Error::Unreachable { .. } => late(self.to_string()),
+            Error::Unknown(why) => Error::Unknown(format!("{why}; {effect}")),
+            other => Error::Unknown(format!("{other}; {effect}")),
         }
     }
 }

@@ -42,7 +42,8 @@ impl Client {
     }
 
     /// Deletes the keys that begin with `prefix`, and returns their number. The deletion is not atomic: keys
-    /// that are written meanwhile may stay, and after an error some keys are deleted.
+    /// that are written meanwhile may stay. After an error, some keys may be deleted if it
+    /// [says so](Error::may_have_happened).
     ///
     /// # Errors
     /// [`Error::Invalid`] if the prefix is empty, for instance from a variable that is not set: every key
@@ -74,21 +75,29 @@ impl Client {
     /// Deletes keys, many in each batch, and returns their number.
     ///
     /// # Errors
-    /// The first error of `keys`; otherwise see [`Client::delete`].
+    /// The first error of `keys`; otherwise see [`Client::delete`]. After the first batch, each error becomes one for which
+    /// [`may_have_happened`](Error::may_have_happened) is true.
     pub async fn delete_keys(&self, keys: impl Stream<Item = Result<Bytes, Error>>) -> Result<u64, Error> {
         let limits = self.limits().await?;
-        let mut keys = pin!(keys);
-        let mut batch = Batch::new();
-        let mut deleted = 0;
-        while let Some(key) = keys.try_next().await? {
-            if batch.ops_count() >= DELETES_MAX || !has_room(&batch, &key, &limits) {
-                self.commit(std::mem::take(&mut batch)).await?;
+        let (mut keys, mut batch, mut deleted) = (pin!(keys), Batch::new(), 0);
+        let deleting = async {
+            loop {
+                let key = keys.try_next().await?;
+                let count = batch.ops_count();
+                if !key.as_ref().is_some_and(|key| count < DELETES_MAX && has_room(&batch, key, &limits)) {
+                    self.commit(std::mem::take(&mut batch)).await?;
+                    deleted += count;
+                }
+                let Some(key) = key else { return Ok::<_, Error>(()) };
+                batch.push_delete(key);
             }
-            batch.push_delete(key);
-            deleted += 1;
+        };
+        match deleting.await {
+            Err(error) if deleted > 0 => {
+                Err(error.after_effect(&format!("keys deleted before that: {deleted}")))
+            }
+            ended => ended.map(|()| deleted),
         }
-        self.commit(batch).await?;
-        Ok(deleted)
     }
 
     /// Replaces a value by the result of `change`, which gets the current value, or `None` if the key does

@@ -37,14 +37,22 @@ impl Client {
         let (client, mut done) = (self.linearizable(), Conversion::default());
         let mut rest = Scan::all().keys_only();
         (rest.from, rest.to) = (range.from, range.to);
-        // A new scan for each object: an open one would keep all converted parts on the disk.
-        while let Some(part) = client.first_part(rest.clone()).await? {
-            let key = part.key.slice_ref(object_of_part(&part.key).unwrap_or_default());
-            client.convert(&key, delete_unused, &mut done).await?;
-            let Some(end) = crate::prefix_end(&super::part_prefix(&key)) else { break };
-            rest.from = end.max(part.key);
+        let converting = async {
+            // A new scan for each object: an open one would keep all converted parts on the disk.
+            while let Some(part) = client.first_part(rest.clone()).await? {
+                let key = part.key.slice_ref(object_of_part(&part.key).unwrap_or_default());
+                client.convert(&key, delete_unused, &mut done).await?;
+                let Some(end) = crate::prefix_end(&super::part_prefix(&key)) else { break };
+                rest.from = end.max(part.key);
+            }
+            Ok::<_, Error>(())
+        };
+        match converting.await {
+            Err(error) if done.converted > 0 || delete_unused && done.unused_parts > 0 => {
+                Err(error.after_effect("a part of the range is converted"))
+            }
+            ended => ended.map(|()| done),
         }
-        Ok(done)
     }
 
     async fn first_part(&self, range: Scan) -> Result<Option<Item>, Error> {
@@ -68,9 +76,13 @@ impl Client {
             }
             unused.retain(|part| upload_of_part(&part.key) != Some(object.upload()));
         }
-        done.unused_parts += unused.len() as u64;
-        done.unused_bytes += unused.iter().map(|part| part.value_bytes).sum::<u64>();
-        if delete_unused { self.delete_listed_parts(key, version, unused, &limits).await } else { Ok(()) }
+        let (parts, bytes) = (unused.len() as u64, unused.iter().map(|part| part.value_bytes).sum::<u64>());
+        if delete_unused {
+            self.delete_listed_parts(key, version, unused, &limits).await?;
+        }
+        done.unused_parts += parts;
+        done.unused_bytes += bytes;
+        Ok(())
     }
 
     /// Returns false if the key still has the object.

@@ -59,7 +59,7 @@ impl Client {
     pub async fn delete_object<F>(&self, key: impl IntoBytes<F>) -> Result<Revision, Error> {
         let key = key.into_bytes();
         let revision = self.delete(key.clone()).await?;
-        self.delete_parts_while(&key, Expect::Absent).await?;
+        self.delete_object_parts(&key, Expect::Absent).await;
         Ok(revision)
     }
 
@@ -85,7 +85,7 @@ impl Client {
         parts: Vec<Item>,
         limits: &Limits,
     ) -> Result<(), Error> {
-        let mut parts = parts.into_iter().map(|part| part.key).peekable();
+        let (mut parts, mut is_first) = (parts.into_iter().map(|part| part.key).peekable(), true);
         while let Some(first) = parts.next() {
             let mut batch = Batch::new().check(key.clone(), version).delete(first);
             while let Some(part) =
@@ -93,8 +93,11 @@ impl Client {
             {
                 batch.push_delete(part);
             }
-            if let WriteReply::Refused { .. } = self.write(batch).await? {
-                break;
+            match self.write(batch).await {
+                Ok(WriteReply::Done { .. }) => is_first = false,
+                Ok(WriteReply::Refused { .. }) => break,
+                Err(error) if is_first => return Err(error),
+                Err(error) => return Err(error.after_effect("some parts are deleted")),
             }
         }
         Ok(())
@@ -230,12 +233,20 @@ impl ObjectKey<'_> {
     /// Writes a batch, and repeats it if the outcome is unknown. That is safe: the conditions are about new
     /// parts, which the batch does not change. So they also hold if the first attempt took effect.
     async fn write(&self, batch: Batch) -> Result<WriteReply, Error> {
+        let mut unknown = match self.client.write(batch.clone()).await {
+            Err(unknown @ Error::Unknown(_)) => unknown,
+            answer => return answer,
+        };
         for _ in 0..REPEATS {
+            tokio::time::sleep(PAUSE).await;
             match self.client.write(batch.clone()).await {
-                Err(Error::Unknown(_)) => tokio::time::sleep(PAUSE).await,
-                other => return other,
+                Ok(done @ WriteReply::Done { .. }) => return Ok(done),
+                // Another writer may have replaced the object that the first attempt has completed.
+                Ok(WriteReply::Refused { .. }) => break,
+                Err(error @ Error::Unknown(_)) => unknown = error,
+                Err(error) => return Err(error.after_effect("an earlier attempt may have gone through")),
             }
         }
-        self.client.write(batch).await
+        Err(unknown)
     }
 }

@@ -13,6 +13,8 @@ use crate::{Batch, Client, Error, Expect, IntoBytes, Item, Scan};
 const TRIED_MAX: u64 = 16;
 /// Time between two checks whether the lock of another worker has expired.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Effect of a call that has taken a job, and cannot read it.
+const LOCKED: &str = "the job is locked until its time to live ends";
 
 /// Jobs that workers take, oldest first. The job of a worker that dies goes to another one.
 #[derive(Clone, Debug)]
@@ -68,7 +70,8 @@ impl WorkQueue {
                 let exists = Batch::new().check(&key, Expect::Revision(revision));
                 if !taken.contains(&lock_key)
                     && let Some(lock) = Lock::take(&self.client, &lock_key, b"", ttl, exists).await?
-                    && let Some(job) = self.client.get(&key).await?
+                    && let Some(job) =
+                        self.client.get(&key).await.map_err(|error| error.after_effect(LOCKED))?
                 {
                     return Ok(TakenJob { content: job.bytes, lock, key });
                 }

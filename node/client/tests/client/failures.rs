@@ -336,3 +336,44 @@ async fn a_failed_compaction_is_not_repeated() {
     assert_eq!(refused.unwrap_err(), Error::Failed("no room".into()));
     assert_eq!(node.fake.count("compact"), 1);
 }
+
+/// Catches: a deletion of many keys whose error says that nothing has happened, although its first batch has.
+#[tokio::test]
+async fn error_after_the_first_batch_says_that_keys_are_deleted() {
+    let node =
+        Node::start(Fake::with(kv_api::Limits { batch_ops_max: 2, ..Default::default() }, CLUSTER_ID)).await;
+    let denied = Error::Denied("no".into());
+    for (keys, has_happened) in [(2, false), (3, true)] {
+        let keys = (0..keys).map(|key| Ok(key.to_string().into())).chain([Err(denied.clone())]);
+        let error = node.client().delete_keys(futures::stream::iter(keys)).await.unwrap_err();
+        assert_eq!(error.may_have_happened(), has_happened, "{error}");
+    }
+}
+
+/// Catches: a repeated write of an object whose last answer hides that the first attempt may have taken effect.
+#[tokio::test]
+async fn repeated_write_of_an_object_remembers_an_unknown_outcome() {
+    let node = Node::start(Fake::default()).await;
+    let (client, key) = (node.client(), "k".into());
+    let object = kv_client::object::ObjectKey { client: &client, limits: &node.fake.0.limits, key: &key };
+    for second_answer in [None, Some(KvError::Failed("full disk".into()))] {
+        node.fake.fail_next([KvError::Unknown("no answer".into())].into_iter().chain(second_answer));
+        let batch = Batch::new().check("part", Expect::Revision(1)).put("k", "header");
+        let replaced = object.replace(batch, vec![]).await;
+        assert!(replaced.as_ref().is_err_and(Error::may_have_happened), "{replaced:?}");
+    }
+}
+
+/// Catches: a change of an operator whose error says that nothing has happened, although a node has begun it.
+#[tokio::test]
+async fn change_that_a_node_has_begun_may_have_happened() {
+    let node = Node::start(Fake::default()).await;
+    let (admin, refused) = (node.client().admin(), || KvError::Invalid("no".into()));
+    let change = MemberChange::Remove { id: 2 };
+    for dry_run in [false, true] {
+        node.fake.fail_next([KvError::Unavailable("no majority in time".into()), refused()]);
+        assert_eq!(admin.change_members(&change, dry_run).await.unwrap_err().may_have_happened(), !dry_run);
+    }
+    node.fake.fail_next([KvError::Unknown("no answer".into()), refused()]);
+    assert!(admin.gc_pause(true).await.unwrap_err().may_have_happened());
+}
