@@ -90,8 +90,18 @@ async fn trust_clock(context: &mut Context) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
+fn failure_of_change(error: kv_client::Error) -> Failure {
+    match error.may_have_happened() {
+        true => super::node::failure_with_advice(
+            error,
+            "ask `kvadmin cluster status` before you repeat the command",
+        ),
+        false => error.into(),
+    }
+}
+
 async fn transfer_leader(id: u64, context: &mut Context) -> Result<Exit, Failure> {
-    context.client()?.admin().transfer_leader(id).await?;
+    context.client()?.admin().transfer_leader(id).await.map_err(failure_of_change)?;
     context.out.result(&json!({ "leader_id": id }), &format!("node {id} leads"))?;
     Ok(Exit::Ok)
 }
@@ -267,7 +277,7 @@ struct Replaced<'a> {
 async fn change_members(command: &Cluster, context: &mut Context) -> Result<Exit, Failure> {
     let Some((change, Change { dry_run, wait })) = requested_change(command) else { return Ok(Exit::Usage) };
     let admin = context.client()?.admin();
-    let done = admin.change_members(&change, dry_run).await?;
+    let done = admin.change_members(&change, dry_run).await.map_err(failure_of_change)?;
     if !context.out.is_json() {
         // Shown before the wait, because the user may have to start the new node now.
         show(&change, &done, dry_run, context)?;

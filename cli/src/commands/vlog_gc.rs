@@ -312,7 +312,9 @@ fn run_json(run: &GcRun) -> Ran<'_> {
 
 async fn set_paused(paused: bool, context: &mut Context) -> Result<Exit, Failure> {
     let (id, node) = context.chosen_node().await?;
-    node.gc_pause(paused).await?;
+    node.gc_pause(paused)
+        .await
+        .map_err(|error| super::node::failure_with_advice(error, "repeat the command"))?;
     let text = if paused { "paused until `vlog gc resume` or a restart of the node" } else { "resumed" };
     context.out.result(&json!({ "node_id": id, "paused": paused }), &format!("node {id}: {text}"))?;
     Ok(Exit::Ok)

@@ -263,8 +263,7 @@ pub(super) async fn end(shared: &Arc<Shared>, name: UploadName) -> Result<(), Kv
     check_keys([&name.key])?;
     shared.raft.log_time().await?;
     let range = ScanRange::of_upload(UploadId(name.id()));
-    // The record is the last key. So a part that is stored meanwhile is found in the next round, or refused.
-    loop {
+    let delete_some = async || {
         let range = range.clone();
         let read = move |store: &Arc<Store>| {
             let deletes =
@@ -273,9 +272,18 @@ pub(super) async fn end(shared: &Arc<Shared>, name: UploadName) -> Result<(), Kv
         };
         let deletes = read_healing(shared, read).await?;
         if deletes.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         shared.disk.admit_write(&shared.store, kv_vlog::Entry::log_bytes_of(&deletes)).await?;
-        shared.raft.write(deletes).await?;
+        shared.raft.write(deletes).await.map(|_| true)
+    };
+    // The record is the last key. So a part that is stored meanwhile is found in the next round, or refused.
+    let mut has_deleted = delete_some().await?;
+    while has_deleted {
+        let partly = |error| {
+            KvError::Unknown(format!("parts of the upload are deleted, but perhaps not all: {error}"))
+        };
+        has_deleted = delete_some().await.map_err(partly)?;
     }
+    Ok(())
 }
