@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_client::object::needs_parts;
 use kv_client::{Client, Error, PutOptions};
 
 use super::{Budget, STREAM_BYTES};
@@ -52,11 +51,9 @@ impl Uploader {
         if self.has_no_old_parts && !in_parts && bytes <= PIECE_BYTES {
             // Saves the request that looks for old parts.
             let value = Box::pin(source.pieces()).try_next().await?.unwrap_or_default();
-            if !needs_parts(&value) {
-                self.client.put(key, value).await?;
-                self.progress.advance(bytes);
-                return Ok(Stored { bytes, in_parts });
-            }
+            self.client.put(key, value).await?;
+            self.progress.advance(bytes);
+            return Ok(Stored { bytes, in_parts });
         }
         match self.client.put_stream_with(key, content, PutOptions::new().length(bytes)).await {
             Ok(_) => Ok(Stored { bytes, in_parts }),

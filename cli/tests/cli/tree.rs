@@ -95,8 +95,7 @@ fn a_tree_comes_back_byte_for_byte() {
     ] {
         write(&dirs.from, name, &content(bytes, 1));
     }
-    // The fake cannot join parts, so a long file is an object, whose header begins with `KVPARTS`. So is a file that
-    // looks like a header.
+    // The fake cannot join parts, so a long file is an object, whose header begins with `KVPARTS`.
     write(&dirs.from, b"magic", b"KVPARTS1 is how a header of 40 bytes is.");
     write(&dirs.from, b"magic2", &[b"KVPARTS2".to_vec(), content(1500, 5)].concat());
     std::fs::create_dir(dirs.from.join("nothing")).unwrap();
@@ -119,8 +118,7 @@ fn a_tree_comes_back_byte_for_byte() {
         assert_eq!(summary["bytes"], json!(total));
         assert_eq!(parts(&node, "p/large").len(), 18, "old parts are deleted");
     }
-    assert_eq!(node.value("p/magic").unwrap().len(), 40, "a header");
-    assert_eq!(parts(&node, "p/magic").len(), 1);
+    assert!(parts(&node, "p/magic").is_empty());
     node.put("q", "not below the prefix");
 
     let summary = export(&node, &dirs.to, &["--prefix", "p/"]).json(0);
@@ -179,16 +177,15 @@ fn a_file_replaces_what_was_there_whatever_its_size() {
 }
 
 #[test]
-fn parts_of_an_import_that_was_killed_are_skipped_and_then_deleted() {
+fn parts_of_an_import_that_was_killed_are_named_and_skipped() {
     let (node, dirs) = (Node::start(small_limits()), dirs());
     // The key of a part: name of the file, number of the import, number of the part.
     node.put("f\0part\x000123456789abcdef\x000000000000", "orphan");
     node.put("f", "before");
-    export(&node, &dirs.to, &[]).json(0);
+    let run = export(&node, &dirs.to, &[]);
+    assert!(run.stderr.contains("0000000000: skipped: a part without a value"), "{}", run.stderr);
+    run.json(0);
     assert_eq!(files(&dirs.to), BTreeMap::from([(b"f".to_vec(), b"before".to_vec())]));
-    write(&dirs.from, b"f", b"after");
-    import(&node, &dirs.from, "").json(0);
-    assert_eq!(node.keys(), ["f"]);
 }
 
 #[test]

@@ -24,6 +24,8 @@ const BYTES_PER_SECOND: u64 = 1 << 20;
 
 /// Range of a read that returns the whole value.
 pub(crate) const WHOLE: Option<ByteRange> = None;
+/// Range of a read that returns only the revision, the length and the expiry of a value.
+pub(crate) const NO_BYTES: Option<ByteRange> = Some(ByteRange { offset: 0, length: 0 });
 /// Revision of a read that returns the newest value.
 pub(crate) const NEWEST: Option<Revision> = None;
 

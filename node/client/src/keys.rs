@@ -6,13 +6,17 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use kv_api::{
     Limits,
-    kv::{ByteRange, Revision, WriteReply},
+    kv::{Revision, WriteReply},
     once::{AtomicWrite, Condition, KeyChange},
 };
 
 use crate::{
-    Batch, CasOutcome, Client, Error, IntoBytes, Scan, Ttl, Value, client::NEWEST, object::Header,
-    short_calls::SMALL_BYTES, transaction::Conflicts, writes::put,
+    Batch, CasOutcome, Client, Error, IntoBytes, Scan, Ttl, Value,
+    client::{NEWEST, NO_BYTES},
+    object::Object,
+    short_calls::SMALL_BYTES,
+    transaction::Conflicts,
+    writes::put,
 };
 
 /// Maximum number of keys that one batch deletes.
@@ -29,8 +33,7 @@ impl Client {
 
     /// Returns the revision of a key; `None` if it does not exist.
     pub(crate) async fn revision_of(&self, key: &Bytes) -> Result<Option<Revision>, Error> {
-        let no_bytes = Some(ByteRange { offset: 0, length: 0 });
-        Ok(self.get_stored(key.clone(), no_bytes, NEWEST).await?.map(|found| found.revision))
+        Ok(self.get_stored(key.clone(), NO_BYTES, NEWEST).await?.map(|found| found.revision))
     }
 
     /// Counts keys: `client.count(Scan::prefix("user/"))`. Reads no value.
@@ -166,7 +169,7 @@ impl Client {
                 let Some(whole) = reader.get(key.clone()).await? else { break };
                 found = whole;
             }
-            if matches!(Header::decode(&found.bytes), Ok(Some(_))) {
+            if Object::behind(&reader, &key, NEWEST, &found).await?.is_some() {
                 let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
                 return Err(Error::Invalid(why.into()));
             }

@@ -124,7 +124,7 @@ impl Client {
     async fn complete(&self, key: Bytes, answer: ShortRead) -> Result<Option<Value>, Error> {
         match answer {
             ShortRead::Missing => Ok(None),
-            ShortRead::Found(reply) if self.is_raw || matches!(Header::decode(&reply.value), Ok(None)) => {
+            ShortRead::Found(reply) if self.is_raw || Header::of(&reply.value).is_none() => {
                 // A copy, because a slice would keep all values of the reply in memory.
                 Ok(Some(self.value_of(GetReply { value: Bytes::copy_from_slice(&reply.value), ..reply })))
             }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Client, Error, IntoBytes, Scan, Ttl, Value,
+    client::NEWEST,
     object::{Header, object_of_part},
     writes::put,
 };
@@ -197,7 +198,7 @@ impl Transaction {
                  that the transaction has deleted: give it a lower limit"
             )));
         }
-        if let Some(key) = stored.iter().find_map(object_of) {
+        if let Some(key) = self.first_object(&stored).await? {
             return Err(Error::Invalid(format!(
                 "the value of \"{}\" is stored in parts by an earlier version, so a transaction cannot scan it: run `kvadmin compact`",
                 key.escape_ascii()
@@ -228,6 +229,22 @@ impl Transaction {
         }
         items.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         Ok(items)
+    }
+
+    /// Returns the key of the first object whose header or part is among the items.
+    async fn first_object(&self, items: &[Item]) -> Result<Option<Bytes>, Error> {
+        for item in items {
+            let is_like_header = item.value.as_deref().and_then(Header::of).is_some();
+            let Some(key) = object_of_part(&item.key).or(is_like_header.then_some(&item.key)) else {
+                continue;
+            };
+            let key = item.key.slice_ref(key);
+            let object = self.client.object_at(&key, NEWEST).await?;
+            if object.is_some_and(|object| key == item.key || object.has_part(&item.key)) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
     }
 
     /// Sets a key, without a time to live.
@@ -288,12 +305,6 @@ impl Accesses {
         let from_start = self.writes.range::<Bytes, _>((Bound::Included(&scan.from), Bound::Unbounded));
         from_start.take_while(|(key, _)| scan.to.as_ref().is_none_or(|to| *key < to))
     }
-}
-
-/// Returns the key of a value in parts, if the item is its header or one of its parts.
-fn object_of(item: &Item) -> Option<&[u8]> {
-    let is_header = item.value.as_ref().is_some_and(|value| matches!(Header::decode(value), Ok(Some(_))));
-    object_of_part(&item.key).or(is_header.then_some(&item.key))
 }
 
 /// Returns a key that the transaction has written, as the scan would return it.

@@ -21,7 +21,6 @@ use crate::{
     Batch, Client, Error, IntoBytes, Scan, Ttl,
     endpoints::{Endpoint, Route, Size},
     error::mismatch,
-    object,
     retry::Repeat,
     shared::in_background,
     writes::put,
@@ -218,21 +217,15 @@ impl Client {
                 if (ttl, expect) == (Ttl::Never, None) && length.is_none_or(|length| length > bytes_max) {
                     return Box::pin(self.put_object(&key, parts, part_bytes)).await;
                 }
-                match one_value(parts, bytes_max).await? {
-                    Some(value) if !object::is_like_header(&value) => {
-                        Upload { key: key.clone(), content: Content::Short(value) }
-                    }
-                    Some(value) if (ttl, expect) == (Ttl::Never, None) => {
-                        return Box::pin(self.put_object(&key, stream::iter([Ok(value)]), part_bytes)).await;
-                    }
-                    _ => {
-                        return Err(Error::Failed(format!(
-                            "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
-                        )));
-                    }
-                }
+                let Some(value) = one_value(parts, bytes_max).await? else {
+                    return Err(Error::Failed(format!(
+                        "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
+                    )));
+                };
+                Upload { key: key.clone(), content: Content::Short(value) }
             }
         };
+        let old_parts = Box::pin(self.own_parts(&key)).await?;
         let written = self.commit(batch.put_upload(upload.clone(), ttl)).await;
         if let Content::Parts(StoredParts { ticket, has_surplus, .. }) = upload.content
             && (matches!(written, Err(Error::Refused { .. })) || written.is_ok() && has_surplus)
@@ -240,7 +233,7 @@ impl Client {
             self.end_if_possible(ticket.name).await;
         }
         if let Ok(revision) = written {
-            self.delete_object_parts(&key, Expect::Revision(revision)).await;
+            self.delete_old_parts(&key, Expect::Revision(revision), old_parts).await;
         }
         written
     }
@@ -281,9 +274,8 @@ impl Client {
         let part_bytes = wanted.min(limits.value_bytes_max.into()) as u32;
         let mut rest = Box::pin(cut(content, part_bytes as usize).fuse());
         let first = rest.try_next().await?.unwrap_or_default();
-        let is_like_header = object::is_like_header(&first);
         let stored = |content| Ok(Started::Stored(Upload { key: key.clone(), content }));
-        if first.len() < part_bytes as usize && !is_like_header {
+        if first.len() < part_bytes as usize {
             return stored(Content::Short(first));
         }
         // A condition that is false now must not cost a whole upload.
@@ -294,14 +286,10 @@ impl Client {
             }
         }
         let parts = stream::once(std::future::ready(Ok(first))).chain(rest);
-        let why = match self.idle_upload(key, is_last_try).await? {
-            _ if is_like_header => "the content looks like the header of an object".into(),
-            Ok(idle) => {
-                return stored(Content::Parts(self.store_parts(key, idle, parts, is_last_try).await?));
-            }
-            Err(why) => why,
-        };
-        Ok(Started::Unsupported(why, parts, part_bytes))
+        match self.idle_upload(key, is_last_try).await? {
+            Ok(idle) => stored(Content::Parts(self.store_parts(key, idle, parts, is_last_try).await?)),
+            Err(why) => Ok(Started::Unsupported(why, parts, part_bytes)),
+        }
     }
 
     /// Returns the newest upload of a key that has parts, if nobody writes it. The inner error says why the cluster

@@ -155,6 +155,7 @@ impl ChangeFeed {
         Ok(page)
     }
 
+    /// Omits all keys that have the form of a part. Parts come before their header, so it cannot tell which ones are.
     fn hide_parts(&self, changes: &mut Vec<Change>) {
         changes.retain(|change| self.client.is_raw || object_of_part(&change.key).is_none());
     }

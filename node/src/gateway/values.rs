@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use kv_api::transport::budget::{Account, SMALL_BYTES};
 use kv_api::uploads::PARTS_MAX;
-use kv_client::object::{REPLACED, needs_parts};
+use kv_client::object::REPLACED;
 use kv_client::{Batch, Client, Error, Expect, Limit, PutOptions, Revision, Value};
 
 use super::browser::content_type;
@@ -144,7 +144,7 @@ pub(super) async fn put(
     let first = body.read(PART_BYTES).await.map_err(|error| Error::Content(error.to_string()))?;
     let is_whole = (first.len() as u64) < bytes_max.min(PART_BYTES.into());
     let revision = match (expect, ttl) {
-        _ if !is_whole || needs_parts(&first) => put_parts(client, key, first, body, expect, ttl).await?,
+        _ if !is_whole => put_parts(client, key, first, body, expect, ttl).await?,
         (None, None) => client.put(key, first).await?,
         (_, None) => client.commit(checking(&key, expect).put(key, first)).await?,
         (_, Some(ttl)) => client.commit(checking(&key, expect).put_with_ttl(key, first, ttl)).await?,

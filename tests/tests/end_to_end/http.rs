@@ -8,6 +8,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
+use kv_client::object::{Header, ObjectKey, Plan, StoredPart, part_key};
+use kv_client::recipes::PrefixCache;
+use kv_client::{Bytes, Client, Error, Scan};
 use kv_tests::{
     Cluster, IDS, Launch, Node, Process, ProcessResult, files, kvadmin, next_node, number_from_env, programs,
 };
@@ -308,6 +312,97 @@ fn wrong_requests_change_nothing() {
     node.terminate().expect_code(0);
     let node = Launch::new(&dir.path().join("data")).setting("web.enabled", false).start();
     assert_eq!(Site::of(&node.listen).curl("/?list", &[]).0, 0);
+}
+
+/// Catches: content that is taken for the header of an object, so that it cannot be stored, read, listed or exported.
+#[tokio::test(flavor = "multi_thread")]
+async fn values_that_look_like_a_header_are_ordinary_values() {
+    use base64::Engine as _;
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    let (site, client, file) = (Site::of(&node.listen), node.client(), dir.path().join("value"));
+    let header = |parts: u32| {
+        let plan = Plan { total_bytes: parts.into(), part_bytes: 1, parts };
+        Header { upload: 7, plan, content_crc: 0 }.encode()
+    };
+    let texts = ["KVPARTS are forty bytes of ordinary text", "KVPARTS1 is how a header of 40 bytes is."];
+    let mut expected = std::collections::BTreeMap::new();
+    for (number, value) in texts.map(Vec::from).into_iter().chain([0, 1, 5].map(header)).enumerate() {
+        let keys = ["batch", "http", "kvadmin", "put"].map(|way| format!("{number}{way}"));
+        let ([batch, http, kvadmin, put], path) = (&keys, file.to_str().unwrap());
+        files::write(&file, &value);
+        let base64 = base64::prelude::BASE64_STANDARD.encode(&value);
+        assert_eq!(site.batch(&json!({"ops": [{"put": batch, "value_base64": base64}]})).0, 200);
+        assert_eq!(site.curl(&format!("/{http}?ttl=1h"), &["-T", path, "-HIf-None-Match: *"]).0, 200);
+        node.kvadmin(["put", kvadmin, "--file", path, "--ttl=1h"]).expect_code(0);
+        client.put(put, &value).await.unwrap();
+        client.touch(put, Duration::from_secs(3_600)).await.unwrap();
+        assert_eq!(site.curl(&format!("/{batch}"), &[]).2, value);
+        assert_eq!(site.curl(&format!("/{http}"), &["--range", "3-9"]).2, value[3..=9]);
+        expected.extend(keys.map(|key| (key, value.clone())));
+    }
+    let scanned = client.transaction(async |t| t.scan(Scan::all()).await).await.unwrap();
+    assert_eq!(client.list(Scan::all()).try_collect::<Vec<_>>().await.unwrap(), scanned);
+    assert!(scanned.iter().map(|item| item.value.as_deref().unwrap()).eq(expected.values()));
+    assert_eq!(site.curl("/?list", &[]).json()["items"].as_array().unwrap().len(), expected.len());
+    let out = dir.path().join("out");
+    node.kvadmin(["export", out.to_str().unwrap()]).expect_code(0);
+    assert!(expected.iter().all(|(key, value)| files::read(&out.join(key)) == *value));
+}
+
+/// Stores two parts of one byte, as earlier versions do.
+pub(crate) async fn put_object(client: &Client, key: &'static str) {
+    let mut stored = Vec::new();
+    for number in 0..2 {
+        let key = Bytes::from(part_key(key.as_bytes(), 7, number));
+        let revision = client.put(&key, "x").await.unwrap();
+        stored.push(StoredPart { key, revision, crc: crc32fast::hash(b"x"), bytes: 1 });
+    }
+    let object = ObjectKey { client, limits: &client.limits().await.unwrap(), key: &key.into() };
+    object.commit(7, Plan { total_bytes: 2, part_bytes: 1, parts: 2 }, stored).await.unwrap().unwrap();
+}
+
+/// Catches: a key that is hidden, deleted with another key, or not restored, because it looks like that of a part; the
+/// header of an object that is returned as its content after all parts are lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_own_parts_of_an_object_are_hidden_and_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    let (site, client) = (Site::of(&node.listen), node.client());
+    put_object(&client, "k/object").await;
+    put_object(&client, "k/replaced").await;
+    client.put("k/plain", "x").await.unwrap();
+    let alike =
+        ["", "k/absent", "k/object", "k/plain", "k/replaced"].map(|key| part_key(key.as_bytes(), 8, 0));
+    for key in &alike {
+        client.put(key, "mine").await.unwrap();
+    }
+    let listed = |query: &str| {
+        let items = site.curl(query, &[]).json()["items"].take();
+        items.as_array().unwrap().iter().map(|item| item["value_bytes"].as_u64().unwrap()).collect::<Vec<_>>()
+    };
+    assert_eq!(listed("/?list"), [4, 4, 2, 4, 1, 4, 2, 4]);
+    assert_eq!(listed("/?list&reverse"), [4, 2, 4, 1, 4, 2, 4, 4]);
+    assert_eq!(listed("/?list&reverse&limit=1&after=k/object%00"), [2]);
+    assert_eq!(client.transaction(async |t| t.scan(Scan::prefix("k/plain")).await).await.unwrap().len(), 2);
+    assert_eq!(PrefixCache::open(&client, "k/").await.unwrap().get(&alike[1]).await, Ok(Some("mine".into())));
+    let backups = dir.path().join("backups").to_str().unwrap().to_owned();
+    node.kvadmin(["backup", "create", &backups, "--init"]).expect_code(0);
+
+    for path in ["/k/absent", "/k/object", "/k/plain"] {
+        assert_eq!(site.curl(path, &["-XDELETE"]).0, 200);
+    }
+    node.kvadmin(["put", "k/replaced", "new"]).expect_code(0);
+    let stored: Vec<_> = client.scan(Scan::all()).map_ok(|item| item.key).try_collect().await.unwrap();
+    assert_eq!(stored, [&alike[..4], &[b"k/replaced".to_vec()], &alike[4..]].concat());
+    client.delete_prefix("k/").await.unwrap();
+    node.kvadmin(["restore", &backups, "--prefix=k/"]).expect_code(0);
+    assert_eq!(listed("/k/?list"), [4, 2, 4, 1, 4, 2, 4]);
+
+    put_object(&client, "lost").await;
+    client.delete_prefix("lost\0").await.unwrap();
+    assert!(matches!(client.get("lost").await, Err(Error::Corrupt(_))));
+    assert_eq!(listed("/lost?list"), [2]);
 }
 
 fn request(node: &Node, head: &str) -> TcpStream {

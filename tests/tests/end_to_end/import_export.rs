@@ -40,7 +40,7 @@ fn make_tree(root: &Path, rng: &mut StdRng) {
     for name in odd {
         files::write(&root.join(OsStr::from_bytes(name)), name);
     }
-    // These begin like the header of an object. Readers would take the second one for it.
+    // These begin like the header of an object. The second one also has its length.
     files::write(&root.join("header"), b"KVPARTS1 of something else");
     files::write(&root.join("newer header"), &[&b"KVPARTS2"[..], &[0; 32]].concat());
     files::make_dir(&root.join("nothing"), 0o755);

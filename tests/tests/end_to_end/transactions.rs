@@ -274,9 +274,7 @@ fn calls_that_cannot_be_done_fail_with_their_reason() {
     let node = Node::start(dir.path());
     let blocking = kv_client::blocking::Client::connect([node.listen.as_str()]).unwrap();
     let client = blocking.inner();
-    // Content that looks like a header is always stored as an object.
-    let content = futures::stream::iter([Ok::<_, Error>(format!("{:40}", "KVPARTS").into())]);
-    blocking.wait(client.put_stream("long", content)).unwrap();
+    blocking.wait(crate::http::put_object(client, "long"));
     for scan in [Scan::prefix("long").limit(1), Scan::prefix("long").keys_only()] {
         let error = blocking.transaction(|t| t.scan(scan.clone())).unwrap_err();
         assert!(error.to_string().contains("\"long\" is stored in parts"), "{error}");

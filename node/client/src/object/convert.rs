@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::kv::{Expect, Item};
 
-use super::{HEADER_BYTES, Object, ObjectKey, REPLACED, is_like_header, object_of_part, upload_of_part};
+use super::{Object, ObjectKey, REPLACED, object_of_part};
 use crate::{Client, Error, PutOptions, Scan, client::NEWEST};
 
 /// Result of [`Client::convert_objects`].
@@ -61,64 +61,46 @@ impl Client {
     }
 
     async fn convert(&self, key: &Bytes, delete_unused: bool, done: &mut Conversion) -> Result<(), Error> {
-        let (offset, length) = (0, HEADER_BYTES as u64);
-        let found = self.raw().get_range(key.clone(), offset, length).await?;
-        let version = found.as_ref().map_or(Expect::Absent, |found| Expect::Revision(found.revision));
-        let object = match &found {
-            Some(found) => Object::behind(self, key, NEWEST, found).await?,
-            None => None,
-        };
-        let limits = self.limits().await?;
+        let found = self.look_up(key, NEWEST).await?;
+        let version = found.as_ref().map_or(Expect::Absent, |(found, _)| Expect::Revision(found.revision));
+        let (object, limits) = (found.and_then(|(_, object)| object), self.limits().await?);
         let mut unused = ObjectKey { client: self, limits: &limits, key }.parts(|_| true).await?;
-        if let Some(object) = object {
-            if self.rewrite(key, version, &object, done).await? {
-                return Ok(());
-            }
-            unused.retain(|part| upload_of_part(&part.key) != Some(object.upload()));
-        }
+        unused.retain(|part| !object.as_ref().is_some_and(|object| object.has_part(&part.key)));
         let (parts, bytes) = (unused.len() as u64, unused.iter().map(|part| part.value_bytes).sum::<u64>());
         if delete_unused {
-            self.delete_listed_parts(key, version, unused, &limits).await?;
+            self.delete_listed_parts(key, version, unused).await?;
         }
         done.unused_parts += parts;
         done.unused_bytes += bytes;
-        Ok(())
+        match object {
+            Some(object) => self.rewrite(key, version, &object, done).await,
+            None => Ok(()),
+        }
     }
 
-    /// Returns false if the key still has the object.
     async fn rewrite(
         &self,
         key: &Bytes,
         version: Expect,
         object: &Object,
         done: &mut Conversion,
-    ) -> Result<bool, Error> {
+    ) -> Result<(), Error> {
         done.waits_for = self.why_no_joins(key).await?;
         if done.waits_for.is_some() {
-            return Ok(false);
-        }
-        let content = || object.read(0..object.bytes());
-        // Readers would take such content for a header.
-        let has_length_of_header = object.bytes() == HEADER_BYTES as u64;
-        if has_length_of_header && is_like_header(&content().try_collect::<Vec<_>>().await?.concat()) {
-            return Ok(false);
+            return Ok(());
         }
         let mut options = PutOptions::new().expect(version).length(object.bytes());
         options.is_last_try = true;
         let read_error = OnceLock::new();
-        let content = content().inspect_err(|error| drop(read_error.set(error.clone())));
-        let Err(error) = self.put_stream_with(key.clone(), content, options).await else {
-            done.converted += 1;
-            return Ok(true);
-        };
-        match read_error.into_inner().unwrap_or(error) {
-            Error::Refused { .. } => Ok(true),
-            Error::Failed(why) if why == REPLACED => Ok(true),
-            Error::Corrupt(why) => {
-                done.damaged.push((key.clone(), why));
-                Ok(false)
-            }
-            error => Err(error),
+        let content = object.read(0..object.bytes()).inspect_err(|error| drop(read_error.set(error.clone())));
+        let stored = self.put_stream_with(key.clone(), content, options).await;
+        match stored.map_err(|error| read_error.into_inner().unwrap_or(error)) {
+            Ok(_) => done.converted += 1,
+            Err(Error::Refused { .. }) => {}
+            Err(Error::Failed(why)) if why == REPLACED => {}
+            Err(Error::Corrupt(why)) => done.damaged.push((key.clone(), why)),
+            Err(error) => return Err(error),
         }
+        Ok(())
     }
 }

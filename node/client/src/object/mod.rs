@@ -6,8 +6,11 @@
 //!
 //! Invariant: if a header exists, all its parts exist. The batch that writes a header checks that each part
 //! still has the revision of its write, and deletes the parts of the previous object. A writer that dies, or
-//! collides with another one, leaves at worst parts without a header. Readers ignore such parts, and the next
-//! write of the object deletes them.
+//! collides with another one, leaves at worst parts without a header. These are ordinary keys, which
+//! [`Client::convert_objects`] can delete.
+//!
+//! Any value may look like a header, and any key like that of a part. A value is a header only if it is valid, and if it
+//! has a part or was written after a condition for each part. A key is a part only if that header names its upload.
 
 mod convert;
 mod parts;
@@ -19,12 +22,11 @@ use futures::{
     Stream, StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use kv_api::kv::{ByteRange, Item, Revision};
+use kv_api::kv::Item;
 
 use crate::{Client, Error, Scan};
 
 pub use convert::Conversion;
-pub(crate) use parts::is_like_header;
 pub use parts::{
     BadHeader, ContentCrc, HEADER_BYTES, Header, PART_KEY_EXTRA_BYTES, Plan, needs_parts, object_of_part,
     part_key, part_prefix, upload_of_part, upload_prefix,
@@ -44,8 +46,10 @@ struct Listing {
     items: BoxStream<'static, Result<Item, Error>>,
     /// True if a part was omitted since the scan began. The scan has counted it towards the limit.
     has_omitted: bool,
-    /// Key of the object to which the last omitted part belongs.
-    omitted_object: Bytes,
+    /// End of the whole range.
+    end: Option<Bytes>,
+    /// Key to which the last key with the form of a part would belong, and its object.
+    owner: Option<(Bytes, Option<Object>)>,
     /// Item that was read ahead, to see whether it is a part of the item before it.
     ahead: Option<Item>,
 }
@@ -58,10 +62,11 @@ impl Client {
         let items = self.walk(scan.clone()).boxed();
         let listing = Listing {
             client: self.clone(),
+            end: scan.to.clone(),
             rest: scan,
             items,
             has_omitted: false,
-            omitted_object: Bytes::new(),
+            owner: None,
             ahead: None,
         };
         stream::try_unfold(listing, |mut listing| async move {
@@ -90,52 +95,71 @@ impl Listing {
                 continue;
             };
             self.rest.continue_after(&item.key);
-            if let Some(object) = object_of_part(&item.key) {
+            let Some(item) = self.shown(item).await? else {
                 self.has_omitted = true;
-                self.omitted_object = Bytes::copy_from_slice(object);
                 continue;
-            }
+            };
             self.rest.limit = self.rest.limit.map(|left| left.saturating_sub(1));
-            if item.value_bytes == HEADER_BYTES as u64 && self.may_be_object(&item).await? {
-                return with_object_length(&self.client, item, self.rest.at_revision).await.map(Some);
-            }
             return Ok(Some(item));
         }
         Ok(None)
     }
 
-    /// Returns false if the item is certainly no object. If the scan has no values, the neighbours of the item
-    /// decide, because the keys of an object's parts directly follow the key of the object.
+    /// Returns an item as the listing shows it; `None` if it is a part, or was deleted meanwhile.
+    async fn shown(&mut self, item: Item) -> Result<Option<Item>, Error> {
+        if self.is_part(&item.key).await? {
+            return Ok(None);
+        }
+        if item.value_bytes != HEADER_BYTES as u64 || !self.may_be_object(&item).await? {
+            return Ok(Some(item));
+        }
+        Ok(match self.client.look_up(&item.key, self.rest.at_revision).await {
+            Ok(Some((found, object))) if object.is_some() || found.revision != item.revision => {
+                let value_bytes = object.map_or(found.value_bytes, |object| object.bytes());
+                Some(Item {
+                    revision: found.revision,
+                    value_bytes,
+                    value: None,
+                    expires_at: found.expires_at,
+                    ..item
+                })
+            }
+            Ok(found) => found.map(|_| item),
+            // One key must not end the listing.
+            Err(error) if error.may_concern_one_call() => Some(item),
+            Err(error) => return Err(error),
+        })
+    }
+
+    /// Returns true if the key is a part of an object, or may have been one when the scan began.
+    async fn is_part(&mut self, key: &Bytes) -> Result<bool, Error> {
+        let (Some(owner), at) = (object_of_part(key), self.rest.at_revision) else { return Ok(false) };
+        if self.owner.as_ref().is_none_or(|(known, _)| known != owner) {
+            let owner = Bytes::copy_from_slice(owner);
+            let object = self.client.object_at(&owner, at).await?;
+            self.owner = Some((owner, object));
+        }
+        let is_own = matches!(&self.owner, Some((_, Some(object))) if object.has_part(key));
+        Ok(is_own || at.is_none() && self.client.revision_of(key).await?.is_none())
+    }
+
+    /// Returns false if the item is certainly no object. Without its value, the neighbours of the item decide, because
+    /// the keys of an object's parts begin with the key of the object and a NUL byte.
     async fn may_be_object(&mut self, item: &Item) -> Result<bool, Error> {
-        if let Some(value) = &item.value {
-            return Ok(needs_parts(value));
+        if let Some(value) = item.value.as_ref().filter(|value| value.len() == HEADER_BYTES) {
+            return Ok(Header::of(value).is_some());
+        }
+        let is_near = |key: &Bytes| key.strip_prefix(&*item.key).is_some_and(|rest| rest.starts_with(b"\0"));
+        if self.end.as_ref().is_some_and(is_near) {
+            // The range ends before the parts, or among them.
+            return Ok(true);
         }
         if self.rest.is_reverse {
             // The parts came before this item.
-            return Ok(self.omitted_object == item.key);
+            return Ok(self.owner.as_ref().is_some_and(|(owner, _)| *owner == item.key));
         }
         self.ahead = self.items.try_next().await?;
-        Ok(match &self.ahead {
-            Some(next) => object_of_part(&next.key) == Some(&item.key[..]),
-            // The scan may have ended at its limit, before the first part.
-            None => self.rest.limit.is_some(),
-        })
+        // The scan may have ended at its limit, before the first part.
+        Ok(self.ahead.as_ref().map_or(self.rest.limit.is_some(), |next| is_near(&next.key)))
     }
-}
-
-/// Gives the item of an object the length of the object, and removes the header from it. An item without a value
-/// may also be no object: it keeps its length.
-async fn with_object_length(
-    client: &Client,
-    mut item: Item,
-    at_revision: Option<Revision>,
-) -> Result<Item, Error> {
-    // The answer also has the length of the whole object.
-    let no_bytes = Some(ByteRange { offset: 0, length: 0 });
-    let found = client.get_joined(item.key.clone(), no_bytes, at_revision).await?;
-    if let Some(found) = found {
-        item.value_bytes = found.value_bytes;
-        item.value = None;
-    }
-    Ok(item)
 }

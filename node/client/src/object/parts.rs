@@ -20,8 +20,7 @@
 /// First bytes of a header; the digit is the version of this layout.
 const MAGIC: &[u8; 8] = b"KVPARTS1";
 
-/// Content that begins with these bytes is always stored in parts. Otherwise it could be mistaken for a
-/// header of this or another version.
+/// First bytes of a header of any version.
 const RESERVED: &[u8] = b"KVPARTS";
 
 /// Length of a header.
@@ -120,6 +119,19 @@ impl Header {
         bytes
     }
 
+    /// Returns the header if the value is a valid one. Any other value is content.
+    pub(crate) fn of(value: &[u8]) -> Option<Self> {
+        Self::decode(value).ok().flatten()
+    }
+
+    /// Returns true if this revision of the header proves that it was written as an object, even if all parts are lost. Its
+    /// batch then had a condition for each part before it, and the lower 16 bits of a revision count within a batch. One
+    /// condition proves nothing: any conditional put has one.
+    #[doc(hidden)]
+    pub fn follows_its_checks(&self, revision: u64) -> bool {
+        self.plan.parts > 1 && revision & 0xffff == u64::from(self.plan.parts)
+    }
+
     /// Parses the value of an object's key. Returns `None` if the value is the content of the object itself.
     ///
     /// # Errors
@@ -176,14 +188,9 @@ impl Fields<'_> {
     }
 }
 
-/// Returns true if the content must be stored in parts, whatever its length.
+/// Returns true if earlier versions store this content in parts, whatever its length.
 pub fn needs_parts(content: &[u8]) -> bool {
     content.starts_with(RESERVED)
-}
-
-/// Returns true if readers would not take this value for content.
-pub(crate) fn is_like_header(value: &[u8]) -> bool {
-    value.len() == HEADER_BYTES && needs_parts(value)
 }
 
 /// Returns the common prefix of the keys of all parts.

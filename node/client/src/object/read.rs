@@ -15,10 +15,10 @@ use futures::{
 };
 use kv_api::kv::{ByteRange, Revision};
 
-use super::parts::{BadHeader, HEADER_BYTES, Header, part_key};
+use super::parts::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use crate::{
-    Client, Error, IntoBytes, Value,
-    client::{NEWEST, WHOLE},
+    Client, Error, IntoBytes, Scan, Value,
+    client::{NEWEST, NO_BYTES},
     shared::in_background,
 };
 
@@ -31,6 +31,12 @@ const PIECE_BYTES: u64 = 4 << 20;
 const REQUESTS_MAX: usize = 4;
 /// Maximum number of attempts to read an object while other clients replace it.
 const ATTEMPTS: u32 = 5;
+
+/// Range of a header in its value.
+const HEADER: Option<ByteRange> = Some(ByteRange { offset: 0, length: HEADER_BYTES as u64 });
+
+/// A range of what is stored at a key, and the object whose header that is.
+type Identified = Option<(Value, Option<Object>)>;
 
 type Pieces = BoxStream<'static, Result<Bytes, Error>>;
 
@@ -80,6 +86,70 @@ impl Client {
         }
     }
 
+    /// Finds out whether `found`, which is a range of what is stored at `key`, is content or the header of an object.
+    /// Returns a newer version if the key is written meanwhile.
+    async fn identify(
+        &self,
+        key: &Bytes,
+        range: Option<ByteRange>,
+        at: Option<Revision>,
+        mut found: Value,
+    ) -> Result<Identified, Error> {
+        for _ in 0..ATTEMPTS {
+            if found.value_bytes != HEADER_BYTES as u64 {
+                return Ok(Some((found, None)));
+            }
+            if found.bytes.len() != HEADER_BYTES {
+                let Some(head) = self.get_stored(key.clone(), HEADER, at).await? else { return Ok(None) };
+                found = head;
+            }
+            if found.value_bytes == HEADER_BYTES as u64 {
+                let object = Header::of(&found.bytes).map(|header| Object {
+                    client: self.clone(),
+                    key: key.clone(),
+                    header,
+                    revision: at,
+                });
+                let is_content = match object {
+                    None => true,
+                    Some(object) if object.is_genuine(found.revision).await? => {
+                        return Ok(Some((found, Some(object))));
+                    }
+                    // The parts of an object are also missing after it was replaced.
+                    Some(_) => {
+                        at.is_some() || self.linearizable().revision_of(key).await? == Some(found.revision)
+                    }
+                };
+                if is_content {
+                    let part = within(range, found.value_bytes);
+                    found.bytes = found.bytes.slice(part.start as usize..part.end as usize);
+                    return Ok(Some((found, None)));
+                }
+            }
+            let Some(newer) = self.linearizable().get_stored(key.clone(), range, at).await? else {
+                return Ok(None);
+            };
+            found = newer;
+        }
+        Err(Error::Failed(REPLACED.into()))
+    }
+
+    /// Returns the version of a key without its bytes, and its object if it is one. Reads no value that is longer than a
+    /// header.
+    pub(crate) async fn look_up(&self, key: &Bytes, at: Option<Revision>) -> Result<Identified, Error> {
+        let Some(found) = self.get_stored(key.clone(), NO_BYTES, at).await? else { return Ok(None) };
+        self.identify(key, NO_BYTES, at, found).await
+    }
+
+    /// Returns the object of a key. A key that is invalid, forbidden or damaged has none, so that it does not make a call
+    /// fail that concerns other keys.
+    pub(crate) async fn object_at(&self, key: &Bytes, at: Option<Revision>) -> Result<Option<Object>, Error> {
+        match self.look_up(key, at).await {
+            Err(error) if error.may_concern_one_call() => Ok(None),
+            found => Ok(found?.and_then(|(_, object)| object)),
+        }
+    }
+
     /// Returns the content of the object if `found` is its header, and else `found`.
     async fn read_object(
         &self,
@@ -90,13 +160,12 @@ impl Client {
     ) -> Result<Option<Value>, Error> {
         let mut attempts = 1;
         loop {
-            let Some(object) = Object::behind(self, &key, at_revision, &found).await? else {
-                return Ok(Some(found));
+            let (head, object) = match self.identify(&key, range, at_revision, found).await? {
+                Some((head, Some(object))) => (head, object),
+                content => return Ok(content.map(|(content, _)| content)),
             };
             let value_bytes = object.bytes();
-            let ByteRange { offset, length } = range.unwrap_or(ByteRange { offset: 0, length: u64::MAX });
-            let from = offset.min(value_bytes);
-            let to = from.saturating_add(length).min(value_bytes);
+            let Range { start: from, end: to } = within(range, value_bytes);
             let value_bytes_max = self.limits().await?.value_bytes_max;
             if to - from > u64::from(value_bytes_max) {
                 let why =
@@ -105,7 +174,7 @@ impl Client {
             }
             let pieces = object.read(from..to);
             match pieces.try_fold(BytesMut::new(), async |all, piece| Ok(append(all, &piece))).await {
-                Ok(bytes) => return Ok(Some(Value { bytes: bytes.freeze(), value_bytes, ..found })),
+                Ok(bytes) => return Ok(Some(Value { bytes: bytes.freeze(), value_bytes, ..head })),
                 Err(Error::Failed(why)) if why == REPLACED && attempts < ATTEMPTS => attempts += 1,
                 Err(error) => return Err(error),
             }
@@ -170,11 +239,11 @@ impl Client {
     ) -> Result<Option<ValueStream>, Error> {
         let piece_at =
             move |offset: u64, end: u64| Some(ByteRange { offset, length: PIECE_BYTES.min(end - offset) });
-        let Some(head) = self.get_stored(key.clone(), piece_at(range.start, range.end), at).await? else {
-            return Ok(None);
-        };
+        let first = piece_at(range.start, range.end);
+        let Some(found) = self.get_stored(key.clone(), first, at).await? else { return Ok(None) };
+        let Some((head, object)) = self.identify(&key, first, at, found).await? else { return Ok(None) };
         let Value { revision, value_bytes, expires_at, .. } = head;
-        if let Some(object) = Object::behind(self, &key, at, &head).await? {
+        if let Some(object) = object {
             let value_bytes = object.bytes();
             let pieces = object.read(range.start.min(value_bytes)..range.end.min(value_bytes));
             return Ok(Some(ValueStream { revision, value_bytes, expires_at, pieces }));
@@ -199,6 +268,12 @@ impl Client {
             pieces: until_error(pieces.boxed(), expected_crc),
         }))
     }
+}
+
+/// Returns the offsets of a range, cut at the end of a value of this length.
+fn within(range: Option<ByteRange>, value_bytes: u64) -> Range<u64> {
+    let ByteRange { offset, length } = range.unwrap_or(ByteRange { offset: 0, length: u64::MAX });
+    offset.min(value_bytes)..offset.saturating_add(length).min(value_bytes)
 }
 
 /// Returns a range whose end is not before its start.
@@ -239,31 +314,30 @@ impl Object {
     /// value, or a part of it.
     ///
     /// # Errors
-    /// See [`Client::get`]. [`Error::Failed`] if a newer version of this crate has stored the object.
+    /// See [`Client::get`].
     pub async fn behind(
         client: &Client,
         key: &Bytes,
         revision: Option<Revision>,
         found: &Value,
     ) -> Result<Option<Self>, Error> {
-        if found.value_bytes != HEADER_BYTES as u64 {
-            return Ok(None);
-        }
-        let head = match found.bytes.len() {
-            HEADER_BYTES => Some(found.clone()),
-            _ => client.get_stored(key.clone(), WHOLE, revision).await?,
-        };
-        let header = match head.map(|head| Header::decode(&head.bytes)) {
-            Some(Ok(Some(header))) => header,
-            Some(Err(newer @ BadHeader::Version(_))) => return Err(Error::Failed(newer.to_string())),
-            // No valid header: the value is content that happens to begin like one.
-            _ => return Ok(None),
-        };
-        Ok(Some(Self { client: client.clone(), key: key.clone(), header, revision }))
+        Ok(client.identify(key, NO_BYTES, revision, found.clone()).await?.and_then(|(_, object)| object))
     }
 
-    pub(super) fn upload(&self) -> u64 {
-        self.header.upload
+    /// Returns false if the header, which has this revision, is only content that looks like one.
+    async fn is_genuine(&self, revision: Revision) -> Result<bool, Error> {
+        if self.header.follows_its_checks(revision) {
+            return Ok(true);
+        }
+        let mut parts = Scan::prefix(upload_prefix(&self.key, self.header.upload)).limit(1);
+        parts.at_revision = self.revision;
+        // A node that is behind may lack the parts.
+        Ok(self.client.linearizable().count(parts).await? > 0)
+    }
+
+    /// Returns true if `key` is that of a part of this object.
+    pub(crate) fn has_part(&self, key: &[u8]) -> bool {
+        upload_of_part(key) == Some(self.header.upload) && object_of_part(key) == Some(&self.key)
     }
 
     /// Returns the length of the content.
@@ -303,9 +377,9 @@ impl Object {
     }
 
     async fn is_replaced(&self) -> Result<bool, Error> {
-        let now = self.client.get_stored(self.key.clone(), WHOLE, NEWEST).await?;
+        let now = self.client.get_stored(self.key.clone(), HEADER, NEWEST).await?;
         let Some(now) = now else { return Ok(true) };
-        Ok(!matches!(Header::decode(&now.bytes), Ok(Some(header)) if header.upload == self.header.upload))
+        Ok(Header::of(&now.bytes).is_none_or(|header| header.upload != self.header.upload))
     }
 }
 

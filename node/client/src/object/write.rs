@@ -14,6 +14,7 @@ use super::parts::{
 };
 use crate::{
     Batch, Client, Error, IntoBytes, Scan,
+    client::NEWEST,
     keys::{DELETES_MAX, has_room},
     upload::IN_FLIGHT_MAX,
 };
@@ -58,33 +59,46 @@ impl Client {
     /// See [`Client::delete`].
     pub async fn delete_object<F>(&self, key: impl IntoBytes<F>) -> Result<Revision, Error> {
         let key = key.into_bytes();
+        let parts = self.own_parts(&key).await?;
         let revision = self.delete(key.clone()).await?;
-        self.delete_object_parts(&key, Expect::Absent).await;
+        self.delete_old_parts(&key, Expect::Absent, parts).await;
         Ok(revision)
     }
 
-    /// Deletes the parts of the object that a key had before it got the version `now`. A failure does no harm.
-    pub(crate) async fn delete_object_parts(&self, key: &Bytes, now: Expect) {
-        if let Err(error) = self.delete_parts_while(key, now).await {
-            tracing::warn!(%error, "parts of an old value may remain until the next write of its key");
+    /// Returns the parts of the object of a key; none for any other value. Call this before the write that replaces the
+    /// value, because only the header tells its parts from other keys. Fails only if the cluster does not answer.
+    pub(crate) async fn own_parts(&self, key: &Bytes) -> Result<Vec<Item>, Error> {
+        let (client, limits) = (&self.linearizable(), &self.limits().await?);
+        let mut parts = match (ObjectKey { client, limits, key }).parts(|_| true).await {
+            Err(error) if error.may_concern_one_call() => Vec::new(),
+            parts => parts?,
+        };
+        if !parts.is_empty() {
+            let object = client.object_at(key, NEWEST).await?;
+            parts.retain(|part| object.as_ref().is_some_and(|object| object.has_part(&part.key)));
+        }
+        Ok(parts)
+    }
+
+    /// Deletes the parts that a key had before it got the version `now`. That write has happened, so a failure is no error.
+    pub(crate) async fn delete_old_parts(&self, key: &Bytes, now: Expect, parts: Vec<Item>) {
+        if let Err(error) = self.delete_listed_parts(key, now, parts).await {
+            tracing::warn!(%error, "parts of an old value remain: `kvadmin compact --unfinished-uploads` deletes them");
         }
     }
 
-    /// Deletes the parts of all objects of a key, while the key has a version that is no object. Without this condition,
-    /// an object that another writer has just completed could lose its parts.
-    async fn delete_parts_while(&self, key: &Bytes, version: Expect) -> Result<(), Error> {
-        let limits = self.limits().await?;
-        let parts = ObjectKey { client: &self.linearizable(), limits: &limits, key }.parts(|_| true).await?;
-        self.delete_listed_parts(key, version, parts, &limits).await
-    }
-
+    /// Deletes parts while their key has this version. Without this condition, an object that another writer has just
+    /// completed could lose its parts.
     pub(super) async fn delete_listed_parts(
         &self,
         key: &Bytes,
         version: Expect,
         parts: Vec<Item>,
-        limits: &Limits,
     ) -> Result<(), Error> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let limits = &self.limits().await?;
         let (mut parts, mut is_first) = (parts.into_iter().map(|part| part.key).peekable(), true);
         while let Some(first) = parts.next() {
             let mut batch = Batch::new().check(key.clone(), version).delete(first);

@@ -7,7 +7,10 @@ use futures::TryStreamExt as _;
 use kv_api::watch::WATCHED_VALUE_BYTES_MAX;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Client, Error, IntoBytes, Mirrored, Revision, Scan, object::needs_parts};
+use crate::{
+    Client, Error, IntoBytes, Mirrored, Revision, Scan,
+    object::{Header, object_of_part},
+};
 
 /// The keys with a prefix, in the memory of this program, with their values of up to 1 MiB. Reads see the state at one
 /// revision, usually some milliseconds old. During an outage, they see the last known state. Clones share the cache.
@@ -49,7 +52,8 @@ impl PrefixCache {
         let cached = self.state.borrow().as_ref().map_err(Clone::clone)?.values.get(key).cloned();
         match cached {
             Some(Some(value)) => Ok(Some(value)),
-            None if key.starts_with(&self.prefix) => Ok(None),
+            // A mirror omits all keys that have the form of a part.
+            None if key.starts_with(&self.prefix) && object_of_part(key).is_none() => Ok(None),
             _ => Ok(self.client.get(Bytes::copy_from_slice(key)).await?.map(|value| value.bytes)),
         }
     }
@@ -79,7 +83,7 @@ async fn follow(client: Client, prefix: Bytes, state: watch::Sender<Result<Cache
         match events.try_next().await {
             Ok(Some(Mirrored::Put(change))) => {
                 // The header of an object is not its content.
-                let value = change.put.and_then(|put| put.value).filter(|value| !needs_parts(value));
+                let value = change.put.and_then(|put| put.value).filter(|value| Header::of(value).is_none());
                 changed.insert(
                     Bytes::copy_from_slice(&change.key),
                     Some(value.as_deref().map(Bytes::copy_from_slice)),

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, channel::mpsc, stream};
-use kv_api::Limits;
+use kv_api::{KvError, Limits};
+use kv_client::object::{Header, Plan, part_key};
 use kv_client::{CasOutcome, Client, Error, Expect, Scan};
 
 use crate::fake::*;
@@ -54,13 +55,6 @@ async fn value_of_any_length_is_one_object() {
 async fn reads_of_one_key_join_its_parts() {
     let node = Node::start(small_values()).await;
     let client = node.client();
-    // Content that looks like a header is always stored in parts.
-    let short = [b"KVPARTS1", &content(32)[..]].concat();
-    client.put_stream("short", pieces(&short)).await.unwrap();
-    let found = client.get("short").await.unwrap().unwrap();
-    assert_eq!((&found.bytes[..], found.value_bytes), (&short[..], 40));
-    assert_ne!(client.raw().get("short").await.unwrap().unwrap().bytes, short, "the header");
-
     let long = content(3500);
     client.put_stream("long", pieces(&long)).await.unwrap();
     for (offset, length) in [(0, 10), (900, 1000), (3400, 1000), (5000, 1), (7, 0)] {
@@ -136,7 +130,8 @@ async fn deletion_of_unknown_outcome_is_not_repeated() {
     let node = Node::start(Fake::default()).await;
     let client = node.client();
     client.limits().await.unwrap();
-    node.fake.fail_next([kv_api::KvError::Unknown("no answer".into())]);
+    // The search for parts comes first, and its failure does not prevent the deletion.
+    node.fake.fail_next([KvError::Corrupt("a table".into()), KvError::Unknown("no answer".into())]);
     assert!(client.delete_object("file").await.unwrap_err().may_have_happened());
     assert_eq!(node.fake.count("write"), 1);
 }
@@ -218,8 +213,9 @@ async fn an_object_is_listed_as_one_item() {
 async fn object_as_long_as_its_header_is_listed_without_it() {
     let node = Node::start(small_values()).await;
     let client = node.client();
-    let short = [b"KVPARTS1", &content(32)[..]].concat();
-    client.put_stream("key", pieces(&short)).await.unwrap();
+    let plan = Plan { total_bytes: 40, part_bytes: 1000, parts: 1 };
+    client.put(part_key(b"key", 7, 0), content(40)).await.unwrap();
+    client.put("key", Header { upload: 7, plan, content_crc: 0 }.encode()).await.unwrap();
     let items: Vec<_> = client.list(Scan::all()).try_collect().await.unwrap();
     assert_eq!((items.len(), items[0].value_bytes, &items[0].value), (1, 40, &None));
 }
