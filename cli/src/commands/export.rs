@@ -160,6 +160,14 @@ impl Export {
     /// not exported.
     async fn prepare_file(&self, item: &Item, layout: &mut Layout, summary: &mut Summary) -> Option<PathBuf> {
         let name = item.key.strip_prefix(&self.prefix[..])?;
+        if kv_client::object::object_of_part(&item.key).is_some() {
+            // An interrupted write of an earlier version leaves such keys. The export is complete without them.
+            self.note(
+                &item.key,
+                "skipped: a part without a value; `kvadmin compact --unfinished-uploads` deletes it",
+            );
+            return None;
+        }
         let relative = match tree::relative_path(name) {
             Ok(relative) => relative,
             Err(why) => {

@@ -3,16 +3,17 @@
 //! Backup -> temporary data directory -> keys that the cluster lacks. Each key is compared first, so the command can be
 //! repeated after an interruption.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_client::object::{HEADER_BYTES, Header, REPLACED, object_of_part, part_key};
+use kv_client::object::{
+    HEADER_BYTES, Header, REPLACED, object_of_part, part_key, upload_of_part, upload_prefix,
+};
 use kv_client::{Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot};
+use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot, StoreError};
 use kv_vfs::RealVfs;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -174,6 +175,13 @@ async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) 
     found.buffer_unordered(PARALLEL).try_fold(Summary::default(), add).await
 }
 
+/// First bytes of a value in a backup.
+struct BackupHead {
+    found: Found,
+    /// `None` unless the value is an object.
+    header: Option<Header>,
+}
+
 /// Copies keys from a backup to the cluster.
 struct Copier {
     client: Client,
@@ -201,8 +209,7 @@ impl Copier {
                     Ok(false) => return,
                     Err(error) => Err(failure(error)),
                 };
-                if matches!(found, Ok((key, _)) if key.starts_with(RESERVED_PREFIX) || object_of_part(key).is_some())
-                {
+                if matches!(found, Ok((key, _)) if key.starts_with(RESERVED_PREFIX) || copier.is_part(key)) {
                     continue;
                 }
                 let is_last = found.is_err();
@@ -215,10 +222,29 @@ impl Copier {
         stream::poll_fn(move |context| receiver.poll_recv(context))
     }
 
+    /// Returns true if the key is a part of an object. If its header is damaged, the copy of that key reports it.
+    fn is_part(&self, key: &[u8]) -> bool {
+        let head = object_of_part(key).and_then(|owner| self.read_head(owner).ok().flatten());
+        head.and_then(|head| head.header).is_some_and(|header| upload_of_part(key) == Some(header.upload))
+    }
+
+    fn read_head(&self, key: &[u8]) -> Result<Option<BackupHead>, StoreError> {
+        let Some(found) = self.contents.get(key, Some(0..HEADER_BYTES as u64))? else { return Ok(None) };
+        let mut header =
+            Header::decode(&found.value).ok().flatten().filter(|_| found.value_bytes == HEADER_BYTES as u64);
+        if let Some(valid) = header.filter(|header| !header.follows_its_checks(found.revision)) {
+            let range = ScanRange::prefix(upload_prefix(key, valid.upload));
+            // Without parts, the value only looks like a header.
+            header =
+                self.contents.iter(IterOptions { range, ..IterOptions::default() }).next()?.then_some(valid);
+        }
+        Ok(Some(BackupHead { found, header }))
+    }
+
     /// Copies a key, and returns the length of its value.
     async fn copy(self: &Arc<Self>, key: &Bytes) -> Result<(Done, u64), Failure> {
         let (head, bytes) = self.head(key).await?;
-        let ttl = match head.expires.time().map(|expires| lifetime(expires, self.clock_ahead, now())) {
+        let ttl = match head.found.expires.time().map(|expires| lifetime(expires, self.clock_ahead, now())) {
             Some(None) => return Ok((Done::Expired, 0)),
             left => left.flatten().map_or(Ttl::Never, Ttl::After),
         };
@@ -241,7 +267,7 @@ impl Copier {
             }
             let mut options = PutOptions::new().ttl(ttl).length(bytes);
             // A cluster with older nodes has no conditions for objects.
-            if header_of(&head).is_none() || self.client.can_join_parts(key.clone()).await? {
+            if head.header.is_none() || self.client.can_join_parts(key.clone()).await? {
                 options = options.expect(expect);
             }
             match self.client.put_stream_with(key.clone(), self.content(key, &head), options).await {
@@ -291,16 +317,20 @@ impl Copier {
     }
 
     /// Returns the first bytes of a key's value in the backup, and the length of its content.
-    async fn head(self: &Arc<Self>, key: &Bytes) -> Result<(Found, u64), Failure> {
-        let head = self.read(key.clone(), Some(0..HEADER_BYTES as u64)).await?;
-        let bytes = header_of(&head).map_or(head.value_bytes, |header| header.plan.total_bytes);
+    async fn head(self: &Arc<Self>, key: &Bytes) -> Result<(BackupHead, u64), Failure> {
+        let key = key.clone();
+        let head = self.read(move |copier| copier.read_head(&key)).await?;
+        let bytes = head.header.map_or(head.found.value_bytes, |header| header.plan.total_bytes);
         Ok((head, bytes))
     }
 
     /// Reads a value of the backup.
-    async fn read(self: &Arc<Self>, key: Bytes, range: Option<Range<u64>>) -> Result<Found, Failure> {
+    async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce(&Self) -> Result<Option<T>, StoreError> + Send + 'static,
+    ) -> Result<T, Failure> {
         let copier = self.clone();
-        let read = tokio::task::spawn_blocking(move || copier.contents.get(&key, range)).await;
+        let read = tokio::task::spawn_blocking(move || read(&copier)).await;
         let found = read.map_err(|error| Failure::error(error.to_string()))?.map_err(failure)?;
         found.ok_or_else(|| Failure::new(Exit::Corruption, "the backup lacks a part of the value"))
     }
@@ -309,17 +339,18 @@ impl Copier {
     fn content(
         self: &Arc<Self>,
         key: &Bytes,
-        head: &Found,
+        head: &BackupHead,
     ) -> impl Stream<Item = Result<Bytes, Failure>> + Send + use<> {
-        let (copier, key, header) = (self.clone(), key.clone(), header_of(head));
-        let pieces = header.map_or(head.value_bytes.div_ceil(PIECE_BYTES), |header| header.plan.parts.into());
+        let (copier, key, header) = (self.clone(), key.clone(), head.header);
+        let pieces =
+            header.map_or(head.found.value_bytes.div_ceil(PIECE_BYTES), |header| header.plan.parts.into());
         stream::iter(0..pieces).then(move |number| {
             let (key, range) = match header {
                 Some(header) => (part_key(&key, header.upload, number as u32).into(), None),
                 None => (key.clone(), Some(number * PIECE_BYTES..(number + 1) * PIECE_BYTES)),
             };
             let copier = copier.clone();
-            async move { Ok(copier.read(key, range).await?.value) }
+            async move { Ok(copier.read(move |copier| copier.contents.get(&key, range)).await?.value) }
         })
     }
 }
@@ -333,11 +364,6 @@ fn now() -> u64 {
 fn lifetime(expires: LogTime, clock_ahead: i64, now: u64) -> Option<Duration> {
     let end = u64::try_from(i64::from(expires) + clock_ahead).ok()?;
     end.checked_sub(now).filter(|left| *left > 0).map(Duration::from_secs)
-}
-
-/// Returns the header if the value is an object.
-fn header_of(head: &Found) -> Option<Header> {
-    Header::decode(&head.value).ok().flatten().filter(|_| head.value_bytes == HEADER_BYTES as u64)
 }
 
 #[cfg(test)]
