@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -17,6 +18,9 @@ use crate::progress::{ProgressLine, Unit, message};
 use crate::tree::upload::upload_failure;
 use crate::views::count;
 use crate::{args, keys};
+
+/// Maximum time for the hint on an unfinished upload, whose record may be in object storage that does not answer.
+const HINT_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
 struct PutResult {
@@ -58,7 +62,10 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
     let is_long = length.is_none_or(|length| length > PIECE_BYTES);
     let client = if is_long { context.patient_client()? } else { client };
     if is_long
-        && let Ok(uploads) = client.uploads(Scan::range(key.to_vec()..[&key[..], b"\0"].concat())).await
+        && let Ok(uploads) = client
+            .with_deadline(HINT_TIME_MAX)
+            .uploads(Scan::range(key.to_vec()..[&key[..], b"\0"].concat()))
+            .await
         && let Some(last) = uploads.last().filter(|last| last.parts > 0)
     {
         message(&format!(

@@ -150,7 +150,7 @@ impl Client {
 
     /// Gives a key a new time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`]. Returns the new revision;
     /// `None` if the key does not exist. Reads the value and writes it again, because its record contains the expiry.
-    /// The parts of a long value from [`put_stream`](Client::put_stream) stay where they are.
+    /// The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the value is an [object](crate::object). Otherwise see [`Client::compare_and_set`].
@@ -159,16 +159,19 @@ impl Client {
             (Bytes::copy_from_slice(key.as_ref()), ttl.into(), Conflicts::new(self));
         let reader = self.linearizable().raw();
         let short_bytes = SMALL_BYTES.min(self.limits().await?.value_bytes_max.into());
-        while let Some(mut found) = reader.get_range(key.clone(), 0, short_bytes).await? {
-            if found.value_bytes > short_bytes {
-                match self.touch_parts(&key, &found, ttl).await? {
+        // A joined value needs no byte, and its first part may be in object storage.
+        while let Some(head) = reader.get_if_short(&key).await? {
+            if head.value_bytes > short_bytes {
+                match self.touch_parts(&key, head.revision, ttl).await? {
                     Some(revision) => return Ok(Some(revision)),
-                    None if reader.revision_of(&key).await? != Some(found.revision) => continue,
+                    None if reader.revision_of(&key).await? != Some(head.revision) => continue,
                     None => {}
                 }
-                let Some(whole) = reader.get(key.clone()).await? else { break };
-                found = whole;
             }
+            let is_whole = head.bytes.len() as u64 == head.value_bytes;
+            let Some(found) = (if is_whole { Some(head) } else { reader.get(key.clone()).await? }) else {
+                break;
+            };
             if Object::behind(&reader, &key, NEWEST, &found).await?.is_some() {
                 let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
                 return Err(Error::Invalid(why.into()));
@@ -181,12 +184,17 @@ impl Client {
         Ok(None)
     }
 
-    /// Touches a joined value. Returns `None` if the value is of another kind, or no longer `found`.
-    async fn touch_parts(&self, key: &Bytes, found: &Value, ttl: Ttl) -> Result<Option<Revision>, Error> {
+    /// Touches a joined value. Returns `None` if the value is of another kind, or no longer has this revision.
+    async fn touch_parts(
+        &self,
+        key: &Bytes,
+        revision: Revision,
+        ttl: Ttl,
+    ) -> Result<Option<Revision>, Error> {
         if !self.can_join_parts(key.clone()).await? {
             return Ok(None);
         }
-        let conditions = vec![Condition::unchanged(key.clone(), Some(found.revision))];
+        let conditions = vec![Condition::unchanged(key.clone(), Some(revision))];
         let write =
             AtomicWrite { conditions, changes: vec![KeyChange::Touch { key: key.clone(), ttl: ttl.into() }] };
         let written = self.inner.write(&write, None, self.until()).await?;

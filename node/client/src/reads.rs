@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::{
     Client, Error, IntoBytes, Value,
-    client::{NEWEST, WHOLE},
+    client::{NEWEST, NO_BYTES, WHOLE},
     endpoints::{Endpoint, Size},
     error::mismatch,
     object::Header,
@@ -79,6 +79,15 @@ impl Client {
             .await?;
         let values = keys.into_iter().zip(answers).map(|(key, answer)| self.complete(key, answer));
         stream::iter(values).buffered(REQUESTS_MAX).try_collect().await
+    }
+
+    /// Reads what is stored at a key. Omits the bytes of a value that is long, or in object storage.
+    pub(crate) async fn get_if_short(&self, key: &Bytes) -> Result<Option<Value>, Error> {
+        match self.read_short(vec![key.clone()]).await?.pop() {
+            Some(ShortRead::Found(reply)) => Ok(Some(self.value_of(reply))),
+            Some(ShortRead::Missing) => Ok(None),
+            _ => self.get_stored(key.clone(), NO_BYTES, NEWEST).await,
+        }
     }
 
     /// Returns an answer for each key, with few requests.

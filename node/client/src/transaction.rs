@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Client, Error, IntoBytes, Scan, Ttl, Value,
-    client::NEWEST,
+    client::{NEWEST, NO_BYTES},
     object::{Header, object_of_part},
     writes::put,
 };
@@ -278,8 +278,9 @@ impl Transaction {
         let mut changes = Vec::with_capacity(writes.len());
         for (key, written) in writes {
             // The leader takes the time to live from the revision in the condition.
-            if matches!(written, Some((_, Ttl::Keep))) {
-                self.read(key.clone()).await?;
+            if matches!(written, Some((_, Ttl::Keep))) && !self.log.lock().reads.contains_key(&key) {
+                let found = self.client.get_stored(key.clone(), NO_BYTES, NEWEST).await?;
+                self.log.lock().reads.entry(key.clone()).or_insert(found);
             }
             changes.push(match written {
                 Some((value, ttl)) => put(key, value, ttl),

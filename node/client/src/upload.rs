@@ -36,6 +36,8 @@ const IDLE_TIME: Duration = Duration::from_secs(10);
 const ABANDONED_TIME: Duration = Duration::from_secs(600);
 /// Time between two checks whether an upload is idle.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum time to find the earlier uploads of a key. Their records may be in object storage that does not answer.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 /// Length of the pieces in which a reader is read.
 pub(crate) const READ_BYTES: usize = 256 << 10;
 
@@ -286,39 +288,39 @@ impl Client {
             }
         }
         let parts = stream::once(std::future::ready(Ok(first))).chain(rest);
-        match self.idle_upload(key, is_last_try).await? {
-            Ok(idle) => stored(Content::Parts(self.store_parts(key, idle, parts, is_last_try).await?)),
-            Err(why) => Ok(Started::Unsupported(why, parts, part_bytes)),
+        if let Some(why) = self.why_no_joins(key).await? {
+            return Ok(Started::Unsupported(why, parts, part_bytes));
         }
+        let idle = self.idle_upload(key, is_last_try).await?;
+        stored(Content::Parts(self.store_parts(key, idle, parts, is_last_try).await?))
     }
 
-    /// Returns the newest upload of a key that has parts, if nobody writes it. The inner error says why the cluster
-    /// has no uploads.
-    async fn idle_upload(
-        &self,
-        key: &Bytes,
-        is_last_try: bool,
-    ) -> Result<Result<Option<UnfinishedUpload>, String>, Error> {
+    /// Returns the newest upload of a key that has parts, if nobody writes it.
+    async fn idle_upload(&self, key: &Bytes, is_last_try: bool) -> Result<Option<UnfinishedUpload>, Error> {
         let request = uploads_of(key);
+        let client =
+            self.with_deadline(self.deadline.map_or(LOOKUP_TIME_MAX, |own| own.min(LOOKUP_TIME_MAX)));
         let (begun, mut first_seen) = (Instant::now(), None);
         loop {
-            let uploads = match self.list_uploads(&request).await? {
-                UploadsReply::Listed(uploads) => uploads,
-                UploadsReply::Off(why) => return Ok(Err(why)),
+            let uploads = match client.list_uploads(&request).await {
+                Ok(UploadsReply::Listed(uploads)) => uploads,
+                // A new upload needs none of the earlier ones.
+                Ok(UploadsReply::Off(_)) | Err(Error::Deadline { .. } | Error::Unreachable { .. }) => {
+                    return Ok(None);
+                }
+                Err(error) => return Err(error),
             };
             let newest =
                 uploads.into_iter().filter(|upload| upload.parts > 0).max_by_key(|upload| upload.revision);
             let Some(newest) = newest.filter(|now| now.revision == *first_seen.get_or_insert(now.revision))
             else {
-                return Ok(Ok(None));
+                return Ok(None);
             };
             if is_last_try {
-                return Ok(
-                    Ok((Duration::from_secs(newest.idle_seconds) >= ABANDONED_TIME).then_some(newest)),
-                );
+                return Ok((Duration::from_secs(newest.idle_seconds) >= ABANDONED_TIME).then_some(newest));
             }
             if Duration::from_secs(newest.idle_seconds).max(begun.elapsed()) >= IDLE_TIME {
-                return Ok(Ok(Some(newest)));
+                return Ok(Some(newest));
             }
             sleep(IDLE_CHECK_INTERVAL).await;
         }
@@ -417,7 +419,9 @@ impl Client {
 
     /// Returns why the cluster cannot join parts yet; `None` if it can.
     pub(crate) async fn why_no_joins(&self, key: &Bytes) -> Result<Option<String>, Error> {
-        let request = uploads_of(key);
+        // The list is empty after the last possible upload, so the node reads no record, which may be in object storage.
+        let after = Some(UploadName { key: key.clone(), number: u64::MAX });
+        let request = UploadsRequest { after, ..uploads_of(key) };
         Ok(if let UploadsReply::Off(why) = self.list_uploads(&request).await? { Some(why) } else { None })
     }
 

@@ -43,20 +43,28 @@ pub(super) async fn get(
         Some(range @ AskedRange::Between(..)) => range.within(u64::MAX),
         _ => 0..0,
     };
-    let found = client.get_range(&key, first.start, FIRST_BYTES.min(first.end - first.start)).await?;
-    let Some(Value { bytes, revision, value_bytes, expires_at }) = found else {
-        let hint = if key.ends_with(b"/") { "; add ?list for the keys with this prefix" } else { "" };
-        return Err(HttpError::new(StatusCode::NOT_FOUND, format!("no such key{hint}")));
-    };
-    if lists_revision(headers, IF_MATCH, revision) == Some(false) {
-        return Err(Error::Refused { key, current: Some(revision) }.into());
-    }
+    let length = FIRST_BYTES.min(first.end - first.start);
+    // A condition may spare the bytes, which may be in object storage.
+    let mut is_probe = length > 0 && (headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH));
     let mut response = Response::default();
-    set(&mut response, ETAG, etag(revision));
-    if lists_revision(headers, IF_NONE_MATCH, revision) == Some(true) {
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-        return Ok(response);
-    }
+    let Value { bytes, revision, value_bytes, expires_at } = loop {
+        let Some(found) = client.get_range(&key, first.start, if is_probe { 0 } else { length }).await?
+        else {
+            let hint = if key.ends_with(b"/") { "; add ?list for the keys with this prefix" } else { "" };
+            return Err(HttpError::new(StatusCode::NOT_FOUND, format!("no such key{hint}")));
+        };
+        if lists_revision(headers, IF_MATCH, found.revision) == Some(false) {
+            return Err(Error::Refused { key, current: Some(found.revision) }.into());
+        }
+        set(&mut response, ETAG, etag(found.revision));
+        if lists_revision(headers, IF_NONE_MATCH, found.revision) == Some(true) {
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
+            return Ok(response);
+        }
+        if !std::mem::take(&mut is_probe) {
+            break found;
+        }
+    };
     let mut range = 0..value_bytes;
     if let Some(asked) = asked.filter(|_| lists_revision(headers, IF_RANGE, revision) != Some(false)) {
         range = asked.within(value_bytes);
@@ -136,7 +144,7 @@ pub(super) async fn put(
     }
     if body.is_held_back {
         // A wrong token or a false condition need not cost the upload.
-        let current = client.get_range(&key, 0, 0).await?.map(|found| found.revision);
+        let current = client.raw().get_range(&key, 0, 0).await?.map(|found| found.revision);
         if expect.is_some_and(|expect| expect != current.map_or(Expect::Absent, Expect::Revision)) {
             return Err(Error::Refused { key, current }.into());
         }

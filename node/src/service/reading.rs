@@ -297,7 +297,9 @@ fn read_value(
     if is_too_long || !attempt.try_reserve(needed) {
         return Ok(Read::Refused(needed));
     }
-    Ok(Read::Done(reply(shared.store.read(&item, Some(part))?.value)))
+    // The tree has all that a reply without bytes needs. The record of the value may be in object storage.
+    let value = if part.is_empty() { Bytes::new() } else { shared.store.read(&item, Some(part))?.value };
+    Ok(Read::Done(reply(value)))
 }
 
 /// Returns the version that a key had at a past revision.

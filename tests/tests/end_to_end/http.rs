@@ -8,15 +8,17 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use futures::TryStreamExt as _;
+use futures::{TryStreamExt as _, stream};
 use kv_client::object::{Header, ObjectKey, Plan, StoredPart, part_key};
 use kv_client::recipes::PrefixCache;
-use kv_client::{Bytes, Client, Error, Scan};
+use kv_client::{Bytes, Client, Error, Scan, Ttl};
 use kv_tests::{
     Cluster, IDS, Launch, Node, Process, ProcessResult, files, kvadmin, next_node, number_from_env, programs,
 };
 use serde_json::{Value, json};
 
+use crate::bit_rot::noise;
+use crate::cold;
 use crate::tls::Certificates;
 
 const MIB: usize = 1 << 20;
@@ -403,6 +405,65 @@ async fn only_the_own_parts_of_an_object_are_hidden_and_deleted() {
     client.delete_prefix("lost\0").await.unwrap();
     assert!(matches!(client.get("lost").await, Err(Error::Corrupt(_))));
     assert_eq!(listed("/lost?list"), [2]);
+}
+
+/// Catches: a request that needs no byte of a cold value, and fails while the object storage is away.
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_need_no_cold_byte_work_without_the_storage() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("store");
+    files::make_dir(&store, 0o700);
+    let launch = || {
+        let launch = Launch::new(&dir.path().join("data")).setting("limits.value_bytes_max", "128KiB");
+        let launch = launch.setting("cold.url", store.display());
+        cold::SETTINGS.into_iter().fold(launch, |launch, (key, value)| launch.setting(key, value))
+    };
+    let long = |seed| stream::iter([Ok::<_, Error>(Bytes::from(noise(seed, 300 << 10)))]);
+    let node = launch().start();
+    let client = node.client();
+    client.put_stream("long", long(100)).await.unwrap();
+    drop(client.upload("long", long(101)).await.unwrap());
+    for number in 0..24 {
+        client.put(number.to_string(), noise(number, 100 << 10)).await.unwrap();
+    }
+    cold::wait_until_cold(&node, 2 << 20);
+    node.kill();
+    files::remove_dir(&store);
+    let node = launch().start();
+    let (site, client) = (Site::of(&node.listen), node.client());
+    assert!(
+        client.with_deadline(Duration::from_millis(300)).get("0").await.is_err(),
+        "the value is not cold"
+    );
+
+    let head = site.curl("/0", &["--head"]);
+    assert_eq!((head.0, head.header("content-length")), (200, "102400"));
+    let [matches, differs] =
+        ["Match", "None-Match"].map(|name| format!("-HIf-{name}: {}", head.header("etag")));
+    assert_eq!(site.curl("/0", &[&differs]).0, 304);
+    assert_eq!(site.curl("/0", &[&differs, "--range", "5-9"]).0, 304);
+    assert_eq!(site.curl("/0", &["-HIf-Match: \"1\""]).0, 412);
+    assert_eq!(site.curl("/0", &["--range", "102400-"]).0, 416);
+    assert_eq!(site.curl("/?list", &[]).0, 200);
+    assert_eq!(site.put("/0", "new", &["-HExpect: 100-continue", "-HIf-None-Match: *"]).0, 412);
+    assert_eq!(site.put("/0", "new", &["-HExpect: 100-continue", &matches]).0, 200);
+    assert_eq!(site.curl("/0", &[&differs]).2, b"new");
+    assert_eq!(site.curl("/1", &["-XDELETE"]).0, 200);
+    for command in
+        [&["history", "2"][..], &["du"], &["scan", "--keys-only"], &["delete", "2"], &["put", "3", "new"]]
+    {
+        node.kvadmin(command).expect_code(0);
+    }
+    assert_eq!(client.exists("4").await, Ok(true));
+    assert!(matches!(client.add("4", 1).await, Err(Error::Invalid(_))));
+    let keep_ttl = async |t: kv_client::Transaction| {
+        t.put_with_ttl("4", "new", Ttl::Keep);
+        Ok(())
+    };
+    client.transaction(keep_ttl).await.unwrap();
+    let revision = client.touch("long", Duration::from_secs(3_600)).await.unwrap().unwrap();
+    let options = kv_client::PutOptions::new().expect(kv_client::Expect::Revision(revision));
+    client.put_stream_with("long", long(102), options).await.unwrap();
 }
 
 fn request(node: &Node, head: &str) -> TcpStream {
