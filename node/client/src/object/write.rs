@@ -22,6 +22,9 @@ use crate::{
 /// Pause after an unknown outcome.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// Advice for parts that remain without a header.
+const REMEDY: &str = "`kvadmin compact --unfinished-uploads` deletes them";
+
 /// Maximum number of repeats of a write with unknown outcome.
 const REPEATS: u32 = 10;
 
@@ -40,7 +43,7 @@ impl Client {
             Ok(stored) => stored,
             Err(error) => {
                 if error.is_unreachable() || object.delete_parts(|other| other == upload).await.is_err() {
-                    tracing::warn!(%error, "parts of an unfinished value may remain until the next write of its key");
+                    tracing::warn!(%error, "parts of an unfinished value may remain: {REMEDY}");
                 }
                 return Err(error);
             }
@@ -83,7 +86,7 @@ impl Client {
     /// Deletes the parts that a key had before it got the version `now`. That write has happened, so a failure is no error.
     pub(crate) async fn delete_old_parts(&self, key: &Bytes, now: Expect, parts: Vec<Item>) {
         if let Err(error) = self.delete_listed_parts(key, now, parts).await {
-            tracing::warn!(%error, "parts of an old value remain: `kvadmin compact --unfinished-uploads` deletes them");
+            tracing::warn!(%error, "parts of an old value remain: {REMEDY}");
         }
     }
 
@@ -217,7 +220,7 @@ impl ObjectKey<'_> {
 
     /// Writes a batch, and deletes `old` parts: as many as possible in the same batch, the others after it.
     /// Returns the revision of the batch; `None` if a condition did not hold. If a later deletion fails, this
-    /// still succeeds: readers ignore old parts that remain, and the next write of the object deletes them.
+    /// still succeeds: old parts remain as ordinary keys, and the next write of an object deletes them.
     ///
     /// # Errors
     /// See [`Client::write`].
@@ -228,7 +231,7 @@ impl ObjectKey<'_> {
         }
         let WriteReply::Done { revision } = self.write(batch).await? else { return Ok(None) };
         if let Err(error) = self.client.delete_keys(stream::iter(old.map(Ok))).await {
-            tracing::warn!(%error, "parts of an old value remain until the next write of its key");
+            tracing::warn!(%error, "parts of an old value remain: {REMEDY}");
         }
         Ok(Some(revision))
     }
