@@ -425,7 +425,9 @@ impl Page<'_> {
                     self.end_before(&item.key)
                 });
             }
-            if has_value {
+            if has_value && read_bytes == 0 {
+                item.value = Some(Bytes::new());
+            } else if has_value {
                 let part = (read_bytes < value_bytes).then_some(0..read_bytes);
                 match shared.store.read_scanned(&found, part) {
                     Ok(found) => item.value = Some(found.value),

@@ -455,6 +455,7 @@ async fn requests_that_need_no_cold_byte_work_without_the_storage() {
         node.kvadmin(command).expect_code(0);
     }
     assert_eq!(client.exists("4").await, Ok(true));
+    client.scan(Scan::all().value_bytes_max(0)).try_collect::<Vec<_>>().await.unwrap();
     assert!(matches!(client.add("4", 1).await, Err(Error::Invalid(_))));
     let keep_ttl = async |t: kv_client::Transaction| {
         t.put_with_ttl("4", "new", Ttl::Keep);
