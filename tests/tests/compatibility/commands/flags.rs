@@ -11,6 +11,9 @@ use super::nothing_is_missing;
 /// Flag that no program has. If a program complains about this flag, it has understood all words before it.
 const UNKNOWN: &str = "--no-such-flag";
 
+/// Indentation of the text that explains a flag in the help.
+const EXPLANATION: &str = "          ";
+
 /// Command lines with the commands and flags of kvadmin that scripts may use. `flags.txt` lists the names of all
 /// flags; these lines also show their values, arguments without a name, and other names of commands and flags.
 const KVADMIN: &[&str] = &[
@@ -97,6 +100,28 @@ const KVADMIN: &[&str] = &[
     "recover collect --data-dir D",
     "recover plan F G",
     "recover apply --data-dir D --into E --node-id 1",
+    "ls --values",
+    "scan PREFIX --plain",
+    "history KEY --limit 1",
+    "du PREFIX --limit 1",
+    "top --once",
+    "watch PREFIX --from A --to B --after 1 --values 9 --limit 1",
+    "uploads --prefix P --idle 1h --abort",
+    "compact --unfinished-uploads --all-nodes",
+    "verify --cold --all-nodes",
+    "backup create URL --init",
+    "backup prune URL --keep-daily 7 --keep-weekly 4 --keep-monthly 3 --dry-run",
+    "restore URL --prefix P --overwrite --dry-run --temp-dir D",
+    "restore URL --data-dir D --cold URL",
+    "report --data-dir D --out F",
+    "cold status --files --all-nodes",
+    "cold recall 1 00000003.cold",
+    "cold recall --all --all-nodes",
+    "cold holds --cold URL",
+    "cold release HOLD --cold URL",
+    "cold prune --unused-for 7d --yes",
+    "check --data-dir D --cold URL",
+    "repair DIR --into D --cold URL",
 ];
 
 /// The same for kvnode.
@@ -104,6 +129,7 @@ const KVNODE: &[&str] = &[
     "--config F --data-dir D --listen H:1 --http H:2 --node-id 1 --initial-cluster 1=H:1 --join H:3 \
      --insecure-plaintext",
     "--tls-cert F --tls-key F --tls-ca F",
+    "--advertise H:1 --learner --moved",
     "--check-config",
     "--print-config",
 ];
@@ -118,7 +144,7 @@ fn assert_understood(program: &Path, lines: &[&str]) {
     }
 }
 
-/// Adds the commands of a program and their flags to `found`, as the help lists them. `line` is the program's
+/// Adds the commands of a program, their flags and defaults to `found`, as the help lists them. `line` is the program's
 /// name with the words of a command. Flags of every command, which are in `global`, are listed once.
 fn add_flags(program: &Path, line: &str, global: &BTreeSet<String>, found: &mut BTreeSet<String>) {
     let mut command = Command::new(program);
@@ -137,6 +163,22 @@ fn add_flags(program: &Path, line: &str, global: &BTreeSet<String>, found: &mut 
     let own: BTreeSet<String> = flags.filter(|flag| !global.contains(flag)).collect();
     found.insert(line.to_owned());
     found.extend(own.iter().map(|flag| format!("{line} {flag}")));
+    // For example: `          [default: 20]`, on a line of its own below its flag.
+    let mut flag = "";
+    for text in help.lines() {
+        if !text.starts_with(EXPLANATION) && !text.is_empty() {
+            flag = text
+                .split_whitespace()
+                .find(|word| word.starts_with(['<', '[']) || word.starts_with("--"))
+                .unwrap_or("");
+        } else if let Some(default) =
+            text.trim().strip_prefix("[default: ").and_then(|rest| rest.strip_suffix(']'))
+            && !default.contains(' ')
+            && !global.contains(&format!("{flag} VALUE"))
+        {
+            found.insert(format!("{line} {flag} = {default}"));
+        }
+    }
     let sections = help.split("\n\n").filter_map(|section| section.split_once("ommands:\n"));
     let commands = sections.filter(|(title, _)| !title.contains('\n')).flat_map(|(_, list)| list.lines());
     let names = commands.filter_map(|line| line.strip_prefix("  ")?.split([' ', ',']).next());
@@ -145,7 +187,7 @@ fn add_flags(program: &Path, line: &str, global: &BTreeSet<String>, found: &mut 
     }
 }
 
-/// Catches: a command or a flag that is removed or renamed, or that no longer takes a value.
+/// Catches: a command or a flag that is removed or renamed, that no longer takes a value, or has another default.
 #[test]
 fn names_of_commands_and_flags_stay() {
     let mut found = BTreeSet::new();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use kv_tests::{Launch, Node, files};
 use serde_json::Value;
@@ -12,7 +13,7 @@ use super::nothing_is_missing;
 
 /// Commands that run in this order on one node, with `-o json`. `{data}` stands for the data directory of the
 /// node, `{dir}` for its parent directory, `{segment}` and `{table}` for the first segment and table, `{mock}` for
-/// an address that accepts connections and never answers.
+/// an address that accepts connections and never answers, `{before_count}` for the revision before that of `count`.
 const SCRIPT: &[&str] = &[
     "put key value",
     "put --ttl 1h session ann",
@@ -75,19 +76,50 @@ const SCRIPT: &[&str] = &[
     "find files/below/two --data-dir {dir}/second",
     "recover collect --data-dir {dir}/second",
     "recover apply --data-dir {dir}/second --into {dir}/recovered",
+    "recover plan {dir}/survey",
+    "report --data-dir {dir}/second --out {dir}/report.html",
     "backup create {dir}/backups",
     "backup list {dir}/backups",
     "backup verify {dir}/backups",
     "backup prune {dir}/backups --keep 1",
     "restore {dir}/backups --data-dir {dir}/restored",
+    "backup prune {dir}/backups --keep-daily 1 --dry-run",
+    "restore {dir}/backups --prefix files/ --temp-dir {dir}",
+    "get count",
+    "get new --out {dir}/value",
+    "ls count --values",
+    "history count",
+    "du",
+    "watch count --after {before_count} --values 9 --limit 1",
+    "uploads",
+    "top --once",
+    "flush --all-nodes",
     "cluster compare",
     "scrub run",
     "scrub status",
     "support-bundle --out {dir}/support.json",
     "cluster add-node 2 {mock} --learner",
     "cluster replace-node 2 3 {mock} --dry-run",
+    "cluster remove-node 2 --dry-run",
     // Gives `cluster health` a notice to show.
     "vlog gc pause",
+];
+
+/// Commands for a node with cold files. `{objects}` stands for its object storage, `{hold}` for the first hold.
+const COLD_SCRIPT: &[&str] = &[
+    "cold status --files",
+    "verify --cold",
+    "vlog list",
+    "vlog gc explain {segment}",
+    "checkpoint {dir}/copy",
+    "check --data-dir {dir}/copy --cold {objects}",
+    "find first --data-dir {dir}/copy",
+    "vlog list --data-dir {dir}/copy",
+    "manifest inspect --data-dir {dir}/copy",
+    "cold holds",
+    "cold release {hold}",
+    "cold prune",
+    "cold recall --all",
 ];
 
 /// Further commands, with their exit codes.
@@ -139,13 +171,21 @@ fn part_of(node: &Node, line: &str, pointer: &str) -> String {
     document.pointer(pointer).unwrap_or_else(|| panic!("no {pointer} in {document}")).to_string()
 }
 
-fn run_script(node: &Node, dir: &Path) -> BTreeSet<String> {
+fn run_script(node: &Node, dir: &Path, script: &[&str]) -> BTreeSet<String> {
     let (dir, data) = (dir.to_str().unwrap(), node.dir.to_str().unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let mock = listener.local_addr().unwrap().to_string();
     let mut found = BTreeSet::new();
-    for line in SCRIPT {
+    for line in script {
         let mut args = line.replace("{dir}", dir).replace("{data}", data).replace("{mock}", &mock);
+        args = args.replace("{objects}", &format!("{dir}/objects"));
+        if args.contains("{hold}") {
+            args = args.replace("{hold}", part_of(node, "cold holds", "/holds/0/hold").trim_matches('"'));
+        }
+        if args.contains("{before_count}") {
+            let revision: u64 = part_of(node, "get count", "/revision").parse().unwrap();
+            args = args.replace("{before_count}", &(revision - 1).to_string());
+        }
         if args.contains("{segment}") {
             args = args.replace("{segment}", &part_of(node, "vlog list", "/segments/0/segment"));
         }
@@ -153,15 +193,20 @@ fn run_script(node: &Node, dir: &Path) -> BTreeSet<String> {
             let table = part_of(node, &format!("sst list --data-dir {data}"), "/tables/0/id");
             args = args.replace("{table}", &table);
         }
+        if *line == "uploads" {
+            let part = futures::stream::iter([Ok::<_, std::io::Error>(vec![0; 4 << 20].into())]);
+            let upload = async { node.client().upload("unfinished", part).await };
+            let _never_joined = tokio::runtime::Runtime::new().unwrap().block_on(upload).unwrap();
+        }
         let mut document = run(node, &args);
         // The plan is null until the log is purged, a moment later.
         while *line == PLAN && document["plan"].is_null() {
             document = run(node, &args);
         }
+        if line.starts_with("recover collect") {
+            files::write(&Path::new(dir).join("survey"), document.to_string().as_bytes());
+        }
         add_document(&document, line, &mut found);
-    }
-    for (code, line) in FAILURES {
-        add_document(&run_with_code(node, line, *code), &format!("exit code {code}: {line}"), &mut found);
     }
     found
 }
@@ -179,8 +224,47 @@ fn json_fields_metrics_and_routes_stay() {
         .setting("engine.segment_bytes_max", "64KiB")
         .setting("engine.gc", false)
         .start();
-    let found = run_script(&node, dir.path());
+    let mut found = run_script(&node, dir.path(), SCRIPT);
+    for (code, line) in FAILURES {
+        add_document(&run_with_code(&node, line, *code), &format!("exit code {code}: {line}"), &mut found);
+    }
     nothing_is_missing("json.txt", include_str!("json.txt"), &found);
     assert_routes_and_metrics_stay(&node);
+    node.terminate().expect_code(0);
+}
+
+/// Catches: a JSON field about cold files that is removed or renamed, or has another type.
+#[test]
+fn json_fields_of_cold_files_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    files::make_dir(&dir.path().join("objects"), 0o700);
+    let node = Launch::new(&dir.path().join("data"))
+        .setting("engine.segment_bytes_min", "64KiB")
+        .setting("engine.segment_bytes_max", "64KiB")
+        .setting("engine.compression", false)
+        .setting("raft.retained_log_bytes", "64KiB")
+        .setting("cold.url", dir.path().join("objects").display())
+        .setting("cold.disk_percent", 0)
+        .setting("cold.age_ms", 0)
+        .start();
+    for key in ["first", "b", "c", "d", "e", "f", "g", "h"] {
+        run(&node, &format!("put {key} {}", "v".repeat(30_000)));
+    }
+    run(&node, "flush");
+    let begun = Instant::now();
+    let is_local = |file: &&Value| file["object"].is_null();
+    while run(&node, "cold status --files")["segment_files"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(is_local)
+        .count()
+        > 1
+    {
+        assert!(begun.elapsed() < Duration::from_secs(60), "complete files have not moved");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let found = run_script(&node, dir.path(), COLD_SCRIPT);
+    nothing_is_missing("cold_json.txt", include_str!("cold_json.txt"), &found);
     node.terminate().expect_code(0);
 }

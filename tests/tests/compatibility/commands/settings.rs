@@ -41,12 +41,15 @@ fn print_config(environment: &[(String, String)]) -> Vec<Setting> {
 }
 
 /// Catches: a setting that operators use, but that kvnode no longer knows; a default value that kvnode
-/// refuses.
+/// refuses, or that has changed.
 #[test]
 fn settings_and_their_variables_stay() {
     let settings = print_config(&[]);
     let keys: BTreeSet<String> = settings.iter().map(|setting| setting.key.clone()).collect();
     nothing_is_missing("settings.txt", include_str!("settings.txt"), &keys);
+    let default = |setting: &Setting| Some(format!("{} = {}", setting.key, setting.value.as_ref()?));
+    let defaults = settings.iter().filter_map(default).collect();
+    nothing_is_missing("defaults.txt", include_str!("defaults.txt"), &defaults);
 
     // Sets each recorded setting to its default value again, but through its environment variable.
     let variable_of = |key: &str| format!("KVNODE_{}", key.replace('.', "_").to_ascii_uppercase());

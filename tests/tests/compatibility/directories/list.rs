@@ -50,6 +50,11 @@ impl List {
         self.0.insert(key.escape_ascii().to_string(), Some(entry));
     }
 
+    /// Adds the keys of another list, each after `prefix`.
+    pub fn extend(&mut self, prefix: &str, other: Self) {
+        self.0.extend(other.0.into_iter().map(|(key, entry)| (format!("{prefix}{key}"), entry)));
+    }
+
     pub fn delete(&mut self, key: &[u8]) {
         self.0.insert(key.escape_ascii().to_string(), None);
     }

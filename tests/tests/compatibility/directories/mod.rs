@@ -11,23 +11,29 @@
 //! - 2e300d3, the oldest version whose directories can be opened. These directories also have keys of users below
 //!   the prefix `\x00kv/`, which was reserved later;
 //! - 9768bfed, in the folder `of_9768bfed`. It also has a backup of `closed`, and `users`: a node with a user, and
-//!   with a long value in parts.
+//!   with a long value in parts;
+//! - 2bea7820, in the folder `of_2bea7820`. Instead of `closed`, it has the directories of [`record_features`]:
+//!   `uploads`, `key_spaces`, `cold` with its objects, and a backup of `cold`.
 
 mod list;
 mod record;
+mod record_features;
 mod stores;
 
 use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kv_client::Client;
+use kv_client::{Client, Scan};
 use kv_lsm::{Db, ScanRange};
 use kv_tests::{Cluster, IDS, Launch, files, kvadmin};
 use rustix::fs::{CWD, FlockOperation, Mode, OFlags, flock, openat};
 use tempfile::TempDir;
 
 use list::{Entry, List};
+use record_features::{
+    UNFINISHED_PARTS, cold_files, content, read_key_spaces, unfinished_content, with_short_parts,
+};
 use stores::{cluster, engine_options, read_db, read_node, with_small_files};
 
 /// Unpacks a recorded directory. Returns it, and the keys that it had when it was recorded.
@@ -118,6 +124,7 @@ async fn directory_of_a_stopped_node_still_works() {
 async fn directory_of_a_killed_node_still_works() {
     one_node("killed", include_str!("killed.txt")).await;
     one_node("of_9768bfed/killed", include_str!("of_9768bfed/killed.txt")).await;
+    one_node("of_2bea7820/killed", include_str!("of_2bea7820/killed.txt")).await;
 }
 
 /// Catches: a membership, a vote or an entry of the earlier version that nodes do not understand.
@@ -132,6 +139,8 @@ async fn directories_of_a_cluster_still_work() {
     three_nodes(cluster(dir.path()), list).await;
     let (dir, list) = unpack("of_9768bfed/cluster", include_str!("of_9768bfed/cluster.txt"));
     // The nodes recognise that their directories were copied.
+    three_nodes(cluster(dir.path()).flag("--moved"), list).await;
+    let (dir, list) = unpack("of_2bea7820/cluster", include_str!("of_2bea7820/cluster.txt"));
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
 }
 
@@ -158,6 +167,7 @@ async fn three_nodes(nodes: Cluster, mut list: List) {
 fn directory_of_an_embedded_database_still_works() {
     embedded("embedded", include_str!("embedded.txt"));
     embedded("of_9768bfed/embedded", include_str!("of_9768bfed/embedded.txt"));
+    embedded("of_2bea7820/embedded", include_str!("of_2bea7820/embedded.txt"));
 }
 
 fn embedded(name: &str, list: &str) {
@@ -189,7 +199,12 @@ fn embedded(name: &str, list: &str) {
 /// Catches: a format of backups that `restore` no longer reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_of_an_earlier_version_can_be_restored() {
-    let (dir, list) = unpack("of_9768bfed/backup", include_str!("of_9768bfed/closed.txt"));
+    restore("of_9768bfed/backup", include_str!("of_9768bfed/closed.txt")).await;
+    restore("of_2bea7820/cold_backup", include_str!("of_2bea7820/cold.txt")).await;
+}
+
+async fn restore(name: &str, list: &str) {
+    let (dir, list) = unpack(name, list);
     let (backups, data) = (dir.path().join("backups"), dir.path().join("data"));
     let [backups, data_text] = [&backups, &data].map(|path| path.to_str().unwrap());
     let no_node = "127.0.0.1:1";
@@ -231,5 +246,76 @@ fn object_of_an_earlier_version_becomes_one_key() {
         assert!(is_deleted || node.kvadmin(["get", "files/long"]).stdout == files::read(&long));
         node.terminate().expect_code(0);
         check(&data);
+    }
+}
+
+/// Catches: a join or an add that recovery applies differently; an unfinished upload that is lost, or cannot be
+/// continued.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_values_counters_and_an_unfinished_upload_still_work() {
+    let (dir, mut list) = unpack("of_2bea7820/uploads", include_str!("of_2bea7820/uploads.txt"));
+    let data = dir.path().join("data");
+    check(&data);
+    let node = with_short_parts(Launch::new(&data)).start();
+    let client = node.client();
+    let uploads = client.uploads(Scan::all()).await.unwrap();
+    let uploads: Vec<_> =
+        uploads.iter().map(|upload| (&upload.name.key[..], upload.parts as usize)).collect();
+    assert_eq!(uploads, [(&b"unfinished"[..], UNFINISHED_PARTS)]);
+    let value = unfinished_content();
+    let revision = client.put_stream("unfinished", content(&value)).await.unwrap();
+    list.put(b"unfinished", Entry::new(&value, revision, None));
+    assert_eq!(client.uploads(Scan::all()).await.unwrap(), [], "the put has begun another upload");
+    for counter in ["counter/table", "counter/log"] {
+        let (revision, sums) =
+            client.commit_with_sums(kv_client::Batch::new().add(counter, 10)).await.unwrap();
+        assert_eq!(sums, [3]);
+        list.put(counter.as_bytes(), Entry::new(b"3", revision, None));
+    }
+    node.terminate().expect_code(0);
+    use_data(&data, list).await;
+}
+
+/// Catches: keys that are found in another key space, or return after their key space was cleared or dropped.
+#[test]
+fn key_spaces_of_an_earlier_version_still_work() {
+    let (dir, list) = unpack("of_2bea7820/key_spaces", include_str!("of_2bea7820/key_spaces.txt"));
+    let data = dir.path().join("data");
+    check(&data);
+    for when in ["opened", "compacted and restarted"] {
+        let db = Db::open(&data, engine_options()).unwrap();
+        assert_eq!(db.keyspaces(), ["cleared-log", "cleared-table", "kept-log", "kept-table"]);
+        read_key_spaces(&db).assert_is(&list.at(now()), when);
+        for name in ["dropped-log", "dropped-table"] {
+            assert_eq!(db.keyspace(name).unwrap().add("counter", 1).unwrap(), 1, "{when}: {name}");
+            assert!(db.drop_keyspace(name).unwrap());
+        }
+        db.compact_range(&ScanRange::default()).unwrap();
+        db.gc_run().unwrap();
+        db.verify().unwrap();
+        db.close().unwrap();
+    }
+    check(&data);
+}
+
+/// Catches: a stub, an object or a home that the current version reads differently.
+#[tokio::test(flavor = "multi_thread")]
+async fn cold_files_of_an_earlier_version_still_work() {
+    // Without `--moved`, the directory counts as a copy, which gets objects of its own.
+    for is_moved in [true, false] {
+        let (dir, list) = unpack("of_2bea7820/cold", include_str!("of_2bea7820/cold.txt"));
+        let (data, objects) = (dir.path().join("data"), dir.path().join("objects"));
+        let [data_text, url] = [&data, &objects].map(|path| path.to_str().unwrap());
+        kvadmin(kv_tests::NO_NODE, ["check", "--data-dir", data_text, "--cold", url]).expect_code(0);
+        let launch = with_small_files(Launch::new(&data)).setting("cold.url", url);
+        let node = if is_moved { launch.arg("--moved") } else { launch }.start();
+        assert!(cold_files(&node) >= 4);
+        read_node(&node.client()).await.assert_is(&list.at(now()), "cold");
+        node.kvadmin(["verify", "--cold"]).expect_code(0);
+        node.kvadmin(["cold", "recall", "--all"]).expect_code(0);
+        node.terminate().expect_code(0);
+        if is_moved {
+            use_data(&data, list).await;
+        }
     }
 }

@@ -14,7 +14,7 @@ use super::list::{Entry, List};
 use super::stores::{cluster, engine_options, read_db, read_node, with_small_files};
 
 const MINUTES: Duration = Duration::from_secs(600);
-const FORTY_YEARS: Duration = Duration::from_secs(40 * 365 * 86_400);
+pub const FORTY_YEARS: Duration = Duration::from_secs(40 * 365 * 86_400);
 
 /// A write, with key, value and time to live.
 enum Step {
@@ -26,7 +26,7 @@ enum Step {
 use Step::{Delete, Put, PutFor};
 
 /// Text that compresses well.
-fn text(key: &str, bytes: usize) -> Vec<u8> {
+pub fn text(key: &str, bytes: usize) -> Vec<u8> {
     key.bytes().chain([b' ']).cycle().take(bytes).collect()
 }
 
@@ -149,7 +149,7 @@ async fn one_node(out: &Path, name: &str, clean: bool) {
     read_node(&node.client()).await.assert_is(&list.at(0), "before the end");
     assert!(moved(&node.client(), &node.listen).await);
     if clean {
-        backup(out, &node, &list);
+        backup(out, "backup", &node, &list);
     }
     let ended = if clean { node.terminate() } else { node.kill() };
     assert_eq!(ended.code, clean.then_some(0));
@@ -157,13 +157,13 @@ async fn one_node(out: &Path, name: &str, clean: bool) {
 }
 
 /// Records a backup of this node.
-fn backup(out: &Path, node: &Node, list: &List) {
+pub fn backup(out: &Path, name: &str, node: &Node, list: &List) {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("backups");
     files::make_dir(&target, 0o700);
     // Commit 2e300d3 has no backups.
     if node.kvadmin(["backup", "create", target.to_str().unwrap()]).code == Some(0) {
-        pack(out, "backup", dir.path(), list);
+        pack(out, name, dir.path(), list);
     }
 }
 
@@ -264,7 +264,7 @@ fn embedded(out: &Path) {
 }
 
 /// Packs the contents of a directory, and writes the list beside the archive.
-fn pack(out: &Path, name: &str, dir: &Path, list: &List) {
+pub fn pack(out: &Path, name: &str, dir: &Path, list: &List) {
     let packed = out.join(format!("{name}.tar.gz"));
     // The file RESERVE is large and empty.
     let options = [

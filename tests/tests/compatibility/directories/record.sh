@@ -27,6 +27,10 @@ mod list;
 mod record;
 mod stores;
 END
+if git -C "$here" merge-base --is-ancestor 2bea7820 "$commit"; then
+    cp "$here/record_features.rs" "$tree/tests/tests/directories/"
+    echo 'mod record_features;' >>"$tree/tests/tests/directories/main.rs"
+fi
 cd "$tree"
-KV_RECORD=$out cargo test -p kv-tests --test directories --locked -- --ignored --exact record::record
+KV_RECORD=$out cargo test -p kv-tests --test directories --locked -- --ignored ::record
 ls -l "$out"

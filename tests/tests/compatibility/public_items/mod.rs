@@ -5,10 +5,10 @@
 //! - [`client`], [`lsm`], [`api`]: items of commit 2e300d3, the oldest supported version;
 //! - [`of_9768bfed`]: all further items of commit 9768bfed. `kv-vfs`, `kv-vlog` and `kv-manifest` are covered from
 //!   this commit on;
-//! - [`newer`], [`newer_cold`], [`newer_lsm`]: items that were added later.
+//! - [`of_2bea7820`]: all further items of commit 2bea7820.
 //!
 //! If a function no longer compiles, programs of users break, too. Restore the old name as a deprecated alias
-//! in `old_names.rs` of its crate. Add a function for each new public item to [`newer`].
+//! in `old_names.rs` of its crate. For the public items of a later version, add a folder beside these.
 #![expect(
     dead_code,
     clippy::let_underscore_future,
@@ -35,7 +35,5 @@ mod api;
 mod client;
 #[rustfmt::skip]
 mod lsm;
-mod newer;
-mod newer_cold;
-mod newer_lsm;
+mod of_2bea7820;
 mod of_9768bfed;

@@ -44,6 +44,7 @@ fn requests() -> Vec<Sample> {
         request_of("history of a key", &AdminRequest::KeyHistory { key: "a".into(), limit: 300 }),
         request_of("cold status", &AdminRequest::ColdStatus { with_files: true }),
         request_of("recall", &AdminRequest::Recall { files: Some(vec![7, 300]) }),
+        request_of("recall all", &AdminRequest::Recall { files: None }),
         request_of("verify cold files", &AdminRequest::VerifyCold {}),
     ]
     .into_iter()

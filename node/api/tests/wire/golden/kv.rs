@@ -161,6 +161,7 @@ fn writes_with_sessions() -> Vec<Sample> {
         reply("write once, off", OnceReply::Off("why".into())),
         request_of("find a write", &KvRequest::FindWrite { id }),
         reply_of("find a write", &KvResponse::FindWrite(Ok(None))),
+        reply_of("find a write, found", &KvResponse::FindWrite(Ok(Some(OnceReply::Overtaken)))),
         request_of("verify", &KvRequest::Verify { write: only_conditions }),
         reply_of("verify", &KvResponse::Verify(Ok(WriteReply::Done { revision: 70_000 }))),
         request_of("get_many", &KvRequest::GetMany { request: MultiGetRequest::default() }),
@@ -185,6 +186,7 @@ fn uploads() -> Vec<Sample> {
         turn: None,
     };
     let list = UploadsRequest { from: "a".into(), to: Some("z".into()), after: Some(name.clone()) };
+    let all = UploadsRequest { from: "".into(), to: None, after: None };
     let upload = UnfinishedUpload {
         name: name.clone(),
         user: "ann".into(),
@@ -196,6 +198,7 @@ fn uploads() -> Vec<Sample> {
     vec![
         request_of("write once, with parts", &KvRequest::WriteOnce { request }),
         request_of("uploads", &KvRequest::Uploads { request: list }),
+        request_of("uploads, nothing set", &KvRequest::Uploads { request: all }),
         reply_of("uploads", &KvResponse::Uploads(Ok(UploadsReply::Listed(vec![upload])))),
         reply_of("uploads, off", &KvResponse::Uploads(Ok(UploadsReply::Off("why".into())))),
         request_of("parts", &KvRequest::Parts { name: name.clone(), first: 300 }),
@@ -230,10 +233,22 @@ fn watching() -> Vec<Sample> {
     ];
     let keys = KeysPage { puts: changes[..1].to_vec(), next: Some("d".into()), revision: 70_003 };
     let page = WatchPage { changes, through: 70_003, newest: 70_004, log_time: 200, log_clock: 201 };
+    let page_with = |value| {
+        let put = ChangedValue { value_bytes: 4096, expires_at: None, log_expiry: None, value };
+        let changes = vec![Change { key: "b".into(), revision: 70_001, put: Some(put) }];
+        WatchPage { changes, ..WatchPage::default() }
+    };
     vec![
         request_of("watch", &KvRequest::Watch { request: request.clone() }),
         reply_of("watch", &KvResponse::Watch(Ok(page))),
         request_of("watched keys", &KvRequest::WatchedKeys { request }),
         reply_of("watched keys", &KvResponse::WatchedKeys(Ok(keys))),
+        request_of("watch, nothing set", &KvRequest::Watch { request: WatchRequest::default() }),
+        reply_of("watch, without a value", &KvResponse::Watch(Ok(page_with(None)))),
+        reply_of(
+            "watch, with a long value",
+            &KvResponse::Watch(Ok(page_with(Some(vec![b'v'; 4096].into())))),
+        ),
+        reply_of("watched keys, last page", &KvResponse::WatchedKeys(Ok(KeysPage::default()))),
     ]
 }

@@ -1,6 +1,4 @@
-//! Public items that were added after commit 9768bfed, and imports of enum variants through the old names of their
-//! enums.
-#![expect(unused_imports, reason = "`use PATH as _` shows that the path exists")]
+//! Calls of the client and of compaction, and imports of enum variants through the old names of their enums.
 
 use kv_api::members::FoundingPhase::Held as _;
 use kv_api::membership::Progress::Begun as _;

@@ -1,5 +1,4 @@
-//! Items of the embedded database that were added after commit 9768bfed, and calls whose arguments got their type from
-//! the parameter in that commit.
+//! Calls of the embedded database, also those whose arguments got their type from the parameter in commit 9768bfed.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Items for cold values, which were added after commit 9768bfed.
+//! Uses of the items for cold values.
 
 use std::ops::Range;
 use std::path::Path;
