@@ -1,5 +1,6 @@
 //! Batches: changes and conditions that take effect together.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +45,10 @@ pub struct WriteBatch {
     /// `None`: that of the handle.
     durability: Option<Durability>,
 }
+
+// A `KeyTarget` points to its store, which has locks. A batch only compares this address, and never reads the store.
+impl UnwindSafe for WriteBatch {}
+impl RefUnwindSafe for WriteBatch {}
 
 #[derive(Clone, Debug)]
 struct Condition {
