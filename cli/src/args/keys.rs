@@ -178,18 +178,15 @@ pub struct Scan {
     /// Maximum number of keys.
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
-    /// Leave out the values. This is the default of `ls -o json`.
+    /// Leave out the values.
     #[arg(long)]
     pub keys_only: bool,
-    /// With `ls -o json`: include the values, as `scan -o json` does.
+    /// Include the values. This is the default.
     #[arg(long, conflicts_with = "keys_only")]
     pub values: bool,
     /// Print nothing but one key on each line, for `xargs -d '\n'` or `read -r`.
     #[arg(long, conflicts_with_all = ["values", "count"])]
     pub plain: bool,
-    /// True if the user has typed `ls` or `list`.
-    #[arg(skip)]
-    pub is_listing: bool,
     /// Also list the keys under which earlier versions have stored parts of long values.
     #[arg(long)]
     pub parts: bool,

@@ -48,9 +48,6 @@ impl Cli {
             }
             parsed => parsed.map_err(|error| with_slip_named(&line, error))?,
         };
-        if let Command::Scan(scan) = &mut cli.command {
-            scan.is_listing = typed_command(&line).is_some_and(|name| name != "scan");
-        }
         if cli.global.json {
             cli.global.output = Format::Json;
         }

@@ -27,10 +27,6 @@ pub async fn run(mut args: args::Scan, context: &mut Context) -> Result<Exit, Fa
         return count(&client, &args, context).await;
     }
     args.keys_only |= args.plain;
-    if args.is_listing && context.out.is_json() && !args.values && !args.keys_only {
-        message("`ls -o json` leaves out the values: add --values for them, or --keys-only");
-        args.keys_only = true;
-    }
     let mut listing = Listing::begin(&context.out, &args);
     // A character has up to 4 bytes. The additional byte shows that the value is longer.
     let value_bytes_max = (!context.out.is_json()).then_some(4 * PREVIEW_WIDTH as u64 + 1);

@@ -87,6 +87,7 @@ const SCRIPT: &[&str] = &[
     "restore {dir}/backups --prefix files/ --temp-dir {dir}",
     "get count",
     "get new --out {dir}/value",
+    "ls count",
     "ls count --values",
     "history count",
     "du",
