@@ -302,9 +302,10 @@ pub enum Backup {
         /// Maximum number of bytes per second that are read from the node.
         #[arg(long, value_name = "SIZE", value_parser = rate)]
         rate: Option<u64>,
-        /// Create the first backup there. Creates a missing directory. Exit 1 if there is a backup already.
+        /// Create the first backup there. Creates all missing directories. Exit 1 if there is a backup already.
         ///
-        /// Without this option, a missing directory is an error: its disk may not be mounted.
+        /// Without this option, a missing directory is an error if its disk seems not to be mounted: if the directory
+        /// above is missing, or is empty and no mount point.
         #[arg(long)]
         init: bool,
     },

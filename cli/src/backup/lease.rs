@@ -208,11 +208,23 @@ impl Lease {
         let is_other = |object: &StoredObject| {
             !belongs_to(&self.object, object) && !ended.iter().any(|lease| belongs_to(lease, object))
         };
-        let with_age = objects.into_iter().filter(is_other).map(|object| {
+        let mut others = Vec::new();
+        for object in objects.into_iter().filter(is_other) {
             let age = now.saturating_sub(object.modified);
-            (object, age)
-        });
-        Ok(with_age.filter(|(_, age)| *age < EXPIRES_AFTER).collect())
+            // A clock was wrong, and the object would not expire before its date. Its owner may still run, so the
+            // object is not deleted, but gets the current time.
+            if now != i64::MIN
+                && age < -EXPIRES_AFTER
+                && let Some(contents) = self.target.get(&object.name).await?
+            {
+                // Without the right to replace it, the object stays as it is.
+                let _ = self.target.put(&object.name, contents.into()).await;
+            }
+            if age < EXPIRES_AFTER {
+                others.push((object, age));
+            }
+        }
+        Ok(others)
     }
 
     /// Returns the time by the clock of the target: that of the last write of this lease. If the own objects are not

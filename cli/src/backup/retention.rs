@@ -1,4 +1,7 @@
 //! Choice of the backups that a prune keeps.
+//!
+//! Names give the order of the backups, whatever the clocks say. Days, weeks and months come from their dates ([`date`]),
+//! of which some may be wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
@@ -7,6 +10,8 @@ use super::Catalogue;
 use crate::views;
 
 const DAY_SECONDS: u64 = 86_400;
+/// Difference between two clocks from which on one of them counts as wrong, in seconds.
+pub const CLOCK_ERROR_SECONDS: u64 = 3_600;
 
 /// Numbers of backups to keep of each cluster. A backup is kept if one of the rules selects it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,11 +54,43 @@ pub fn rules(catalogues: &[Catalogue], retention: KeepRules) -> BTreeMap<String,
 }
 
 /// Applies the rules to the backups of one cluster, oldest first.
-fn of_cluster(backups: &[&Catalogue], keep: KeepRules) -> Vec<(String, Vec<&'static str>)> {
-    let (mut days, mut weeks, mut months) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    let newest_first = backups.iter().rev().enumerate();
-    let with_rules = newest_first.map(|(newer, found)| {
-        let time = start_time(&found.backup).unwrap_or(found.created);
+///
+/// If a backup has a later date than a newer one, either date may be the wrong one. Such backups count their days, weeks
+/// and months separately. So after a clock has gone back, a prune keeps more backups, not fewer.
+fn of_cluster(backups: &[&Catalogue], keep: KeepRules) -> BTreeMap<String, Vec<&'static str>> {
+    let mut rest: Vec<&Catalogue> = backups.iter().rev().copied().collect();
+    let last = |(newer, found): (usize, &&Catalogue)| {
+        (found.backup.clone(), Vec::from_iter((newer < keep.last.max(1)).then_some("last")))
+    };
+    let mut rules: BTreeMap<_, _> = rest.iter().enumerate().map(last).collect();
+    while !rest.is_empty() {
+        let (mut earliest, mut periods, mut is_after_jump) = (u64::MAX, Periods::default(), false);
+        rest.retain(|found| {
+            // Across a jump of the clock, two backups with the same date may be from different days.
+            let has_same_day = date(found) / DAY_SECONDS == earliest / DAY_SECONDS;
+            let is_out_of_order = is_ahead(date(found), earliest) || (is_after_jump && has_same_day);
+            is_after_jump = is_out_of_order;
+            if !is_out_of_order {
+                earliest = earliest.min(date(found));
+                rules.entry(found.backup.clone()).or_default().extend(periods.add(date(found), keep));
+            }
+            is_out_of_order
+        });
+    }
+    rules
+}
+
+/// Days, weeks and months that have a kept backup.
+#[derive(Default)]
+struct Periods {
+    days: BTreeSet<String>,
+    weeks: BTreeSet<String>,
+    months: BTreeSet<String>,
+}
+
+impl Periods {
+    /// Adds the next older backup, which has this date. Returns the rules that keep it.
+    fn add(&mut self, time: u64, keep: KeepRules) -> impl Iterator<Item = &'static str> {
         let date = views::seconds(time);
         let day = date.get(..10).unwrap_or_default().to_owned();
         let month = date.get(..7).unwrap_or_default().to_owned();
@@ -63,15 +100,62 @@ fn of_cluster(backups: &[&Catalogue], keep: KeepRules) -> Vec<(String, Vec<&'sta
             periods.len() < max && periods.insert(period)
         };
         let selected = [
-            (newer < keep.last.max(1), "last"),
-            (is_newest_of(&mut days, day, keep.daily), "daily"),
-            (is_newest_of(&mut weeks, week, keep.weekly), "weekly"),
-            (is_newest_of(&mut months, month, keep.monthly), "monthly"),
+            (is_newest_of(&mut self.days, day, keep.daily), "daily"),
+            (is_newest_of(&mut self.weeks, week, keep.weekly), "weekly"),
+            (is_newest_of(&mut self.months, month, keep.monthly), "monthly"),
         ];
-        let rules = selected.into_iter().filter_map(|(is_kept, rule)| is_kept.then_some(rule)).collect();
-        (found.backup.clone(), rules)
-    });
-    with_rules.collect()
+        selected.into_iter().filter_map(|(is_kept, rule)| is_kept.then_some(rule))
+    }
+}
+
+/// Returns the date of a backup by the clock of its `kvadmin`, in seconds since 1970. This is the time in its name,
+/// unless the name continues that of an earlier backup with a later time.
+pub fn date(backup: &Catalogue) -> u64 {
+    start_time(&backup.backup).map_or(backup.created, |start| start.min(backup.created))
+}
+
+/// Returns true if `time` is so far after `other` that no usual difference between two clocks explains it.
+pub fn is_ahead(time: u64, other: u64) -> bool {
+    time.saturating_sub(other) > CLOCK_ERROR_SECONDS
+}
+
+/// Returns warnings about wrong clocks, at most one for each cluster. `backups`: oldest first. `now`: seconds since 1970.
+pub fn clock_warnings<'a>(backups: impl DoubleEndedIterator<Item = &'a Catalogue>, now: u64) -> Vec<String> {
+    // For each cluster, the backup with the earliest date among the newer ones.
+    let mut earliest: BTreeMap<&str, &Catalogue> = BTreeMap::new();
+    let mut warnings = BTreeMap::new();
+    let dated =
+        |found: &Catalogue| format!("backup {} is dated {}", found.backup, views::seconds(date(found)));
+    for found in backups.rev() {
+        let newer = earliest.entry(&found.cluster_id).or_insert(found);
+        if is_ahead(date(found), date(newer)) {
+            warnings.entry(&found.cluster_id).or_insert_with(|| {
+                format!(
+                    "{}, but the newer {}: a clock was wrong. A prune keeps days, weeks and months for both dates; to \
+                     end this, delete the wrongly dated backups in the folder `backups`",
+                    dated(found),
+                    dated(newer)
+                )
+            });
+        } else if date(found) < date(newer) {
+            *newer = found;
+        }
+        if is_ahead(date(found), now) {
+            warnings.entry(&found.cluster_id).or_insert_with(|| {
+                format!("{}, which is in the future: check the clock of this machine, and of the one that created it", dated(found))
+            });
+        }
+    }
+    warnings.into_values().collect()
+}
+
+/// Returns the name of a backup that begins now: the time, and a random number. `newest` is the name of the
+/// newest backup. If it has the same time or a later one, the new name has the time of `newest` plus 1 s. So
+/// later backups have greater names, even if the clocks of the machines differ.
+pub fn new_name(now: u64, newest: Option<&String>) -> String {
+    let after_newest = newest.and_then(|newest| start_time(newest)).map_or(0, |time| time + 1);
+    let time = views::seconds(now.max(after_newest)).replace(['-', ':'], "");
+    format!("{time}-{:04x}", rand::random::<u16>())
 }
 
 /// Returns the time in the name of a backup, in seconds since 1970.
@@ -97,101 +181,5 @@ fn is_built_again(before: &Catalogue, next: &Catalogue) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::backup::StoredFile;
-
-    fn catalogue(backup: &str, cluster_id: &str, files: Vec<StoredFile>) -> Catalogue {
-        Catalogue { backup: backup.into(), cluster_id: cluster_id.into(), files, ..Catalogue::default() }
-    }
-
-    /// Returns the backups that are not among the last ones.
-    fn obsolete(catalogues: &[Catalogue], last: usize) -> BTreeSet<String> {
-        let rules = rules(catalogues, KeepRules { last, ..KeepRules::default() });
-        rules.into_iter().filter(|(_, rules)| rules.is_empty()).map(|(backup, _)| backup).collect()
-    }
-
-    /// Catches: a prune after each backup that deletes the backups which a longer period needs later; one that deletes
-    /// the newest backup; weeks that begin on another day.
-    #[test]
-    fn nightly_prunes_keep_days_weeks_and_months() {
-        let keep = KeepRules { daily: 7, weekly: 4, monthly: 3, ..KeepRules::default() };
-        let mut all = Vec::new();
-        // One year of nights, and a second backup on each day. 2026-01-01 is a Thursday.
-        for time in (0..2 * 365).map(|half_day| 1_767_225_600 + half_day * DAY_SECONDS / 2) {
-            let name = views::seconds(time).replace(['-', ':'], "") + "-3f9c";
-            all.push(catalogue(&name, "a-1", vec![]));
-            let rules = rules(&all, keep);
-            assert_eq!(rules.last_key_value().unwrap().0, &name);
-            all.retain(|kept| !rules[&kept.backup].is_empty());
-            assert_eq!(all.last().unwrap().backup, name, "the newest backup is kept");
-        }
-        let days: Vec<&str> = all.iter().map(|kept| &kept.backup[..11]).collect();
-        // Ends of months; Sundays; the last seven days. 2026-12-31 is a Thursday.
-        let expected = ["1031T12", "1130T12", "1213T12", "1220T12"];
-        let nights = ["1225T12", "1226T12", "1227T12", "1228T12", "1229T12", "1230T12", "1231T12"];
-        let expected: Vec<String> = expected.iter().chain(&nights).map(|day| format!("2026{day}")).collect();
-        assert_eq!(days, expected);
-    }
-
-    /// Catches: `--keep-daily 7` that deletes all but one of the backups of a machine that was off for months.
-    #[test]
-    fn days_without_a_backup_do_not_count() {
-        let all = [
-            "20260101T000000Z-3f9c",
-            "20260301T000000Z-3f9c",
-            "20260301T120000Z-3f9c",
-            "20261224T000000Z-3f9c",
-        ]
-        .map(|name| catalogue(name, "a-1", vec![]));
-        let kept = rules(&all, KeepRules { daily: 2, ..KeepRules::default() });
-        assert_eq!(
-            kept.values().cloned().collect::<Vec<_>>(),
-            [vec![], vec![], vec!["daily"], vec!["last", "daily"]]
-        );
-    }
-
-    /// Catches: a cluster whose last backups are deleted because another one uses the same target.
-    #[test]
-    fn each_cluster_keeps_its_newest_backups() {
-        let all = [("1", "a", 5), ("2", "b", 1), ("3", "a", 6), ("4", "a", 7)]
-            .map(|(name, id, applied)| Catalogue { applied: Some(applied), ..catalogue(name, id, vec![]) });
-        assert_eq!(obsolete(&all, 1), ["1".to_owned(), "3".to_owned()].into());
-        assert_eq!(obsolete(&all, 3), BTreeSet::new());
-    }
-
-    /// Catches: a prune that takes two clusters with the same `--initial-cluster` list for one.
-    #[test]
-    fn clusters_with_the_same_id_are_told_apart_by_their_number() {
-        // Backup 1 is from before an upgrade. Backup 5 is from a node that lags behind.
-        let all = [("1", "a", 9), ("2", "a-1", 5), ("3", "a-2", 50), ("4", "a-1", 6), ("5", "a-2", 40)]
-            .map(|(name, id, applied)| Catalogue { applied: Some(applied), ..catalogue(name, id, vec![]) });
-        assert_eq!(obsolete(&all, 1), ["2".to_owned(), "3".to_owned()].into());
-    }
-
-    /// Catches: a prune that deletes the last backups of a lost cluster, because a new one has the same id; also
-    /// if the new one has more entries by now.
-    #[test]
-    fn a_lost_cluster_keeps_its_newest_backups() {
-        let file = |folder: &str| StoredFile { folder: folder.into(), ..StoredFile::default() };
-        let backup = |name: &str, applied, folders: &[&str]| Catalogue {
-            applied: Some(applied),
-            ..catalogue(name, "a", folders.iter().map(|folder| file(folder)).collect())
-        };
-        let mut all = vec![backup("1", 50, &["f"]), backup("2", 90, &["f"]), backup("3", 90, &["f", "g"])];
-        assert_eq!(obsolete(&all, 1), ["1".to_owned(), "2".to_owned()].into());
-        // Backup 4 is the first one of the new cluster. Each new backup is followed by a prune.
-        let mut deleted = Vec::new();
-        for (name, applied) in [("4", 10), ("5", 20), ("6", 95), ("7", 99)] {
-            all.push(backup(name, applied, &["h"]));
-            let old = obsolete(&all, 1);
-            all.retain(|kept| !old.contains(&kept.backup));
-            deleted.extend(old);
-        }
-        // Kept: backup 3, the newest of the lost cluster; 4 and 7, the first and the newest of the new one.
-        assert_eq!(deleted, ["1", "2", "5", "6"]);
-        // Two backups with equally many entries, but without a common file: two clusters.
-        let all = [backup("1", 5, &["f"]), backup("2", 5, &["g"])];
-        assert_eq!(obsolete(&all, 1), BTreeSet::new());
-    }
-}
+#[path = "retention_tests.rs"]
+mod tests;

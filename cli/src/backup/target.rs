@@ -1,5 +1,7 @@
 //! Object storage with backups, and their catalogues.
 
+use std::path::Path;
+
 use bytes::Bytes;
 use futures::StreamExt as _;
 use kv_objects::{ObjectStorage, PutPayload, StorageUrl, StoredObject};
@@ -33,21 +35,21 @@ impl Target {
         Ok(Self { storage: ObjectStorage::open(&url)?, location: url.to_string() })
     }
 
-    /// Opens storage for a new backup. Creates a missing directory only if `init` is true, for the first backup:
-    /// later, the directory is missing if its disk is not mounted.
+    /// Opens storage for a new backup. Creates a missing directory, unless its disk seems not to be mounted.
+    /// With `init`, always creates it.
     ///
     /// # Errors
-    /// See [`Target::open`]; or the directory is in the data directory of a node.
+    /// See [`Target::open`]; or the directory is in the data directory of a node, or on a missing disk.
     pub fn create(location: &str, init: bool) -> Result<Self, Failure> {
         if let Some(directory) = location.parse::<StorageUrl>()?.directory() {
             require_outside(directory).map_err(|failure| failure.of(location))?;
-            if init {
-                kv_vfs::create_dir(&RealVfs, directory)?;
-            } else if matches!(RealVfs.exists(directory), Ok(false)) {
-                let why = "there is no such directory, and so no backup; is the disk mounted? For the first backup \
-                           there, add --init";
+            if !init && let Some(sign) = sign_of_missing_disk(directory)? {
+                let why = format!(
+                    "there is no such directory, and {sign}; is the disk mounted? For the first backup there, add --init"
+                );
                 return Err(Failure::error(why).of(location));
             }
+            kv_vfs::create_dir(&RealVfs, directory)?;
         }
         Self::open(location)
     }
@@ -184,6 +186,24 @@ impl Target {
         let read = Catalogue::decode(&bytes);
         read.map_err(|why| Failure::new(Exit::Corruption, why).of(format!("{}/{name}", self.location)))
     }
+}
+
+/// Returns why the disk of a directory seems not to be mounted; `None` if it seems to be. Without its disk, a mount point
+/// is missing, or is an empty directory.
+fn sign_of_missing_disk(directory: &Path) -> std::io::Result<Option<String>> {
+    let directory = kv_vfs::resolved(&RealVfs, directory)?;
+    let Some(parent) = directory.parent() else { return Ok(None) };
+    let sign = if RealVfs.exists(&directory)? {
+        None
+    } else if !RealVfs.exists(parent)? {
+        Some("does not exist either")
+    } else {
+        let is_mount_point = !RealVfs.same_file_system(parent, parent.parent().unwrap_or(parent))?;
+        // A directory that may be written, but not read, gives no sign.
+        let is_empty = RealVfs.list(parent).is_ok_and(|entries| entries.is_empty());
+        (is_empty && !is_mount_point).then_some("is empty")
+    };
+    Ok(sign.map(|sign| format!("{} {sign}", parent.display())))
 }
 
 fn failure(error: ObjectError) -> Failure {

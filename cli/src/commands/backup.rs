@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::args::{Backup, Global, Keep};
 use crate::backup::lease::{self, Lease};
-use crate::backup::retention::{self, KeepRules, start_time};
+use crate::backup::retention::{self, KeepRules, clock_warnings, is_ahead, new_name, start_time};
 use crate::backup::target::Target;
 use crate::backup::{
     self, BACKUPS, Catalogue, CataloguePart, MissingPart, StoredFile, StoredParts, checksum,
@@ -56,7 +56,7 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
         ("BYTES", Align::Right),
     ];
     let mut table = TextTable::new(&columns);
-    let mut exit = Exit::Ok;
+    let (mut exit, mut listed) = (Exit::Ok, Vec::new());
     for backup in target.backups().await? {
         let found = match target.catalogue(&backup).await {
             Ok(found) => found,
@@ -88,11 +88,23 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
                 [found.node_id, found.revision, files as u64, bytes].map(|number| number.to_string());
             table.row(&mut context.out, texts.into_iter().chain(numbers).collect())?;
         }
+        listed.push(Catalogue { files: Vec::new(), ..found });
     }
     if context.out.is_json() {
         context.out.json(&documents)?
     } else {
         table.end(&mut context.out)?
+    }
+    clock_warnings(listed.iter(), now()?).iter().for_each(|warning| message(warning));
+    let is_named_ahead =
+        |found: &&Catalogue| start_time(&found.backup).is_some_and(|time| is_ahead(time, found.created));
+    if let Some(found) = listed.iter().rfind(is_named_ahead) {
+        message(&format!(
+            "backup {} has a later time in its name than its date, {}: names never go back, also after a wrong clock. \
+             `-o json` shows the date of each backup as `created`",
+            found.backup,
+            views::seconds(found.created)
+        ));
     }
     Ok(exit)
 }
@@ -181,6 +193,7 @@ async fn plan(target: &Target, retention: KeepRules, in_use: &BTreeSet<String>) 
     let is_kept =
         |catalogue: &&Catalogue| rules.get(&catalogue.backup).is_some_and(|rules| !rules.is_empty());
     let kept: Vec<_> = catalogues.iter().filter(is_kept).collect();
+    clock_warnings(kept.iter().copied(), now()?).iter().for_each(|warning| message(warning));
     let objects = target.list(backup::FILES).await?.into_iter().map(|object| object.name).collect();
     Ok(Pruned { unused: backup::unused_objects(objects, &kept, in_use), rules })
 }
@@ -292,7 +305,15 @@ impl Job {
             )),
             _ => {}
         }
-        let backup = new_name(now()?, backups.last());
+        let now = now()?;
+        // A catalogue that cannot be read must not prevent a new backup.
+        if let Some(newest) =
+            backups.last().filter(|name| start_time(name).is_some_and(|time| is_ahead(time, now)))
+            && let Ok(newest) = self.target.catalogue(newest).await
+        {
+            clock_warnings([&newest].into_iter(), now).iter().for_each(|warning| message(warning));
+        }
+        let backup = new_name(now, backups.last());
         let lease = Lease::of_backup(&self.target, &backup, &folders).await?;
         let written = lease.during(async {
             let copying = async {
@@ -393,15 +414,6 @@ impl Job {
 fn now() -> Result<u64, Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map(|now| now.as_secs()).map_err(|_| Failure::error("the clock of this machine is before 1970"))
-}
-
-/// Returns the name of a backup that begins now: the time, and a random number. `newest` is the name of the
-/// newest backup. If it has the same time or a later one, the new name has the time of `newest` plus 1 s. So
-/// later backups have greater names, even if the clocks of the machines differ.
-fn new_name(now: u64, newest: Option<&String>) -> String {
-    let after_newest = newest.and_then(|newest| start_time(newest)).map_or(0, |time| time + 1);
-    let time = views::seconds(now.max(after_newest)).replace(['-', ':'], "");
-    format!("{time}-{:04x}", rand::random::<u16>())
 }
 
 /// Limit for the rate of all parallel copies together.
@@ -505,23 +517,4 @@ async fn damage(
     };
     progress.advance(part.bytes);
     Ok(why.map(|why| format!("{file}, offset {}: {why} ({})", part.offset, part.object)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches: a restore of an older backup, because two began in the same second, or because a clock was
-    /// wrong.
-    #[test]
-    fn names_are_in_the_order_of_the_backups() {
-        let mut names = vec![new_name(1_798_107_330, None)];
-        assert!(names[0].starts_with("20261224T101530Z-"), "{names:?}");
-        for now in [1_798_107_330, 1_798_107_330, 1_700_000_000, 1_798_107_331, 1_798_200_000] {
-            names.push(new_name(now, names.last()));
-        }
-        assert!(names.is_sorted(), "{names:?}");
-        assert_eq!(start_time(&names[5]), Some(1_798_200_000));
-        assert_eq!((start_time("20269924T101530Z-3f9c"), start_time("2026")), (None, None));
-    }
 }

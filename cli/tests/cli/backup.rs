@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use kv_api::Limits;
 use kv_vfs::{RealVfs, Vfs as _};
@@ -48,15 +48,33 @@ impl Backups {
 
     /// Adds a copy of the newest backup with another cluster and a later time. Returns its name.
     fn add_other_cluster(&self) -> String {
-        let (folder, old) = (self.path("backups/backups"), self.names().pop().unwrap());
+        let old = self.names().pop().unwrap();
         let new = format!("2999{}", &old[4..]);
-        let catalogue = fs::read_to_string(folder.join(&old)).unwrap();
-        let document = catalogue.lines().next().unwrap().replace(&old, &new);
-        // The cluster id of the test node consists of 16 bytes with the value 7.
-        let document = document.replace(&"07".repeat(16), &"1a".repeat(16));
-        let checksum = xxhash_rust::xxh3::xxh3_128(document.as_bytes());
-        fs::write(folder.join(&new), format!("{document}\n{checksum:032x}\n")).unwrap();
+        self.copy_catalogue(&old, &new, |catalogue| {
+            // The cluster id of the test node consists of 16 bytes with the value 7.
+            let id = catalogue["cluster_id"].as_str().unwrap().replace(&"07".repeat(16), &"1a".repeat(16));
+            catalogue["cluster_id"] = json!(id);
+        });
         new
+    }
+
+    /// Changes the catalogue of the newest backup, and gives the backup this name.
+    fn rewrite_newest(&self, name: &str, change: impl FnOnce(&mut Value)) {
+        let old = self.names().pop().unwrap();
+        self.copy_catalogue(&old, name, change);
+        if old != name {
+            fs::remove_file(self.path("backups/backups").join(old)).unwrap();
+        }
+    }
+
+    fn copy_catalogue(&self, from: &str, to: &str, change: impl FnOnce(&mut Value)) {
+        let folder = self.path("backups/backups");
+        let text = fs::read_to_string(folder.join(from)).unwrap();
+        let mut catalogue: Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+        catalogue["backup"] = json!(to);
+        change(&mut catalogue);
+        let checksum = xxhash_rust::xxh3::xxh3_128(catalogue.to_string().as_bytes());
+        fs::write(folder.join(to), format!("{catalogue}\n{checksum:032x}\n")).unwrap();
     }
 
     fn run(&self, command: &str) -> Run {
@@ -214,31 +232,70 @@ fn a_target_without_backups_is_not_intact() {
     backups.run("backup list").stdout(0);
 }
 
-/// Catches: nightly backups that go to the system disk, because the disk for backups is not mounted; and a first
-/// backup in an existing directory that is refused, although scripts rely on it.
+/// Catches: nightly backups that go to the system disk, because the disk for backups is not mounted; and a script that
+/// names a new directory each night, and is refused.
 #[test]
-fn a_missing_directory_is_created_only_on_request() {
+fn a_missing_directory_is_refused_only_if_its_disk_may_be_missing() {
     let backups = Backups::new(0);
-    let target = backups.target();
-    let create = |more: &[&str]| {
-        kvadmin(&backups.node, ["backup", "create", &*target].into_iter().chain(more.iter().copied()))
+    let create = |target: &str, more: &[&str]| {
+        let mut command = command(&backups.node);
+        finish(command.args(["backup", "create", target]).args(more).current_dir(backups.dir.path()), b"")
     };
-    let refused = create(&[]).failure(1);
-    assert!(refused.contains("is the disk mounted?") && refused.contains("--init"), "{refused}");
+    // An empty directory is what a mount point looks like without its disk.
+    for target in ["backups", &backups.target(), "disk/backups"] {
+        let refused = create(target, &[]).failure(1);
+        assert!(refused.contains("is the disk mounted?") && refused.contains("--init"), "{refused}");
+    }
     assert!(names(backups.dir.path()).is_empty());
-    create(&["--init"]).stdout(0);
-    let refused = create(&["--init"]).failure(1);
+    create("backups", &["--init"]).stdout(0);
+    let refused = create("backups", &["--init"]).failure(1);
     assert!(refused.contains("has backups already"), "{refused}");
-    let next = create(&[]);
+    let next = create("backups", &[]);
     assert!(!next.stderr.contains("has no backup yet"), "{}", next.stderr);
     next.stdout(0);
     assert_eq!(backups.names().len(), 2);
 
-    fs::remove_dir_all(backups.path("backups")).unwrap();
-    fs::create_dir(backups.path("backups")).unwrap();
-    let first = create(&[]);
-    assert!(first.stderr.contains("has no backup yet"), "{}", first.stderr);
-    first.stdout(0);
+    fs::create_dir(backups.path("empty")).unwrap();
+    for target in ["disk/backups", "empty/backups"] {
+        assert!(create(target, &[]).failure(1).contains("is the disk mounted?"));
+    }
+    for target in ["monday", backups.path("tuesday/").to_str().unwrap(), "empty"] {
+        let first = create(target, &[]);
+        assert!(first.stderr.contains("has no backup yet"), "{}", first.stderr);
+        first.stdout(0);
+    }
+    assert_eq!(names(backups.dir.path()), ["backups", "empty", "monday", "tuesday"]);
+}
+
+/// Catches: prunes that delete the nights after one backup with a clock in the future; a restore that takes this backup
+/// for the newest one; commands that do not name it.
+#[test]
+fn a_backup_from_the_future_is_named_and_displaces_no_other() {
+    const DAY: u64 = 86_400;
+    let backups = Backups::new(1);
+    let future = backups.names()[0].replacen('2', "3", 1);
+    backups.rewrite_newest(&future, |catalogue| catalogue["created"] = json!(40_000_000_000_u64));
+    for command in ["backup list", "backup prune --keep-daily 3"] {
+        assert!(backups.run(command).stderr.contains(&format!("backup {future} is dated")), "{command}");
+    }
+    for night in 0..5 {
+        let created = kvadmin(&backups.node, ["backup", "create", &*backups.target()]);
+        assert_eq!(created.stderr.contains(&future), night == 0, "{}", created.stderr);
+        let name = backups.names().pop().unwrap();
+        assert!(created.stdout(0).contains(&name), "the new backup must have the greatest name");
+        backups.rewrite_newest(&name, |catalogue| {
+            catalogue["created"] = json!(catalogue["created"].as_u64().unwrap() - (5 - night) * DAY);
+        });
+        let pruned = backups.run("backup prune --keep-daily 3");
+        assert!(pruned.stderr.contains(&future) && pruned.stderr.contains("clock"), "{}", pruned.stderr);
+        pruned.stdout(0);
+        assert_eq!(backups.names().len() as u64, 1 + (night + 1).min(3));
+    }
+    let newest = backups.names().pop().unwrap();
+    assert!(backups.restore("new").stdout(0).contains(&newest));
+    backups.run("backup prune --keep 1").stdout(0);
+    assert_eq!(backups.names(), [newest]);
+    assert!(backups.run("backup list").stderr.contains("later time in its name"));
 }
 
 /// Catches: backups in a local directory `s3:`, because a slash was missing.
@@ -319,6 +376,21 @@ fn a_prefix_is_restored_to_the_running_cluster() {
     assert!(restore("nuts/", &[]).failure(4).contains("no key with the prefix 'nuts/'"));
     assert_eq!(names(&backups.path("temp")), [""; 0]);
     assert!(backups.run("restore").failure(2).contains("--data-dir"));
+}
+
+/// Catches: the lease of a killed prune that holds up all backups until its date, which a wrong clock has set.
+#[test]
+fn a_lease_from_the_future_expires() {
+    let backups = Backups::new(1);
+    let (lease, now) = (backups.path("backups/running/prune-1"), SystemTime::now());
+    fs::create_dir_all(lease.parent().unwrap()).unwrap();
+    fs::write(&lease, "another machine").unwrap();
+    fs::File::open(&lease).unwrap().set_modified(now + Duration::from_secs(365 * 86_400)).unwrap();
+    backups.run("backup prune --keep 1").stdout(0);
+    // It may belong to a running prune, so it lasts as long as one that was written just now.
+    let modified = fs::metadata(&lease).unwrap().modified().unwrap();
+    assert!(modified <= SystemTime::now() && modified + Duration::from_secs(5) > now, "{modified:?}");
+    assert_eq!(fs::read(&lease).unwrap(), b"another machine");
 }
 
 /// Catches: restored files that belong to root, so that the service cannot read them.

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kv_tests::{Launch, Node, ProcessResult, files, programs};
+use kv_tests::{Launch, Node, ProcessResult, files, kvadmin, programs};
 use tempfile::TempDir;
 
 /// Shell command that mounts the directory `$0` at `$1`, and then runs the rest of its arguments.
@@ -62,6 +62,20 @@ async fn a_checkpoint_in_another_mount_needs_the_permission_to_copy() {
     node.kvadmin(["checkpoint", "--copy", copy]).expect_code(0);
     assert!(mounts.path("volume/copy/CURRENT").exists());
     node.terminate().expect_code(0);
+}
+
+/// Catches: a first backup that is refused, because the disk is still empty.
+#[test]
+fn an_empty_volume_takes_a_new_directory_for_backups() {
+    let Some(mounts) = Mounts::new() else { return };
+    let node = Node::start(&mounts.path("data"));
+    let target = mounts.path("mounted/backups");
+    let create = ["--endpoints", &node.listen, "backup", "create", target.to_str().unwrap()];
+    kvadmin(&node.listen, create).fails_with_code(1, &["is the disk mounted?"]);
+    let mut mounted = Command::new("unshare");
+    mounted.args(mounts.arguments()).arg(&programs().kvadmin).args(create);
+    ProcessResult::from(mounted.output().unwrap()).expect_code(0);
+    assert_eq!(files::names(&mounts.path("volume")), ["backups"]);
 }
 
 /// Catches: a restore that reads the whole backup, and then cannot rename its directory to the mount point.
