@@ -207,3 +207,50 @@ async fn a_prefix_returns_without_its_damaged_values() {
     kvadmin(NO_NODE, ["restore", backups, "--dry-run", "--data-dir", new.to_str().unwrap()]).expect_code(2);
     assert!(!new.exists());
 }
+
+/// Catches: a damaged long value that leaves an upload or a file behind, or that a dry run does not notice; a long
+/// value that changes on its way to a cluster with shorter parts, or to a file; a key that is left out because it looks
+/// like a part.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_values_are_restored_and_exported_whole_or_not_at_all() {
+    const PART: usize = 1 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let start = |name: &str, part_bytes: usize| {
+        let launch = Launch::new(&dir.path().join(name)).setting("limits.value_bytes_max", part_bytes);
+        launch.setting("engine.segment_bytes_min", PART).setting("engine.segment_bytes_max", PART).start()
+    };
+    let values =
+        [("damaged", noise(1, 4 * PART + 5000)), ("exact", noise(2, PART)), ("odd", noise(3, 4 * PART + 1))];
+    let source = start("source", PART);
+    let client = source.client();
+    for (name, value) in &values {
+        let content = futures::stream::iter([Ok::<_, std::io::Error>(value.clone().into())]);
+        client.put_stream(format!("a/{name}"), content).await.unwrap();
+    }
+    client.touch("a/odd", Duration::from_secs(3600)).await.unwrap();
+    let like_part = kv_client::object::part_key(b"b/none", 1, 0);
+    client.put(like_part.clone(), "value").await.unwrap();
+    client.admin().flush().await.unwrap();
+    source.terminate().expect_code(0);
+    damage_value(&dir.path().join("source"), &values[0].1[4 * PART..]);
+    let source = start("source", PART);
+    source.kvadmin(["backup", "create", "--init", &path("backups")]).expect_code(0);
+
+    let target = start("target", PART / 4);
+    for more in [&["--dry-run"][..], &[]] {
+        let restored =
+            target.kvadmin([&["-o", "json", "restore", &path("backups"), "--prefix="], more].concat());
+        let summary = restored.json_with_code(6);
+        assert_eq!([&summary["written"], &summary["damaged"]], [3, 1], "{more:?}");
+    }
+    let client = target.client();
+    assert_eq!(client.uploads(kv_client::Scan::all()).await.unwrap(), []);
+    assert_eq!(client.get(like_part).await.unwrap().unwrap().bytes, "value");
+    assert!(client.get_stream("a/odd").await.unwrap().unwrap().expires_at.is_some());
+    let intact = values[1..].iter().map(|(name, value)| (PathBuf::from(name), Some(value.clone())));
+    for (node, name, code) in [(&source, "of_source", 6), (&target, "of_target", 0)] {
+        node.kvadmin(["export", &path(name), "--prefix", "a/"]).expect_code(code);
+        assert!(files::tree(&dir.path().join(name)).into_iter().eq(intact.clone()), "{name}");
+    }
+}

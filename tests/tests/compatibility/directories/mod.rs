@@ -229,6 +229,25 @@ fn users_and_long_values_of_an_earlier_version_still_work() {
     node.terminate().expect_code(0);
 }
 
+/// Catches: an object of an earlier version that `restore --prefix` or `export` takes for its header, or whose parts
+/// become keys.
+#[test]
+fn object_of_an_earlier_version_is_exported_and_restored() {
+    let (dir, _) = unpack("of_9768bfed/users", "");
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let node = Launch::new(&dir.path().join("data")).start();
+    let export = |name: &str| {
+        node.kvadmin(["export", &path(name), "--prefix", "files/"]).expect_code(0);
+        assert!(files::read(&dir.path().join(name).join("long")) == files::read(&dir.path().join("long")));
+    };
+    export("before");
+    node.kvadmin(["backup", "create", "--init", &path("backups")]).expect_code(0);
+    node.kvadmin(["delete", "files/long"]).expect_code(0);
+    let restored = node.kvadmin(["-o", "json", "restore", &path("backups"), "--prefix", "files/"]);
+    assert_eq!(restored.json_with_code(0)["written"], 1);
+    export("after");
+}
+
 /// Catches: an object of an earlier version that is listed with its parts, or whose parts stay after it is converted,
 /// replaced or deleted.
 #[test]
