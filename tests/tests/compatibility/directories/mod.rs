@@ -144,9 +144,16 @@ async fn directories_of_a_cluster_still_work() {
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
 }
 
+/// Adds a log entry with the current log time. Until then, a node that has caught up with old entries shows expiries
+/// too late by the age of these entries.
+async fn send_log_time(client: &Client) {
+    client.delete("no such key").await.unwrap();
+}
+
 async fn three_nodes(nodes: Cluster, mut list: List) {
     let mut nodes = nodes.start();
     let client = nodes.client();
+    send_log_time(&client).await;
     read_node(&client).await.assert_is(&list.at(now()), "opened");
     write_node(&client, &mut list).await;
     for address in nodes.addresses.values() {
@@ -158,6 +165,7 @@ async fn three_nodes(nodes: Cluster, mut list: List) {
     nodes.terminate();
     IDS.for_each(|id| check(&nodes.data_dir(id)));
     let mut nodes = nodes.start();
+    send_log_time(&client).await;
     read_node(&client).await.assert_is(&list.at(now()), "restarted");
     nodes.terminate();
 }
