@@ -2,8 +2,8 @@
 //! metrics, HTTP answers. Additions are allowed; removals and renamings fail.
 //!
 //! The text files of this directory list what commit 2bea7820 has, which includes the names of the earlier commits.
-//! `KV_BLESS=1` adds what is new, and removes nothing. Take out the added lines that depend on timing, such as the parts of
-//! the disk that are in use.
+//! `KV_BLESS=1` adds what is new, and removes nothing. Take out the added lines that depend on timing, such as
+//! the parts of the disk that are in use.
 
 mod flags;
 mod http;
