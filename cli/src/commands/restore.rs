@@ -12,6 +12,7 @@ use kv_vfs::{DirLock, IoMode, LockError, RealVfs, Vfs as _};
 use serde_json::json;
 
 use crate::args::Restore;
+use crate::backup::retention::CLOCK_ERROR_SECONDS;
 use crate::backup::target::Target;
 use crate::backup::{Catalogue, StoredFile, checksum};
 use crate::cold_storage;
@@ -218,13 +219,12 @@ pub async fn fill(
 fn record_clock_offset(catalogue: &Catalogue, dir: &Path) -> Result<(), Failure> {
     let Environment { vfs, clock, .. } = environment();
     let manifest = Manifest::open(vfs, clock, dir).map_err(|error| failure(StoreError::from(error)))?;
-    let in_manifest = manifest.recorded_log_time().map(|recorded| (recorded.unix_ms, recorded.time.into()));
-    let in_catalogue =
-        (catalogue.log_time > 0).then(|| (catalogue.created.saturating_mul(1000), catalogue.log_time));
-    let offset = |(unix_ms, time): (u64, u64)| unix_ms.checked_signed_diff(time.saturating_mul(1000));
-    let Some(wall_offset_ms) = in_manifest.into_iter().chain(in_catalogue).filter_map(offset).min() else {
-        return Ok(());
-    };
+    let offset = |unix_ms: u64, time: u64| unix_ms.checked_signed_diff(time.saturating_mul(1000));
+    let in_manifest = manifest.recorded_log_time().and_then(|at| offset(at.unix_ms, at.time.into()));
+    // If the clock of `kvadmin` was far behind log time during the backup, all keys would count as expired.
+    let in_catalogue = offset(catalogue.created.saturating_mul(1000), catalogue.log_time)
+        .filter(|offset| catalogue.log_time > 0 && offset / 1000 >= -CLOCK_ERROR_SECONDS.cast_signed());
+    let Some(wall_offset_ms) = in_manifest.into_iter().chain(in_catalogue).min() else { return Ok(()) };
     Ok(ClockOffsets { wall_offset_ms, ..ClockOffsets::default() }.write(&RealVfs, dir)?)
 }
 
@@ -272,8 +272,8 @@ mod tests {
     use super::*;
 
     /// Returns the offset for a backup of an earlier version. Its last entry has the log time 5,000 s, and it was
-    /// complete at 5,002 s. `flushed`: log time and wall clock of a change-set, in seconds.
-    fn offset_ms(flushed: Option<(u32, u64)>) -> i64 {
+    /// complete at `created`. `flushed`: log time and wall clock of a change-set. All are in seconds.
+    fn offset_ms(created: u64, flushed: Option<(u32, u64)>) -> i64 {
         let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::default()));
         let mut manifest =
             Manifest::create(Arc::new(RealVfs), clock.clone(), dir.path(), Identity::default()).unwrap();
@@ -281,7 +281,7 @@ mod tests {
             clock.advance(Duration::from_secs(wall_clock));
             manifest.append("flush", vec![Edit::LogTime(TimeStep { index: 1, time })]).unwrap();
         }
-        let catalogue = Catalogue { created: 5_002, log_time: 5_000, ..Catalogue::default() };
+        let catalogue = Catalogue { created, log_time: 5_000, ..Catalogue::default() };
         record_clock_offset(&catalogue, dir.path()).unwrap();
         ClockOffsets::read(&RealVfs, dir.path()).unwrap().unwrap().wall_offset_ms
     }
@@ -289,8 +289,14 @@ mod tests {
     /// Catches: expired keys that return from a backup whose manifest has no log time, or an old one under a later date.
     #[test]
     fn lower_offset_of_manifest_and_catalogue_counts() {
-        assert_eq!(offset_ms(None), 2_000);
-        assert_eq!(offset_ms(Some((1_000, 5_001))), 2_000);
-        assert_eq!(offset_ms(Some((1_000, 1_001))), 1_000);
+        assert_eq!(offset_ms(5_002, None), 2_000);
+        assert_eq!(offset_ms(5_002, Some((1_000, 5_001))), 2_000);
+        assert_eq!(offset_ms(5_002, Some((1_000, 1_001))), 1_000);
+    }
+
+    /// Catches: keys that count as expired, or live on, because the clock of `kvadmin` was wrong during the backup.
+    #[test]
+    fn wrong_clock_during_the_backup_changes_no_time_to_live() {
+        assert_eq!([0, 1_000_000].map(|created| offset_ms(created, Some((1_000, 1_001)))), [1_000; 2]);
     }
 }

@@ -21,7 +21,6 @@ use tokio::sync::mpsc;
 use super::restore::{check_space, chosen, fill};
 use crate::args::Restore;
 use crate::backup::Catalogue;
-use crate::backup::retention::CLOCK_ERROR_SECONDS;
 use crate::backup::target::Target;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -90,12 +89,10 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let unfinished = UnfinishedDirectory::new(dir.clone());
     fill(&target, &catalogue, &dir, catalogue.node_id, Default::default(), context).await?;
     let store = kv_lsm::restore::open_copy(&environment(), &dir).map_err(failure)?;
-    let at_creation = catalogue.created.cast_signed() - catalogue.log_time.cast_signed();
-    let at_flush = store.clock_offsets().map(|offsets| offsets.wall_offset_ms / 1000);
     let copier = Arc::new(Copier {
         client: context.patient_client()?,
         contents: store.snapshot(),
-        clock_ahead: clock_ahead(at_creation, at_flush),
+        clock_ahead: store.clock_offsets().unwrap_or_default().wall_offset_ms / 1000,
         overwrite: args.overwrite,
         dry_run: args.dry_run,
         budget: Budget::new(PARALLEL, BYTES_MAX),
@@ -364,18 +361,6 @@ fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// Returns [`Copier::clock_ahead`] from two measurements: by the clock of `kvadmin` when it created the backup, and by
-/// that of the node at its last flush.
-fn clock_ahead(at_creation: i64, at_flush: Option<i64>) -> i64 {
-    match at_flush {
-        // Log time is never ahead of a right clock. With the clock of `kvadmin`, all keys would count as expired.
-        Some(at_flush) if at_creation < -CLOCK_ERROR_SECONDS.cast_signed() => at_flush,
-        // Both are too high by the time since the last entry that they include: the lower one is more exact.
-        Some(at_flush) => at_creation.min(at_flush),
-        None => at_creation,
-    }
-}
-
 /// Returns how long a value still lives; `None` if it has expired. `clock_ahead`: see [`Copier::clock_ahead`].
 fn lifetime(expires: LogTime, clock_ahead: i64, now: u64) -> Option<Duration> {
     let end = u64::try_from(i64::from(expires) + clock_ahead).ok()?;
@@ -394,13 +379,5 @@ mod tests {
         assert_eq!(lifetime(5000, clock_ahead, 5100), None);
         assert_eq!(lifetime(5000, clock_ahead, 90_000), None);
         assert_eq!(lifetime(50, -100, 0), None);
-    }
-
-    /// Catches: keys that count as expired, or live on, because the clock of `kvadmin` was wrong during the backup.
-    #[test]
-    fn a_wrong_clock_during_the_backup_changes_no_time_to_live() {
-        const YEAR: i64 = 365 * 86_400;
-        assert_eq!([-YEAR, YEAR, 2, -2].map(|at_creation| clock_ahead(at_creation, Some(5))), [5, 5, 2, -2]);
-        assert_eq!(clock_ahead(7, None), 7);
     }
 }
