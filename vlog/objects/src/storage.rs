@@ -339,6 +339,9 @@ async fn on_disk<T: Send + 'static>(
 async fn body(answer: GetResult, patience: Patience) -> Result<Vec<u8>, Failed> {
     /// Limit for memory that is allocated before the bytes arrive.
     const RESERVED_BYTES_MAX: u64 = 16 << 20;
+    /// Maximum length of an answer that is received without a yield. On a busy machine, each yield stops half of all
+    /// requests for a time slice.
+    const UNBROKEN_BYTES_MAX: u64 = 256 << 10;
     if matches!(answer.payload, GetResultPayload::File(..)) {
         return within(patience, answer.bytes()).await.map(Vec::from);
     }
@@ -347,7 +350,9 @@ async fn body(answer: GetResult, patience: Patience) -> Result<Vec<u8>, Failed> 
         (Vec::with_capacity(announced.min(RESERVED_BYTES_MAX) as usize), answer.into_stream());
     let mut yielder = Yielder::default();
     while let Some(piece) = next(&mut pieces, patience).await? {
-        yielder.count(piece.len());
+        if announced > UNBROKEN_BYTES_MAX {
+            yielder.count(piece.len());
+        }
         bytes.extend_from_slice(&piece);
     }
     Ok(bytes)
