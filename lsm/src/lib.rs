@@ -230,6 +230,8 @@ pub use log_clock::{ClockOffsets, LogClock};
 pub use options::Options;
 pub use parts::{PartPointer, PartPointers};
 pub use read::RangeSize;
+#[doc(hidden)]
+pub use read::cold_ahead::ColdReadAhead;
 pub use read::iter::{Bookmark, Iter, IterOptions};
 pub use read::scan::{Scan, ScanOrder};
 pub use read::snapshot::{Entries, Snapshot};

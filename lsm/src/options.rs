@@ -173,7 +173,8 @@ pub struct Options {
     /// Default 512.
     pub open_segments_max: usize,
     /// Number of threads that read values ahead for iterators, and in parallel for reads of many keys. They
-    /// start when they are first needed. 0: the calling thread does all reads. Default 4.
+    /// start when they are first needed. Cold values have up to 64 further ones. 0: the calling thread does all
+    /// reads. Default 4.
     pub read_threads: usize,
 }
 

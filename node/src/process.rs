@@ -217,7 +217,7 @@ pub fn raise_open_files() -> Option<u64> {
 }
 
 /// Number of further open files with object storage: connections, and files of the cache.
-const COLD_FILES: u64 = 160;
+const COLD_FILES: u64 = 224;
 
 /// Lowers the settings so that all open files fit into `limit`. Returns true if this lowers the number of
 /// client connections. Fewer open tables and segments need no warning: a read opens a closed one again.

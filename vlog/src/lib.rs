@@ -73,4 +73,6 @@ pub use salvage::values::{SalvageError, SalvageReader};
 pub use salvage::{SalvageFile, Salvaged, SalvagedValueInfo, SegmentStamp};
 pub use scan::verify::{Verified, verify_segment, walk_segment, walk_segment_in_short_reads};
 pub use scan::{Record, ScanEnd, ScannedGroup, SegmentScanner};
+#[doc(hidden)]
+pub use value::CHUNK_BYTES as VALUE_CHUNK_BYTES;
 pub use value::{Codec, Compression, Expiry, LogTime, StoredValue, UnknownCodec};

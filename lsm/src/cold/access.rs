@@ -47,7 +47,7 @@ pub(crate) fn may_wait() -> bool {
 }
 
 /// Returns how long this thread may wait for a read of an object, or the reason why it must not send one.
-pub(super) fn patience() -> io::Result<Patience> {
+pub(crate) fn patience() -> io::Result<Patience> {
     SCOPE.with_borrow(|scope| match scope.as_ref().filter(|_| !refuses_to_wait()) {
         Some(Scope { failure: Some(error), .. }) => Err(error.clone().into()),
         Some(scope) => Ok(scope.patience),

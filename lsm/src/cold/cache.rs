@@ -1,7 +1,8 @@
 //! Cache of cold files on the local disk: a sparse file `NNNNNNNN.warm` for each, and one bit in memory for each chunk.
 //!
 //! The files are never synced, and a start deletes them. Each read is verified, so a damaged or just deleted file only
-//! causes a miss. Failed operations are not reported either: the object store has all bytes.
+//! causes a miss. So does a chunk of which the file has only other records. Failed operations are not reported either:
+//! the object store has all bytes.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -16,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::stub::{CHUNK_BYTES, Stub, keep_verified};
 
-/// Chunks of cold files that were read.
+/// Chunks and records of cold files that were read. A chunk counts whole if the cache has any of its bytes.
 #[derive(Debug)]
 pub(super) struct WarmCache {
     vfs: Arc<dyn Vfs>,
@@ -74,29 +75,45 @@ impl WarmCache {
         chunks: Range<u64>,
         checksums: &[u8],
     ) -> Option<Vec<u8>> {
-        let last = {
-            let state = &mut *self.state.lock();
-            let warm = state.files.get_mut(&file)?;
-            state.uses += 1;
-            warm.used_at = state.uses;
-            chunks.clone().take_while(|chunk| warm.has(*chunk)).last()?
-        };
-        let range = stub.bytes_of(&(chunks.start..last + 1));
+        let end = self.end_of_row(file, &chunks)?;
+        let mut bytes = self.read_file(file, stub.bytes_of(&(chunks.start..end)))?;
+        keep_verified(&mut bytes, checksums);
+        Some(bytes).filter(|bytes| !bytes.is_empty())
+    }
+
+    /// Returns bytes that may be those of `range`. The caller verifies them.
+    pub(super) fn read_unverified(&self, file: u64, range: Range<u64>) -> Option<Vec<u8>> {
+        let chunks = chunks_of(&range);
+        self.end_of_row(file, &chunks).filter(|end| *end == chunks.end)?;
+        self.read_file(file, range)
+    }
+
+    /// Returns the end of the first ones of these chunks that have bytes, and counts a use of the file.
+    fn end_of_row(&self, file: u64, chunks: &Range<u64>) -> Option<u64> {
+        let state = &mut *self.state.lock();
+        let warm = state.files.get_mut(&file)?;
+        state.uses += 1;
+        warm.used_at = state.uses;
+        chunks.clone().take_while(|chunk| warm.has(*chunk)).last().map(|last| last + 1)
+    }
+
+    fn read_file(&self, file: u64, range: Range<u64>) -> Option<Vec<u8>> {
         let mut bytes = vec![0; (range.end - range.start) as usize];
         let opened = self.vfs.open_read(&self.path(file), IoMode::Buffered);
-        match opened.and_then(|warm| warm.read_exact_at(&mut bytes, range.start)) {
-            Ok(()) if !keep_verified(&mut bytes, checksums) => Some(bytes),
+        match opened.and_then(|warm| warm.read_at(&mut bytes, range.start)) {
+            Ok(_) => Some(bytes),
             Err(error) if error.kind() == ErrorKind::WouldBlock => None,
-            _ => {
+            Err(_) => {
                 self.remove(file);
                 None
             }
         }
     }
 
-    /// Adds verified chunks, from number `first` on. Deletes the files that were not read for longest to make space.
-    pub(super) fn add(&self, file: u64, first: u64, bytes: &[u8]) {
-        let needed = (bytes.len() as u64).next_multiple_of(CHUNK_BYTES);
+    /// Adds the bytes at `offset`. Deletes the files that were not read for longest to make space.
+    pub(super) fn add(&self, file: u64, offset: u64, bytes: &[u8]) {
+        let Range { start: first, end } = chunks_of(&(offset..offset + bytes.len() as u64));
+        let needed = (end - first) * CHUNK_BYTES;
         let Some(others_max) = (self.bytes_max / 10 * 9).checked_sub(needed) else { return };
         let _changing = self.changing.lock();
         let free_min = self.free_bytes_min.load(Ordering::Relaxed).saturating_add(needed);
@@ -105,12 +122,12 @@ impl WarmCache {
             let Some(oldest) = self.oldest() else { return };
             self.delete(oldest);
         }
-        if let Err(error) = self.write(file, first, bytes) {
+        if let Err(error) = self.write(file, offset, bytes) {
             tracing::debug!(%error, "cannot write the cache of a cold file");
             return self.delete(file);
         }
         let state = &mut *self.state.lock();
-        let (warm, end) = (state.files.entry(file).or_default(), first + needed / CHUNK_BYTES);
+        let warm = state.files.entry(file).or_default();
         warm.bits.resize(warm.bits.len().max(end.div_ceil(64) as usize), 0);
         for chunk in first..end {
             state.chunks += u64::from(!warm.has(chunk));
@@ -139,12 +156,12 @@ impl WarmCache {
         self.state.lock().files.iter().min_by_key(|(_, warm)| warm.used_at).map(|(file, _)| *file)
     }
 
-    fn write(&self, file: u64, first: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, file: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let is_new = !self.state.lock().files.contains_key(&file);
         let (vfs, path, mode) = (&self.vfs, self.path(file), IoMode::Buffered);
         let warm = if is_new { vfs.create(&path, mode)? } else { vfs.open(&path, mode)? };
         warm.mark_deferrable();
-        warm.write_at(bytes, first * CHUNK_BYTES)
+        warm.write_at(bytes, offset)
     }
 
     /// Deletes a file. The caller holds `changing`.
@@ -160,4 +177,9 @@ impl WarmCache {
     fn path(&self, file: u64) -> PathBuf {
         self.dir.join(names::warm_name(file))
     }
+}
+
+/// Returns the chunks that have bytes of `range`.
+fn chunks_of(range: &Range<u64>) -> Range<u64> {
+    range.start / CHUNK_BYTES..range.end.div_ceil(CHUNK_BYTES)
 }

@@ -1,5 +1,9 @@
 //! The cold files of a directory, and reads of them: from the stub, from the cache, or from the object store.
+//!
+//! A read of whole records gets exactly their bytes, which the checksums in the records verify. Other reads, and those
+//! that follow the order of the file, get whole chunks, which the checksums in the stub verify.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -9,7 +13,9 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use kv_manifest::{ManifestState, names};
-use kv_vfs::{Clock, File, IoMode, OBJECT_PART_BYTES, ObjectError, Objects, Patience, Vfs, data_lost};
+use kv_vfs::{
+    Clock, File, IoMode, OBJECT_PART_BYTES, ObjectError, Objects, Patience, RecordRead, Vfs, data_lost,
+};
 use parking_lot::Mutex;
 
 use super::access::{self, FailureSlot, ObjectAccess, if_found};
@@ -25,6 +31,13 @@ const REQUEST_CHUNKS_MAX: u64 = OBJECT_PART_BYTES as u64 / CHUNK_BYTES;
 const GAP_CHUNKS_MAX: u64 = 16;
 /// A sequential request is this many times as long as the sequential requests before it together.
 const READ_AHEAD_FACTOR: u64 = 4;
+/// Maximum length of a record that one request gets. A part of a long value has 8 MiB by default, and a header.
+pub(crate) const RECORD_BYTES_MAX: u64 = 9 << 20;
+/// Maximum distance between two records that count as neighbours, in bytes.
+const NEIGHBOUR_BYTES_MAX: u64 = 256 << 10;
+/// Records count as read in the order of the file once so many in a row were neighbours of the one before. Shuffled
+/// reads meet a single neighbour too often.
+const NEIGHBOURS_MIN: u32 = 3;
 
 /// Counters of cold files since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,12 +82,23 @@ pub(crate) struct ColdFile {
     pub is_recalled: AtomicBool,
     /// Chunks of the last sequential requests.
     run: Mutex<Range<u64>>,
+    /// Last record that was read, and the number of neighbours in a row up to it.
+    last_record: Mutex<(Range<u64>, u32)>,
 }
 
-/// Verified chunks from the start of a request on, none if the first one is wrong. `None`: the object is missing.
+/// Verified bytes from the start of a request on, none if the first ones are wrong. `None`: the object is missing.
 type Answer = Result<Option<Bytes>, ObjectError>;
-/// File, first and end chunk of a request, and whether a client waits for it.
-type RequestKey = (u64, u64, u64, bool);
+
+/// Identity of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RequestKey {
+    file: u64,
+    /// Offsets of the needed bytes.
+    start: u64,
+    end: u64,
+    is_for_records: bool,
+    is_for_client: bool,
+}
 
 /// The files of a directory that have a stub, including obsolete ones that are still read.
 #[derive(Debug)]
@@ -197,6 +221,10 @@ impl ColdFiles {
         self.files.lock().contains_key(&number)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.lock().is_empty()
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<ColdFile>> {
         self.files.lock().values().cloned().collect()
     }
@@ -253,21 +281,85 @@ impl ColdFiles {
         warn_if_left(vfs.remove(&self.segment_path(number)));
     }
 
-    /// Reads a cold file, as [`File::read_at`] does. `stub_file` is its open stub.
+    /// Reads a cold file, as [`File::read_record_at`] does. `stub_file` is its open stub.
     pub(super) fn read(
         &self,
         file: &ColdFile,
         stub_file: &dyn File,
         buf: &mut [u8],
         offset: u64,
+        record: Option<&RecordRead<'_>>,
     ) -> io::Result<usize> {
-        let stub = file.stub.as_ref().map_err(|why| data_lost(why.clone()))?;
+        let stub = file.intact_stub()?;
         let length = stub.bytes.saturating_sub(offset).min(buf.len() as u64);
-        if let Some(in_stub) = stub.offset_of(&(offset..offset + length)) {
-            let (rest, _) = buf.split_at_mut(length as usize);
-            return stub_file.read_exact_at(rest, in_stub).map(|()| length as usize);
+        let (range, (buf, _)) = (offset..offset + length, buf.split_at_mut(length as usize));
+        if let Some(in_stub) = stub.offset_of(&range) {
+            return stub_file.read_exact_at(buf, in_stub).map(|()| buf.len());
         }
-        file.fill(buf, offset, |chunks| self.read_chunks(file, stub, stub_file, chunks))
+        let lone_record = record.filter(|record| !file.is_read_in_order(&record.range));
+        if let Some(RecordRead { range: whole, is_intact: Some(is_intact) }) = record
+            && *whole == range
+            && length <= RECORD_BYTES_MAX
+        {
+            let intact =
+                |bytes: &Bytes| (bytes.len() as u64 == length && is_intact(bytes)).then(|| bytes.clone());
+            let fills_cache = true;
+            let bytes = match lone_record {
+                Some(_) => Some(self.read_records(file, range, fills_cache, intact)?),
+                None => self.cached_records(file.number, &range, intact),
+            };
+            if let Some(bytes) = bytes {
+                buf.copy_from_slice(&bytes);
+                return Ok(buf.len());
+            }
+        }
+        let end_max = lone_record.map_or(stub.bytes, |record| record.range.end.min(stub.bytes));
+        file.fill(buf, offset, |chunks| {
+            self.read_chunks(file, stub, stub_file, chunks, end_max.div_ceil(CHUNK_BYTES))
+        })
+    }
+
+    /// Reads exactly the bytes of whole records, and those between them. `parse` returns `None` if they are wrong.
+    pub(super) fn read_records<T>(
+        &self,
+        file: &ColdFile,
+        range: Range<u64>,
+        fills_cache: bool,
+        parse: impl Fn(&Bytes) -> Option<T>,
+    ) -> io::Result<T> {
+        if let Some(found) = self.cached_records(file.number, &range, &parse) {
+            return Ok(found);
+        }
+        let (stub, parsed, is_for_records) = (file.intact_stub()?, Cell::new(None), true);
+        let bytes = self.download(file, stub, range.clone(), is_for_records, |patience| {
+            let Some(bytes) = self.request(file, stub, range.clone(), patience)? else { return Ok(None) };
+            let bytes = Bytes::from(bytes);
+            let Some(found) = parse(&bytes) else {
+                self.counters.lock().wrong_reads += 1;
+                return Ok(Some(Bytes::new()));
+            };
+            parsed.set(Some(found));
+            if fills_cache {
+                self.cache.add(file.number, range.start, &bytes);
+            }
+            Ok(Some(bytes))
+        })?;
+        // Another read has sent the request if nothing is parsed yet.
+        let found = parsed.take().or_else(|| parse(&bytes));
+        found.ok_or_else(|| self.lost(file, stub, range.start, "has another record"))
+    }
+
+    fn cached_records<T>(
+        &self,
+        file: u64,
+        range: &Range<u64>,
+        parse: impl Fn(&Bytes) -> Option<T>,
+    ) -> Option<T> {
+        let (start, length) = ((range.start % CHUNK_BYTES) as usize, (range.end - range.start) as usize);
+        let in_memory = self.in_last_answers(file, range.start / CHUNK_BYTES);
+        let bytes = in_memory.and_then(|bytes| bytes.get(start..start + length).map(Bytes::copy_from_slice));
+        let bytes = bytes.or_else(|| self.cache.read_unverified(file, range.clone()).map(Bytes::from))?;
+        parse(&bytes).inspect(|_| self.counters.lock().cache_hits += 1)
     }
 
     /// Reads the salvaged object of a file, as [`File::read_at`] does. Reads ahead, because a repair reads all of it.
@@ -282,7 +374,7 @@ impl ColdFiles {
             if let Some(bytes) = self.in_last_answers(file.number, chunks.start) {
                 return Ok(bytes);
             }
-            let range = chunks.start * CHUNK_BYTES..file.end_with_read_ahead(&chunks) * CHUNK_BYTES;
+            let range = chunks.start * CHUNK_BYTES..file.end_with_read_ahead(&chunks, u64::MAX) * CHUNK_BYTES;
             let answer = if_found(self.access.get(name, range, self.patience()?));
             self.read_failure.set(answer.as_ref().err(), self.clock.unix_ms());
             let bytes =
@@ -293,50 +385,81 @@ impl ColdFiles {
         })
     }
 
-    /// Returns verified chunks from the first one of `chunks` on: at least one, and perhaps more than `chunks`.
+    /// Returns verified chunks from the first one of `chunks` on: at least one. If the file is read sequentially, reads
+    /// ahead up to the chunk `end_max`.
     fn read_chunks(
         &self,
         file: &ColdFile,
         stub: &Stub,
         stub_file: &dyn File,
-        chunks: Range<u64>,
+        needed: Range<u64>,
+        end_max: u64,
     ) -> io::Result<Bytes> {
-        let first = chunks.start;
+        let first = needed.start;
         let longest_request = first..stub.chunks().min(first + REQUEST_CHUNKS_MAX);
         let checksums = stub.read_checksums(stub_file, &longest_request)?;
-        let on_disk = || self.cache.read(file.number, stub, chunks.clone(), &checksums).map(Bytes::from);
+        let on_disk = || self.cache.read(file.number, stub, needed.clone(), &checksums).map(Bytes::from);
         if let Some(bytes) = self.in_last_answers(file.number, first).or_else(on_disk) {
             self.counters.lock().cache_hits += 1;
             return Ok(bytes);
         }
+        let is_for_records = false;
+        self.download(file, stub, stub.bytes_of(&needed), is_for_records, |patience| {
+            let end = file.end_with_read_ahead(&needed, end_max);
+            let range = stub.bytes_of(&(first..end));
+            let Some(mut bytes) = self.request(file, stub, range.clone(), patience)? else { return Ok(None) };
+            if keep_verified(&mut bytes, &checksums) {
+                self.counters.lock().wrong_reads += 1;
+            }
+            let bytes = Bytes::from(bytes);
+            if !bytes.is_empty() {
+                self.cache.add(file.number, range.start, &bytes);
+                let [plain, read_ahead] = &self.last_answers;
+                let slot = if end > needed.end { read_ahead } else { plain };
+                *slot.lock() = (file.number, first, bytes.clone());
+            }
+            Ok(Some(bytes))
+        })
+    }
+
+    /// Returns the answer of `request`, or of an equal one that is running.
+    fn download(
+        &self,
+        file: &ColdFile,
+        stub: &Stub,
+        Range { start, end }: Range<u64>,
+        is_for_records: bool,
+        request: impl Fn(Patience) -> Answer,
+    ) -> io::Result<Bytes> {
         let patience = self.patience()?;
-        let lost = |why: &str| {
-            let (name, url, object) =
-                (names::segment_name(file.number), self.access.url(), stub.object_name());
-            data_lost(format!("{name}, offset {}: its object {url}/{object} {why}", first * CHUNK_BYTES))
-        };
         if access::was_missing(file.object) {
-            return Err(lost("is missing"));
+            return Err(self.lost(file, stub, start, "is missing"));
         }
+        let is_for_client = patience == Patience::Client;
+        let key = RequestKey { file: file.number, start, end, is_for_records, is_for_client };
         // Wrong bytes get one more request: they may have changed only on their way.
         for _ in 0..2 {
-            let key = (file.number, first, chunks.end, patience == Patience::Client);
-            let request = self.requests.lock().entry(key).or_default().clone();
-            let answer = request.get_or_init(|| {
-                let answer = self.request(file, stub, chunks.clone(), &checksums, patience);
+            let running = self.requests.lock().entry(key).or_default().clone();
+            let answer = running.get_or_init(|| {
+                let answer = request(patience);
                 self.requests.lock().remove(&key);
                 answer
             });
             match answer.clone().inspect_err(access::end_waiting)? {
                 None => {
                     access::note_missing(file.object);
-                    return Err(lost("is missing"));
+                    return Err(self.lost(file, stub, start, "is missing"));
                 }
                 Some(bytes) if bytes.is_empty() => {}
                 Some(bytes) => return Ok(bytes),
             }
         }
-        Err(lost("has wrong bytes: their checksum does not match"))
+        Err(self.lost(file, stub, start, "has wrong bytes: their checksum does not match"))
+    }
+
+    fn lost(&self, file: &ColdFile, stub: &Stub, offset: u64, why: &str) -> io::Error {
+        let (name, url, object) = (names::segment_name(file.number), self.access.url(), stub.object_name());
+        data_lost(format!("{name}, offset {offset}: its object {url}/{object} {why}"))
     }
 
     fn patience(&self) -> io::Result<Patience> {
@@ -357,17 +480,15 @@ impl ColdFiles {
         })
     }
 
-    /// Gets these chunks from the object store, and more if the file is read sequentially. Caches the right ones.
+    /// Sends one request, and counts it. `None`: the object is missing.
     fn request(
         &self,
         file: &ColdFile,
         stub: &Stub,
-        needed: Range<u64>,
-        checksums: &[u8],
+        range: Range<u64>,
         patience: Patience,
-    ) -> Answer {
-        let chunks = needed.start..file.end_with_read_ahead(&needed).min(stub.chunks());
-        let answer = if_found(self.access.get(&stub.object_name(), stub.bytes_of(&chunks), patience));
+    ) -> Result<Option<Vec<u8>>, ObjectError> {
+        let answer = if_found(self.access.get(&stub.object_name(), range, patience));
         self.read_failure.set(answer.as_ref().err(), self.clock.unix_ms());
         {
             let mut counters = self.counters.lock();
@@ -380,25 +501,35 @@ impl ColdFiles {
         let answer = answer?;
         // Only a listing ends this: an object that is too short still answers.
         file.is_lost.fetch_or(answer.is_none(), Ordering::Relaxed);
-        let Some(mut bytes) = answer else { return Ok(None) };
-        if keep_verified(&mut bytes, checksums) {
-            self.counters.lock().wrong_reads += 1;
-        }
-        let bytes = Bytes::from(bytes);
-        if !bytes.is_empty() {
-            self.cache.add(file.number, chunks.start, &bytes);
-            let [plain, read_ahead] = &self.last_answers;
-            let slot = if chunks.end > needed.end { read_ahead } else { plain };
-            *slot.lock() = (file.number, chunks.start, bytes.clone());
-        }
-        Ok(Some(bytes))
+        Ok(answer)
     }
 }
 
 impl ColdFile {
     fn new(number: u64, object: u128, stub: Result<Stub, String>, bytes: u64) -> Self {
-        let (salvaged_object, is_lost, is_recalled, run) = Default::default();
-        Self { number, object, stub, salvaged_object, bytes, is_lost, is_recalled, run }
+        let (salvaged_object, is_lost, is_recalled, run, last_record) = Default::default();
+        Self { number, object, stub, salvaged_object, bytes, is_lost, is_recalled, run, last_record }
+    }
+
+    fn intact_stub(&self) -> io::Result<&Stub> {
+        self.stub.as_ref().map_err(|why| data_lost(why.clone()))
+    }
+
+    /// Returns false if the stub is damaged, or the object is known to be missing.
+    pub(crate) fn is_readable(&self) -> bool {
+        self.stub.is_ok() && !self.is_lost.load(Ordering::Relaxed)
+    }
+
+    /// Notes a read in this record. Returns true if the last records were read in the order of the file, or against it.
+    fn is_read_in_order(&self, record: &Range<u64>) -> bool {
+        let (last, neighbours) = &mut *self.last_record.lock();
+        if last != record {
+            let distance = record.start.max(last.start).saturating_sub(record.end.min(last.end));
+            let is_neighbour = last.end > 0 && distance <= NEIGHBOUR_BYTES_MAX;
+            (*last, *neighbours) =
+                (record.clone(), if is_neighbour { neighbours.saturating_add(1) } else { 0 });
+        }
+        *neighbours >= NEIGHBOURS_MIN
     }
 
     /// Does the work of [`File::read_at`]. `read` returns the bytes from the first one of these chunks on.
@@ -427,15 +558,15 @@ impl ColdFile {
         Ok(length as usize)
     }
 
-    /// Returns the end of the request for these chunks. Scans, backups and GC reach 8 MiB after a few requests.
-    fn end_with_read_ahead(&self, needed: &Range<u64>) -> u64 {
+    /// Returns the end of the request for these chunks. Backups and GC reach 8 MiB after a few requests.
+    fn end_with_read_ahead(&self, needed: &Range<u64>, end_max: u64) -> u64 {
         let mut run = self.run.lock();
         if !(run.end..=run.end + GAP_CHUNKS_MAX).contains(&needed.start) || run.is_empty() {
             *run = needed.clone();
             return needed.end;
         }
         let chunks = ((run.end - run.start) * READ_AHEAD_FACTOR).min(REQUEST_CHUNKS_MAX);
-        run.end = needed.end.max(needed.start + chunks);
+        run.end = needed.end.max(end_max.min(needed.start + chunks));
         run.end
     }
 }

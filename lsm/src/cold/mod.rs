@@ -16,6 +16,7 @@
 pub(crate) mod access;
 mod cache;
 mod decide;
+pub(crate) mod fetch;
 pub(crate) mod files;
 pub(crate) mod homes;
 pub(crate) mod options;

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 use kv_manifest::ColdCatalog;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{
-    DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, ManualClock, Objects, Space, Vfs,
-    forward,
+    DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, ManualClock, Objects, RecordRead,
+    Space, Vfs, forward,
 };
 
 use super::files::{ColdFile, ColdFiles};
@@ -97,7 +97,7 @@ impl ColdFiles {
 
     /// Returns the file system for the log. It is the plain one if no file is cold, and none can become so.
     pub(crate) fn as_vfs(self: &Arc<Self>) -> Arc<dyn Vfs> {
-        if !self.is_enabled() && self.all().is_empty() {
+        if !self.is_enabled() && self.is_empty() {
             return self.vfs.clone();
         }
         Arc::new(ColdVfs { inner: self.vfs.clone(), files: self.clone() })
@@ -195,14 +195,12 @@ impl OpenColdFile {
     fn read_only(&self) -> io::Result<()> {
         Err(io::Error::new(ErrorKind::PermissionDenied, format!("{} is a cold file", self.path.display())))
     }
-}
 
-impl File for OpenColdFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+    fn read(&self, buf: &mut [u8], offset: u64, record: Option<&RecordRead<'_>>) -> io::Result<usize> {
         let is_recalled = || self.file.is_recalled.load(Ordering::Acquire);
         if !is_recalled() {
             let read = match &self.source {
-                Source::Stub(stub) => self.files.read(&self.file, &**stub, buf, offset),
+                Source::Stub(stub) => self.files.read(&self.file, &**stub, buf, offset, record),
                 Source::Object(name) => self.files.read_salvaged(&self.file, name, buf, offset),
             };
             // A recall may have deleted the object during the read.
@@ -211,6 +209,16 @@ impl File for OpenColdFile {
             }
         }
         self.files.open_segment(self.file.number, IoMode::Buffered)?.read_at(buf, offset)
+    }
+}
+
+impl File for OpenColdFile {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read(buf, offset, None)
+    }
+
+    fn read_record_at(&self, buf: &mut [u8], offset: u64, record: &RecordRead<'_>) -> io::Result<usize> {
+        self.read(buf, offset, Some(record))
     }
 
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {

@@ -57,7 +57,7 @@ impl Db {
         self.store.multi_get_in(&view, self.key_scope(&view), keys, read_point)
     }
 
-    /// Returns the current keys and values of a range, in order. `.rev()` reverses the order. The values are
+    /// Returns the current keys and values of a range, in order. `.rev()` reverses the order. Local values are
     /// read one by one; [`Db::iter`] can read them ahead, or not at all.
     ///
     /// ```

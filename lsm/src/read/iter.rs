@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::cold_ahead::{ColdReadAhead, ColdReader};
 use super::prefetch::{PrefetchedValue, ValuePrefetcher};
-use super::scan::UserKeyCursor;
+use super::scan::{ScanOrder, UserKeyCursor};
 use super::scope::ReadScope;
 use super::values::{Found, ReadFor, ScanItem, ScanRange};
+use crate::cold::access::may_wait;
 use crate::error::StoreError;
 use crate::input::AsKey;
-use crate::key::{ReadPoint, Seq};
+use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::store::Store;
 use crate::store::view::TreeView;
 use crate::table::CacheUse;
@@ -30,6 +32,9 @@ pub struct IterOptions {
     /// over keys alone reads no value.
     pub read_ahead: usize,
     /// No further value is read ahead while this many bytes of values are queued. Default 4 MiB.
+    ///
+    /// Inside [`waiting`](crate::cold::waiting), cold values are read ahead whatever `read_ahead` is: as many bytes as the
+    /// caller has read since its last seek, up to this limit.
     pub read_ahead_bytes: u64,
     /// True to put blocks and values into the caches; false for bulk reads. Default true.
     pub fill_cache: bool,
@@ -150,6 +155,9 @@ pub struct Iter {
     queued_bytes: u64,
     /// The key at which the iterator stands.
     current: Option<Ahead>,
+    /// `None` until a value is read that may be cold.
+    cold: Option<Box<ColdReadAhead>>,
+    view: Arc<TreeView>,
     /// The last field, because it keeps the directory locked.
     cursor: UserKeyCursor,
 }
@@ -165,7 +173,7 @@ impl Store {
 
 impl Iter {
     pub(crate) fn new(
-        view: &TreeView,
+        view: &Arc<TreeView>,
         scope: ReadScope,
         read_point: ReadPoint,
         prefetcher: Arc<ValuePrefetcher>,
@@ -183,6 +191,8 @@ impl Iter {
             queue: VecDeque::new(),
             queued_bytes: 0,
             current: None,
+            cold: None,
+            view: view.clone(),
         }
     }
 
@@ -265,11 +275,41 @@ impl Iter {
     /// Damage or a failed read.
     pub fn value(&mut self) -> Result<Option<Found>, StoreError> {
         let Some(current) = &mut self.current else { return Ok(None) };
+        if matches!(current.item.slot, InternalValue::Pointer(..))
+            && may_wait()
+            && !self.prefetcher.downloads.files.is_empty()
+        {
+            return self.value_among_cold_ones();
+        }
         // The value that was read ahead is returned once. Later calls read it again.
         match current.read.take() {
             Some(read) => self.prefetcher.take(&read).map(Some),
             None => self.prefetcher.values.read_item(&current.item, None, self.read_for).map(Some),
         }
+    }
+
+    fn value_among_cold_ones(&mut self) -> Result<Option<Found>, StoreError> {
+        let Self { current: Some(Ahead { item, read }), prefetcher, options, cursor, view, .. } = self else {
+            return Ok(None);
+        };
+        let cold = self.cold.get_or_insert_with(|| {
+            let reader =
+                ColdReader::Iterator { window_bytes: options.read_ahead_bytes, cache: self.read_for.cache() };
+            Box::new(ColdReadAhead::new(reader, prefetcher.values.clone(), prefetcher.downloads.clone()))
+        });
+        let scan = || {
+            let ScanRange { from, to } = options.range.clone();
+            let (range, order) = match self.direction? {
+                Direction::Forward => (ScanRange { from: item.key.clone(), to }, ScanOrder::Ascending),
+                Direction::Backward => (ScanRange::through(&from, &item.key), ScanOrder::Descending),
+            };
+            cursor.scan_again(view, range, order).ok()
+        };
+        let as_usual = || match read.take() {
+            Some(read) => prefetcher.take(&read),
+            None => prefetcher.values.read_item(item, None, self.read_for),
+        };
+        cold.read_whole(item, scan, as_usual).map(Some)
     }
 
     /// Returns the bytes of the current value in `range`, cut at the end of the value. Reads only the needed
@@ -378,6 +418,7 @@ impl Iter {
             return Ok(());
         }
         self.queue.clear();
+        self.cold.iter_mut().for_each(|cold| cold.clear());
         (self.queued_bytes, self.ended) = (0, false);
         match (direction, &self.position()) {
             (Direction::Forward, Anchor::Before) => self.cursor.seek_first()?,

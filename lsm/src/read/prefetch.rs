@@ -12,6 +12,8 @@ use kv_vlog::LocatedValue;
 use parking_lot::Mutex;
 
 use super::values::{Found, ReadFor, ScanItem, ValueLoader};
+use crate::cold::fetch::DownloadThreads;
+use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
 use crate::key::InternalValue;
 
@@ -24,7 +26,9 @@ const IN_MEMORY_MIN: u32 = 16;
 
 /// Threads that read values ahead, and their queue.
 pub(crate) struct ValuePrefetcher {
-    pub(super) values: Arc<ValueLoader>,
+    pub values: Arc<ValueLoader>,
+    /// Threads for cold values, so that no local value waits behind them.
+    pub downloads: Arc<DownloadThreads>,
     executor: Arc<dyn Executor>,
     threads: usize,
     queue: Arc<Queue>,
@@ -58,9 +62,15 @@ enum State {
 }
 
 impl ValuePrefetcher {
-    pub(crate) fn new(values: Arc<ValueLoader>, executor: Arc<dyn Executor>, threads: usize) -> Arc<Self> {
+    pub(crate) fn new(
+        values: Arc<ValueLoader>,
+        cold: Arc<ColdFiles>,
+        executor: Arc<dyn Executor>,
+        threads: usize,
+    ) -> Arc<Self> {
         let (queue, workers) = (Arc::default(), OnceLock::new());
-        Arc::new(Self { values, executor, threads, queue, workers, turn: AtomicUsize::new(0) })
+        let downloads = DownloadThreads::new(cold, executor.clone(), threads > 0);
+        Arc::new(Self { values, downloads, executor, threads, queue, workers, turn: AtomicUsize::new(0) })
     }
 
     /// Reads short values now if the page cache has them, and queues the reads of the others. Neighbouring
@@ -125,6 +135,7 @@ impl ValuePrefetcher {
     /// Stops the threads. Callers read the remaining values themselves.
     pub(crate) fn stop(&self) {
         self.queue.stopping.store(true, Ordering::Release);
+        self.downloads.stop();
         for worker in self.workers.get().into_iter().flatten() {
             worker.wake();
             worker.join();

@@ -160,6 +160,16 @@ impl UserKeyCursor {
         }
     }
 
+    /// Begins another scan of the same state, which `view` has. This cursor does not move.
+    pub(crate) fn scan_again(
+        &self,
+        view: &TreeView,
+        range: ScanRange,
+        order: ScanOrder,
+    ) -> Result<Scan, StoreError> {
+        Scan::new(Self::new(view, self.scope.clone(), range, self.read_point, CacheUse::Peek), order)
+    }
+
     /// Moves before the first key of the range: [`UserKeyCursor::forward`] returns it next.
     pub(crate) fn seek_first(&mut self) -> Result<(), StoreError> {
         self.has_last_key = false;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use kv_vlog::{Expiry, LocatedValue, Vlog};
+use kv_vlog::{Expiry, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
 
 use super::value_cache::{CachedValues, ValueCacheStats};
 use crate::error::StoreError;
@@ -171,7 +171,7 @@ pub(crate) enum ReadFor {
 }
 
 impl ReadFor {
-    fn cache(self) -> CacheUse {
+    pub(super) fn cache(self) -> CacheUse {
         match self {
             ReadFor::Get => CacheUse::Fill,
             ReadFor::Scan(cache) => cache,
@@ -213,7 +213,7 @@ impl ValueLoader {
         read_for: ReadFor,
     ) -> Result<Found, StoreError> {
         match parts {
-            Some(parts) => self.read_joined(key, *seq, value, parts, range, read_for),
+            Some(parts) => self.read_joined(key, (*seq, value, parts), range, read_for, |_, _| None),
             None => self.read_with(key, *seq, value, range, read_for, None),
         }
     }
@@ -232,22 +232,47 @@ impl ValueLoader {
             return Ok(Found { value: value.clone(), revision, value_bytes, expires: *expires });
         }
         match &item.parts {
-            Some(parts) => {
-                self.read_joined(&item.stored_key(), item.revision, &item.slot, parts, range, read_for)
-            }
+            Some(parts) => self.read_joined(
+                &item.stored_key(),
+                (item.revision, &item.slot, parts),
+                range,
+                read_for,
+                |_, _| None,
+            ),
             None => self.read_with(&item.stored_key(), item.revision, &item.slot, range, read_for, None),
         }
     }
 
-    /// Reads from the parts of a value. `list` points to their list, which is not read.
+    /// Returns the whole value of an item. `downloaded` may have the value in a record: it gets 0 for the item's own
+    /// record, or `n + 1` for part `n`. `None` if the value has no parts, and `downloaded` does not have it.
+    pub(crate) fn read_downloaded(
+        &self,
+        item: &ScanItem,
+        read_for: ReadFor,
+        mut downloaded: impl FnMut(usize, &ValuePointer) -> Option<Bytes>,
+    ) -> Option<Result<Found, StoreError>> {
+        let ScanItem { revision, slot, .. } = item;
+        let InternalValue::Pointer(at, expires) = slot else { return None };
+        Some(match &item.parts {
+            Some(parts) => {
+                self.read_joined(&item.stored_key(), (*revision, slot, parts), None, read_for, downloaded)
+            }
+            None => {
+                let value = downloaded(0, at)?;
+                Ok(Found { value, revision: *revision, value_bytes: at.value_bytes, expires: *expires })
+            }
+        })
+    }
+
+    /// Reads from the parts of a value. `list` points to their list, which is not read. `downloaded`: see
+    /// [`Self::read_downloaded`]; it has nothing if there is a `range`.
     fn read_joined(
         &self,
         key: &[u8],
-        revision: Seq,
-        list: &InternalValue,
-        parts: &PartPointers,
+        (revision, list, parts): (Seq, &InternalValue, &PartPointers),
         range: Option<Range<u64>>,
         read_for: ReadFor,
+        mut downloaded: impl FnMut(usize, &ValuePointer) -> Option<Bytes>,
     ) -> Result<Found, StoreError> {
         let value_bytes = list.value_bytes();
         let range = range.map_or(0..value_bytes, |range| cut(range, value_bytes));
@@ -258,9 +283,12 @@ impl ValueLoader {
             )));
         }
         let (mut value, mut joined) = (Bytes::new(), Vec::new());
-        for (part, in_part) in parts.within(range) {
+        for (number, (part, in_part)) in (1..).zip(parts.within(range)) {
             let record = ValueName { key: &part.key, revision: part.seq, owner: key };
-            value = self.read_record(record, &part.pointer, Some(in_part), read_for, None)?;
+            value = match downloaded(number, &part.pointer) {
+                Some(value) => value,
+                None => self.read_record(record, &part.pointer, Some(in_part), read_for, None)?,
+            };
             if value.len() as u64 != length {
                 joined.reserve_exact(length as usize - joined.len());
                 joined.extend_from_slice(&value);
@@ -303,6 +331,9 @@ impl ValueLoader {
     ) -> Result<Bytes, StoreError> {
         // A range that covers the whole value counts as no range, so that the value can be cached.
         let range = range.filter(|range| *range != (0..at.value_bytes));
+        if range.as_ref().is_some_and(Range::is_empty) {
+            return Ok(Bytes::new());
+        }
         match self.value_at(at, name.key, name.revision, range.clone(), read_for, located) {
             Err(error) if is_lost(&error) => match self.repairs.copy_of(name.revision, at) {
                 Some(copy) => Ok(part(&copy, range)),
@@ -324,7 +355,12 @@ impl ValueLoader {
         self.log.locate(&items.iter().map(in_file).collect::<Vec<_>>())
     }
 
-    fn is_cached(&self, at: &ValuePointer) -> bool {
+    /// Finds a value, and may wait for the disk.
+    pub(super) fn locate_on_disk(&self, at: &ValuePointer) -> Option<LocatedValue> {
+        self.log.locate_on_disk(pointer(at)).ok()
+    }
+
+    pub(super) fn is_cached(&self, at: &ValuePointer) -> bool {
         self.cache.as_ref().is_some_and(|cache| cache.contains(at))
     }
 
@@ -378,8 +414,10 @@ impl ValueLoader {
         let cache_to_fill = value_cache.filter(|_| cache_use == CacheUse::Fill);
         let value = match range {
             // Only the requested part is read and checked, so there is no whole value to cache.
-            Some(range) => self.log.value_range(pointer(at), key, revision, range)?,
-            None => {
+            Some(range) if is_chunked(at.value_bytes) => {
+                self.log.value_range(pointer(at), key, revision, range)?
+            }
+            range => {
                 let value = match located {
                     Some(located) => self.log.read_located(located, key, revision)?,
                     None => self.log.read_value(pointer(at), key, revision)?,
@@ -388,7 +426,7 @@ impl ValueLoader {
                 if let Some(cache) = cache_to_fill {
                     cache.put(at, revision, &value);
                 }
-                value
+                if range.is_some() { part(&value, range) } else { value }
             }
         };
         // Count only successful reads. A read that must not wait for the disk can fail, and is then repeated.
@@ -398,6 +436,11 @@ impl ValueLoader {
         }
         Ok(value)
     }
+}
+
+/// Returns true if a part of a value of this length can be read without the rest.
+pub(super) fn is_chunked(value_bytes: u64) -> bool {
+    value_bytes > VALUE_CHUNK_BYTES as u64
 }
 
 /// Cuts a range at the end of a value.

@@ -8,8 +8,9 @@ use super::read_points::visible_after;
 use super::replication::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES, StateExport};
 use crate::error::StoreError;
 use crate::gc::repairs::ValueName;
-use crate::key::{InternalValue, ReadPoint, Seq};
+use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::parts::{PartPointer, StoredVersion, shared_key};
+use crate::read::cold_ahead::{ColdReadAhead, ColdReader};
 use crate::read::scan::{Scan, ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
 use crate::table::CacheUse;
@@ -50,6 +51,50 @@ impl StateExport {
         at: Option<&ExportPosition>,
         bytes_max: usize,
     ) -> Result<Vec<ExportRecord>, StoreError> {
+        self.reading_ahead(ColdReader::Snapshot, |ahead| self.read_page(at, bytes_max, ahead))
+    }
+
+    /// Runs `read` with the cold values that the last call has read ahead.
+    fn reading_ahead<T>(&self, reader: ColdReader, read: impl FnOnce(&mut ColdReadAhead) -> T) -> T {
+        let kept = self.read_ahead.lock().take().filter(|kept| kept.reader() == reader);
+        let (values, threads) = (self.prefetcher.values.clone(), self.prefetcher.downloads.clone());
+        let mut ahead = kept.unwrap_or_else(|| ColdReadAhead::new(reader, values, threads));
+        let found = read(&mut ahead);
+        *self.read_ahead.lock() = Some(ahead);
+        found
+    }
+
+    /// Returns a record of an item if it is cold and intact: see [`ColdReadAhead::take`].
+    fn downloaded(
+        &self,
+        ahead: &mut ColdReadAhead,
+        item: &ScanItem,
+        number: usize,
+        at: &ValuePointer,
+    ) -> Option<StoredValue> {
+        ahead.take(number, at, || self.scan(ScanRange { from: item.key.clone(), to: None }).ok())
+    }
+
+    /// [`StateExport::record`] for a reader that goes through the keys in order.
+    fn next_record(&self, item: &ScanItem, ahead: &mut ColdReadAhead) -> Result<ExportRecord, StoreError> {
+        if let InternalValue::Pointer(at, _) = &item.slot
+            && let Some(value) = self.downloaded(ahead, item, 0, at)
+        {
+            return Ok(ExportRecord {
+                key: item.key.clone(),
+                seq: item.revision,
+                value: ExportValue::Stored(value),
+            });
+        }
+        self.record(item)
+    }
+
+    fn read_page(
+        &self,
+        at: Option<&ExportPosition>,
+        bytes_max: usize,
+        ahead: &mut ColdReadAhead,
+    ) -> Result<Vec<ExportRecord>, StoreError> {
         let (from, mut next_part) = match at {
             None => (Bytes::new(), None),
             // The smallest key after a key is this key plus a zero byte.
@@ -58,7 +103,7 @@ impl StateExport {
         };
         let (mut page, mut bytes) = (Vec::new(), 0usize);
         // Adds a record of about this length. Returns false if the page is full.
-        let mut add = |length: usize, read: &dyn Fn() -> Result<ExportRecord, StoreError>| {
+        let mut add = |length: usize, read: &mut dyn FnMut() -> Result<ExportRecord, StoreError>| {
             if !page.is_empty() && bytes + length > bytes_max {
                 return Ok(false);
             }
@@ -69,17 +114,19 @@ impl StateExport {
         };
         'keys: for item in self.scan(ScanRange { from, to: None })? {
             let (item, sent_parts) = (item?, next_part.take());
-            if sent_parts.is_none() && !add(item_bytes(&item), &|| self.record(&item))? {
+            if sent_parts.is_none() && !add(item_bytes(&item), &mut || self.next_record(&item, ahead))? {
                 break;
             }
             let first = sent_parts.unwrap_or_default();
             let parts = item.parts().into_iter().flat_map(|parts| parts.from(first as usize));
             for (number, part) in (first..).zip(parts) {
-                let read = || {
-                    let value = ExportValue::Part(number, self.read_part(&item.key, &part)?);
+                let mut read = || {
+                    let downloaded = self.downloaded(ahead, &item, number as usize + 1, &part.pointer);
+                    let stored = downloaded.map_or_else(|| self.read_part(&item.key, &part), Ok)?;
+                    let value = ExportValue::Part(number, stored);
                     Ok(ExportRecord { key: item.key.clone(), seq: item.revision, value })
                 };
-                if !add(part.pointer.length as usize + item.key.len(), &read)? {
+                if !add(part.pointer.length as usize + item.key.len(), &mut read)? {
                     break 'keys;
                 }
             }
@@ -152,6 +199,35 @@ impl StateExport {
     /// # Errors
     /// Damage; a failed read.
     pub fn hash_range(&self, range: ScanRange, bytes_max: u64) -> Result<RangeHash, StoreError> {
+        self.reading_ahead(ColdReader::Comparison, |ahead| self.hash(range, bytes_max, ahead))
+    }
+
+    /// Returns the first key after about `bytes_max` bytes that [`StateExport::hash_range`] reads from `from` on; `None`
+    /// if there are fewer. Reads only tables.
+    ///
+    /// # Errors
+    /// Damage; a failed read.
+    #[doc(hidden)]
+    pub fn range_end(&self, from: Bytes, bytes_max: u64) -> Result<Option<Bytes>, StoreError> {
+        let mut bytes = 0;
+        for item in self.scan(ScanRange { from, to: None })? {
+            let item = item?;
+            if bytes > 0 && bytes >= bytes_max {
+                return Ok(Some(item.key));
+            }
+            let value_bytes =
+                if item.parts().is_some() { item_bytes(&item) as u64 } else { item.slot.value_bytes() };
+            bytes += KEY_COST_BYTES + item.key.len() as u64 + value_bytes;
+        }
+        Ok(None)
+    }
+
+    fn hash(
+        &self,
+        range: ScanRange,
+        bytes_max: u64,
+        ahead: &mut ColdReadAhead,
+    ) -> Result<RangeHash, StoreError> {
         let (mut to, mut keys, mut bytes, mut hash) = (range.to.clone(), 0, 0u64, Xxh3::new());
         for item in self.scan(range)? {
             let item = item?;
@@ -160,7 +236,7 @@ impl StateExport {
                 break;
             }
             let expires = item.slot.expires().stored();
-            let ExportRecord { key, seq, value } = self.record(&item)?;
+            let ExportRecord { key, seq, value } = self.next_record(&item, ahead)?;
             let value = match value {
                 ExportValue::Inline(value, _) => value,
                 ExportValue::Stored(list) if list.codec == Codec::Parts => list.body,

@@ -409,11 +409,11 @@ impl Store {
             worker.wake();
             worker.join();
         }
+        self.prefetcher.stop();
         self.shared.cold.files.access.resume_reads();
         self.shared.compactions.lock().clear();
         // Waiting callers would block for ever: the workers have ended.
         self.shared.wake_waiters();
-        self.prefetcher.stop();
         self.shared.tree.disposal.detach();
         self.shared.deletion_pacer.stop();
         self.shared.clock_record.stop();

@@ -213,8 +213,8 @@ impl Store {
             shared.tree.options.value_cache_bytes,
             shared.gc_state.repairs.clone(),
         );
-        let prefetcher =
-            ValuePrefetcher::new(values.clone(), executor.clone(), shared.tree.options.read_threads);
+        let (cold_files, threads) = (shared.cold.files.clone(), shared.tree.options.read_threads);
+        let prefetcher = ValuePrefetcher::new(values.clone(), cold_files, executor.clone(), threads);
         let uncommitted = Mutex::new(pending);
         Ok(Arc::new(Self {
             shared,

@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_vlog::{Codec, Expiry, LogTime, Position, StoredValue, Vlog};
+use parking_lot::Mutex;
 
 use super::Store;
 use super::view::{Pin, PinOwner, TreeView};
 use crate::gc::repairs::Repairs;
 use crate::key::Seq;
+use crate::read::cold_ahead::ColdReadAhead;
+use crate::read::prefetch::ValuePrefetcher;
 
 /// Approximate size of a record besides its key and value, in bytes.
 pub(super) const RECORD_BYTES: usize = 40;
@@ -74,6 +77,9 @@ impl ExportRecord {
 /// It stays readable after the workers of the store have stopped, but it needs the files in the store's
 /// directory.
 pub struct StateExport {
+    /// Cold values that follow the last page or range. `None` while a call uses them.
+    pub(super) read_ahead: Mutex<Option<ColdReadAhead>>,
+    pub(super) prefetcher: Arc<ValuePrefetcher>,
     pub(super) view: Arc<TreeView>,
     _pin: Pin,
     pub(super) log: Arc<Vlog>,
@@ -95,6 +101,8 @@ impl Store {
         let progress = self.shared.tree.progress();
         let view = self.shared.tree.view();
         StateExport {
+            read_ahead: Mutex::default(),
+            prefetcher: self.prefetcher.clone(),
             _pin: view.pin.registered_for(PinOwner::Export),
             view,
             log: self.shared.log.clone(),

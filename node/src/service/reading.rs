@@ -11,7 +11,7 @@ use kv_api::KvError;
 use kv_api::kv::{GetReply, GetRequest, Item, ShortRead};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::{ReplyMemory, StreamedValue};
-use kv_lsm::{ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, Store, StoreError};
+use kv_lsm::{ColdReadAhead, ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, Store, StoreError};
 
 use super::cold::reads::unless_cold;
 use super::long_work::yield_processor;
@@ -51,6 +51,10 @@ const REPAIR_ROUNDS_MAX: u32 = 3;
 
 /// Time after which a page that waits for object storage is sent, even if it is not full.
 const COLD_PAGE_TIME: Duration = Duration::from_secs(1);
+/// The same if the next value is downloaded ahead: an early end would waste the downloads of all values after it.
+const READ_AHEAD_PAGE_TIME: Duration = Duration::from_secs(4);
+/// Memory of an item of such a page besides its key and value, in bytes.
+const COLD_ITEM_BYTES: u64 = 128;
 
 /// One attempt of a read, and the memory for its reply.
 struct Attempt {
@@ -369,8 +373,16 @@ type Filled = Read<(Vec<Item>, Option<Bytes>)>;
 
 impl Page<'_> {
     fn fill(mut self, shared: &Shared, snapshot: &Snapshot) -> Result<Filled, StoreError> {
-        let items_max = if self.request.limit == 0 { usize::MAX } else { self.request.limit as usize };
+        let mut items_max = if self.request.limit == 0 { usize::MAX } else { self.request.limit as usize };
         let bytes_max = u64::from(shared.limits.page_bytes_max);
+        let mut read_ahead = None;
+        if self.attempt.cold_since.is_some() {
+            let items = self.cold_items(snapshot, items_max, bytes_max)?;
+            items_max = items.len().max(1);
+            let is_read_here = |item: &ScanItem| self.wanted_bytes(item) <= WHOLE_BYTES_MAX;
+            let items = items.into_iter().filter(is_read_here).collect();
+            read_ahead = Some(shared.store.read_ahead(items, self.request.value_bytes_max));
+        }
         let mut versions_left = PAGE_VERSIONS_MAX;
         let mut scan = snapshot.scan_in(self.request.range.clone(), self.request.order)?;
         loop {
@@ -396,13 +408,16 @@ impl Page<'_> {
                 value: None,
                 expires_at: shared.raft.expires_at(found.slot.expires()),
             };
-            let wanted_bytes = value_bytes.min(self.request.value_bytes_max);
+            let wanted_bytes = self.wanted_bytes(&found);
             let is_too_long =
                 found.parts().is_some() && wanted_bytes > u64::from(shared.limits.value_bytes_max);
             let has_value = !self.request.keys_only && !is_too_long;
             let read_bytes = if has_value { wanted_bytes } else { 0 };
             let bytes = self.bytes + item.page_bytes() + read_bytes;
-            let is_late = self.attempt.cold_since.is_some_and(|since| since.elapsed() >= COLD_PAGE_TIME);
+            let is_late = self.attempt.cold_since.is_some_and(|since| {
+                let is_ahead = ColdReadAhead::reads_whole(&found, read_bytes);
+                since.elapsed() >= if is_ahead { READ_AHEAD_PAGE_TIME } else { COLD_PAGE_TIME }
+            });
             // A long value gets a page of its own.
             let is_full = bytes > bytes_max || read_bytes > WHOLE_BYTES_MAX || is_late;
             if self.items.len() >= items_max || (is_full && !self.items.is_empty()) {
@@ -429,7 +444,11 @@ impl Page<'_> {
                 item.value = Some(Bytes::new());
             } else if has_value {
                 let part = (read_bytes < value_bytes).then_some(0..read_bytes);
-                match shared.store.read_scanned(&found, part) {
+                let read = match &mut read_ahead {
+                    Some(read_ahead) => read_ahead.read(&found, read_bytes),
+                    None => shared.store.read_scanned(&found, part),
+                };
+                match read {
                     Ok(found) => item.value = Some(found.value),
                     Err(error) if self.items.is_empty() => return Err(error),
                     Err(_) => return Ok(self.end_before(&item.key)),
@@ -438,6 +457,38 @@ impl Page<'_> {
             self.bytes = bytes;
             self.items.push(item);
         }
+    }
+
+    fn wanted_bytes(&self, item: &ScanItem) -> u64 {
+        item.slot.value_bytes().min(self.request.value_bytes_max)
+    }
+
+    /// Returns the items of a page that waits for object storage. Their values are downloaded at the same time, so the
+    /// page is full when these have `bytes_max` bytes, even if it needs only the start of each.
+    fn cold_items(
+        &self,
+        snapshot: &Snapshot,
+        items_max: usize,
+        bytes_max: u64,
+    ) -> Result<Vec<ScanItem>, StoreError> {
+        let (mut items, mut bytes, mut versions_left) = (Vec::new(), 0, PAGE_VERSIONS_MAX);
+        let mut scan = snapshot.scan_in(self.request.range.clone(), self.request.order)?;
+        while items.len() < items_max
+            && let Ok(ScanStep::Item(item)) = scan.next_within(&mut versions_left)
+        {
+            if hidden(&item.key).is_some() {
+                continue;
+            }
+            let wanted_bytes = self.wanted_bytes(&item);
+            let is_whole = ColdReadAhead::reads_whole(&item, wanted_bytes);
+            let read_bytes = if is_whole { item.slot.value_bytes() } else { wanted_bytes };
+            bytes += COLD_ITEM_BYTES + item.key.len() as u64 + read_bytes;
+            if !items.is_empty() && (bytes > bytes_max || wanted_bytes > WHOLE_BYTES_MAX) {
+                break;
+            }
+            items.push(item);
+        }
+        Ok(items)
     }
 
     fn end(self, next: Option<Bytes>) -> Filled {

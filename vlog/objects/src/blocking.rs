@@ -14,8 +14,9 @@ use crate::storage::ObjectStorage;
 
 /// Number of threads for connections. One can compute the checksum of an upload while the other one serves reads.
 const THREADS: usize = 2;
-/// Maximum number of threads that work in a directory, or look up names.
-const BLOCKING_THREADS_MAX: usize = 80;
+/// Maximum number of threads that work in a directory, or look up names. Enough for 64 reads of clients, and as many
+/// reads ahead.
+const BLOCKING_THREADS_MAX: usize = 144;
 
 /// Object storage with threads of its own, so that transfers do not delay the other connections of the process.
 #[derive(Debug)]

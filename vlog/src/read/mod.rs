@@ -278,6 +278,12 @@ impl Vlog {
         values
     }
 
+    /// Finds one value, and may wait for the disk. The file may not have the bytes of a new value yet.
+    #[doc(hidden)]
+    pub fn locate_on_disk(&self, pointer: Pointer) -> Result<LocatedValue, VlogError> {
+        self.shared.files.locate(pointer).map(|(file, at)| LocatedValue::new(file, at))
+    }
+
     /// Returns the same as [`Vlog::read_value`].
     pub fn read_located(&self, value: &LocatedValue, key: &[u8], seq: u64) -> Result<Bytes, VlogError> {
         value.read(key, seq)?.decode().map_err(|why| value.corruption(why))

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kv_vfs::{OpenFiles, SharedFile, Vfs, planted_bug};
+use kv_vfs::{OpenFiles, RecordRead, SharedFile, Vfs, planted_bug};
 use parking_lot::Mutex;
 
 use crate::entry::{Entry, Op, OpValue, Pointer, ValueRecord};
@@ -105,9 +105,19 @@ impl SegmentFile {
     }
 
     pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Bytes, VlogError> {
+        self.read_in(None, offset, len)
+    }
+
+    /// Reads bytes, which belong to `record` if that is given.
+    fn read_in(&self, record: Option<&RecordRead<'_>>, offset: u64, len: usize) -> Result<Bytes, VlogError> {
         self.identify()?;
         self.reads.fetch_add(1, Ordering::Relaxed);
-        self.read_unidentified(offset, len)
+        self.read_unidentified(record, offset, len)
+    }
+
+    /// Reads some bytes of the record of a value.
+    fn read_part(&self, pointer: Pointer, offset: u64, len: usize) -> Result<Bytes, VlogError> {
+        self.read_in(Some(&RecordRead { range: record_range(pointer), is_intact: None }), offset, len)
     }
 
     /// Returns the number of reads since the last call.
@@ -129,7 +139,10 @@ impl SegmentFile {
         {
             return Ok(());
         }
-        match SegmentHeader::decode(&self.path, &self.read_unidentified(0, SEGMENT_HEADER_BYTES as usize)?) {
+        match SegmentHeader::decode(
+            &self.path,
+            &self.read_unidentified(None, 0, SEGMENT_HEADER_BYTES as usize)?,
+        ) {
             Err(error @ VlogError::Corruption { .. }) if self.first_group_has_identity()? => {
                 tracing::warn!(%error, "the segment header is damaged; reading goes on, because the first group proves whose segment it is");
             }
@@ -142,8 +155,11 @@ impl SegmentFile {
     /// Returns true if the first group was written for this segment of this data directory. Fails only if the
     /// caller must not wait for the disk.
     fn first_group_has_identity(&self) -> Result<bool, VlogError> {
-        let first = match self.read_unidentified(u64::from(SEGMENT_HEADER_BYTES), GROUP_HEADER_BYTES as usize)
-        {
+        let first = match self.read_unidentified(
+            None,
+            u64::from(SEGMENT_HEADER_BYTES),
+            GROUP_HEADER_BYTES as usize,
+        ) {
             Err(VlogError::Io(error)) if error.kind() == ErrorKind::WouldBlock => return Err(error.into()),
             first => first.ok(),
         };
@@ -154,10 +170,18 @@ impl SegmentFile {
         }))
     }
 
-    /// [`SegmentFile::read`] without the check of the identity.
-    fn read_unidentified(&self, offset: u64, len: usize) -> Result<Bytes, VlogError> {
-        let mut buffer = Buffer::new(len);
-        let got = self.file.get()?.read_at(buffer.as_mut_slice(), offset)?;
+    /// [`SegmentFile::read_in`] without the check of the identity.
+    fn read_unidentified(
+        &self,
+        record: Option<&RecordRead<'_>>,
+        offset: u64,
+        len: usize,
+    ) -> Result<Bytes, VlogError> {
+        let (mut buffer, file) = (Buffer::new(len), self.file.get()?);
+        let got = match record {
+            Some(record) => file.read_record_at(buffer.as_mut_slice(), offset, record)?,
+            None => file.read_at(buffer.as_mut_slice(), offset)?,
+        };
         if got < len {
             let why = format!("{len} bytes wanted, the file ends after {got}");
             return Err(self.corruption(offset, why));
@@ -195,7 +219,10 @@ impl SegmentFile {
         key: &[u8],
         seq: u64,
     ) -> Result<StoredValue, VlogError> {
-        let bytes = self.read(u64::from(pointer.offset), pointer.length as usize)?;
+        let is_intact =
+            |bytes: &[u8]| self.parse_value(&Bytes::copy_from_slice(bytes), pointer, key, seq).is_ok();
+        let record = RecordRead { range: record_range(pointer), is_intact: Some(&is_intact) };
+        let bytes = self.read_in(Some(&record), record.range.start, pointer.length as usize)?;
         self.parse_value(&bytes, pointer, key, seq)
     }
 
@@ -304,11 +331,11 @@ impl SegmentFile {
     ) -> Result<Option<Bytes>, VlogError> {
         let Some(chunks) = self.chunks(pointer, key, seq, &range)? else { return Ok(None) };
         if chunks.iter().all(|(_, chunk)| chunk.is_raw()) {
-            return self.read_raw_chunks(&chunks, &range).map(Some);
+            return self.read_raw_chunks(pointer, &chunks, &range).map(Some);
         }
         let mut out = Vec::with_capacity((range.end - range.start) as usize);
         for (at, chunk) in chunks {
-            let stored = self.read(at, chunk.stored)?;
+            let stored = self.read_part(pointer, at, chunk.stored)?;
             let raw = chunk.decode_stored(&stored).map_err(|why| self.corruption(at, why))?;
             let from = range.start.saturating_sub(chunk.value_offset) as usize;
             let to = (range.end - chunk.value_offset).min(chunk.value_bytes as u64) as usize;
@@ -318,9 +345,14 @@ impl SegmentFile {
     }
 
     /// Reads uncompressed chunks with one read. If `range` covers all of them, their bytes are not copied.
-    fn read_raw_chunks(&self, chunks: &[(u64, Chunk)], range: &Range<u64>) -> Result<Bytes, VlogError> {
+    fn read_raw_chunks(
+        &self,
+        pointer: Pointer,
+        chunks: &[(u64, Chunk)],
+        range: &Range<u64>,
+    ) -> Result<Bytes, VlogError> {
         let Some((first_at, first)) = chunks.first() else { return Ok(Bytes::new()) };
-        let bytes = self.read(*first_at, chunks.iter().map(|(_, chunk)| chunk.stored).sum())?;
+        let bytes = self.read_part(pointer, *first_at, chunks.iter().map(|(_, chunk)| chunk.stored).sum())?;
         for (at, chunk) in chunks {
             let from = (at - first_at) as usize;
             let stored = bytes.get(from..from + chunk.stored).unwrap_or_default();
@@ -344,7 +376,7 @@ impl SegmentFile {
     ) -> Result<Option<()>, VlogError> {
         let Some(chunks) = self.chunks(pointer, key, seq, range)? else { return Ok(None) };
         for (at, chunk) in chunks {
-            let stored = self.read(at, chunk.stored)?;
+            let stored = self.read_part(pointer, at, chunk.stored)?;
             chunk.verify_stored(&stored).map_err(|why| self.corruption(at, why))?;
         }
         Ok(Some(()))
@@ -363,7 +395,7 @@ impl SegmentFile {
         // The stored value follows header and key. A chunked value begins with the chunk table. The first 8
         // bytes of the table have the number of chunks, and so determine its length.
         let value_at = OP_HEADER_BYTES as usize + key.len();
-        let first = self.read(at, (value_at + 8).min(pointer.length as usize))?;
+        let first = self.read_part(pointer, at, (value_at + 8).min(pointer.length as usize))?;
         let (header, found) = OpHeader::decode(&first).map_err(|why| self.corruption(at, why))?;
         if found != key || header.seq != seq || header.record_bytes() != u64::from(pointer.length) {
             return Err(self.corruption(at, "misdirected read: the record holds another key or version"));
@@ -375,7 +407,7 @@ impl SegmentFile {
         if head_len > header.stored_bytes as usize {
             return Err(self.corruption(at, "chunk table is longer than the value"));
         }
-        let head = self.read(at + value_at as u64, head_len)?;
+        let head = self.read_part(pointer, at + value_at as u64, head_len)?;
         if value_crc(key, Codec::Chunked, header.value_bytes, header.expires, &head) != header.value_crc {
             return Err(self.corruption(at, "checksum of the chunk table does not match"));
         }
@@ -409,6 +441,11 @@ impl SegmentFile {
         let (page_at, page_len) = head.page(n);
         FooterHead::offset_in(&self.read(body_at + page_at as u64, page_len)?, n).map_err(bad)
     }
+}
+
+/// Returns the bytes of a record in its file.
+pub(super) fn record_range(at: Pointer) -> Range<u64> {
+    u64::from(at.offset)..u64::from(at.offset) + u64::from(at.length)
 }
 
 impl Drop for SegmentFile {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,7 +17,7 @@ use crate::error::VlogError;
 use crate::format::footer::RemapCache;
 use crate::format::header::SegmentIdentity;
 use crate::options::SegmentKind;
-use crate::read::segment_file::SegmentFile;
+use crate::read::segment_file::{SegmentFile, record_range};
 use crate::recover::Recovered;
 use crate::value::StoredValue;
 
@@ -216,6 +217,26 @@ impl LocatedValue {
         reads.is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
 
+    /// Returns the number of the file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn file_number(&self) -> u64 {
+        self.file.identity().file
+    }
+
+    /// Returns the bytes of the record in the file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn range(&self) -> Range<u64> {
+        record_range(self.at)
+    }
+
+    /// Returns the value in the bytes of the record. Fails if they are damaged, or have another key or version.
+    #[doc(hidden)]
+    pub fn parse(&self, record: &Bytes, key: &[u8], seq: u64) -> Result<StoredValue, VlogError> {
+        self.file.parse_value(record, self.at, key, seq)
+    }
+
     pub(crate) fn corruption(&self, why: String) -> VlogError {
         self.file.corruption(u64::from(self.at.offset), why)
     }
@@ -223,7 +244,7 @@ impl LocatedValue {
     /// Returns the value. Fails if the record has another key or version.
     pub(crate) fn read(&self, key: &[u8], seq: u64) -> Result<StoredValue, VlogError> {
         match self.shared_bytes()? {
-            Some(bytes) => self.file.parse_value(&bytes, self.at, key, seq),
+            Some(bytes) => self.parse(&bytes, key, seq),
             None => self.file.read_value(self.at, key, seq),
         }
     }

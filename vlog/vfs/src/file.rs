@@ -190,11 +190,29 @@ pub trait Vfs: Send + Sync + Debug + 'static {
     }
 }
 
+/// Record that a read belongs to.
+#[doc(hidden)]
+pub struct RecordRead<'a> {
+    /// Bytes of the record in the file.
+    pub range: std::ops::Range<u64>,
+    /// Test of the record, if the read is for all of it.
+    pub is_intact: Option<RecordTest<'a>>,
+}
+
+/// Function that returns true if these are the bytes of the record.
+type RecordTest<'a> = &'a dyn Fn(&[u8]) -> bool;
+
 /// An open file: operations on its contents. Safe to use from many threads at once.
 pub trait File: Send + Sync + Debug {
     /// Reads at `offset` into `buf`. Returns the number of bytes that were read. This is less than the length
     /// of `buf` only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
+
+    /// [`File::read_at`] for bytes of one record. A file in object storage then downloads little else.
+    #[doc(hidden)]
+    fn read_record_at(&self, buf: &mut [u8], offset: u64, _record: &RecordRead<'_>) -> io::Result<usize> {
+        self.read_at(buf, offset)
+    }
 
     /// Writes all of `buf` at `offset`, and extends the file if necessary. After an error, any part of `buf`
     /// may have been written.

@@ -28,6 +28,8 @@ pub use exec::{
     Clock, Executor, Latch, ManualClock, Step, SystemClock, ThreadExecutor, Worker, WorkerHandle, Yielder,
     abort_on_panic, write_last_message, write_or_give_up,
 };
+#[doc(hidden)]
+pub use file::RecordRead;
 pub use file::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs, data_lost,
     is_bad_sector, is_link_impossible, refuses_to_wait, without_waiting,

@@ -6,6 +6,7 @@
 //! - `KV_CRASH_ALL=1`: crashes at every operation, not only at some.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod bulk;
 mod copies;
 mod reads;
 mod space;

@@ -1,10 +1,11 @@
 //! Cold files with real threads.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv_lsm::cold::{ColdOptions, waiting};
 use kv_lsm::gc::{GcOptions, Priority};
@@ -12,6 +13,7 @@ use kv_lsm::{Db, Environment, Options, ScanRange, StoreError};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::world::{dir, options};
 use kv_vfs::{MemObjects, MemVfs, ObjectService, Patience, SystemClock, ThreadExecutor};
+use parking_lot::Mutex;
 
 fn environment() -> Environment {
     Environment {
@@ -129,4 +131,43 @@ fn reads_backups_and_checkpoints_work_while_files_move_both_ways() {
         status.counters.moved_files > 0 && status.last_error.is_none() && store.damages().is_empty(),
         "{status:?}"
     );
+}
+
+/// Catches: a snapshot that sends one request at a time; a get that waits behind them; a
+/// shutdown that waits for their timeouts.
+#[test]
+fn reads_ahead_run_at_once_and_block_neither_gets_nor_the_shutdown() {
+    let (objects, automatic) = (MemObjects::new(), false);
+    let db = open(&environment(), dir(), &objects, 0, automatic);
+    let store = db.store();
+    fill(&db, 0..270);
+    let is_moving = || store.cold_report().unwrap().iter().filter(|file| file.object.is_none()).count() > 1;
+    while is_moving() {
+        store.cold_report().unwrap().iter().for_each(|file| _ = store.move_to_cold(file.file));
+    }
+    db.put("local", vec![1; 1_500]).unwrap();
+    let senders = Arc::new(Mutex::new(BTreeSet::new()));
+    let names = senders.clone();
+    objects.observe(move |_, _| _ = names.lock().insert(thread::current().name().map(str::to_owned)));
+    objects.set_service(ObjectService::Hanging);
+    let readers = || senders.lock().iter().flatten().filter(|name| name.starts_with("reader-cold")).count();
+    thread::scope(|scope| {
+        let snapshot =
+            scope.spawn(|| waiting(Patience::Background, || store.export().page(None, usize::MAX)));
+        let until = Instant::now() + Duration::from_secs(20);
+        while readers() < 64 && Instant::now() < until {
+            thread::yield_now();
+        }
+        let get = || waiting(Patience::Client, || store.get(&key(60), None));
+        let get = thread::Builder::new().name("get".into()).spawn_scoped(scope, get).unwrap();
+        while !senders.lock().contains(&Some("get".into())) && Instant::now() < until {
+            thread::yield_now();
+        }
+        let in_time = Instant::now() < until;
+        store.get(b"local", None).unwrap().unwrap();
+        store.close().unwrap();
+        objects.set_service(ObjectService::Down);
+        assert!(in_time && readers() == 64, "{senders:?}");
+        assert!(get.join().unwrap().is_err() && snapshot.join().unwrap().is_err());
+    });
 }
