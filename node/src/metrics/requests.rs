@@ -107,7 +107,8 @@ replies!(AdminResponse, kind_of_error:
     Self::RemoveUser(Ok(false)) => "no such user");
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
-    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare);
+    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare
+    RangeEnd);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! compare   the leader pauses writes -> each member pins its state at the same entry -> writes continue
-//!           the leader hashes a range of keys -> the others hash the same range -> next range
+//!           a range of keys ends where the first member has 8 MiB -> all hash this range -> next range
 //!           a member that differs from the majority reports that as its problem
 //! rebuild   the leader withholds entries from the member -> commits one more -> purges its log up to it
 //!           -> the member receives a snapshot, which replaces its contents
@@ -25,6 +25,7 @@ use super::members::command;
 use super::node::RaftNode;
 use super::peer::wire::ComparisonStep;
 use super::peer::{CallError, Contact, PeerConnection};
+use super::repairs::{ContentsState, Healer};
 use super::restored::DIFFERS;
 use super::types::TypeConfig;
 use crate::tasks::run_blocking;
@@ -110,6 +111,28 @@ impl Comparing<'_> {
         timeout(PAUSE_MAX, pinning).await.map_err(|_| "a node applies entries too slowly".to_owned())?
     }
 
+    /// Returns the end of the range that begins with `from`. Each member has a say: if the leader lacks many keys, the
+    /// others could not hash its range within [`HASH_DEADLINE`].
+    async fn range_end(&self, index: u64, from: &Bytes) -> Result<Option<Bytes>, String> {
+        let ask = |(id, member): &(u64, PeerConnection)| {
+            let (id, member, from) = (*id, member.clone(), from.clone());
+            async move {
+                let asking = member.call(HASH_DEADLINE, |peer, context, envelope| async move {
+                    peer.range_end(context, envelope, index, from).await
+                });
+                match asking.await {
+                    Err(CallError::UnknownCall(_)) => Ok(None),
+                    end => end.map_err(|error| format!("node {id}: {error}")),
+                }
+            }
+        };
+        let own = self.node.contents.range_end(&self.node.healer, index, from.clone());
+        let (own, others) = tokio::join!(own, join_all(self.others.iter().map(ask)));
+        let own = own.map_err(|why| format!("node {}: {why}", self.node.id()));
+        let ends: Vec<_> = [own].into_iter().chain(others).collect::<Result<_, _>>()?;
+        Ok(ends.into_iter().flatten().filter(|end| end > from).min())
+    }
+
     /// Compares the range that begins with `from`. Returns its hash on this node, and the members that differ.
     async fn compare_range(&mut self, from: &Bytes) -> Result<(RangeHash, Vec<u64>), String> {
         // After a failure, the next attempt pins a new state: a damaged table may have been replaced.
@@ -117,10 +140,12 @@ impl Comparing<'_> {
             Some(pinned) => pinned,
             None => (self.pin().await?, Instant::now()),
         };
-        let own = self.node.hash_range(index, ScanRange { from: from.clone(), to: None }, RANGE_BYTES).await;
-        let own = own.map_err(|why| format!("node {}: {why}", self.node.id()))?;
-        let step = |_| ComparisonStep::Hash { index, from: from.clone(), to: own.to.clone() };
-        let mut hashes = self.step(HASH_DEADLINE, step).await?;
+        let to = self.range_end(index, from).await?;
+        let range = ScanRange { from: from.clone(), to: to.clone() };
+        let step = |_| ComparisonStep::Hash { index, from: from.clone(), to: to.clone() };
+        let own = self.node.contents.hash_range(&self.node.healer, index, range);
+        let (own, hashes) = tokio::join!(own, self.step(HASH_DEADLINE, step));
+        let (own, mut hashes) = (own.map_err(|why| format!("node {}: {why}", self.node.id()))?, hashes?);
         hashes.insert(self.node.id(), own.hash);
         self.pinned = Some((index, since));
         Ok((own, differing(&hashes)))
@@ -158,6 +183,31 @@ impl Comparing<'_> {
     }
 }
 
+impl ContentsState {
+    /// Returns the pinned state, whose last entry must be `index`.
+    fn pinned_at(&self, index: u64) -> Result<Arc<StateExport>, String> {
+        let state = self.pinned.lock().as_ref().map(|(state, _)| state.clone());
+        let state = state.filter(|state| state.at().map_or(0, |at| at.index) == index);
+        Ok(state.ok_or("it has released the state to compare")?)
+    }
+
+    /// Returns the end of the range of [`RANGE_BYTES`] that begins with `from` on this node.
+    pub(super) async fn range_end(
+        &self,
+        healer: &Healer,
+        index: u64,
+        from: Bytes,
+    ) -> Result<Option<Bytes>, String> {
+        let find = move |state: &StateExport| state.range_end(from.clone(), RANGE_BYTES);
+        healer.read_export(&self.pinned_at(index)?, Duration::ZERO, find).await
+    }
+
+    async fn hash_range(&self, healer: &Healer, index: u64, range: ScanRange) -> Result<RangeHash, String> {
+        let hash = move |state: &StateExport| state.hash_range(range.clone(), u64::MAX);
+        healer.read_export(&self.pinned_at(index)?, Duration::ZERO, hash).await
+    }
+}
+
 impl RaftNode {
     /// Compares all keys, revisions, expiries and values of all members. Each member reads all of its data.
     ///
@@ -189,7 +239,7 @@ impl RaftNode {
                 run_blocking(pin).await.map_err(|panic| panic.to_string())
             }
             ComparisonStep::Hash { index, from, to } => {
-                Ok(self.hash_range(index, ScanRange { from, to }, u64::MAX).await?.hash)
+                Ok(self.contents.hash_range(&self.healer, index, ScanRange { from, to }).await?.hash)
             }
             ComparisonStep::End { differs, has_majority } => {
                 self.release_state(Duration::ZERO).await;
@@ -200,15 +250,6 @@ impl RaftNode {
                 Ok(0)
             }
         }
-    }
-
-    async fn hash_range(&self, index: u64, range: ScanRange, bytes_max: u64) -> Result<RangeHash, String> {
-        let is_wanted = |state: &Arc<StateExport>| state.at().map_or(0, |at| at.index) == index;
-        let state = self.contents.pinned.lock().as_ref().map(|(state, _)| state.clone());
-        let state = state.filter(is_wanted).ok_or("it has released the state to compare")?;
-        self.healer
-            .read_export(&state, Duration::ZERO, move |state| state.hash_range(range.clone(), bytes_max))
-            .await
     }
 
     /// Releases the pinned state of a comparison whose leader has not ended it.

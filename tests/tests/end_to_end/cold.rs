@@ -382,3 +382,63 @@ async fn a_member_is_replaced_and_a_lost_object_is_healed() {
     }
     cluster.terminate();
 }
+
+/// Catches: a page of a scan that needs a request for each value; a preview of no bytes that needs the object storage.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_of_a_scan_downloads_its_values_together() {
+    let place = Place::new();
+    let node = place.filled().await;
+    let scan = async |scan: Scan| {
+        let before = status(&node)["reads"].as_u64().unwrap();
+        let values = node.client().scan(scan).map_ok(|item| item.value.unwrap().to_vec());
+        let values: Vec<_> = values.try_collect().await.unwrap();
+        (values, status(&node)["reads"].as_u64().unwrap() - before)
+    };
+    assert_eq!(scan(Scan::all().value_bytes_max(0)).await, (vec![Vec::new(); KEYS], 0));
+    let (starts, reads) = scan(Scan::prefix("key1").value_bytes_max(9_000)).await;
+    assert!(
+        starts.into_iter().eq((10..20).map(|number| item(number)
+            .1
+            .into_iter()
+            .take(9_000)
+            .collect::<Vec<_>>()))
+    );
+    assert!((1..=5).contains(&reads), "{reads} requests");
+    let (values, reads) = scan(Scan::prefix("key2")).await;
+    assert!(values.into_iter().eq((20..30).map(|number| item(number).1)));
+    assert!((1..=5).contains(&reads), "{reads} requests");
+}
+
+/// Catches: a leader that lacks many keys, and makes the others hash them all in one call, which then takes too long; a
+/// rebuild that cannot read cold values.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_lacks_the_cold_values_is_named_and_rebuilt() {
+    // Only builds with debug assertions have planted bugs.
+    if !cfg!(debug_assertions) {
+        return;
+    }
+    let place = Place::new();
+    let cluster = Cluster::new(place.0.path(), &programs().kvnode).setting("cold.url", place.text("store"));
+    let cluster = cluster.env(2, "KV_PLANTED_BUG", "node 2 stores deletes instead of puts");
+    let mut cluster =
+        SETTINGS.into_iter().fold(cluster, |cluster, (key, value)| cluster.setting(key, value)).start();
+    let (client, node) = (cluster.client(), &cluster.nodes[&1]);
+    let lead = async |id| while client.admin().transfer_leader(id).await.is_err() {};
+    lead(1).await;
+    // With these, the values need two ranges.
+    for number in 0..6 {
+        client.put(format!("first{number}"), vec![0; 1 << 20]).await.unwrap();
+    }
+    fill(&client).await;
+    for id in [1, 3] {
+        wait_for_moves(&cluster.nodes[&id], 4 << 20, 3);
+    }
+    lead(2).await;
+    let compared = node.kvadmin(["-o", "json", "cluster", "compare"]).json_with_code(3);
+    assert_eq!(compared["differing"], serde_json::json!([2]), "{compared}");
+    assert_eq!(compared["differences"].as_array().unwrap().len(), 2, "{compared}");
+    node.kvadmin(["cluster", "rebuild-node", "2"]).expect_code(0);
+    check(&cluster.nodes[&2].client().stale()).await;
+    node.kvadmin(["cluster", "compare"]).expect_code(0);
+    cluster.terminate();
+}

@@ -402,6 +402,16 @@ impl Peer for PeerService {
         self.answer(envelope, self.node.comparison_step(step)).await
     }
 
+    async fn range_end(
+        self,
+        _: Context,
+        envelope: Envelope,
+        index: u64,
+        from: Bytes,
+    ) -> Answer<Option<Bytes>> {
+        self.answer(envelope, self.node.contents.range_end(&self.node.healer, index, from)).await
+    }
+
     async fn status(self, _: Context, envelope: Envelope) -> Answer<StatusReport> {
         self.answer(envelope, async { Ok(self.node.report()) }).await
     }

@@ -169,6 +169,9 @@ pub trait Peer {
     async fn entry(envelope: Envelope, at: WirePosition) -> Answer<Option<WireEntry>>;
     /// Does a step of a comparison of contents. Nodes of commit 9768bfed do not support this call.
     async fn compare(envelope: Envelope, step: ComparisonStep) -> Answer<u64>;
+    /// Returns the end of the range to compare that begins with `from`, in the pinned state whose last entry is `index`.
+    /// Nodes of commit 2bea7820 do not support this call.
+    async fn range_end(envelope: Envelope, index: u64, from: Bytes) -> Answer<Option<Bytes>>;
 }
 
 /// Reason why a message of a peer is invalid.

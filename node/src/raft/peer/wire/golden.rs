@@ -276,6 +276,8 @@ fn states() -> Vec<Sample> {
         compare_step("pin", ComparisonStep::Pin { index: 300 }),
         compare_step("hash", ComparisonStep::Hash { index: 300, from: "a".into(), to: Some("k".into()) }),
         compare_step("end", ComparisonStep::End { differs: true, has_majority: false }),
+        request_of("range end", &PeerRequest::RangeEnd { envelope, index: 300, from: "a".into() }),
+        reply_of("range end", &PeerResponse::RangeEnd(answer(Some("k".into())))),
         reply_of("entry", &PeerResponse::Entry(answer(None))),
         reply_of("compare", &PeerResponse::Compare(answer(70_000))),
         reply_of("read index", &PeerResponse::ReadIndex(answer(Ok(Some(at(3, 300)))))),
