@@ -3,15 +3,18 @@
 # store. Prints measurements. Needs root for mounts, two cores, python3, `minio`, and the programs:
 #   cargo build --release -p kvnode -p kvadmin
 #
-# usage: tests/s3-cold.sh [measure] [fill] [join] [faults]      (default: all)
+# usage: tests/s3-cold.sh [measure] [fill] [join] [faults] [bulk]      (default: all)
 #   KV_PROGRAMS  folder with kvnode and kvadmin (target/release)    MINIO     the server (minio)
 #   DISK_MIB     disk of the node (2048)                            DATA_MIB  data that it stores (20480)
 #   VALUE_KIB    length of the values of `fill` (1024)              TMPDIR    a disk with 5 x DISK_MIB + DATA_MIB
+#   BULK_MIB     cold values of `bulk` (4096); TMPDIR needs 2.5 times as much
+#   BULK_MIB_PER_SECOND_MIN   rate at which the member of `bulk` must join (40)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 export KV_PROGRAMS=${KV_PROGRAMS:-${CARGO_TARGET_DIR:-target}/release}
 export DISK_MIB=${DISK_MIB:-2048} DATA_MIB=${DATA_MIB:-20480} VALUE_KIB=${VALUE_KIB:-1024}
+export BULK_MIB=${BULK_MIB:-4096} BULK_MIB_PER_SECOND_MIN=${BULK_MIB_PER_SECOND_MIN:-40}
 port=${S3_PORT:-9420}
 dir=$(mktemp -d)
 mkdir "$dir/disk" "$dir/s3"
@@ -28,16 +31,18 @@ end() {
 }
 trap end EXIT
 
-truncate --size="${DISK_MIB}M" "$dir/image"
-mkfs.ext4 -q -F -m 0 "$dir/image"
-mount -o loop "$dir/image" "$dir/disk"
+[ $# -gt 0 ] || set -- measure fill join faults bulk
+if [[ " $* " =~ " fill "|" join " ]]; then
+    truncate --size="${DISK_MIB}M" "$dir/image"
+    mkfs.ext4 -q -F -m 0 "$dir/image"
+    mount -o loop "$dir/image" "$dir/disk"
+fi
 
 # Keys are always set, so that no other source of credentials is asked.
 export AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=testtest AWS_REGION=us-east-1
 export AWS_ENDPOINT=http://127.0.0.1:$port AWS_ALLOW_HTTP=true NO_PROXY=127.0.0.1
 export MINIO_ROOT_USER=test MINIO_ROOT_PASSWORD=testtest MINIO_BROWSER=off MINIO_UPDATE=off
 
-[ $# -gt 0 ] || set -- measure fill join faults
 for step; do
     for_store=() for_node=()
     # A real store has processors and disks of its own. So this one gets a core and memory while latencies are measured.

@@ -35,6 +35,11 @@ def timed(work, *args):
     return time.monotonic() - began, result
 
 
+def processor_seconds(pid):
+    with open(f"/proc/{pid}/stat") as stat:
+        return sum(map(int, stat.read().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+
 class Node:
     """A running node. `settings` have names such as `cold_url`."""
 
@@ -98,5 +103,12 @@ class Node:
         return self.kvadmin("cold", "status", codes=(0, 3))
 
     def processor_seconds(self):
-        with open(f"/proc/{self.process.pid}/stat") as stat:
-            return sum(map(int, stat.read().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+        return processor_seconds(self.process.pid)
+
+    def memory_bytes(self):
+        """Returns the resident memory of the process, and its peak since the last call."""
+        with open(f"/proc/{self.process.pid}/status") as status:
+            fields = dict(line.split(":", 1) for line in status)
+        with open(f"/proc/{self.process.pid}/clear_refs", "w") as clear:
+            clear.write("5")
+        return tuple(int(fields[name].split()[0]) << 10 for name in ("VmRSS", "VmHWM"))

@@ -1,5 +1,6 @@
-"""A proxy on 127.0.0.1 in front of the S3 server, with the faults of a store."""
+"""Proxies on 127.0.0.1 in front of the S3 server: one with the faults of a store, and one with its latency."""
 
+import asyncio
 import http.client
 import threading
 import time
@@ -61,3 +62,61 @@ class Handler(BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         pass
+
+
+class DistantLink:
+    """Passes bytes on to `target`, those of requests after `seconds`. It parses nothing, so it needs little processor time."""
+
+    def __init__(self, target, seconds):
+        self.target, self.seconds = target.split(":"), seconds
+        self.requests = self.downloaded_bytes = self.waiting = self.waiting_max = 0
+        self.loop = asyncio.new_event_loop()
+        listening = self.loop.create_server(lambda: NodeSide(self), "127.0.0.1", 0, backlog=512)
+        self.url = f"http://127.0.0.1:{self.loop.run_until_complete(listening).sockets[0].getsockname()[1]}"
+        threading.Thread(target=self.loop.run_forever, daemon=True).start()
+
+
+class NodeSide(asyncio.Protocol):
+    """Connection of a node to a DistantLink."""
+
+    def __init__(self, link):
+        self.link, self.store, self.is_waiting = link, None, False
+
+    def connection_made(self, transport):
+        self.transport = transport
+        transport.pause_reading()
+        self.connecting = self.link.loop.create_task(self.connect())
+
+    async def connect(self):
+        self.store, _ = await self.link.loop.create_connection(lambda: StoreSide(self), *self.link.target)
+        self.transport.resume_reading()
+
+    def set_waiting(self, is_waiting):
+        link, change = self.link, is_waiting - self.is_waiting
+        link.requests += change > 0
+        link.waiting += change
+        link.waiting_max, self.is_waiting = max(link.waiting_max, link.waiting), is_waiting
+
+    def data_received(self, data):
+        self.set_waiting(True)
+        self.link.loop.call_later(self.link.seconds, self.store.write, data)
+
+    def connection_lost(self, _):
+        self.set_waiting(False)
+        if self.store:
+            self.store.close()
+
+
+class StoreSide(asyncio.Protocol):
+    """Connection of a DistantLink to the store."""
+
+    def __init__(self, node):
+        self.node = node
+
+    def data_received(self, data):
+        self.node.set_waiting(False)
+        self.node.link.downloaded_bytes += len(data)
+        self.node.transport.write(data)
+
+    def connection_lost(self, _):
+        self.node.transport.close()

@@ -1,5 +1,6 @@
 """The steps of ../s3-cold.sh, which starts the S3 server and mounts the disk."""
 
+import hashlib
 import json
 import os
 import random
@@ -11,8 +12,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 
-from nodes import Node, started, timed, wait_until
-from proxy import FAULTS, Proxy
+from nodes import Node, processor_seconds, started, timed, wait_until
+from proxy import FAULTS, DistantLink, Proxy
 
 MIB = 1 << 20
 DIR = os.environ["LOGS"] = sys.argv[1]
@@ -216,9 +217,68 @@ def faults():
     say(f"stops with a slow store: {max(timed(node.stop)[0] for node in nodes.values()):.1f} s")
 
 
+def bulk():
+    """Cold values under hashed keys go to a new member, are compared, and are scanned, at 30 ms for each request."""
+    total, settings = int(os.environ["BULK_MIB"]) * MIB, dict(cold_url="s3://bucket/bulk", cold_age_ms=0)
+    first = Node(f"{DIR}/first", cold_disk_percent=0, cold_bytes_per_second_max=0, **settings)
+    keys = [hashlib.sha256(str(number).encode()).hexdigest()[:32] for number in range(total // LENGTH)]
+    in_parallel(first.put, keys, LENGTH)
+
+    def are_all_cold():
+        # The open file never moves, so further writes fill it.
+        in_parallel(first.put, ["~filler"] * 8, MIB)
+        first.kvadmin("flush")
+        return first.cold()["bytes"] >= total
+
+    wait_until("the files have moved", are_all_cold, 3600)
+    first.request("DELETE", "~filler")
+    first.stop()
+    link = DistantLink(os.environ["AWS_ENDPOINT"].removeprefix("http://"), 0.03)
+    os.environ["AWS_ENDPOINT"] = link.url
+    # The cache is too small to hide a second download.
+    first.start(cold_disk_percent=100, cold_cache_bytes=total // 16)
+
+    def measured(name, needed, work):
+        """Returns MiB/s, downloaded bytes for each needed one, and the further memory of the first node in MiB."""
+        link.requests = link.downloaded_bytes = link.waiting_max = 0
+        memory, _ = first.memory_bytes()
+        processes = {"node": first.process.pid, "store": os.environ["STORE_PID"], "proxy and client": "self"}
+        before = {part: processor_seconds(pid) for part, pid in processes.items()}
+        seconds, _ = timed(work)
+        rate, ratio, more = needed / MIB / seconds, link.downloaded_bytes / needed, (first.memory_bytes()[1] - memory) / MIB
+        say(f"{name}: {needed // MIB} MiB at {rate:.1f} MiB/s; {ratio:.2f} bytes downloaded for each; {more:.0f} MiB more memory")
+        used = ", ".join(f"{part} {processor_seconds(pid) - before[part]:.1f} s" for part, pid in processes.items())
+        say(f"  {link.requests} requests, at most {link.waiting_max} at once; processor time: {used}")
+        return rate, ratio, more
+
+    def add_member():
+        flags = ["--listen=127.0.0.1:0", "--node-id=2", f"--join={first.address}"]
+        Node(f"{DIR}/second", flags, cold_disk_percent=100, **settings)
+        has_vote = lambda: time.sleep(0.4) or not first.kvadmin("cluster", "health", codes=(0, 3))["problems"]
+        wait_until("the node has its vote", has_vote, 3600)
+
+    def compare():
+        report = first.kvadmin("cluster", "compare")
+        assert report["nodes"] == [1, 2] and report["keys"] >= len(keys) and not report["differing"], report
+
+    def scan():
+        subprocess.run(first.command("scan"), stdout=subprocess.DEVNULL, check=True)
+
+    rate, *joined = measured("new member", total, add_member)
+    say(f"  peak memory of the member: {started[-1].memory_bytes()[1] // MIB} MiB")
+    sample = random.Random(1).sample(keys, len(keys) // 8)
+    costs = [joined, measured("cluster compare", total, compare)[1:], measured("scan", total, scan)[1:]]
+    costs.append(measured("16 shuffled gets at once", total // 8, lambda: in_parallel(first.verify, sample, LENGTH, 16))[1:])
+    assert all(0.8 <= ratio <= 1.2 and more <= 256 for ratio, more in costs), "too many bytes, or too much memory"
+    assert rate >= float(os.environ["BULK_MIB_PER_SECOND_MIN"]), "the member has joined too slowly"
+    for node in set(started):
+        node.stop()
+        shutil.rmtree(node.data)
+
+
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 try:
-    {step.__name__: step for step in (measure, fill, join, faults)}[sys.argv[2]]()
+    {step.__name__: step for step in (measure, fill, join, faults, bulk)}[sys.argv[2]]()
 except BaseException:
     for log in {node.log for node in started}:
         subprocess.run(["tail", "-v", "-n", "20", log])
