@@ -105,6 +105,11 @@ pub trait Vfs: Send + Sync + Debug + 'static {
     /// Removes a file. Durable only after [`Vfs::sync_dir`] of the parent directory.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
+    /// Removes an empty directory. The default fails with `Unsupported`.
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        Err(in_context("remove", path, io::ErrorKind::Unsupported.into()))
+    }
+
     /// Creates `to` as a second name (hard link) of the file `from`.
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()>;
 

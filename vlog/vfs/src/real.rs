@@ -160,6 +160,10 @@ impl Vfs for RealVfs {
         fs::remove_file(path).map_err(|e| in_context("remove", path, e))
     }
 
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir(path).map_err(|e| in_context("remove", path, e))
+    }
+
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::hard_link(from, to).map_err(|e| in_context(&format!("link {} to", from.display()), to, e))
     }

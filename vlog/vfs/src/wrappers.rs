@@ -24,6 +24,7 @@ macro_rules! forward {
     (open_read) => { forward!(fn open_read(path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>>); };
     (rename) => { forward!(fn rename(from: &Path, to: &Path) -> io::Result<()>); };
     (remove) => { forward!(fn remove(path: &Path) -> io::Result<()>); };
+    (remove_dir) => { forward!(fn remove_dir(path: &Path) -> io::Result<()>); };
     (hard_link) => { forward!(fn hard_link(from: &Path, to: &Path) -> io::Result<()>); };
     (link_count) => { forward!(fn link_count(path: &Path) -> io::Result<u64>); };
     (create_dir_all) => { forward!(fn create_dir_all(path: &Path) -> io::Result<()>); };
@@ -113,7 +114,7 @@ impl Vfs for CountingVfs {
         Ok(self.wrap(path, self.inner.open(path, mode)?))
     }
 
-    forward!(open_read rename remove hard_link link_count create_dir_all list exists permissions
+    forward!(open_read rename remove remove_dir hard_link link_count create_dir_all list exists permissions
         identity modified_ms sync_dir lock lock_to_read space free_files resolve same_file_system file_system
         read_all);
 }
@@ -187,7 +188,7 @@ impl Vfs for RemovalVfs {
         if (self.takes_over)(path) { Ok(()) } else { self.inner.remove(path) }
     }
 
-    forward!(create open open_read rename hard_link link_count create_dir_all list exists permissions
+    forward!(create open open_read rename remove_dir hard_link link_count create_dir_all list exists permissions
         identity modified_ms sync_dir lock lock_to_read space free_files resolve same_file_system file_system
         read_all);
 }
