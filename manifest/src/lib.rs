@@ -40,7 +40,9 @@ pub use format::FORMAT_VERSION;
 pub use key_spaces::KeySpaces;
 pub use manifest::{FileNumberAllocator, Manifest, RecordedLogTime};
 pub use state::{InvalidEdit, ManifestState, SegmentKind, SegmentMeta};
-pub use tools::{LoggedChangeSet, ManifestDump, SalvagedManifest, dump_manifest, salvage_manifest};
+pub use tools::{
+    LoggedChangeSet, ManifestDump, SalvagedManifest, current_manifest, dump_manifest, salvage_manifest,
+};
 
 #[doc(hidden)]
 #[deprecated(note = "use `ManifestState`")]

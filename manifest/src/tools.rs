@@ -119,7 +119,16 @@ struct Candidate {
     is_whole: bool,
 }
 
-/// Reads the manifest that `CURRENT` names. If that one is missing or damaged, reads the manifest with the
+/// Returns the file number of the manifest that `CURRENT` names.
+///
+/// # Errors
+/// `CURRENT` is missing, damaged or unreadable.
+#[doc(hidden)]
+pub fn current_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<u64, ManifestError> {
+    files::read_current(vfs, dir)
+}
+
+/// Reads the manifest that `CURRENT` names. If that one is missing, damaged or outdated, reads the manifest with the
 /// latest readable change-set.
 ///
 /// # Errors
@@ -154,6 +163,19 @@ pub fn salvage_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<SalvagedManifest, M
         let why = format!("it names {}, which is missing", manifest_name(number));
         problems.push(Problem { file: CURRENT.into(), why });
     }
+    // No change-set is appended to a manifest before `CURRENT` names it. So a later one shows that `CURRENT` is outdated.
+    let named = candidates.iter().find(|candidate| named_by_current == Some(candidate.number));
+    let is_outdated = named.is_some_and(|named| {
+        let continues = |other: &Candidate| {
+            other.state.identity.incarnation == named.state.identity.incarnation
+                && other.state.number > named.state.number
+        };
+        candidates.iter().any(|other| other.number > named.number && continues(other))
+    });
+    if is_outdated {
+        problems.push(Problem { file: CURRENT.into(), why: "it names a manifest that was replaced".into() });
+    }
+    let named_by_current = named_by_current.filter(|_| !is_outdated);
     // The manifest that `CURRENT` names wins if it is whole. Otherwise, the one with the latest change-set
     // wins. If two manifests end with the same change-set, a whole manifest wins, and then the newer file.
     let best = candidates.into_iter().max_by_key(|candidate| {

@@ -53,7 +53,7 @@ pub fn create_repaired(
     }
     cold_storage::advise_if_objects_are_missing(&report.problems);
     message(
-        "repair finished, but data is missing or may be outdated (listed above): keep the damaged directory \
+        "repair finished, but data may be missing or outdated (listed above): keep the damaged directory \
          until you have restored it from elsewhere",
     );
     Ok(Exit::Corruption)
@@ -102,10 +102,10 @@ fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<String>
     let mut lines: Vec<String> =
         report.problems.iter().map(|problem| format!("damaged: {problem}")).collect();
     lines.extend(report.notes.iter().map(|note| format!("note: {note}")));
-    if !report.by_manifest {
+    if !report.by_manifest && !report.lost_ranges.is_empty() {
         lines.push(
-            "note: there was no readable manifest, so that all tables were used: deleted keys may have \
-             returned, and missing tables are noticed only if all are missing"
+            "note: without a complete manifest, nothing shows whether tables are missing. All tables and segments \
+             were used: keys may be missing or outdated, and deleted keys may have returned"
                 .into(),
         );
     }
@@ -119,7 +119,9 @@ fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<String>
     }
     lines.extend(report.lost_ranges.iter().map(range_text));
     lines.extend(report.lost_entries.iter().map(|(from, to)| match to {
-        &u64::MAX => format!("lost: entries from {from} on: the end of the log cannot be read"),
+        &u64::MAX => {
+            format!("lost: entries from {from} on, if there were any: the end of the log is unknown")
+        }
         to => format!("lost: entries {from} to {to} of the log"),
     }));
     lines.extend(keys_text("lost", &report.lost_keys));
@@ -136,7 +138,13 @@ fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<String>
     lines.push(if report.is_complete() {
         message_if_complete.to_owned()
     } else {
-        format!("{} keys known to be lost, {} that may be outdated", lost_keys.count, doubtful_keys.count)
+        let has_unknown_keys =
+            !report.lost_ranges.is_empty() || !report.lost_entries.is_empty() || report.uncommitted > 0;
+        let more = if has_unknown_keys { "; further writes may be missing" } else { "" };
+        format!(
+            "{} keys known to be lost, {} that may be outdated{more}",
+            lost_keys.count, doubtful_keys.count
+        )
     });
     lines
 }
@@ -197,7 +205,7 @@ mod tests {
             "lost: entries 4 to 6 of the log",
             "lost: 00000007.sst, keys a to ?: 10 versions, 2 of them deletions",
             "may have returned",
-            "3 keys known to be lost, 0 that may be outdated",
+            "3 keys known to be lost, 0 that may be outdated; further writes may be missing",
         ] {
             assert!(text.contains(line), "{line}: {text}");
         }

@@ -57,14 +57,16 @@ pub(crate) fn origin_of_segment(file: &SalvageFile) -> Option<Origin> {
 }
 
 /// Returns the newest change-set that the segments with this origin record as durable. Each segment records one
-/// in its header, and the newest segment also in its groups. Segments without a readable header count, too.
+/// in its header, and the newest segment of the log also in its groups. Segments without a readable header count, too.
 pub(crate) fn newest_change_set<'a>(
     segments: impl Iterator<Item = &'a SalvageFile> + Clone,
     origin: Origin,
 ) -> u64 {
     let ours = || segments.clone().filter(|file| origin_of_segment(file).is_none_or(|found| found == origin));
     let headers = ours().filter_map(|file| file.header().ok()).map(|header| header.log_state.change_set);
-    let newest = ours().max_by_key(|file| file.stamp().map(|written| (written.epoch, written.segment)));
+    let mut by_age: Vec<_> = ours().collect();
+    by_age.sort_by_key(|file| file.stamp().map(|written| (written.epoch, written.segment)));
+    let newest = by_age.into_iter().rfind(|file| !file.is_value_segment());
     headers.chain(newest.map(SalvageFile::change_set)).max().unwrap_or_default()
 }
 

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{
-    ColdCatalog, ManifestState, SalvagedManifest, SegmentKind, SegmentMeta, TableMeta, salvage_manifest,
+    ColdCatalog, ManifestState, SalvagedManifest, SegmentKind, SegmentMeta, TableMeta, current_manifest,
+    salvage_manifest,
 };
 use kv_vfs::Vfs;
 use kv_vlog::{Position, SalvageFile};
@@ -21,6 +22,7 @@ use crate::offline::files::{
     origin_of_segment, origin_of_table,
 };
 use crate::offline::{Problem, problem_of};
+use crate::store::stopped_at;
 use crate::table::{TableError, TableReader};
 
 /// A damaged table.
@@ -61,6 +63,10 @@ pub(super) struct Inventory {
     pub missing: Vec<TableMeta>,
     /// Segments, in ascending order of their numbers, which is the order of the log.
     pub segments: Vec<FoundSegment>,
+    /// File number of the newest manifest that is known to have existed.
+    pub manifest_file: Option<u64>,
+    /// Index of the last applied entry, if `CHANGES` shows a clean stop.
+    pub stopped_at: Option<u64>,
 }
 
 /// A file with the name of a table.
@@ -110,15 +116,19 @@ impl Inventory {
         }
         segments.sort_by_key(|(number, _)| *number);
         let origin = origin_of_files(&manifest.state, &tables, &segments);
-        let mut inventory = Self::with_manifest(manifest, origin, &segments, report);
+        let named = current_manifest(&**vfs, dir).ok();
+        let mut inventory = Self::with_manifest(manifest, named, origin, &segments, report);
+        inventory.stopped_at = stopped_at(&**vfs, dir, origin.1);
         inventory.add_tables(dir, tables, origin, report)?;
         inventory.add_segments(segments, origin, report);
         Ok(inventory)
     }
 
-    /// Begins an inventory with the manifest, if that has the same origin as the files.
+    /// Begins an inventory with the manifest, if that has the same origin as the files. `named` is the file number in
+    /// `CURRENT`.
     fn with_manifest(
         manifest: SalvagedManifest,
+        named: Option<u64>,
         origin: Origin,
         segments: &[(u64, SalvageFile)],
         report: &mut RepairReport,
@@ -131,11 +141,17 @@ impl Inventory {
             return Self::default();
         }
         report.by_manifest = is_current;
+        let manifest_file = named.max(names::parse(&file).and_then(FileName::number));
         if is_whole && !is_current {
             let newest = newest_change_set(segments.iter().map(|(_, file)| file), origin);
             report.add_problem(file, None, missing_change_sets(state.number, newest));
         }
-        Self { state: report.by_manifest.then(|| state.clone()), partial_state: state, ..Self::default() }
+        Self {
+            state: report.by_manifest.then(|| state.clone()),
+            partial_state: state,
+            manifest_file,
+            ..Self::default()
+        }
     }
 
     /// Adds the tables of the directory: each is intact, damaged or missing. Leaves out foreign and obsolete ones.
@@ -324,7 +340,7 @@ pub struct RepairedKeys {
 /// A range of keys in which a table has lost versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostRange {
-    /// File name of the table.
+    /// File name of the table. Without a complete manifest, also `all tables` or `unknown tables`.
     pub file: String,
     /// First key, inclusive; `None`: unknown.
     pub from: Option<Bytes>,
@@ -338,7 +354,7 @@ pub struct LostRange {
 /// Result of a repair.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepairReport {
-    /// True if a manifest determined which files count. Otherwise all existing files counted.
+    /// True if a complete manifest determined which files count.
     pub by_manifest: bool,
     /// Last log entry that the new directory includes; `None`: the directory is empty.
     pub applied: Option<Position>,
@@ -362,7 +378,7 @@ pub struct RepairReport {
     /// Ranges of tables that cannot be read. The new directory has the other known versions of their keys.
     pub lost_ranges: Vec<LostRange>,
     /// First and last index of each range of missing log entries. Their keys are unknown. The last index is
-    /// `u64::MAX` if the end of the log cannot be read.
+    /// `u64::MAX` if the end of the log cannot be read, or if nothing shows that the log ends here.
     pub lost_entries: Vec<(u64, u64)>,
     /// Keys in the new directory that may have been overwritten or deleted by a lost version.
     pub doubtful_keys: RepairedKeys,
@@ -371,8 +387,8 @@ pub struct RepairReport {
 }
 
 impl RepairReport {
-    /// Returns true if the new directory has all data of the old one. Returns false if entries were left out,
-    /// because they may have been acknowledged.
+    /// Returns true if the files show that the new directory has all data of the old one. Returns false in case of doubt,
+    /// and if entries were left out, because they may have been acknowledged.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.lost_keys.count == 0
@@ -380,6 +396,11 @@ impl RepairReport {
             && self.lost_ranges.is_empty()
             && self.lost_entries.is_empty()
             && self.uncommitted == 0
+    }
+
+    /// Notes that the log makes up for a lost table.
+    pub(super) fn note_restored(&mut self, table: &str) {
+        self.notes.push(format!("{table}: all that was lost of it is in the log"));
     }
 
     pub(super) fn add_problem(

@@ -36,6 +36,11 @@ impl FoundKeySpaces {
         !self.known.is_dropped(number)
     }
 
+    /// Returns true if the lost part of the manifest may have dropped the key space of this key.
+    pub(super) fn may_be_dropped(&self, key: &[u8]) -> bool {
+        self.unknown.is_some() && number_in(key).is_some()
+    }
+
     /// Gives a name to each key space that the old manifest lacks, so that its keys can be read.
     pub(super) fn finish(self, store: &Store, report: &mut RepairReport) -> Result<(), StoreError> {
         if self.unknown.is_some() && self.known.iter().len() > 0 {

@@ -5,12 +5,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_manifest::{SegmentKind, SegmentMeta};
 use kv_vlog::{
     Entry, HardState, LogTime, Op, OpValue, PartSource, Position, Salvaged, SalvagedValueInfo, with_seqs,
 };
 
+use super::base::{ReplayBase, flushed};
 use super::found::{FoundSegment, Inventory, RepairReport};
+use super::log_end;
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq, ValuePointer};
@@ -23,95 +24,150 @@ use crate::table::TableReader;
 /// Highest possible index of an entry.
 const INDEX_MAX: u64 = (1 << 48) - 1;
 
-/// Reads the log into the scratch tables.
-///
-/// Entries after the flushed position are in no table, and are restored. Earlier ones are in tables, and are
-/// restored only if tables are lost. Uncommitted entries are left out unless the caller wants them: the
-/// record that truncated them may be lost.
-pub(super) struct LogReading<'a> {
-    tables: &'a [Arc<TableReader>],
-    lost: &'a Lost,
-    scratch: &'a mut Scratch,
-    report: &'a mut RepairReport,
-    separate_bytes_min: u64,
-    /// Index of the first entry that is in no table.
-    first_unflushed: u64,
-    /// Index of the next expected entry; `None` if no entry was read yet.
-    next: Option<u64>,
-    /// Index of the first entry that is not known to be committed.
-    committed_next: u64,
-    /// Entries that were read, but are not known to be committed.
-    pending: VecDeque<Entry>,
-    /// True if the end of the log cannot be read.
-    is_cut_short: bool,
+/// Settings for the reading of the log.
+#[derive(Clone, Copy)]
+pub(super) struct LogSettings {
+    pub separate_bytes_min: u64,
+    /// True to restore entries that are not known to be committed.
+    pub with_uncommitted: bool,
+}
+
+/// Result of reading the log.
+pub(super) struct RestoredLog {
     /// Last entry that the new store includes.
-    last: Option<Position>,
+    pub last: Option<Position>,
     /// Index from which on no entry is missing.
     pub complete_from: u64,
     /// The highest term found in entries and votes.
     pub term: u64,
     /// Log time after the restored entries.
     pub time: LogTime,
-    /// Client sessions after the restored entries.
-    pub sessions: Sessions,
+    /// True if clients had sessions after the restored entries.
+    pub had_sessions: bool,
     /// Keys of the entries whose conditions or sums depend on lost versions, with the revision of the change.
     pub undecided: BTreeMap<Bytes, Seq>,
 }
 
+/// Reads the log into the scratch tables.
+///
+/// Entries after the base are in none of its tables, and are restored. Earlier ones are restored only if tables are
+/// lost. Uncommitted entries are left out unless the caller wants them: the record that truncated them may be lost.
+pub(super) struct LogReading<'a> {
+    tables: Vec<Arc<TableReader>>,
+    replay_from: u64,
+    lost: &'a Lost,
+    scratch: &'a mut Scratch,
+    report: &'a mut RepairReport,
+    settings: LogSettings,
+    /// Index of the first entry that is in no table.
+    first_unflushed: u64,
+    /// Index of the next expected entry; `None` if no entry was read yet.
+    next: Option<u64>,
+    /// Index of the first entry that the log has not called committed so far. A flushed index does not count before the
+    /// end of the log: a later record may replace the entry that was read with this index.
+    committed_next: u64,
+    /// Entries that were read, but are not known to be committed.
+    pending: VecDeque<Entry>,
+    /// True if the end of the log cannot be read.
+    is_cut_short: bool,
+    /// True if a segment has damage, or if an entry after the base is missing before the end of the log.
+    is_broken: bool,
+    sessions: Sessions,
+    // The fields of `RestoredLog`.
+    last: Option<Position>,
+    complete_from: u64,
+    term: u64,
+    time: LogTime,
+    undecided: BTreeMap<Bytes, Seq>,
+}
+
 impl<'a> LogReading<'a> {
     pub(super) fn new(
-        inventory: &'a Inventory,
+        base: ReplayBase,
         lost: &'a Lost,
         scratch: &'a mut Scratch,
         report: &'a mut RepairReport,
-        separate_bytes_min: u64,
+        settings: LogSettings,
     ) -> Self {
-        let flushed = flushed(inventory);
-        let first_unflushed = flushed.map_or(0, |at| at.index + 1);
+        let ReplayBase { tables, flushed, replay_from, time, sessions } = base;
         Self {
-            tables: &inventory.tables,
+            tables,
+            replay_from,
             lost,
             scratch,
             report,
-            separate_bytes_min,
-            first_unflushed,
+            settings,
+            first_unflushed: flushed.map_or(0, |at| at.index + 1),
             next: None,
-            committed_next: first_unflushed,
+            committed_next: 0,
             pending: VecDeque::new(),
             is_cut_short: false,
+            is_broken: false,
+            sessions,
             last: flushed,
             complete_from: INDEX_MAX,
             term: flushed.map_or(0, |at| at.term),
-            time: inventory.partial_state.times.last().map_or(0, |step| step.time),
-            sessions: Sessions::decode(&inventory.partial_state.sessions).unwrap_or_default(),
+            time,
             undecided: BTreeMap::new(),
         }
     }
 
-    /// Reads all segments. Returns the last entry that the new store includes.
-    pub(super) fn run(
-        &mut self,
+    /// Reads all segments.
+    pub(super) fn run(mut self, inventory: &Inventory) -> Result<RestoredLog, StoreError> {
+        for (found, is_newest) in self.log_segments(inventory) {
+            self.segment(found, is_newest)?;
+        }
+        let mut newest_value = None;
+        if !self.lost.is_empty() {
+            for found in inventory.segments.iter().filter(|found| !found.is_log) {
+                newest_value = newest_value.max(self.restore_pointers(found)?);
+            }
+        }
+        self.finish(inventory)?;
+        // Without a manifest, a value may be all that is left of the last entries.
+        if let Some(index) = newest_value.filter(|index| self.last.is_none_or(|last| last.index < *index)) {
+            self.last = Some(Position { term: 0, index });
+            self.complete_from = INDEX_MAX;
+        }
+        self.into_result()
+    }
+
+    /// Reads the segments after the base. Returns `None` as soon as the log turns out to be broken.
+    pub(super) fn run_if_unbroken(
+        mut self,
         inventory: &Inventory,
-        with_uncommitted: bool,
-    ) -> Result<Option<Position>, StoreError> {
-        let replay_from = inventory.state.as_ref().and_then(|state| state.replay_from).unwrap_or_default();
+    ) -> Result<Option<RestoredLog>, StoreError> {
+        for (found, is_newest) in self.log_segments(inventory) {
+            self.segment(found, is_newest)?;
+            if self.is_broken {
+                return Ok(None);
+            }
+        }
+        self.finish(inventory)?;
+        // A log that was not found at all is not unbroken.
+        if self.is_broken || self.last.is_none() && self.pending.is_empty() {
+            return Ok(None);
+        }
+        self.into_result().map(Some)
+    }
+
+    /// Returns the segments to read, each with true if it is the newest one.
+    fn log_segments<'i>(&self, inventory: &'i Inventory) -> Vec<(&'i FoundSegment, bool)> {
         // If tables are lost, the whole log may hold their versions. Otherwise only unflushed entries count.
         let is_wanted = |found: &&FoundSegment| {
             let segment = found.file.stamp().map(|written| written.segment);
-            found.is_log && (!self.lost.is_empty() || segment >= Some(replay_from))
+            found.is_log && (!self.lost.is_empty() || segment >= Some(self.replay_from))
         };
-        let log: Vec<&FoundSegment> = inventory.segments.iter().filter(is_wanted).collect();
-        let newest = log.last().and_then(|found| found.file.stamp());
-        for found in log {
-            let is_newest = found.file.stamp() == newest;
-            self.segment(found, is_newest)?;
-        }
-        if !self.lost.is_empty() {
-            for found in inventory.segments.iter().filter(|found| !found.is_log) {
-                self.restore_pointers(found)?;
-            }
-        }
-        self.finish(inventory, with_uncommitted)
+        let log = || inventory.segments.iter().filter(is_wanted);
+        let newest = log().next_back().and_then(|found| found.file.stamp());
+        log().map(|found| (found, found.file.stamp() == newest)).collect()
+    }
+
+    fn into_result(self) -> Result<RestoredLog, StoreError> {
+        self.scratch.spill()?;
+        let Self { last, complete_from, term, time, sessions, undecided, .. } = self;
+        let had_sessions = !sessions.encode(time).is_empty();
+        Ok(RestoredLog { last, complete_from, term, time, had_sessions, undecided })
     }
 
     fn segment(&mut self, found: &FoundSegment, is_newest: bool) -> Result<(), StoreError> {
@@ -127,7 +183,7 @@ impl<'a> LogReading<'a> {
             self.report.add_problem(&name, Some(found.file.bytes()), why);
         }
         // A sealed segment was durable up to its end. So an invalid group in it is damage, not a torn write.
-        let (durable, separate_bytes_min) = (sealed.is_some(), self.separate_bytes_min);
+        let (durable, separate_bytes_min) = (sealed.is_some(), self.settings.separate_bytes_min);
         found.file.salvage(end, durable, separate_bytes_min, &mut |salvaged| match salvaged {
             Salvaged::Entry(entry) => self.entry(entry),
             Salvaged::Vote(vote) => {
@@ -141,6 +197,7 @@ impl<'a> LogReading<'a> {
             Salvaged::Committed(next) => self.restore_committed(next),
             Salvaged::Values(_) => Ok(()),
             Salvaged::Damage { from, to, why } => {
+                self.is_broken = true;
                 self.is_cut_short |= is_newest && !durable && to == end;
                 let why = format!("{why}; up to {to} nothing more can be read");
                 self.report.add_problem(&name, Some(from), why);
@@ -172,12 +229,9 @@ impl<'a> LogReading<'a> {
         match self.next {
             // If entries after `last` were read, they were truncated later.
             Some(next) if last.index < next => self.truncate(last.index + 1),
-            // Entries between the previous segment and this one are missing.
-            Some(next) if last.index + 1 > next.max(first_unpurged) => {
-                self.add_hole(next, last.index, last.term)
-            }
-            // No entry is missing, or only purged ones.
-            Some(_) => self.next = self.next.max(Some(first_unpurged)),
+            // Entries between the previous segment and this one are missing. Purged ones count, too: a lost table may
+            // have had their versions.
+            Some(next) => self.add_hole(next, last.index, last.term),
             // This is the first readable segment, and it begins after entries that are in no table.
             None if last.index >= self.first_unflushed => {
                 self.add_hole(self.first_unflushed, last.index, last.term)
@@ -221,6 +275,7 @@ impl<'a> LogReading<'a> {
         self.next = Some(to + 1);
         self.complete_from = to + 1;
         if to >= self.first_unflushed {
+            self.is_broken = true;
             self.report.lost_entries.push((from.max(self.first_unflushed), to));
         }
     }
@@ -261,7 +316,7 @@ impl<'a> LogReading<'a> {
             return Ok(());
         }
         let before = first_seq_of(entry.at.index).saturating_sub(1);
-        let keys = FoundKeys { scratch: self.scratch, tables: self.tables, seq_max: before };
+        let keys = FoundKeys { scratch: self.scratch, tables: &self.tables, seq_max: before };
         let evaluation = evaluate(&keys, entry.at.index, ops, time)?;
         let is_certain = self.lost.is_empty() || self.knows_what_is_read(&keys, ops)?;
         if let Some((id, number)) = session {
@@ -301,6 +356,8 @@ impl<'a> LogReading<'a> {
                     (range, keys.newest(key)?.map_or(0, |(seq, _)| seq))
                 }
                 Op::CheckRange(range) => (ScanRange { from: range.start(), to: range.end() }, 0),
+                // Only the manifest knows whether an earlier attempt was flushed.
+                Op::Session { is_repeated: true, .. } if self.lost.is_unbounded() => return Ok(false),
                 Op::Put { .. } | Op::Delete { .. } | Op::Session { .. } => continue,
             };
             let next =
@@ -316,78 +373,88 @@ impl<'a> LogReading<'a> {
 
     /// Restores the versions of a flushed entry that lost tables may have held.
     fn restore_flushed(&mut self, entry: &Entry) -> Result<(), StoreError> {
-        let may_be_refused = |op: &Op| op.reads_keys() || matches!(op, Op::Session { is_repeated: true, .. });
-        if entry.payload.ops().iter().any(may_be_refused) {
+        let (ops, lost) = (entry.payload.ops(), self.lost);
+        let may_be_refused =
+            |op: &&Op| op.reads_keys() || matches!(op, Op::Session { is_repeated: true, .. });
+        if ops.iter().any(|op| may_be_refused(&op)) {
             // Compactions may have dropped the versions on which the checks of this entry depend. So it is
             // unknown whether the entry took effect, and it counts as missing.
-            self.complete_from = self.complete_from.max(entry.at.index + 1);
-            return Ok(());
+            let mut changes = with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change());
+            if changes.any(|(seq, op)| lost.may_be_hidden_by(op.key(), seq))
+                || joined_keys(entry).any(|(key, seq)| lost.may_be_hidden_by(&key, seq))
+            {
+                self.complete_from = self.complete_from.max(entry.at.index + 1);
+            }
+            // The join of an upload is refused only if the upload has ended. Its value is restored, as doubtful.
+            let joins_upload = |op: &Op| matches!(op, Op::Put { value: OpValue::Parts { list, .. }, .. } if list.source == PartSource::Upload);
+            if !ops.iter().filter(may_be_refused).all(joins_upload) {
+                return Ok(());
+            }
         }
         for version in versions(entry, &[]) {
             let (key, seq, value) = version?;
-            if self.lost.may_have_held(key, seq) {
+            // A compaction may have dropped a later deletion together with a version that is restored here.
+            let ends_key = value == InternalValue::Tombstone || value.expires().time().is_some();
+            if lost.may_have_held(key, seq) || ends_key && lost.may_be_hidden_by(key, seq) {
                 self.scratch.insert(key, seq, value)?;
             }
         }
         Ok(())
     }
 
-    /// Restores pointers of lost tables, from the value records of a segment.
-    fn restore_pointers(&mut self, found: &FoundSegment) -> Result<(), StoreError> {
+    /// Restores pointers of lost tables, from the value records of a segment. Returns the highest index among them.
+    fn restore_pointers(&mut self, found: &FoundSegment) -> Result<Option<u64>, StoreError> {
         self.report.files += 1;
-        let Some(written) = found.file.stamp() else { return Ok(()) };
-        let Self { lost, scratch, first_unflushed, .. } = self;
+        let Some(written) = found.file.stamp() else { return Ok(None) };
+        let (Self { lost, scratch, .. }, mut newest) = (self, None);
         // With `durable`, the search continues after an invalid group. The minimum length of separate values
         // concerns only log entries, which are ignored here.
         let (end, durable, separate_bytes_min) = (found.file.bytes(), true, 0);
         found.file.salvage(end, durable, separate_bytes_min, &mut |salvaged| {
             let Salvaged::Values(values) = salvaged else { return Ok(()) };
             for SalvagedValueInfo { offset, length, key, seq, value_bytes, expires } in values {
-                if seq < first_seq_of(*first_unflushed) && lost.may_have_held(&key, seq) {
+                if lost.may_have_held(&key, seq) {
                     let segment = written.segment;
                     let pointer = ValuePointer { segment, offset, length, value_bytes };
                     scratch.insert(&key, seq, InternalValue::Pointer(pointer, expires))?;
+                    newest = newest.max(Some(seq >> 16));
                 }
             }
             Ok::<(), StoreError>(())
-        })
+        })?;
+        Ok(newest)
     }
 
-    fn finish(
-        &mut self,
-        inventory: &Inventory,
-        with_uncommitted: bool,
-    ) -> Result<Option<Position>, StoreError> {
+    /// Reports what is missing at the end of the log, and restores the last entries.
+    fn finish(&mut self, inventory: &Inventory) -> Result<(), StoreError> {
+        let flushed = flushed(inventory);
+        let flushed_next = flushed.map_or(0, |at| at.index + 1);
         let next = self.next.unwrap_or(self.first_unflushed);
-        // Last entry that must exist according to the manifest. Only the last log segment counts: entries of
-        // an older one may have been truncated after it was sealed.
-        let is_log = |segment: &&SegmentMeta| segment.kind == SegmentKind::Log && !segment.remapped;
-        let newest = inventory.state.as_ref().and_then(|state| state.segments.values().rfind(is_log));
-        let known_end = newest.and_then(|newest| newest.sealed.as_ref()?.last_index);
-        // Only its file shows which entries an open segment had.
-        self.is_cut_short |= newest.is_some_and(|newest| {
-            let mut found = inventory.segments.iter().filter_map(|found| found.known.as_ref());
-            newest.sealed.is_none() && !found.any(|known| known.segment == newest.segment)
-        });
-        let known_next = known_end.map_or(0, |last| last + 1).max(self.committed_next);
-        if known_next > next.max(self.first_unflushed) {
-            self.report.lost_entries.push((next.max(self.first_unflushed), known_next - 1));
+        let recorded_next = log_end::recorded_last_index(inventory).map_or(0, |last| last + 1);
+        let known_next = recorded_next.max(flushed_next).max(self.committed_next);
+        if known_next > next {
             self.complete_from = known_next;
         }
-        if self.is_cut_short {
-            let unknown_end = u64::MAX;
-            self.report.lost_entries.push((known_next.max(next), unknown_end));
-            self.complete_from = INDEX_MAX;
+        if known_next > next.max(self.first_unflushed) {
+            self.is_broken = true;
+            self.report.lost_entries.push((next.max(self.first_unflushed), known_next - 1));
         }
-        if with_uncommitted {
-            self.restore_committed(u64::MAX)?;
+        let unknown_end = (known_next.max(next), u64::MAX);
+        if self.is_cut_short || log_end::is_open_segment_missing(inventory) {
+            self.report.lost_entries.push(unknown_end);
+        } else if let Some(why) = log_end::reason_for_doubt(inventory, next) {
+            self.report.lost_entries.push(unknown_end);
+            self.report.notes.push(format!("the log may have continued in segments that are lost: {why}"));
         }
+        if flushed.is_some_and(|at| at.index >= next && may_be_truncated(&self.pending, at.term)) {
+            self.pending.clear();
+        }
+        self.restore_committed(if self.settings.with_uncommitted { u64::MAX } else { flushed_next })?;
         // When a whole cluster stops, a log often ends with the blank entry of the leader's successor.
         if self.pending.iter().any(|entry| !entry.payload.ops().is_empty()) {
             self.report.uncommitted = self.pending.len() as u64;
         }
-        self.scratch.spill()?;
-        Ok(self.last)
+        Ok(())
     }
 }
 
@@ -396,26 +463,6 @@ impl<'a> LogReading<'a> {
 /// both entries, and its log contains all entries before them.
 fn may_be_truncated(pending: &VecDeque<Entry>, term: u64) -> bool {
     pending.back().is_some_and(|last| last.at.term != term)
-}
-
-/// Returns the last entry that is in tables: from the manifest, or, if that is damaged, from its readable
-/// part, the purge positions and the tables.
-pub(super) fn flushed(inventory: &Inventory) -> Option<Position> {
-    let flushed_in = |state: &kv_manifest::ManifestState| {
-        state.flushed.map(|at| Position { term: at.term, index: at.index })
-    };
-    if let Some(state) = &inventory.state {
-        return flushed_in(state);
-    }
-    let floors = inventory.segments.iter().filter_map(|found| found.file.header().ok()?.log_state.purged);
-    // The upper 48 bits of a sequence number are the index of the entry.
-    let newest_in_tables = inventory.tables.iter().map(|table| table.properties().seq_max >> 16).max();
-    // Tables do not record terms.
-    let tables = newest_in_tables.map(|index| Position { term: 0, index });
-    [flushed_in(&inventory.partial_state), floors.max_by_key(|at| at.index), tables]
-        .into_iter()
-        .flatten()
-        .max_by_key(|at| (at.index, at.term))
 }
 
 #[cfg(test)]

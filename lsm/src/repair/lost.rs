@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_manifest::{TableMeta, names};
+use kv_manifest::names;
 use kv_vfs::Vfs;
 use kv_vlog::{LogTime, seq_of};
 
-use super::found::{DamagedTable, LostRange, RepairReport};
+use super::found::{DamagedTable, Inventory, LostRange, RepairReport};
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
@@ -25,7 +25,13 @@ pub(super) fn first_seq_of(index: u64) -> Seq {
 
 /// Versions in tables that cannot be read.
 #[derive(Debug, Default)]
-pub(super) struct Lost(Vec<LostPart>);
+pub(super) struct Lost {
+    parts: Vec<LostPart>,
+    /// Lowest sequence number from which on no version is lost.
+    complete_from: Seq,
+    /// True if no manifest says which tables there were.
+    is_unbounded: bool,
+}
 
 /// Lost versions of one table: a range of keys and a range of sequence numbers, both inclusive.
 #[derive(Debug)]
@@ -39,10 +45,10 @@ impl Lost {
     /// tables included.
     pub(super) fn salvage(
         vfs: &Arc<dyn Vfs>,
-        damaged: &[DamagedTable],
-        missing: &[TableMeta],
+        inventory: &Inventory,
         scratch: &mut Scratch,
     ) -> Result<Self, StoreError> {
+        let Inventory { state, tables, damaged, missing, .. } = inventory;
         let mut parts = Vec::new();
         for table in damaged {
             let name = table.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -72,52 +78,75 @@ impl Lost {
             },
             seqs: meta.seq_min..=meta.seq_max,
         }));
-        Ok(Self(parts))
-    }
-
-    /// Adds all versions up to entry `flushed`, because they were in tables of which nothing is known.
-    pub(super) fn add_all_tables(&mut self, flushed: u64) {
-        let range = LostRange { file: "all tables".into(), from: None, to: None, versions: None };
-        // Entry 0 has no operations.
-        self.0.push(LostPart { range, seqs: first_seq_of(1)..=first_seq_of(flushed + 1) - 1 });
+        let Some(state) = state else {
+            // Only a manifest can show that no table is missing. Entry 0 has no operations.
+            let file = if tables.is_empty() && damaged.is_empty() { "all tables" } else { "unknown tables" };
+            let range = LostRange { file: file.into(), from: None, to: None, versions: None };
+            parts.push(LostPart { range, seqs: first_seq_of(1)..=Seq::MAX });
+            return Ok(Self { parts, complete_from: Seq::MAX, is_unbounded: true });
+        };
+        let complete_from = first_seq_of(state.flushed.map_or(0, |at| at.index + 1));
+        Ok(Self { parts, complete_from, is_unbounded: false })
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.parts.is_empty()
+    }
+
+    /// Returns true if any table may be lost, because there is no complete manifest.
+    pub(super) fn is_unbounded(&self) -> bool {
+        self.is_unbounded
     }
 
     /// Returns true if this version may have been in a lost part.
     pub(super) fn may_have_held(&self, key: &[u8], seq: Seq) -> bool {
-        self.0.iter().any(|part| part.has_key(key) && part.seqs.contains(&seq))
+        self.parts_for(key, seq).any(|part| part.seqs.contains(&seq))
+    }
+
+    /// Returns true if a lost part may have held this version, or an older one of the key.
+    pub(super) fn may_be_hidden_by(&self, key: &[u8], seq: Seq) -> bool {
+        self.parts_for(key, seq).any(|part| *part.seqs.start() <= seq)
     }
 
     /// Returns the file name of a lost table that may have contained a newer version of the key.
     pub(super) fn may_have_overwritten(&self, key: &[u8], seq: Seq) -> Option<&str> {
-        let part = self.0.iter().find(|part| part.has_key(key) && *part.seqs.end() > seq)?;
+        let part = self.parts_for(key, seq).find(|part| *part.seqs.end() > seq)?;
         Some(&part.range.file)
+    }
+
+    /// Returns true if a version that no table has may be garbage: the log may lack its deletion.
+    pub(super) fn may_be_garbage(&self, key: &[u8], seq: Seq) -> bool {
+        self.parts_for(key, seq).next().is_some()
+    }
+
+    /// Returns the parts with this key; none if all versions from `seq` on are known.
+    fn parts_for(&self, key: &[u8], seq: Seq) -> impl Iterator<Item = &LostPart> {
+        self.parts.iter().filter(move |part| seq < self.complete_from && part.has_key(key))
     }
 
     /// Returns true if a version in this range of keys, newer than `seq`, may be lost. The log is complete from entry
     /// `complete_from` on.
     pub(super) fn may_lack(&self, keys: &ScanRange, seq: Seq, complete_from: u64) -> bool {
-        self.0.iter().any(|part| {
-            !part.is_in_log(complete_from)
-                && *part.seqs.end() > seq
-                && part.range.to.as_ref().is_none_or(|last| keys.from <= *last)
-                && part.range.from.as_ref().zip(keys.to.as_ref()).is_none_or(|(first, end)| first < end)
-        })
+        seq < first_seq_of(complete_from)
+            && self.parts.iter().any(|part| {
+                !part.is_in_log(complete_from)
+                    && *part.seqs.end() > seq
+                    && part.range.to.as_ref().is_none_or(|last| keys.from <= *last)
+                    && part.range.from.as_ref().zip(keys.to.as_ref()).is_none_or(|(first, end)| first < end)
+            })
     }
 
     /// Removes the parts that the log has restored. The log is complete from entry `index` on.
     pub(super) fn remove_restored(&mut self, index: u64, report: &mut RepairReport) {
-        self.0.retain(|part| {
+        self.complete_from = self.complete_from.min(first_seq_of(index));
+        self.parts.retain(|part| {
             let is_restored = part.is_in_log(index);
             if is_restored {
-                report.notes.push(format!("{}: all that was lost of it is in the log", part.range.file));
+                report.note_restored(&part.range.file);
             }
             !is_restored
         });
-        report.lost_ranges = self.0.iter().map(|part| part.range.clone()).collect();
+        report.lost_ranges = self.parts.iter().map(|part| part.range.clone()).collect();
     }
 }
 

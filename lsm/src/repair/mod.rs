@@ -13,12 +13,20 @@
 //! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful. So are the keys
 //!   of a write whose conditions or sums depend on such a key.
 //!
+//! A report is complete only with a proof, which has two halves:
+//! 1. A state of which nothing is lost, and all log entries after it (`sources.rs`). The state is one that the manifest
+//!    records, or the empty one before the first entry. A table may be lost if the log has all of its versions.
+//! 2. The log ends where the last readable segment ends (`log_end.rs`).
+//!
 //! `docs/runbook.md` describes the result for each kind of damage.
 
+mod base;
 mod found;
 mod key_spaces;
 mod log;
+mod log_end;
 mod lost;
+mod sources;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,7 +35,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{Manifest, ManifestError};
 use kv_vfs::Vfs;
-use kv_vlog::{LogTime, PartList, Position, SalvageError, SalvageReader, Vote};
+use kv_vlog::{LogTime, PartList, Position, SalvageError, SalvageReader, UploadId, Vote};
 
 use crate::cold::files::ColdFiles;
 use crate::cursor::{Cursor, MergeCursor};
@@ -47,8 +55,8 @@ use crate::store::{
 use found::Inventory;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
 use key_spaces::FoundKeySpaces;
-use log::LogReading;
-use lost::{Lost, Scratch};
+use log::LogSettings;
+use sources::VersionSources;
 
 /// Settings of a repair.
 #[derive(Clone, Debug, Default)]
@@ -64,8 +72,8 @@ pub struct RepairOptions {
     pub store: Options,
 }
 
-/// Copies all intact data of `dir` to the new directory `into`, which appears when it is complete. A crash or
-/// an error may leave `<into>.tmp`, which the user must remove.
+/// Copies all intact data of `dir` to the new directory `into`, which appears when it is complete. A crash may
+/// leave `<into>.tmp`, which the user must remove.
 ///
 /// # Errors
 /// [`StoreError::Invalid`] if `into` or `<into>.tmp` exists, or if `into` is inside `dir`.
@@ -100,19 +108,20 @@ pub fn repair(
     let whole_log = options.whole_log.unwrap_or(was_embedded);
     let new = StoreIdentity { node_id, ..new_identity(environment) };
     kv_vfs::create_dir(&**vfs, &work)?;
-    let store = Store::open(environment, &work, store_options, Some(new))?;
-    let filled = fill(&store, vfs, &work, inventory, whole_log, &mut report, progress);
-    // Reads that have failed count as damage. But the values are not lost if only the object store has failed.
-    let filled = cold.read_failure.get().map_or(filled, |failure| Err(failure.error.into()));
-    // Without these offsets, log time would not count the time since the last entry.
-    let offsets = ClockOffsets::read(&**vfs, dir).ok().flatten();
-    let recorded = filled.and_then(|()| store.record_clock_offsets(|_| offsets));
-    let closed = recorded.and_then(|()| store.close());
-    store.stop();
-    closed?;
-    Fork::mark(&**vfs, &work)?;
+    let created = Store::open(environment, &work, store_options, Some(new)).and_then(|store| {
+        let filled = fill(&store, vfs, &work, inventory, whole_log, &mut report, progress);
+        // Reads that have failed count as damage. But the values are not lost if only the object store has failed.
+        let filled = cold.read_failure.get().map_or(filled, |failure| Err(failure.error.into()));
+        // Without these offsets, log time would not count the time since the last entry.
+        let offsets = ClockOffsets::read(&**vfs, dir).ok().flatten();
+        let recorded = filled.and_then(|()| store.record_clock_offsets(|_| offsets));
+        let closed = recorded.and_then(|()| store.close());
+        store.stop();
+        closed?;
+        Ok(Fork::mark(&**vfs, &work)?)
+    });
     // All data is durable, so the directory gets its final name.
-    vfs.rename(&work, into)?;
+    created.and_then(|()| Ok(vfs.rename(&work, into)?)).inspect_err(|_| discard(&**vfs, &work))?;
     vfs.sync_dir(parent(into))?;
     report.problems.sort_unstable();
     report.problems.dedup();
@@ -132,21 +141,11 @@ fn fill(
     report: &mut RepairReport,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<(), StoreError> {
-    let mut scratch = Scratch::new(vfs, work);
-    let mut lost = Lost::salvage(vfs, &inventory.damaged, &inventory.missing, &mut scratch)?;
-    // Only a manifest can show that deletions have left no table.
-    let is_without_tables =
-        inventory.state.is_none() && inventory.tables.is_empty() && inventory.damaged.is_empty();
-    if let Some(at) = log::flushed(&inventory).filter(|at| is_without_tables && at.index > 0) {
-        lost.add_all_tables(at.index);
-    }
     let separate_bytes_min = store.options().separate_bytes_min;
-    let mut reading = LogReading::new(&inventory, &lost, &mut scratch, report, separate_bytes_min);
-    let last = reading.run(&inventory, whole_log)?;
-    let (complete_from, term, time) = (reading.complete_from, reading.term, reading.time);
-    let had_sessions = !reading.sessions.encode(time).is_empty();
-    let undecided = reading.undecided;
-    lost.remove_restored(complete_from, report);
+    let settings = LogSettings { separate_bytes_min, with_uncommitted: whole_log };
+    let mut sources = VersionSources::find(vfs, work, &inventory, settings, report)?;
+    let (last, term, time) = (sources.log.last, sources.log.term, sources.log.time);
+    let undecided = std::mem::take(&mut sources.log.undecided);
     report.files += inventory.tables.len() as u64 + inventory.damaged.len() as u64;
     // If the last entry is only known from tables, its term is unknown. The highest term that was found takes
     // its place.
@@ -155,14 +154,15 @@ fn fill(
     let mut key_spaces = FoundKeySpaces::begin(&inventory, store)?;
     let Some(at) = at else { return Ok(()) };
     let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
-    let (inventory, values) = open_values(inventory, report);
+    let values = open_values(inventory, report);
     let mut import = store.begin_import()?;
-    if had_sessions {
+    if sources.log.had_sessions {
         // Writes may be lost, so no answer is valid any more.
         import.sessions = Sessions::forgotten_until(time);
     }
-    let build = Build { values: &values, lost: &lost, undecided, report, at, time, progress, total_bytes };
-    build.run(&inventory, &scratch, &mut key_spaces, &mut import)?;
+    let build =
+        Build { values: &values, sources: &sources, undecided, report, at, time, progress, total_bytes };
+    build.run(&mut key_spaces, &mut import)?;
     key_spaces.finish(store, report)?;
     // The new store begins without the membership of the old cluster.
     let membership = None;
@@ -171,15 +171,15 @@ fn fill(
 }
 
 /// Opens the segments of the inventory for reading values.
-fn open_values(mut inventory: Inventory, report: &mut RepairReport) -> (Inventory, SalvageReader) {
+fn open_values(inventory: Inventory, report: &mut RepairReport) -> SalvageReader {
     let mut values = SalvageReader::default();
-    for found in std::mem::take(&mut inventory.segments) {
+    for found in inventory.segments {
         let (name, at) = (found.file.name(), found.remap_at);
         if let Some(why) = values.add(found.file, at) {
             report.add_problem(name, at, format!("the remap cannot be read: {why}"));
         }
     }
-    (inventory, values)
+    values
 }
 
 /// Records a vote, which keeps the new node from using a term that existed before.
@@ -206,6 +206,15 @@ fn working_directory(vfs: &Arc<dyn Vfs>, into: &Path) -> Result<PathBuf, StoreEr
     Ok(work)
 }
 
+/// Removes the working directory of a failed repair. A store has no subdirectories.
+fn discard(vfs: &dyn Vfs, work: &Path) {
+    let emptied =
+        vfs.list(work).and_then(|files| files.iter().try_for_each(|file| vfs.remove(&work.join(&file.name))));
+    if let Err(error) = emptied.and_then(|()| vfs.remove_dir(work)) {
+        tracing::warn!(%error, "could not remove the unfinished directory: remove it before the next repair");
+    }
+}
+
 fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
@@ -225,11 +234,20 @@ enum Content {
     Parts(PartList),
 }
 
+/// Newest version of a key.
+struct NewestVersion {
+    seq: Seq,
+    /// The version from each source that has it: a value, a pointer, or a tombstone.
+    copies: Vec<InternalValue>,
+    /// Newest version of the key that a table of the old directory has.
+    in_tables: Option<Seq>,
+}
+
 /// Merges all versions that were found, and imports the newest one of each key into the new store.
 struct Build<'a> {
     values: &'a SalvageReader,
-    lost: &'a Lost,
-    /// See [`LogReading::undecided`]. Those keys that are not reported yet.
+    sources: &'a VersionSources,
+    /// See [`log::RestoredLog::undecided`]. Those keys that are not reported yet.
     undecided: BTreeMap<Bytes, Seq>,
     report: &'a mut RepairReport,
     /// Last entry that the new store includes.
@@ -242,28 +260,25 @@ struct Build<'a> {
 }
 
 impl Build<'_> {
-    fn run(
-        mut self,
-        inventory: &Inventory,
-        scratch: &Scratch,
-        key_spaces: &mut FoundKeySpaces,
-        into: &mut StateImport,
-    ) -> Result<(), StoreError> {
-        let tables = inventory.tables.iter().chain(&scratch.tables);
+    fn run(mut self, key_spaces: &mut FoundKeySpaces, into: &mut StateImport) -> Result<(), StoreError> {
+        let tables = self.sources.tables.iter().chain(&self.sources.scratch.tables);
         let mut merge = MergeCursor::new(tables.map(|table| Box::new(table.cursor()) as Box<_>).collect());
         merge.seek_first()?;
         let mut hash = ContentHash::default();
         while merge.valid() {
             let (key, found) = self.newest(&mut merge)?;
             let is_undecided = self.report_undecided(Some(&key));
-            let Some((seq, copies)) = found else { continue };
-            if copies.iter().any(|copy| copy.is_deleted_or_expired(self.time)) || !key_spaces.admit(&key) {
+            let Some(found) = found else { continue };
+            let (seq, copies) = (found.seq, &found.copies);
+            if copies.iter().any(|copy| copy.is_deleted_or_expired(self.time))
+                || self.is_garbage(&key, &found)
+                || !key_spaces.admit(&key)
+            {
                 continue;
             }
-            match self.read(&key, seq, &copies) {
+            match self.read(&key, seq, copies) {
                 Ok((value, stored)) => {
-                    if let Some(table) = self.lost.may_have_overwritten(&key, seq).filter(|_| !is_undecided) {
-                        let why = format!("{table} may have held a newer version, or its deletion");
+                    if let Some(why) = self.doubt(&key, &found, key_spaces).filter(|_| !is_undecided) {
                         self.report.doubtful_keys.add(&key, seq, why);
                     }
                     let value_bytes = copies.first().map_or(0, InternalValue::value_bytes);
@@ -292,6 +307,39 @@ impl Build<'_> {
         self.report_undecided(None);
         self.report.content_hash = hash.finish();
         Ok(())
+    }
+
+    /// Returns true for a version from a segment whose key was probably deleted. Segments keep values after compactions
+    /// have dropped them and their tombstones.
+    fn is_garbage(&self, key: &[u8], found: &NewestVersion) -> bool {
+        let VersionSources { tables, lost, .. } = self.sources;
+        if found.in_tables.is_some() || !lost.may_be_garbage(key, found.seq) {
+            return false;
+        }
+        // If the key still existed, a table with these ranges would most likely have the version.
+        let is_covered = tables.iter().map(|table| table.properties()).any(|table| {
+            (table.seq_min..=table.seq_max).contains(&found.seq)
+                && *table.smallest <= *key
+                && *key <= *table.largest
+        });
+        // A joined value finds its parts without their keys.
+        UploadId::of_key(key).is_some() || lost.is_unbounded() && is_covered
+    }
+
+    /// Returns the reason why a version may not be the newest one of its key.
+    fn doubt(&self, key: &[u8], found: &NewestVersion, key_spaces: &FoundKeySpaces) -> Option<String> {
+        let lost = &self.sources.lost;
+        if found.in_tables != Some(found.seq) && lost.may_be_garbage(key, found.seq) {
+            return Some(
+                "only a segment has this version: the key may have been overwritten or deleted".into(),
+            );
+        }
+        match lost.may_have_overwritten(key, found.seq) {
+            Some(table) => Some(format!("{table} may have held a newer version, or its deletion")),
+            None => key_spaces
+                .may_be_dropped(key)
+                .then(|| "its key space may have been cleared or dropped".into()),
+        }
     }
 
     /// Copies the parts of a value. They are found by their names, because their pointers may be lost with a table.
@@ -326,24 +374,23 @@ impl Build<'_> {
         has_last
     }
 
-    /// Returns the next key and its newest version up to entry `at`. The version may be in several sources;
-    /// the vector has a copy from each of them: a value, a pointer, or a tombstone.
-    #[expect(clippy::type_complexity, reason = "a version, and its copies")]
-    fn newest(
-        &self,
-        merge: &mut MergeCursor,
-    ) -> Result<(Bytes, Option<(Seq, Vec<InternalValue>)>), StoreError> {
+    /// Returns the next key and its newest version up to entry `at`.
+    fn newest(&self, merge: &mut MergeCursor) -> Result<(Bytes, Option<NewestVersion>), StoreError> {
         let key = Bytes::copy_from_slice(merge.key());
-        let mut found: Option<(Seq, Vec<InternalValue>)> = None;
+        let mut found: Option<NewestVersion> = None;
         // Highest sequence number that entry `at` can contain.
         let last_included = visible_after(self.at.index);
+        let old_tables = self.sources.tables.len() + self.sources.salvaged;
         while merge.valid() && merge.key() == key {
             let seq = merge.seq();
-            match &mut found {
-                _ if seq > last_included => {}
-                None => found = Some((seq, vec![merge.slot()])),
-                Some((newest, copies)) if *newest == seq => copies.push(merge.slot()),
-                Some(_) => {}
+            if seq <= last_included {
+                let newest = found.get_or_insert(NewestVersion { seq, copies: Vec::new(), in_tables: None });
+                if newest.seq == seq {
+                    newest.copies.push(merge.slot());
+                }
+                if merge.source_rank() < old_tables {
+                    newest.in_tables.get_or_insert(seq);
+                }
             }
             merge.next()?;
         }

@@ -1,9 +1,10 @@
 //! Changes for watchers: reads their list, and keeps it in the file `CHANGES` while the store is closed.
 
 use std::io;
+use std::path::Path;
 
 use kv_manifest::names::CHANGES;
-use kv_vfs::IoMode;
+use kv_vfs::{IoMode, Vfs};
 use kv_vlog::{LogTime, Position};
 
 use super::change_list::{ChangeList, StoredChange};
@@ -22,6 +23,17 @@ pub struct ChangeListStats {
     pub bytes: u64,
     /// Log time of the oldest change; `None`: there is none.
     pub since: Option<LogTime>,
+}
+
+/// Returns the index of the last applied entry, if the file shows that the store with this incarnation has stopped cleanly.
+pub(crate) fn stopped_at(vfs: &dyn Vfs, dir: &Path, incarnation: u64) -> Option<u64> {
+    let mut head = [[0; 8]; 4];
+    vfs.open_read(&dir.join(CHANGES), IoMode::Buffered)
+        .ok()?
+        .read_exact_at(head.as_flattened_mut(), 0)
+        .ok()?;
+    let [magic, owner, _term, index] = head;
+    (magic == *MAGIC && owner == incarnation.to_le_bytes()).then(|| u64::from_le_bytes(index))
 }
 
 impl LsmTree {

@@ -62,6 +62,7 @@ use crate::store::tree::Applier;
 
 pub use change_list::StoredChange;
 pub use changes::ChangeListStats;
+pub(crate) use changes::stopped_at;
 pub use checkpoint::{ExportedFile, FilesExport};
 pub use contents::RangeHash;
 pub use disk_map::{Census, DiskMap, DiskPart, DiskParts, FileParts};

@@ -77,6 +77,15 @@ fn assert_complete(old: &Fixture, new: &Repaired) {
     assert_eq!(Some(&new.report.content_hash), check_dir(old.path()).unwrap().content_hash.as_ref());
 }
 
+/// Checks that the repair has restored everything, but does not claim it. Only its manifest shows where the log of a closed
+/// embedded store ends.
+#[track_caller]
+fn assert_right_but_unproven(old: &Fixture, new: &Repaired) {
+    assert!(!new.report.by_manifest && !new.report.is_complete());
+    assert_eq!(new.report.lost_entries, [(new.report.applied.unwrap().index + 1, u64::MAX)]);
+    assert!(values(&new.contents) == values(&old.contents));
+}
+
 #[test]
 fn a_lost_or_damaged_current_file_costs_nothing() {
     for closed in [true, false] {
@@ -89,7 +98,7 @@ fn a_lost_or_damaged_current_file_costs_nothing() {
 }
 
 #[test]
-fn a_manifest_that_lost_its_end_costs_nothing() {
+fn a_manifest_that_lost_its_end_costs_no_data() {
     for collected in [false, true] {
         let old = Fixture::make(collected, CLOSED);
         let manifest = old.manifest();
@@ -102,21 +111,19 @@ fn a_manifest_that_lost_its_end_costs_nothing() {
         assert!(cuts.len() > 10);
         for at in cuts.iter().step_by(cuts.len() / 6) {
             let new = damage_and_repair(&old, &manifest.file, |dir| truncate(&dir.join(&manifest.file), *at));
-            assert!(!new.report.by_manifest);
-            assert_complete(&old, &new);
+            assert_right_but_unproven(&old, &new);
         }
     }
 }
 
 #[test]
-fn a_manifest_with_a_flipped_bit_costs_nothing() {
+fn a_manifest_with_a_flipped_bit_costs_no_data() {
     let old = Fixture::make(COLLECTED, CLOSED);
     let file = old.manifest().file;
     // A byte of the file header, and one of the first change-set.
     for at in [20, 4096 + 30] {
         let new = damage_and_repair(&old, &file, |dir| flip(&dir.join(&file), at));
-        assert!(!new.report.by_manifest);
-        assert_complete(&old, &new);
+        assert_right_but_unproven(&old, &new);
     }
 }
 
@@ -307,6 +314,8 @@ fn versions_that_a_lost_table_may_have_replaced_are_doubtful() {
     let new = repaired(dir.path(), RepairOptions::default());
     let expected: BTreeSet<Bytes> = ["deleted", "replaced"].map(Bytes::from).into();
     assert_eq!(new.contents.keys().cloned().collect::<BTreeSet<_>>(), expected);
-    assert_eq!(keys(&new.report.doubtful_keys), expected, "{:?}", new.report);
+    let outdated =
+        new.contents.iter().filter(|(_, version)| version.value == "old").map(|(key, _)| key.clone());
+    assert_eq!(keys(&new.report.doubtful_keys), outdated.collect(), "{:?}", new.report);
     assert!(!new.report.is_complete());
 }

@@ -8,10 +8,10 @@ use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Db, Environment, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::mem::Survival;
-use kv_vfs::{FaultVfs, ManualClock, MemVfs, OpKind, SteppedExecutor, Vfs};
+use kv_vfs::{FaultVfs, ManualClock, MemVfs, OpKind, RealVfs, SteppedExecutor, Vfs};
 use parking_lot::Mutex;
 
-use crate::fixture::small;
+use crate::fixture::{CLOSED, COLLECTED, Fixture, listing, small};
 
 fn old_dir() -> &'static Path {
     Path::new("/above/old")
@@ -97,6 +97,19 @@ fn a_power_loss_leaves_no_directory_or_a_complete_one() {
             assert_repaired(&disk, None, &expected);
         }
         assert_eq!(check_dir(&disk, old_dir()), expected, "the old directory");
+    }
+}
+
+/// Catches: a working directory that stays, so that the next repair is refused.
+#[test]
+fn a_failed_repair_leaves_nothing_behind() {
+    let old = Fixture::make(!COLLECTED, CLOSED);
+    for (op, name) in [(OpKind::Create, "MANIFEST"), (OpKind::Write, ".sst"), (OpKind::Rename, "new.tmp")] {
+        let (home, vfs) = (tempfile::tempdir().unwrap(), FaultVfs::new(Arc::new(RealVfs)));
+        vfs.fail(Rule { op, path_contains: name.into(), nth: 1, times: Times::Once, error: Fault::Eio });
+        let (environment, into) = (environment(&(Arc::new(vfs) as _)), home.path().join("new"));
+        repair(&environment, old.path(), &into, RepairOptions::default(), &|_| {}).unwrap_err();
+        assert_eq!(listing(home.path()), [], "{op:?}");
     }
 }
 

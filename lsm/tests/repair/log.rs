@@ -172,7 +172,10 @@ fn writes_that_depend_on_a_lost_table_are_doubtful() {
     let (home, (environment, _executor)) = (tempfile::tempdir().unwrap(), stepped());
     let db = Db::open(home.path(), small()).unwrap();
     db.commit(Batch::new().check("count", Expect::Absent).put("count", "1000")).unwrap();
-    db.flush().unwrap();
+    // The log must lose this write, too.
+    let first_segment = newest_segment(home.path()).0;
+    db.close().unwrap();
+    let db = Db::open(home.path(), small()).unwrap();
     db.add("count", 1).unwrap();
     let revision = db.get("count").unwrap().unwrap().revision;
     db.commit(Batch::new().check("count", Expect::Revision(revision)).put("result", "1").put("set", "1"))
@@ -182,7 +185,9 @@ fn writes_that_depend_on_a_lost_table_are_doubtful() {
     db.add("unrelated", 1).unwrap();
     let copy = tempfile::tempdir().unwrap();
     for file in fs::read_dir(home.path()).unwrap().map(Result::unwrap) {
-        if file.path().extension().is_none_or(|extension| extension != "sst") {
+        if file.path().extension().is_none_or(|extension| extension != "sst")
+            && file.file_name() != *first_segment
+        {
             fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
         }
     }

@@ -6,5 +6,7 @@ mod damaged;
 mod faults;
 mod first_entries;
 mod fixture;
+mod histories;
 mod log;
+mod sweep;
 mod whole;

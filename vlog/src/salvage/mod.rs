@@ -269,24 +269,43 @@ impl SalvageFile {
     #[must_use]
     pub fn change_set(&self) -> u64 {
         let first = self.header().map_or(0, |header| header.log_state.change_set);
-        self.groups(self.bytes).map(|group| group.change_set).fold(first, u64::max)
+        self.groups(self.bytes).map(|(_, group)| group.change_set).fold(first, u64::max)
+    }
+
+    /// Returns true if the last valid group is a footer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_footer(&self) -> bool {
+        self.groups(self.bytes).last().is_some_and(|(at, _)| self.begins_with(at, kind::FOOTER))
+    }
+
+    /// Returns true if the first valid group is that of a value segment.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_value_segment(&self) -> bool {
+        self.groups(self.bytes).next().is_some_and(|(at, _)| self.begins_with(at, kind::VALUES))
+    }
+
+    /// Returns true if the first record of the group at this offset is of this kind.
+    fn begins_with(&self, group_at: u64, kind: u8) -> bool {
+        self.read(group_at + u64::from(GROUP_HEADER_BYTES), 1).is_ok_and(|record| *record == [kind])
     }
 
     /// Returns the highest durable end in this segment that a group before `end` names. A group never names
     /// an end after its own start. So if a broken group begins below the result, a later group proves that it
     /// was durable.
     fn named_durable_end(&self, end: u64) -> u64 {
-        let groups = self.groups(end).filter(|group| group.durable_segment == group.segment);
-        groups.map(|group| group.durable_end).max().unwrap_or_default()
+        let groups = self.groups(end).filter(|(_, group)| group.durable_segment == group.segment);
+        groups.map(|(_, group)| group.durable_end).max().unwrap_or_default()
     }
 
-    /// Returns the valid group headers before `end`.
-    fn groups(&self, end: u64) -> impl Iterator<Item = GroupHeader> {
+    /// Returns the valid group headers before `end`, with their offsets.
+    fn groups(&self, end: u64) -> impl Iterator<Item = (u64, GroupHeader)> {
         let mut at = u64::from(SEGMENT_HEADER_BYTES);
         std::iter::from_fn(move || {
             while at < end {
-                let group = self.group(at, end, ANY_NUMBER).ok();
-                at += group.map_or(BLOCK as u64, |group| u64::from(group.length));
+                let group = self.group(at, end, ANY_NUMBER).ok().map(|group| (at, group));
+                at += group.map_or(BLOCK as u64, |(_, group)| u64::from(group.length));
                 if group.is_some() {
                     return group;
                 }

@@ -33,6 +33,8 @@ struct Case {
 /// Keys that cannot be restored.
 enum Lost {
     Nothing,
+    /// Nothing, but only the manifest could show that.
+    Unknown,
     /// The newest values of these keys, and nothing else.
     Keys(BTreeSet<Bytes>),
     /// Keys that only this table had.
@@ -169,7 +171,7 @@ fn manifests(original: &Original, stranger: &Original) -> Vec<Case> {
         name: "truncated manifest",
         damage: on_file(&name, move |file| cut(file, length * eighths / 8)),
         named: vec![(name.clone(), "change-sets are missing")],
-        lost: Lost::Nothing,
+        lost: Lost::Unknown,
     });
     let mut cases: Vec<Case> = cuts.collect();
     cases.extend([
@@ -183,7 +185,7 @@ fn manifests(original: &Original, stranger: &Original) -> Vec<Case> {
             name: "manifest of another node",
             damage: on_file(&name, move |file| replace(file, &theirs)),
             named: vec![(name, "another data directory")],
-            lost: Lost::Nothing,
+            lost: Lost::Unknown,
         },
     ]);
     cases
@@ -221,6 +223,10 @@ fn check_and_repair(original: &Original, case: &Case, clean: &Value) {
     match &case.lost {
         Lost::Nothing => {
             assert!(is_complete, "{name}: {report}");
+            assert_eq!(report["content_hash"], clean["content_hash"], "{name}");
+        }
+        Lost::Unknown => {
+            assert!(!is_complete && listed(&report["lost_keys"]).is_empty(), "{name}: {report}");
             assert_eq!(report["content_hash"], clean["content_hash"], "{name}");
         }
         Lost::Keys(expected) => {
