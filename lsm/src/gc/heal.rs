@@ -98,9 +98,8 @@ impl Store {
     }
 
     fn live_bytes_in(&self, file: u64) -> u64 {
-        self.shared.manifest.with_state(|state| {
-            state.segments_in(file).map(|segment| state.references_to(segment.segment).bytes).sum()
-        })
+        let parts = self.shared.manifest.parts.last();
+        self.shared.manifest.with_state(|state| parts.live_bytes_in(state, file))
     }
 
     /// Returns the files in which a read, a verification or value GC has found damage. Forgets the damage of files that

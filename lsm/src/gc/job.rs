@@ -136,9 +136,10 @@ impl GcJob {
         }
         let segments = victims.iter().flat_map(|victim| victim.segments.iter().copied()).collect();
         let live_references = LiveReferences::of(&tables, &segments)?;
-        let references = tables.iter().flat_map(|table| &table.meta.refs);
-        let live_bytes =
-            references.filter(|refs| segments.contains(&refs.segment)).map(|refs| refs.bytes).sum();
+        let parts = shared.manifest.parts.last();
+        let live_bytes = shared
+            .manifest
+            .with_state(|state| files.iter().map(|file| parts.live_bytes_in(state, *file)).sum());
         let mut job = Self {
             shared: shared.clone(),
             _pin: (!files.iter().any(|file| shared.cold.files.is_cold(*file))).then_some(pin),

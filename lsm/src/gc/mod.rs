@@ -1,6 +1,6 @@
 //! Value GC: collects segment files with much garbage. It copies their live values into a new file, and deletes
 //! the old files. In the order of the steps:
-//! 1. [`file_usage`] reads from the manifest how much of each file is live.
+//! 1. [`file_usage`] reads from the manifest how much of each file is live. `parts.rs` corrects this for long values.
 //! 2. [`decide()`] chooses the files to collect next, and gives a reason for each file that stays.
 //! 3. A job ([`GcJob`](crate::GcJob)) collects the chosen files. It reads only the reference lists of tables, and
 //!    writes no table.
@@ -11,10 +11,11 @@ mod decide;
 mod disk_usage;
 mod heal;
 pub(crate) mod job;
+pub(crate) mod parts;
 mod references;
 pub(crate) mod repairs;
 pub(crate) mod state;
-mod usage;
+pub(crate) mod usage;
 pub(crate) mod worker;
 
 pub use decide::{
@@ -22,7 +23,8 @@ pub use decide::{
     decide, garbage_ratio, priority,
 };
 pub use disk_usage::{DiskUsage, options_for_urgency, options_when_idle};
-pub use usage::{Eligibility, FileUsage, Live, ScannedUsage, UsageMismatch, audit, eligibility, file_usage};
+pub use parts::Live;
+pub use usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, eligibility, file_usage};
 
 #[doc(hidden)]
 pub use crate::old_names::gc::*;

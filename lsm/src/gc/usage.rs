@@ -6,6 +6,8 @@ use std::fmt;
 use kv_manifest::{ManifestState, SegmentKind, SegmentMeta, SegmentRef};
 use kv_vlog::format::{GROUP_HEADER_BYTES, RECORD_HEADER_BYTES, REMAP_PAGE_ENTRIES, round_up};
 
+use super::parts::{CountedParts, Live};
+
 /// Eligibility of a file for GC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Eligibility {
@@ -46,9 +48,16 @@ pub struct FileUsage {
     pub standing: Eligibility,
 }
 
-/// Returns the contents of all value files, in the order of their numbers.
+/// Returns the contents of all value files, in the order of their numbers. The manifest does not show whether several
+/// versions point to one part of a long value, so the live bytes may be too high. A [`GcReport`](crate::GcReport) counts
+/// each part once.
 #[must_use]
 pub fn file_usage(state: &ManifestState) -> Vec<FileUsage> {
+    file_usage_with(state, &CountedParts::default())
+}
+
+/// Returns [`file_usage`], with each of these parts counted once.
+pub(crate) fn file_usage_with(state: &ManifestState, parts: &CountedParts) -> Vec<FileUsage> {
     debug_assert_eq!(state.live_bytes(), recounted_live_bytes(state), "references were counted wrong");
     let describe = |owner: &SegmentMeta| {
         let mut usage = FileUsage {
@@ -67,10 +76,13 @@ pub fn file_usage(state: &ManifestState) -> Vec<FileUsage> {
             standing: eligibility(state, owner),
         };
         for segment in state.segments_in(owner.file) {
-            let live = state.references_to(segment.segment);
+            let live = parts.live_in(state, segment.segment);
             usage.segments.push(segment.segment);
             usage.live_bytes = usage.live_bytes.saturating_add(live.bytes);
-            usage.live_values = usage.live_values.saturating_add(live.count);
+            usage.live_values = usage.live_values.saturating_add(live.values);
+        }
+        if owner.sealed.is_some() {
+            usage.live_bytes = usage.live_bytes.min(usage.value_bytes.unwrap_or(usage.bytes));
         }
         usage.file_bytes = usage.bytes + footer_bytes(owner, usage.segments.len() as u64);
         usage
@@ -141,15 +153,6 @@ pub struct ScannedUsage {
     segments: BTreeMap<u64, Live>,
 }
 
-/// Number and size of live values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Live {
-    /// Number of values.
-    pub values: u64,
-    /// Length of their records in bytes.
-    pub bytes: u64,
-}
-
 /// A value file for which value GC uses other numbers than the tables show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UsageMismatch {
@@ -200,7 +203,8 @@ pub fn audit(state: &ManifestState, counted: &ScannedUsage) -> Vec<UsageMismatch
     let mut mismatches = Vec::new();
     for usage in file_usage(state) {
         let file = usage.file;
-        let said = Live { values: usage.live_values, bytes: usage.live_bytes };
+        let bytes = usage.segments.iter().map(|segment| state.references_to(*segment).bytes);
+        let said = Live { values: usage.live_values, bytes: bytes.fold(0, u64::saturating_add) };
         let found = found_by_file.remove(&file).unwrap_or_default();
         if said != found {
             mismatches.push(UsageMismatch { file, said, found });

@@ -13,8 +13,9 @@ use super::decide::{
 };
 use super::disk_usage::{DiskUsage, options_for_urgency, options_when_idle, unflushed_bytes};
 use super::job::GcJob;
+use super::parts::CountedParts;
 use super::state::{GcState, GcStats, PointerRewriter};
-use super::usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, file_usage};
+use super::usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, file_usage, file_usage_with};
 use crate::cold::access::waiting;
 use crate::compaction::value_bytes;
 use crate::error::StoreError;
@@ -69,6 +70,10 @@ impl Worker for Collector {
         if self.shared.check().is_err() {
             self.running = None;
             return Step::Idle;
+        }
+        if self.running.is_none() {
+            // Statistics need this even if GC is off.
+            self.shared.count_parts();
         }
         if self.shared.gc_state.paused.load(Ordering::Acquire) {
             // Cancel the running job, so that it keeps no files during the pause. Only its copies are lost.
@@ -468,10 +473,20 @@ impl StoreInner {
         self.tree.options.gc.automatic && !self.gc_state.paused.load(Ordering::Acquire)
     }
 
+    /// Counts the references of the current tables to parts. Reads the tables that are new since the last call.
+    pub(crate) fn count_parts(&self) -> Arc<CountedParts> {
+        let tables = self.tree.view().tables.clone();
+        // A stop does not wait until all tables are read. A store that is only read counts as stopping, but has no worker.
+        let was_stopping = self.is_stopping();
+        let tables = tables.iter().take_while(|_| was_stopping || !self.is_stopping());
+        self.manifest.parts.update(tables.map(|table| &table.reader))
+    }
+
     pub(crate) fn gc_report(&self, at_least: Priority) -> Result<GcReport, StoreError> {
         let Self { tree, gc_state, .. } = self;
         let space = tree.vfs.space(&tree.dir)?;
-        let files = self.manifest.with_state(file_usage);
+        let parts = self.count_parts();
+        let files = self.manifest.with_state(|state| file_usage_with(state, &parts));
         let file_ages = gc_state.file_ages.lock();
         let is_cold = |usage: &FileUsage| self.cold.files.is_cold(usage.file);
         let candidate = |usage: FileUsage| Candidate {

@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::files::missing_change_sets;
 use super::{DirectoryCheck, OF_KEY, Problem, problem_of};
 use crate::error::StoreError;
+use crate::gc::parts::CountedParts;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, pointer};
 use crate::key_space;
 use crate::options::Options;
@@ -101,7 +102,7 @@ pub fn disk_map(vfs: &Arc<dyn Vfs>, dir: &Path, state: &ManifestState) -> Result
     })?;
     // Without a running log, preallocated space counts as written.
     let open_end = |_| OpenEnd { bytes: u64::MAX, last_index: recovered.end.last.map(|at| at.index) };
-    Ok(DiskMap::of(state, &vfs.list(dir)?, &census, open_end))
+    Ok(DiskMap::of(state, &CountedParts::of_directory(vfs, dir, state), &vfs.list(dir)?, &census, open_end))
 }
 
 impl DirectoryCheck<'_> {

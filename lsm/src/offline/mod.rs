@@ -32,8 +32,10 @@ pub use contents::{UnflushedKey, disk_map, unflushed_key};
 pub use files::table_identity;
 
 use crate::error::StoreError;
+use crate::gc::parts::CountedParts;
+use crate::gc::usage::file_usage_with;
 use crate::gc::worker::GcReport;
-use crate::gc::{Candidate, FileUsage, IneligibleReason, Priority, file_usage};
+use crate::gc::{Candidate, FileUsage, IneligibleReason, Priority};
 use crate::options::Options;
 use crate::store;
 use crate::table::TableError;
@@ -116,7 +118,8 @@ pub fn gc_report(
         let obstacle = state.cold.object_of(usage.file).map(|_| IneligibleReason::Cold);
         Candidate { usage, age: None, obstacle }
     };
-    let candidates = file_usage(state).into_iter().map(candidate).collect();
+    let parts = CountedParts::of_directory(vfs, dir, state);
+    let candidates = file_usage_with(state, &parts).into_iter().map(candidate).collect();
     Ok(GcReport::of(candidates, options, vfs.space(dir)?, at_least))
 }
 

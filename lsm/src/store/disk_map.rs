@@ -9,6 +9,8 @@ use kv_vlog::UploadId;
 
 use super::Store;
 use crate::error::StoreError;
+use crate::gc::parts::CountedParts;
+use crate::gc::usage::file_usage_with;
 use crate::gc::{FileDecision, FileUsage, IneligibleReason, Priority, file_usage};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::read::values::ScanRange;
@@ -181,12 +183,13 @@ impl DiskMap {
     /// Returns the map of a directory with these files.
     pub(crate) fn of(
         state: &ManifestState,
+        parts: &CountedParts,
         listed: &[DirEntry],
         census: &Census,
         open_end: impl Fn(u64) -> OpenEnd,
     ) -> Self {
         let named: BTreeMap<u64, FileUsage> =
-            file_usage(state).into_iter().map(|usage| (usage.file, usage)).collect();
+            file_usage_with(state, parts).into_iter().map(|usage| (usage.file, usage)).collect();
         let is_cold = |file| state.cold.object_of(file).is_some();
         let mut map = Self::default();
         for DirEntry { name, disk_bytes, .. } in listed {
@@ -250,7 +253,9 @@ impl DiskMap {
         // Since the census, compactions may have removed values, and flushes added some.
         let live = sum(|counted| counted.live).min(usage.live_bytes);
         let past = sum(|counted| counted.past).min(usage.live_bytes - live);
-        let unseen = usage.live_bytes.saturating_sub(sum(|counted| counted.referenced));
+        let referenced: u64 = usage.segments.iter().map(|segment| state.references_to(*segment).bytes).sum();
+        let unseen =
+            referenced.saturating_sub(sum(|counted| counted.referenced)).min(usage.live_bytes - live - past);
         let (mut parts, all) = (DiskParts::default(), bytes.min(disk_bytes));
         let mut left = all;
         for (part, bytes) in
@@ -281,7 +286,7 @@ impl Store {
         Ok(census)
     }
 
-    /// Returns the use of the data directory now. The census may be old, or empty. Reads no file.
+    /// Returns the use of the data directory now. The census may be old, or empty. Reads no values.
     ///
     /// # Errors
     /// The directory cannot be listed.
@@ -290,7 +295,8 @@ impl Store {
         let (listed, log) = (vfs.list(dir)?, self.log());
         let last_index = log.state().last.map(|last| last.index);
         let open_end = |segment| OpenEnd { bytes: log.written(segment).unwrap_or_default(), last_index };
-        let mut map = DiskMap::of(&self.state(), &listed, census, open_end);
+        let parts = self.shared.count_parts();
+        let mut map = DiskMap::of(&self.state(), &parts, &listed, census, open_end);
         let decisions: BTreeMap<_, _> = self.gc_decision(Priority::Normal)?.verdicts.into_iter().collect();
         for file in map.files.iter_mut().filter(|file| file.state.is_none()) {
             match decisions.get(&file.file) {

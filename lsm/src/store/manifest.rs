@@ -19,6 +19,7 @@ use kv_vlog::{
 use parking_lot::Mutex;
 
 use crate::error::StoreError;
+use crate::gc::parts::PartCounter;
 use crate::options::Options;
 
 /// Manifest with a lock, and the log that it informs.
@@ -30,6 +31,8 @@ pub(crate) struct SharedManifest {
     manifest: Mutex<Manifest>,
     numbers: FileNumberAllocator,
     log: OnceLock<Weak<Vlog>>,
+    /// Corrects the references in the manifest.
+    pub(crate) parts: PartCounter,
 }
 
 /// Contents of the manifest for a checkpoint.
@@ -57,7 +60,8 @@ pub(crate) enum CopyKind {
 impl SharedManifest {
     pub(crate) fn new(vfs: Arc<dyn Vfs>, dir: &Path, options: Options, manifest: Manifest) -> Self {
         let numbers = manifest.file_numbers();
-        Self { vfs, dir: dir.into(), options, manifest: Mutex::new(manifest), numbers, log: OnceLock::new() }
+        let (log, parts) = Default::default();
+        Self { vfs, dir: dir.into(), options, manifest: Mutex::new(manifest), numbers, log, parts }
     }
 
     /// Sets the log that is told the number of each durable change-set.
@@ -169,15 +173,14 @@ impl SharedManifest {
 
     /// Bytes of values that tables point to.
     pub(crate) fn live_bytes(&self) -> u64 {
-        self.with_state(ManifestState::live_bytes)
+        let parts = self.parts.last();
+        self.with_state(|state| parts.live_bytes(state))
     }
 
     /// Part of [`SharedManifest::live_bytes`] that is in cold files.
     pub(crate) fn cold_live_bytes(&self) -> u64 {
-        self.with_state(|state| {
-            let segments = state.cold.files().flat_map(|(file, _)| state.segments_in(file));
-            segments.map(|segment| state.references_to(segment.segment).bytes).sum()
-        })
+        let parts = self.parts.last();
+        self.with_state(|state| state.cold.files().map(|(file, _)| parts.live_bytes_in(state, file)).sum())
     }
 }
 

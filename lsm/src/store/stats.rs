@@ -16,6 +16,7 @@ use crate::compaction::LEVELS;
 use crate::compaction::jobs::CompactionStats;
 use crate::compaction::value_bytes;
 use crate::error::StoreError;
+use crate::gc::parts::CountedParts;
 use crate::gc::state::GcStats;
 use crate::read::value_cache::ValueCacheStats;
 use crate::table::CacheStats;
@@ -213,7 +214,8 @@ impl Store {
         let StoreInner { tree, log, counters, .. } = &*self.shared;
         let view = tree.view();
         let frozen: usize = view.frozen.iter().map(|frozen| frozen.memtable.approximate_bytes()).sum();
-        let (free, segments): (Vec<_>, Vec<_>) = self.segments()?.into_iter().partition(|info| info.free);
+        let (free, segments): (Vec<_>, Vec<_>) =
+            self.shared.segments(&self.shared.manifest.parts.last())?.into_iter().partition(|info| info.free);
         let files = tree.vfs.list(&tree.dir)?;
         let (compactions, compactions_running) = {
             let compactions = self.shared.compactions.lock();
@@ -324,11 +326,31 @@ pub struct SegmentInfo {
     pub indexes: Option<(u64, u64)>,
 }
 
+impl StoreInner {
+    fn segments(&self, parts: &CountedParts) -> Result<Vec<SegmentInfo>, StoreError> {
+        let mut infos = segments_with(&self.tree.vfs, &self.tree.dir, &self.manifest.state(), parts)?;
+        for open in infos.iter_mut().filter(|info| !info.free && !info.sealed) {
+            // The file can be recycled, and then be longer than what the segment has written to it.
+            open.bytes = self.log.written(open.segment).unwrap_or(open.bytes);
+        }
+        Ok(infos)
+    }
+}
+
 /// Returns the segments that a manifest names, and the recycled files.
 pub fn list_segments(
     vfs: &Arc<dyn Vfs>,
     dir: &Path,
     state: &ManifestState,
+) -> Result<Vec<SegmentInfo>, StoreError> {
+    segments_with(vfs, dir, state, &CountedParts::of_directory(vfs, dir, state))
+}
+
+fn segments_with(
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
+    state: &ManifestState,
+    parts: &CountedParts,
 ) -> Result<Vec<SegmentInfo>, StoreError> {
     let describe = |segment: &kv_manifest::SegmentMeta| {
         let sealed = segment.sealed.as_ref();
@@ -344,7 +366,7 @@ pub fn list_segments(
             segment: segment.segment,
             file: segment.file,
             bytes,
-            live_bytes: state.references_to(segment.segment).bytes,
+            live_bytes: parts.live_in(state, segment.segment).bytes,
             free: false,
             sealed: sealed.is_some(),
             moved: segment.remapped,
@@ -381,13 +403,7 @@ impl Store {
 
     /// Returns the segments and the recycled files.
     pub fn segments(&self) -> Result<Vec<SegmentInfo>, StoreError> {
-        let StoreInner { tree, manifest, log, .. } = &*self.shared;
-        let mut infos = list_segments(&tree.vfs, &tree.dir, &manifest.state())?;
-        for open in infos.iter_mut().filter(|info| !info.free && !info.sealed) {
-            // The file can be recycled, and then be longer than what the segment has written to it.
-            open.bytes = log.written(open.segment).unwrap_or(open.bytes);
-        }
-        Ok(infos)
+        self.shared.segments(&self.shared.count_parts())
     }
 
     /// Returns true if there is any version of any key, even a tombstone.

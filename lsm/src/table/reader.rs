@@ -293,6 +293,11 @@ impl TableReader {
         &self.properties
     }
 
+    /// Returns true if a version has parts.
+    pub(crate) fn has_parts(&self) -> bool {
+        self.footer.has_parts
+    }
+
     /// Returns the length of the file, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {

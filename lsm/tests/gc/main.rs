@@ -22,6 +22,7 @@ mod full;
 mod killed;
 #[path = "../snapshot/node.rs"]
 mod node;
+mod parts;
 #[cfg(debug_assertions)]
 mod planted;
 mod readers;

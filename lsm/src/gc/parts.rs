@@ -1,0 +1,173 @@
+//! Counts each part of a long value once.
+//!
+//! The manifest counts one reference for each version. But several versions point to a part: its own key, the joined
+//! value, and each `touch` of that value. They coexist until a compaction, or for as long as past revisions are kept.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use kv_manifest::{ManifestState, names};
+use kv_vfs::Vfs;
+use kv_vlog::{PART_PREFIX, PART_PREFIX_END, UploadId};
+use parking_lot::Mutex;
+
+use crate::cursor::Cursor;
+use crate::error::TableError;
+use crate::key::{InternalValue, Seq, ValuePointer};
+use crate::table::{CacheUse, TableReader};
+
+/// Number and size of live values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Live {
+    /// Number of values.
+    pub values: u64,
+    /// Length of their records in bytes.
+    pub bytes: u64,
+}
+
+/// Number of references to each part, by its segment, offset and length.
+type PartReferences = BTreeMap<(u64, u32, u32), u64>;
+
+/// References to the parts in one segment, or in all.
+#[derive(Clone, Copy, Debug, Default)]
+struct PartSum {
+    /// The parts, each once.
+    distinct: Live,
+    /// All further references to them.
+    repeated: Live,
+}
+
+impl PartSum {
+    fn add(&mut self, length: u32, references: u64) {
+        self.distinct.values += 1;
+        self.distinct.bytes += u64::from(length);
+        self.repeated.values += references - 1;
+        self.repeated.bytes += (references - 1) * u64::from(length);
+    }
+
+    /// Returns `all` without the repeated references. If a compaction has removed them since they were counted, the parts
+    /// still count.
+    fn correct(&self, all: Live) -> Live {
+        let correct = |all: u64, repeated, distinct| all.saturating_sub(repeated).max(all.min(distinct));
+        Live {
+            values: correct(all.values, self.repeated.values, self.distinct.values),
+            bytes: correct(all.bytes, self.repeated.bytes, self.distinct.bytes),
+        }
+    }
+}
+
+/// References to parts in a set of tables. The default knows none.
+#[derive(Debug, Default)]
+pub(crate) struct CountedParts {
+    segments: BTreeMap<u64, PartSum>,
+    all: PartSum,
+}
+
+impl CountedParts {
+    /// Reads the tables of a directory that is not open. Skips tables that cannot be read.
+    pub(crate) fn of_directory(vfs: &Arc<dyn Vfs>, dir: &Path, state: &ManifestState) -> Self {
+        let read = |id: &u64| {
+            read_references(&TableReader::open_without_manifest(vfs, &dir.join(names::table_name(*id)))?)
+        };
+        Self::of(state.tables.keys().filter_map(|id| read(id).ok()).flatten())
+    }
+
+    fn of(references: impl Iterator<Item = ((u64, u32, u32), u64)>) -> Self {
+        let mut parts = PartReferences::new();
+        references.for_each(|(part, count)| *parts.entry(part).or_default() += count);
+        let mut counted = Self::default();
+        for ((segment, _, length), references) in parts {
+            counted.segments.entry(segment).or_default().add(length, references);
+            counted.all.add(length, references);
+        }
+        counted
+    }
+
+    /// Returns the values in a segment that tables point to: never more bytes than a sealed segment has.
+    pub(crate) fn live_in(&self, state: &ManifestState, segment: u64) -> Live {
+        let references = state.references_to(segment);
+        let all = Live { values: references.count, bytes: references.bytes };
+        let live = self.segments.get(&segment).map_or(all, |parts| parts.correct(all));
+        let sealed = state.segments.get(&segment).and_then(|segment| segment.sealed.as_ref());
+        Live { bytes: sealed.map_or(live.bytes, |sealed| live.bytes.min(sealed.end)), ..live }
+    }
+
+    /// Returns the bytes of the values in a file that tables point to.
+    pub(crate) fn live_bytes_in(&self, state: &ManifestState, file: u64) -> u64 {
+        state.segments_in(file).map(|segment| self.live_in(state, segment.segment).bytes).sum()
+    }
+
+    /// Returns the bytes of all values that tables point to.
+    pub(crate) fn live_bytes(&self, state: &ManifestState) -> u64 {
+        self.all.correct(Live { values: 0, bytes: state.live_bytes() }).bytes
+    }
+}
+
+/// Keeps [`CountedParts`] up to date in an open store. Reads each table once, and needs about 50 bytes of memory for each
+/// part that a table points to.
+#[derive(Debug, Default)]
+pub(crate) struct PartCounter {
+    /// References of each table. The lock is held during an update.
+    tables: Mutex<BTreeMap<u64, PartReferences>>,
+    counted: Mutex<Arc<CountedParts>>,
+}
+
+impl PartCounter {
+    /// Returns the result of the last update.
+    pub(crate) fn last(&self) -> Arc<CountedParts> {
+        self.counted.lock().clone()
+    }
+
+    /// Counts the references of these tables. If a table cannot be read, each of its references counts as a value.
+    pub(crate) fn update<'a>(
+        &self,
+        readers: impl Iterator<Item = &'a Arc<TableReader>>,
+    ) -> Arc<CountedParts> {
+        let mut tables = self.tables.lock();
+        let (mut gone, mut has_changed) = (std::mem::take(&mut *tables), false);
+        for reader in readers {
+            let id = reader.identity().table_id;
+            let references = match gone.remove(&id) {
+                Some(known) => known,
+                None => match read_references(reader) {
+                    Ok(read) => {
+                        has_changed |= !read.is_empty();
+                        read
+                    }
+                    Err(error) if error.is_damage() => PartReferences::new(),
+                    // The next update tries again.
+                    Err(_) => continue,
+                },
+            };
+            tables.insert(id, references);
+        }
+        if has_changed || gone.values().any(|references| !references.is_empty()) {
+            let counted = CountedParts::of(tables.values().flatten().map(|(part, count)| (*part, *count)));
+            *self.counted.lock() = Arc::new(counted);
+        }
+        self.last()
+    }
+}
+
+/// Reads the references of a table to parts. Of a table without joined values, reads only the keys of parts.
+fn read_references(table: &Arc<TableReader>) -> Result<PartReferences, TableError> {
+    let (mut references, properties) = (PartReferences::new(), table.properties());
+    let (from, to) = if table.has_parts() { (&[][..], None) } else { (PART_PREFIX, Some(PART_PREFIX_END)) };
+    if *properties.largest < *from || to.is_some_and(|to| *to <= *properties.smallest) {
+        return Ok(references);
+    }
+    let mut add = |at: ValuePointer| *references.entry((at.segment, at.offset, at.length)).or_default() += 1;
+    let mut cursor = table.cursor_with(CacheUse::Bypass);
+    cursor.seek(from, Seq::MAX)?;
+    while cursor.valid() && to.is_none_or(|to| cursor.key() < to) {
+        if UploadId::of_key(cursor.key()).is_some()
+            && let InternalValue::Pointer(at, _) = cursor.slot()
+        {
+            add(at);
+        }
+        cursor.parts().into_iter().flat_map(|parts| parts.iter()).for_each(|part| add(part.pointer));
+        cursor.next()?;
+    }
+    Ok(references)
+}
