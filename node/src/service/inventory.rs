@@ -62,6 +62,8 @@ struct Groups {
     /// The largest groups, in the order of the answer.
     largest: BTreeMap<(Reverse<u64>, Bytes), KeyGroup>,
     prefix_bytes: usize,
+    /// Revision of the first part of the last value. After a `touch`, two versions have the same parts.
+    last_parts: Option<u64>,
     usage: PrefixUsage,
 }
 
@@ -75,8 +77,10 @@ impl Groups {
         }
         let new = || KeyGroup { prefix: Bytes::copy_from_slice(name), ..KeyGroup::default() };
         let group = self.current.get_or_insert_with(new);
+        let parts = version.parts.and_then(|parts| parts.iter().next()).map(|part| part.seq);
+        let is_counted = std::mem::replace(&mut self.last_parts, parts) == parts && parts.is_some();
         if version.usage == VersionUse::Past {
-            group.past_bytes += bytes;
+            group.past_bytes += if is_counted { 0 } else { bytes };
             return;
         }
         group.keys += 1;
