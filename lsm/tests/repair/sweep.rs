@@ -1,7 +1,7 @@
 //! Removes each file and each pair of files, and cuts the manifest. A repair must then restore exactly the acknowledged
 //! contents, or report what may be missing.
 //!
-//! By default, only a part of the pairs is tried. `KV_REPAIR_SEEDS=N` tries all of them, in N histories of each kind.
+//! By default, only a part of the pairs is tried. `KV_LOSS_SEEDS=N` tries all of them, in N histories of each kind.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -125,7 +125,7 @@ fn sweep(history: History, pairs_step: usize, tally: &mut Tally) {
 /// hole in the purged log; entries of a deposed leader that take the place of a lost table.
 #[test]
 fn a_repair_is_exact_or_reports_what_may_be_missing() {
-    let seeds = std::env::var("KV_REPAIR_SEEDS").ok().map(|seeds| seeds.parse::<u64>().unwrap());
+    let seeds = std::env::var("KV_LOSS_SEEDS").ok().map(|seeds| seeds.parse::<u64>().unwrap());
     let mut tally = Tally::default();
     for number in 0..8 * seeds.unwrap_or(1) {
         let [is_node, is_purged, is_closed] = [1, 2, 4].map(|bit| number & bit > 0);
