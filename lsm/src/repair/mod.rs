@@ -48,6 +48,7 @@ use crate::key_space::is_of_user;
 use crate::log_clock::ClockOffsets;
 use crate::offline::{CheckProgress, ContentHash};
 use crate::options::{Options, options_for_replacement};
+use crate::store::clock::ClockRecord;
 use crate::store::sessions::Sessions;
 use crate::store::{
     Environment, ExportRecord, ExportValue, StateImport, Store, StoreIdentity, visible_after,
@@ -113,7 +114,7 @@ pub fn repair(
         // Reads that have failed count as damage. But the values are not lost if only the object store has failed.
         let filled = cold.read_failure.get().map_or(filled, |failure| Err(failure.error.into()));
         // Without these offsets, log time would not count the time since the last entry.
-        let offsets = ClockOffsets::read(&**vfs, dir).ok().flatten();
+        let offsets = clock_offsets(environment, dir);
         let recorded = filled.and_then(|()| store.record_clock_offsets(|_| offsets));
         let closed = recorded.and_then(|()| store.close());
         store.stop();
@@ -129,6 +130,14 @@ pub fn repair(
     let mut seen = std::collections::BTreeSet::new();
     report.notes.retain(|note| seen.insert(note.clone()));
     Ok(report)
+}
+
+/// Returns the clock offsets with which a start on the damaged directory would continue log time; `None` if they are lost.
+fn clock_offsets(Environment { vfs, clock, .. }: &Environment, dir: &Path) -> Option<ClockOffsets> {
+    match Manifest::open(vfs.clone(), clock.clone(), dir) {
+        Ok(manifest) => Some(ClockRecord::open(&**vfs, dir, &manifest).ok()?.offsets().unwrap_or_default()),
+        Err(_) => ClockOffsets::read(&**vfs, dir).ok()?,
+    }
 }
 
 /// Restores the data of the inventory into the new store. `work` is the directory of that store.

@@ -13,7 +13,7 @@ mod apply;
 mod change_list;
 mod changes;
 mod checkpoint;
-mod clock;
+pub(crate) mod clock;
 mod contents;
 mod deletion;
 pub(crate) mod disk_map;

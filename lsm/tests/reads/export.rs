@@ -121,6 +121,20 @@ fn keys_of_a_backup_expire_on_time() {
     }
 }
 
+/// Catches: expired keys that return in a repair, because the file `CLOCK` is lost.
+#[test]
+fn keys_of_a_repaired_directory_expire_on_time() {
+    let day = |number: u64| Duration::from_secs(1_700_000_000 + number * 86_400);
+    let vfs: Arc<dyn Vfs> = Arc::new(MemVfs::new());
+    let db = Db::open_in(&environment_at(&vfs, day(0)), Path::new(DATA), small()).unwrap();
+    db.put_with_ttl("session", "v", Duration::from_secs(3_600)).unwrap();
+    db.close().unwrap();
+    vfs.remove(&Path::new(DATA).join("CLOCK")).unwrap();
+    let later = environment_at(&vfs, day(1));
+    kv_lsm::repair::repair(&later, Path::new(DATA), Path::new(COPY), Default::default(), &|_| {}).unwrap();
+    assert!(!Db::open_in(&later, Path::new(COPY), small()).unwrap().contains_key("session").unwrap());
+}
+
 /// Catches: a backup that copies unchanged files again.
 #[test]
 fn unchanged_files_keep_their_identity() {
