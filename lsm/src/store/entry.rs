@@ -83,6 +83,11 @@ pub(crate) trait KeysBefore {
     /// Returns the newest version of a key.
     fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError>;
 
+    /// Returns true if the newest version of a key is known to have no parts.
+    fn lacks_parts(&self, _key: &[u8]) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
     /// Calls `each` with key and revision of the keys in the range that exist at `time`, until it returns false.
     fn visit(
         &self,
@@ -98,6 +103,10 @@ pub(super) struct ViewAt<'a>(pub &'a TreeView, pub Seq);
 impl KeysBefore for ViewAt<'_> {
     fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError> {
         self.0.get(key, self.1)
+    }
+
+    fn lacks_parts(&self, key: &[u8]) -> Result<bool, StoreError> {
+        Ok(self.0.find(key, self.1)?.is_none_or(|version| version.parts.is_none()))
     }
 
     fn visit(
@@ -196,7 +205,11 @@ fn add_up(
             None => keys.newest(key)?.map(|(_, value)| value),
         };
         let before = before.filter(|value| !value.is_deleted_or_expired(time));
-        let number = before.as_ref().map_or(Ok(Some(0)), counter_in)?;
+        let lacks_parts = || match written.get(key) {
+            Some(Written::By(op)) => Ok(!op.is_join()),
+            _ => keys.lacks_parts(key),
+        };
+        let number = before.as_ref().map_or(Ok(Some(0)), |value| counter_in(value, lacks_parts))?;
         let Some(value) = number.and_then(|number| number.checked_add(*summand)) else {
             let current = existing(keys.newest(key)?, time).map(|(seq, _)| seq);
             return Ok(WriteOutcome::Refused { check, current }.into());
@@ -208,12 +221,16 @@ fn add_up(
     Ok(Evaluation { outcome, sums })
 }
 
-/// Returns the number in a value; `None` if it is no counter.
-fn counter_in(value: &InternalValue) -> Result<Option<i64>, StoreError> {
+/// Returns the number in a value; `None` if it is no counter. A joined value is none, however short it is: all replicas
+/// have its parts in segments.
+fn counter_in(
+    value: &InternalValue,
+    lacks_parts: impl FnOnce() -> Result<bool, StoreError>,
+) -> Result<Option<i64>, StoreError> {
     match value {
         InternalValue::Inline(value, _) => Ok(parse_counter(value)),
         // Another replica may have this value in a table, so "no counter" would be a different decision.
-        _ if value.value_bytes() < COUNTER_BYTES_END => {
+        _ if value.value_bytes() < COUNTER_BYTES_END && lacks_parts()? => {
             Err(StoreError::Damaged("a counter is in a segment, where an addition cannot read it".into()))
         }
         _ => Ok(None),

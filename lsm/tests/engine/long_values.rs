@@ -302,3 +302,13 @@ fn planted_bugs_are_found() {
         assert!(String::from_utf8_lossy(&output.stdout).contains("1 failed"), "{bug}: not found");
     }
 }
+
+/// Catches: an addition that cannot read a short value in parts, and stops the store.
+#[test]
+fn short_joined_value_is_a_counter() {
+    let world = World::new();
+    let db = world.open(Options { part_bytes: 2, ..options() });
+    db.put_from("count", &b"00007"[..]).unwrap();
+    assert!(db.store().find(&"count".into()).unwrap().unwrap().parts().is_some());
+    assert_eq!(db.add("count", 1).unwrap(), 8);
+}
