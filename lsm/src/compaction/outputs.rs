@@ -135,7 +135,7 @@ impl OutputWriter {
         if is_new_key {
             let overlaps_too_much = self.grandparents.advance_to(key);
             // No output ends within a gap: two tables with parts of it could overlap.
-            if (overlaps_too_much || self.bytes() >= self.table_bytes) && self.gaps.is_empty() {
+            if (overlaps_too_much || self.is_full()) && self.gaps.is_empty() {
                 self.end_table()?;
             }
         }
@@ -250,9 +250,8 @@ impl OutputWriter {
         }
     }
 
-    /// Returns the length of the current output so far, in bytes.
-    fn bytes(&self) -> u64 {
-        self.open.as_ref().map_or(0, TableWriter::bytes_written)
+    fn is_full(&self) -> bool {
+        self.open.as_ref().is_some_and(|table| table.has_reached(self.table_bytes))
     }
 
     /// Returns the complete outputs.

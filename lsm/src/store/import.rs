@@ -216,7 +216,7 @@ impl StateImport {
         value: &InternalValue,
         parts: Option<&PartPointers>,
     ) -> Result<(), StoreError> {
-        if self.table.as_ref().is_some_and(|table| table.bytes_written() >= self.table_bytes()) {
+        if self.table.as_ref().is_some_and(|table| table.has_reached(self.table_bytes())) {
             self.end_table()?;
         }
         let key = self.last_key.clone();

@@ -246,6 +246,8 @@ pub(super) struct PartitionsBuilder {
     data_bytes: u64,
     /// Complete partitions.
     done: Vec<EncodedPartition>,
+    /// Length of their indexes.
+    done_index_bytes: usize,
 }
 
 /// A complete, encoded partition that is not written to the file yet.
@@ -269,6 +271,7 @@ impl PartitionsBuilder {
             has_gap: false,
             data_bytes: 0,
             done: Vec::new(),
+            done_index_bytes: 0,
         }
     }
 
@@ -304,6 +307,11 @@ impl PartitionsBuilder {
         self.has_gap = true;
     }
 
+    /// Returns the length of all indexes so far, before compression.
+    pub(super) fn index_bytes(&self) -> usize {
+        self.done_index_bytes + self.index.bytes()
+    }
+
     /// Returns all partitions, at least one.
     pub(super) fn finish(mut self) -> Vec<EncodedPartition> {
         self.index.end();
@@ -324,6 +332,7 @@ impl PartitionsBuilder {
 
     fn end_partition(&mut self) {
         let (index, filter) = (std::mem::take(&mut self.index), std::mem::take(&mut self.filter));
+        self.done_index_bytes += index.bytes();
         let (key, seq) = index.last();
         self.done.push(EncodedPartition {
             last: (key.to_vec(), seq),

@@ -247,6 +247,12 @@ impl TableWriter {
         self.offset + (self.buffer.len() + current) as u64
     }
 
+    /// Returns true if the table or its index has reached this length. The index stays in memory until the end. With
+    /// long keys that compress well, it is a thousand times as long as the blocks.
+    pub(crate) fn has_reached(&self, bytes: u64) -> bool {
+        self.bytes_written().max(self.partitions.index_bytes() as u64) >= bytes
+    }
+
     /// Completes the table and makes its contents durable, but not its name. The caller must sync the
     /// directory before it records the table in the manifest.
     ///

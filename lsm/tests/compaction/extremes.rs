@@ -42,6 +42,25 @@ const SETTERS: [Setter; 30] = [
     ("gc.reserve_bytes", |o, n| o.gc.reserve_bytes = n),
 ];
 
+/// Catches: a compaction that keeps all keys in memory, as the index of one short table, and so ends the process at
+/// each start.
+#[test]
+fn long_keys_that_compress_well_fill_several_tables() {
+    let (table_bytes, key_bytes) = (1 << 20, 64 << 10);
+    let db = World::stepped().open(&Options { table_bytes, ..Options::default() });
+    // Two tables that overlap, so that they are merged.
+    for first in [0, 1] {
+        for number in (first..64u8).step_by(2) {
+            db.put([vec![b'k'; key_bytes - 1], vec![number]].concat(), "").unwrap();
+        }
+        db.store().flush().unwrap();
+    }
+    db.compact_range(&ScanRange::default()).unwrap();
+    let keys: Vec<u64> = db.store().tables().iter().map(|table| table.entries).collect();
+    assert_eq!(keys.iter().sum::<u64>(), 64);
+    assert!(keys.iter().all(|keys| *keys <= table_bytes / key_bytes as u64 + 1), "{keys:?}");
+}
+
 /// Catches: a sum or a product that overflows, a length that is truncated to fewer bits, or an endless
 /// wait.
 #[test]
