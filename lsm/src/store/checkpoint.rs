@@ -302,8 +302,8 @@ impl FilesExport {
     /// [`StoreError::Invalid`] if there is no such file, or if it ends before the part does. Otherwise a
     /// failed read.
     pub fn read(&self, name: &str, offset: u64, length: u32) -> Result<Bytes, StoreError> {
-        let known = self.files.get(name).map_or(0, |file| file.bytes);
-        let end = offset.checked_add(u64::from(length)).filter(|end| *end <= known);
+        let known = self.files.get(name).map(|file| file.bytes);
+        let end = offset.checked_add(u64::from(length)).filter(|end| Some(*end) <= known);
         let Some(end) = end else {
             return Err(StoreError::Invalid(format!("{name} has no {length} bytes at offset {offset}")));
         };

@@ -135,6 +135,16 @@ fn keys_of_a_repaired_directory_expire_on_time() {
     assert!(!Db::open_in(&later, Path::new(COPY), small()).unwrap().contains_key("session").unwrap());
 }
 
+/// Catches: an empty read that opens any path. If that is a pipe, the call never returns.
+#[test]
+fn only_exported_files_are_opened() {
+    let vfs: Arc<dyn Vfs> = Arc::new(MemVfs::new());
+    let db = open(&vfs, DATA).unwrap();
+    vfs.create(Path::new("/other"), IoMode::Buffered).unwrap();
+    let read = db.store().export_files().unwrap().read("/other", 0, 0);
+    assert!(matches!(read, Err(kv_lsm::StoreError::Invalid(_))), "{read:?}");
+}
+
 /// Catches: a backup that copies unchanged files again.
 #[test]
 fn unchanged_files_keep_their_identity() {
