@@ -38,6 +38,9 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of redirects to a leader in one round.
 const REDIRECTS_MAX: usize = 3;
+/// Maximum length of the address of a member; a host name has at most 253 bytes. Each flush records all addresses, and
+/// the store stops if they exceed the length of a change-set.
+const ADDRESS_BYTES_MAX: usize = 300;
 
 const NEEDS_TOKENS: &str = "the nodes of the cluster refuse clients without a token, and this node would give \
      them all data: start it with `require_tokens = true` in its settings, or with the environment variable \
@@ -226,6 +229,11 @@ impl CurrentMembership<'_> {
     /// Returns an error if the members cannot reach node `id` at this address, or node `id` cannot reach
     /// them.
     fn check_address(&self, id: u64, addr: &str) -> Result<(), KvError> {
+        if addr.len() > ADDRESS_BYTES_MAX {
+            return invalid(format!(
+                "the address of node {id} has more than {ADDRESS_BYTES_MAX} bytes: give HOST:PORT"
+            ));
+        }
         let address: Address = addr.parse().map_err(|error| KvError::Invalid(format!("{error}")))?;
         if id == 0 {
             return invalid("node numbers start at 1".into());

@@ -48,6 +48,9 @@ fn mistakes_are_refused_with_the_reason() {
     refused(&[1], &[1], add(1, "10.0.0.9:7400"), "choose a number that is not in use");
     refused(&all, &all, add(4, "10.0.0.2:7400"), "is the address of node 2");
     refused(&all, &all, add(4, "0.0.0.0:7400"), "is not HOST:PORT");
+    let of_length = |bytes: usize| add(4, &format!("{}:7400", "h".repeat(bytes - 5)));
+    assert!(plan(&all, &all, &of_length(ADDRESS_BYTES_MAX)).is_ok());
+    refused(&all, &all, of_length(ADDRESS_BYTES_MAX + 1), "more than 300 bytes");
     refused(&all, &all, add(0, "10.0.0.9:7400"), "start at 1");
     refused(&all, &all, add(4, "10.0.0.9:0"), "is not HOST:PORT");
     refused(&all, &all, add(4, "127.0.0.1:7400"), "from its own machine only");
