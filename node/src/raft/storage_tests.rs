@@ -82,7 +82,7 @@ pub(super) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
 }
 
 /// Returns an empty store on its own disk.
-pub(super) fn new_store() -> Arc<Store> {
+pub(crate) fn new_store() -> Arc<Store> {
     store_on(&disk_with_directory())
 }
 

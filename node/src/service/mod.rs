@@ -13,6 +13,7 @@ mod long_work;
 mod maintenance;
 mod operations;
 mod overview;
+mod range_checks;
 mod reading;
 mod scrub;
 mod shared;

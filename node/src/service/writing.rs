@@ -18,12 +18,13 @@ use kv_api::limits::BATCH_OPS_MAX;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl, WriteId};
 use kv_api::transport::run_to_end;
 use kv_api::{KvError, Limit, Limits};
-use kv_lsm::key::check_not_reserved;
-use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome};
-use kv_vlog::{Expiry, Op, OpValue, StoredValue};
+use kv_lsm::key::{InternalValue, check_not_reserved};
+use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
+use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 
 use super::attempts::read_healing;
 use super::operations::{WriteContext, list_of, to_checks, to_ops};
+use super::range_checks::check_cost;
 use super::shared::{Shared, check_keys};
 use super::upload_limits::CountedWrite;
 use super::uploads;
@@ -34,6 +35,10 @@ use crate::raft::features::{PARTS, SESSIONS};
 const RUNTIME_THREAD_BYTES_MAX: u64 = 256 << 10;
 /// Maximum number of joins and touches in one write. Each may need some MiB of memory while it is applied.
 const JOINS_MAX: usize = 16;
+/// Number of sessions from which one that was issued in the future is dead: a quarter of their table.
+const EARLY_SESSIONS_MAX: usize = 16_384;
+/// Maximum number of additions in a write of such a session. With more, it would count twice in the table.
+const EARLY_SUMS_MAX: usize = 5;
 
 pub(super) fn check_write(limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
     if write.changes.is_empty() {
@@ -90,6 +95,9 @@ pub(super) async fn write_once(shared: Arc<Shared>, request: OnceRequest) -> Res
     if let Some(effect) = shared.raft.find_write(&id).filter(|_| shared.raft.is_leader()) {
         return once_reply(&shared, effect);
     }
+    if takes_space_of_later_sessions(&shared, &id, &write).await? {
+        return once_reply(&shared, EntryEffect::Dead);
+    }
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
     let reservation = shared.turns.wait(turn, &keys).await;
     let session = Op::Session { id: Bytes::copy_from_slice(&id.session), number: id.number, is_repeated };
@@ -100,6 +108,21 @@ pub(super) async fn write_once(shared: Arc<Shared>, request: OnceRequest) -> Res
         shared.turns.reserve(turn, key, reservation);
     }
     Ok(reply)
+}
+
+/// Returns true if the session was issued in the future, and its write could help to fill the table of sessions. A table
+/// that is full of such sessions would declare all others dead until log time has reached them, for up to an hour.
+async fn takes_space_of_later_sessions(
+    shared: &Shared,
+    id: &WriteId,
+    write: &AtomicWrite,
+) -> Result<bool, KvError> {
+    let sums = write.changes.iter().filter(|change| matches!(change, KeyChange::Add { .. })).count();
+    if sums <= EARLY_SUMS_MAX && shared.store.session_count() < EARLY_SESSIONS_MAX {
+        return Ok(false);
+    }
+    let [a, b, c, d, ..] = id.session;
+    Ok(LogTime::from_le_bytes([a, b, c, d]) > shared.raft.log_time().await?)
 }
 
 /// Returns the answer to an earlier attempt of a write, once all entries in the log are applied.
@@ -116,7 +139,9 @@ pub(super) async fn verify(shared: &Arc<Shared>, write: AtomicWrite) -> Result<W
     check_conditions(&shared.limits, &write)?;
     let checks = to_checks(&write.conditions)?;
     shared.raft.read_barrier().await?;
-    Ok(match read_healing(shared, move |store| store.evaluate(&checks)).await? {
+    let evaluate =
+        move |store: &Arc<Store>| check_cost(store, &checks).and_then(|()| store.evaluate(&checks));
+    Ok(match read_healing(shared, evaluate).await? {
         (_, WriteOutcome::Refused { check, current }) => WriteReply::Refused { check, current },
         (revision, _) => WriteReply::Done { revision },
     })
@@ -270,11 +295,12 @@ async fn read_ahead(
     }
     let checks = to_checks(&write.conditions)?;
     let read = move |store: &Arc<Store>| {
+        check_cost(store, &checks)?;
         checks.chunks(1).try_for_each(|check| store.evaluate(check).map(drop))?;
-        Ok((kept_expiries(store, &named)?, old_counters(store, &counters)?))
+        Ok((kept_expiries(store, &named)?, counters_in_segments(store, &counters)?))
     };
-    let (kept, old_counters) = read_healing(shared, read).await?;
-    for ops in old_counters {
+    let (kept, rewrites) = read_healing(shared, read).await?;
+    for ops in rewrites {
         shared.disk.check_put()?;
         shared.raft.write(ops).await.map_err(not_started)?;
     }
@@ -310,9 +336,10 @@ fn kept_expiries(
     Ok(kept)
 }
 
-/// Returns writes that put short values again if they are older than the sessions. A member may have stored such a value
-/// in a segment, where an addition cannot read it. If one of these writes is refused, a newer value has replaced it.
-fn old_counters(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Vec<Vec<Op>>, StoreError> {
+/// Returns writes that put short values again if a member may have them in a segment, where an addition cannot read
+/// them. Such values are joined, or older than the sessions. If one of these writes is refused, a newer value has
+/// replaced it.
+fn counters_in_segments(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Vec<Vec<Op>>, StoreError> {
     let mut writes = Vec::new();
     if keys.is_empty() {
         return Ok(writes);
@@ -320,10 +347,15 @@ fn old_counters(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Vec<Vec<Op
     let snapshot = store.snapshot();
     let since = snapshot.find(&SESSIONS.key())?.map_or(u64::MAX, |feature| feature.revision);
     for key in keys {
-        let found = snapshot.find(key)?;
-        if found.is_some_and(|found| found.revision < since && found.slot.value_bytes() < COUNTER_BYTES_END)
-            && let Some(found) = snapshot.get(key, None)?
+        let Some(item) = snapshot.find(key)? else { continue };
+        if item.slot.value_bytes() >= COUNTER_BYTES_END
+            || item.revision >= since && matches!(item.slot, InternalValue::Inline(..))
         {
+            continue;
+        }
+        let found = store.read(&item, None)?;
+        // All members refuse an addition to a joined value. If that is the right answer, the key keeps its revision.
+        if item.parts().is_none() || parse_counter(&found.value).is_some() {
             let value = StoredValue::expiring(key, found.value, &store.options().compression, found.expires);
             let check = Op::Check { key: key.clone(), expect: kv_vlog::Expect::Seq(found.revision) };
             writes.push(vec![check, Op::Put { key: key.clone(), value: OpValue::Full(value) }]);
