@@ -3,6 +3,7 @@
 #![expect(clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod alerts;
+mod any_calls;
 mod backup;
 mod bad_clients;
 mod bad_directory;

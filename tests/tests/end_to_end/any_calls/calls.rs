@@ -1,0 +1,348 @@
+//! Makes the requests of both services, and learns further arguments from their answers.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::kv::{
+    ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
+    PreviewRequest, ScanRequest, WriteOp, WriteRequest,
+};
+use kv_api::members::MemberChange;
+use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl};
+use kv_api::uploads::UploadsRequest;
+use kv_api::users::{Token, User, UserRole};
+use kv_api::watch::{WAIT_MS_MAX, WatchRequest};
+use tarpc::RequestName;
+
+use super::arguments::ArgumentPools;
+use super::tally::kind_of;
+
+/// Number of the learner, the only other member that runs. No call changes its role.
+pub const LEARNER: u64 = 2;
+
+/// Returns the token that added users get.
+pub fn token() -> Token {
+    Token::new([7; 32])
+}
+
+/// Request of a service.
+pub trait AnyCall: RequestName + Debug + Send + Sized + 'static {
+    type Response: Debug + Send + 'static;
+
+    /// Returns a request. `may_wait`: its caller gives up soon.
+    fn generate(pools: &mut ArgumentPools, may_wait: bool) -> Self;
+
+    /// Returns the kinds for which the call counts.
+    fn kinds(&self) -> Vec<String>;
+
+    /// Returns the changes of a write with a session.
+    fn changes(&self) -> Vec<KeyChange> {
+        Vec::new()
+    }
+
+    /// Adds to the pools. Returns false if the response reports damage.
+    fn learn(pools: &mut ArgumentPools, changes: &[KeyChange], response: &Self::Response) -> bool;
+}
+
+impl AnyCall for KvRequest {
+    type Response = KvResponse;
+
+    fn generate(p: &mut ArgumentPools, may_wait: bool) -> Self {
+        let upload = |p: &mut ArgumentPools| {
+            let key = p.key();
+            p.upload_of(key)
+        };
+        let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
+        match p.below(40) {
+            0..4 => Self::Get { request: get(p) },
+            4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
+            5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
+            6 => Self::Scan { request: scan(p) },
+            7 => Self::Preview { request: preview(p) },
+            8 => Self::Reverse { request: preview(p) },
+            9 => Self::Release { snapshot: p.mostly(p.cursor.snapshot) },
+            10 => Self::Nodes {},
+            11 => Self::FindWrite { id: p.write_id() },
+            12 => {
+                let changes = p.rarely(20, |p| p.list(|p| change(p, None))).unwrap_or_default();
+                Self::Verify { write: AtomicWrite { conditions: p.list(condition), changes } }
+            }
+            13 => {
+                let (from, to) = p.range();
+                Self::Uploads { request: UploadsRequest { from, to, after: p.rarely(3, upload) } }
+            }
+            14 => Self::Parts { name: upload(p), first: p.small(3) },
+            15 => Self::EndUpload { name: upload(p) },
+            16 => Self::Watch { request: watch(p, may_wait) },
+            17 => Self::WatchedKeys { request: watch(p, may_wait) },
+            18..21 => {
+                let checks = p.rarely(3, |p| p.list(|p| check(p, None))).unwrap_or_default();
+                Self::Write { request: WriteRequest { checks, ops: p.list(write_op) } }
+            }
+            _ => Self::WriteOnce { request: once(p) },
+        }
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        let mut kinds = vec![kind_of(self)];
+        if let Self::WriteOnce { request: OnceRequest { write, .. } } = self {
+            kinds.extend(write.conditions.iter().map(kind_of).chain(write.changes.iter().map(kind_of)));
+            kinds.sort();
+            kinds.dedup();
+        }
+        kinds
+    }
+
+    fn changes(&self) -> Vec<KeyChange> {
+        if let Self::WriteOnce { request } = self { request.write.changes.clone() } else { Vec::new() }
+    }
+
+    fn learn(p: &mut ArgumentPools, changes: &[KeyChange], response: &KvResponse) -> bool {
+        match response {
+            KvResponse::WriteOnce(Ok(OnceReply::Done { revision, .. })) => {
+                p.newest = p.newest.max(*revision);
+                for (revision, change) in (*revision..).zip(changes) {
+                    let key = change.key().clone();
+                    match change {
+                        KeyChange::BeginUpload { .. } => _ = p.uploads.insert(key, (revision, 0)),
+                        KeyChange::PutPart { number, .. } => {
+                            p.uploads
+                                .entry(key)
+                                .and_modify(|(_, parts)| *parts += u64::from(*parts == u64::from(*number)));
+                        }
+                        KeyChange::Join { .. } => {
+                            p.uploads.remove(&key);
+                            p.revisions.insert(key.clone(), revision);
+                            p.joined = key;
+                        }
+                        _ => _ = p.revisions.insert(key, revision),
+                    }
+                }
+            }
+            // The upload may have ended.
+            KvResponse::WriteOnce(Ok(OnceReply::Refused { op: 1, .. })) if changes.len() == 1 => {
+                p.uploads.remove(changes[0].key());
+            }
+            KvResponse::WriteOnce(Ok(OnceReply::Dead(grant))) => p.grant = *grant,
+            KvResponse::Scan(Ok(page)) | KvResponse::Preview(Ok(page)) | KvResponse::Reverse(Ok(page)) => {
+                page.next.iter().for_each(|cursor| p.cursor = cursor.clone());
+            }
+            _ => {}
+        }
+        true
+    }
+}
+
+fn consistency(p: &mut ArgumentPools) -> Consistency {
+    p.pick(&[Consistency::Linearizable, Consistency::Stale])
+}
+
+fn get(p: &mut ArgumentPools) -> GetRequest {
+    let bytes = |p: &mut ArgumentPools| {
+        let usual = p.pick(&[0, 1, 2, 30, 1_000, 256 << 10, u64::MAX]);
+        p.mostly(usual)
+    };
+    let range = p.rarely(2, |p| ByteRange { offset: bytes(p), length: bytes(p) });
+    GetRequest {
+        key: p.key(),
+        consistency: consistency(p),
+        range,
+        at_revision: p.rarely(4, ArgumentPools::revision),
+    }
+}
+
+fn scan(p: &mut ArgumentPools) -> ScanRequest {
+    let (from, to) = p.range();
+    let cursor = p.rarely(3, |p| Cursor {
+        snapshot: p.mostly(p.cursor.snapshot),
+        from: if p.one_in(3) { p.key() } else { p.cursor.from.clone() },
+    });
+    let at_revision = p.rarely(4, ArgumentPools::revision);
+    ScanRequest {
+        from,
+        to,
+        limit: p.small(12),
+        keys_only: p.one_in(3),
+        consistency: consistency(p),
+        cursor,
+        at_revision,
+    }
+}
+
+fn watch(p: &mut ArgumentPools, may_wait: bool) -> WatchRequest {
+    let (from, to) = p.range();
+    let wait_ms =
+        if may_wait { WAIT_MS_MAX } else { p.pick(&[0, 0, 0, 1, 1, 20, WAIT_MS_MAX + 1, u32::MAX]) };
+    let (after, value_bytes_max) = (p.rarely(2, ArgumentPools::revision), p.rarely(2, |p| p.small(100)));
+    WatchRequest { from, to, after, wait_ms, value_bytes_max, consistency: consistency(p) }
+}
+
+fn check(p: &mut ArgumentPools, key: Option<Bytes>) -> Check {
+    let key = key.unwrap_or_else(|| p.key());
+    let expect = match p.revisions.get(&key).copied().filter(|_| !p.one_in(4)) {
+        Some(revision) => Expect::Revision(p.mostly(revision)),
+        None => Expect::Absent,
+    };
+    Check { key, expect }
+}
+
+fn condition(p: &mut ArgumentPools) -> Condition {
+    if p.one_in(2) {
+        return Condition::Key(check(p, None));
+    }
+    let ((from, to), keys) = (p.range(), p.pick(&[0, 0, 0, 1, 1, 2, 1_000, 1_001]));
+    Condition::Range { from, to, newest: p.revision(), keys }
+}
+
+fn write_op(p: &mut ArgumentPools) -> WriteOp {
+    match p.one_in(4) {
+        true => WriteOp::Delete { key: p.key() },
+        false => WriteOp::Put { key: p.key(), value: p.value(), ttl_ms: p.rarely(4, ArgumentPools::ttl_ms) },
+    }
+}
+
+/// Returns a change, mostly of this key.
+fn change(p: &mut ArgumentPools, key: Option<&Bytes>) -> KeyChange {
+    let key = key.filter(|_| !p.one_in(4)).cloned().unwrap_or_else(|| p.key());
+    let ttl = match p.below(10) {
+        0 => PutTtl::Keep,
+        1..4 => PutTtl::Ms(p.ttl_ms()),
+        _ => PutTtl::Never,
+    };
+    let joined = if p.one_in(3) { key.clone() } else { p.joined.clone() };
+    match p.below(20) {
+        0..2 => KeyChange::Put { key, value: p.value(), ttl },
+        2 => KeyChange::Delete { key },
+        3 | 4 => KeyChange::Add { key, summand: p.mostly(1).cast_signed() },
+        5 | 6 => KeyChange::Add { key: joined, summand: p.mostly(1).cast_signed() },
+        7 | 8 => KeyChange::Touch { key: joined, ttl },
+        _ => upload_step(p, key, ttl),
+    }
+}
+
+/// Returns a step of an upload, mostly one that can be the next.
+fn upload_step(p: &mut ArgumentPools, key: Bytes, ttl: PutTtl) -> KeyChange {
+    let known = p.uploads.get(&key).map(|(_, parts)| *parts);
+    match p.rarely(10, |p| p.pick(&[None, Some(0), Some(1), Some(2)])).unwrap_or(known) {
+        None => KeyChange::BeginUpload { name: p.upload_of(key) },
+        Some(parts) if parts == 0 || p.one_in(2) => {
+            KeyChange::PutPart { ticket: p.ticket_of(key), number: p.mostly(parts) as u32, value: p.value() }
+        }
+        Some(parts) => KeyChange::Join { ticket: p.ticket_of(key), parts: p.mostly(parts) as u32, ttl },
+    }
+}
+
+fn once(p: &mut ArgumentPools) -> OnceRequest {
+    let key = p.key();
+    let changes = if p.one_in(2) { vec![change(p, Some(&key))] } else { p.list(|p| change(p, Some(&key))) };
+    let mut conditions = p.rarely(6, |p| p.list(condition)).unwrap_or_default();
+    if let Some(keeping) = changes.iter().find(|change| change.ttl() == Some(PutTtl::Keep))
+        && conditions.len() < 100
+        && !p.one_in(10)
+    {
+        conditions.push(Condition::Key(check(p, Some(keeping.key().clone()))));
+    }
+    let (write, turn) = (AtomicWrite { conditions, changes }, p.rarely(100, |p| p.small(2).into()));
+    OnceRequest { id: p.write_id(), is_repeated: p.one_in(10), write, turn }
+}
+
+impl AnyCall for AdminRequest {
+    type Response = AdminResponse;
+
+    fn generate(p: &mut ArgumentPools, _: bool) -> Self {
+        let backup = p.mostly(p.backup);
+        let file = |p: &mut ArgumentPools| match p.one_in(6) {
+            true => p.pick(&["", "none", "nul\0"]).into(),
+            false => p.pick(&p.backup_files.clone()),
+        };
+        let name =
+            |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
+        match p.below(46) {
+            0 => Self::ClusterStatus {},
+            1 => Self::Segments {},
+            2 => Self::Verify {},
+            3 => Self::TransferLeader { to: p.pick(&[1, 1, 0, LEARNER, 3, u64::MAX]) },
+            4 => Self::Flush {},
+            5 => Self::GcStatus { any_garbage: p.one_in(2) },
+            6 => Self::GcRun {},
+            7 => Self::GcPause { paused: p.one_in(3) },
+            8 => Self::Stats {},
+            9 => {
+                let (from, to) = p.range();
+                Self::Compact { from, to }
+            }
+            10 => Self::Checkpoint { dir: p.directory() },
+            11 => Self::VerifyTables {},
+            12 => Self::ClusterHealth {},
+            13 | 35 => Self::ReplaceNode { old: member(p), new: member(p), address: p.address() },
+            14 => Self::CopyCheckpoint { dir: p.directory() },
+            15 => Self::TrustClock {},
+            16 => Self::Members {},
+            17 => {
+                let role = p.pick(&[UserRole::Read, UserRole::Write, UserRole::Admin]);
+                let prefixes = p.rarely(2, |p| p.list(ArgumentPools::key)).unwrap_or_default();
+                Self::AddUser { user: User { name: name(p), role, prefixes }, token: token().hash() }
+            }
+            18 => Self::Users {},
+            19 => Self::RemoveUser { name: name(p) },
+            20 => Self::BeginBackup {},
+            21 => Self::BackupFiles { backup, after: file(p) },
+            22 | 36 => {
+                Self::ReadBackup { backup, file: file(p), offset: p.small(8).into(), length: p.small(20) }
+            }
+            23 => Self::EndBackup { backup: if p.one_in(2) { backup } else { p.extreme() } },
+            24 => Self::Notices {},
+            25 => Self::KeptData {},
+            26 => Self::Scrub { run: p.one_in(2) },
+            27 => Self::CompareContents {},
+            28 => Self::RebuildNode { id: p.pick(&[LEARNER, LEARNER, 0, 1, 3, u64::MAX]) },
+            29 => Self::Overview { recount: p.one_in(2) },
+            30 => Self::PrefixUsage { prefix: p.range().0, limit: p.small(5) },
+            31 => Self::KeyHistory { key: p.key(), limit: p.small(5) },
+            32 => Self::ColdStatus { with_files: p.one_in(2) },
+            33 => Self::Recall { files: (!p.one_in(4)).then(|| p.list(|p| p.small(40).into())) },
+            34 => Self::VerifyCold {},
+            _ => Self::ChangeMembers { change: member_change(p), dry_run: p.one_in(3) },
+        }
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        let change = if let Self::ChangeMembers { change, .. } = self { Some(kind_of(change)) } else { None };
+        change.into_iter().chain([kind_of(self)]).collect()
+    }
+
+    fn learn(p: &mut ArgumentPools, _: &[KeyChange], response: &AdminResponse) -> bool {
+        match response {
+            AdminResponse::BeginBackup(Ok(pinned)) => p.backup = pinned.backup,
+            AdminResponse::BackupFiles(Ok(files)) if !files.is_empty() => {
+                p.backup_files = files.iter().map(|file| file.name.clone()).collect();
+            }
+            AdminResponse::Verify(Ok(report)) | AdminResponse::VerifyCold(Ok(report)) => {
+                return report.damages.is_empty();
+            }
+            AdminResponse::VerifyTables(Ok(report)) => return report.damages.is_empty(),
+            AdminResponse::Scrub(Ok(report)) => return report.damaged == 0,
+            AdminResponse::CompareContents(Ok(report)) => return report.differing.is_empty(),
+            _ => {}
+        }
+        true
+    }
+}
+
+/// Returns the number of a member that does not run, or that of the only voter, which can be neither removed nor replaced.
+fn member(p: &mut ArgumentPools) -> u64 {
+    p.pick(&[0, 1, 1, 3, 3, 3, 3, 3, 3, 3, u64::MAX])
+}
+
+fn member_change(p: &mut ArgumentPools) -> MemberChange {
+    let id = member(p);
+    match p.below(9) {
+        0 | 1 | 7 => MemberChange::Add { id, addr: p.address(), learner: p.one_in(2) },
+        2 => MemberChange::Promote { id },
+        3 => MemberChange::Demote { id },
+        4 | 6 => MemberChange::Replace { old: id, new: member(p), addr: p.address() },
+        5 => MemberChange::TransferLeader { id },
+        _ => MemberChange::Remove { id },
+    }
+}
