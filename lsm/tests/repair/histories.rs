@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_lsm::gc::{Eligibility, GcOptions, file_usage};
-use kv_lsm::{Batch, Db, Environment, Expect, Options, ScanRange, Store, StoreIdentity};
+use kv_lsm::{Batch, Db, Environment, Expect, Fork, ForkReaders, Options, ScanRange, Store, StoreIdentity};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue, Vote};
 
@@ -26,6 +26,8 @@ pub struct History {
     pub is_purged: bool,
     /// True for a clean stop at the end; otherwise the process is killed.
     pub is_closed: bool,
+    /// True if the second process skips revisions, as after a restore.
+    pub is_forked: bool,
 }
 
 pub fn environment(disk: &MemVfs) -> (Environment, SteppedExecutor) {
@@ -79,6 +81,10 @@ impl History {
             let db = (!self.is_node).then(|| Db::open_in(&environment, DIR, options()).unwrap());
             let node = self.is_node.then(|| open_node(&environment));
             let store: &Store = db.as_ref().map_or_else(|| &**node.as_ref().unwrap(), |db| db.store());
+            if self.is_forked && rounds.start > 0 {
+                let readers = if self.is_node { ForkReaders::Clients } else { ForkReaders::Program };
+                Fork::of(store).skip_revisions(&[], self.seed, readers).unwrap();
+            }
             for round in rounds {
                 for _ in 0..12 {
                     match &db {

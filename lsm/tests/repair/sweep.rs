@@ -83,7 +83,7 @@ fn sweep(history: History, pairs_step: usize, tally: &mut Tally) {
     let (disk, expected) = history.run();
     let manifest = dump_manifest(&disk, Path::new(DIR)).unwrap();
     let path = Path::new(DIR).join(&manifest.file);
-    assert_eq!(manifest.state.purge_floor.is_some(), history.is_purged);
+    assert_eq!(manifest.state.purge_floor.is_some(), history.is_purged || history.is_forked);
     let files: Vec<Loss> = [".sst", ".seg", "MANIFEST", names::CURRENT, names::CHANGES]
         .iter()
         .flat_map(|name| files_with(&disk, name))
@@ -129,7 +129,8 @@ fn a_repair_is_exact_or_reports_what_may_be_missing() {
     let mut tally = Tally::default();
     for number in 0..8 * seeds.unwrap_or(1) {
         let [is_node, is_purged, is_closed] = [1, 2, 4].map(|bit| number & bit > 0);
-        let history = History { seed: number + number / 4, is_node, is_purged, is_closed };
+        let history =
+            History { seed: number + number / 4, is_node, is_purged, is_closed, is_forked: number % 3 == 2 };
         sweep(history, seeds.map_or(PAIRS_STEP, |_| 1), &mut tally);
     }
     let Tally { cases, exact, reported_but_right, reported, wrong } = tally;
@@ -145,7 +146,8 @@ fn a_repair_is_exact_or_reports_what_may_be_missing() {
 #[test]
 fn an_unbroken_log_replaces_the_manifest_and_all_tables() {
     for (is_node, is_closed) in [(false, false), (true, false), (true, true)] {
-        let (disk, expected) = History { seed: 1, is_node, is_purged: false, is_closed }.run();
+        let (disk, expected) =
+            History { seed: 1, is_node, is_purged: false, is_closed, is_forked: false }.run();
         for names in [&[".sst"][..], &["MANIFEST"], &[".sst", "MANIFEST"]] {
             let losses: Vec<Loss> = names.iter().flat_map(|name| files_with(&disk, name)).collect();
             let (report, found) = repair_after(&disk, &losses.iter().collect::<Vec<_>>());
@@ -160,7 +162,8 @@ fn an_unbroken_log_replaces_the_manifest_and_all_tables() {
 /// Catches: a repair without a manifest that does not search the segments if any table is left.
 #[test]
 fn values_in_segments_are_restored_without_the_manifest_and_their_table() {
-    let (disk, expected) = History { seed: 2, is_node: true, is_purged: true, is_closed: true }.run();
+    let (disk, expected) =
+        History { seed: 2, is_node: true, is_purged: true, is_closed: true, is_forked: false }.run();
     let manifest = files_with(&disk, "MANIFEST").remove(0);
     for table in files_with(&disk, ".sst") {
         let (report, found) = repair_after(&disk, &[&manifest, &table]);
@@ -174,7 +177,8 @@ fn values_in_segments_are_restored_without_the_manifest_and_their_table() {
 /// Catches: an outdated manifest that is preferred to the whole one beside it.
 #[test]
 fn an_outdated_current_file_costs_nothing() {
-    let (disk, mut expected) = History { seed: 3, is_node: false, is_purged: true, is_closed: true }.run();
+    let (disk, mut expected) =
+        History { seed: 3, is_node: false, is_purged: true, is_closed: true, is_forked: false }.run();
     let outdated = [dump_manifest(&disk, Path::new(DIR)).unwrap().file, names::CURRENT.into()]
         .map(|name| (disk.read_file(&Path::new(DIR).join(&name)).unwrap(), name));
     let (environment, _executor) = environment(&disk);
@@ -193,7 +197,8 @@ fn an_outdated_current_file_costs_nothing() {
 /// that returns with "nothing is lost".
 #[test]
 fn a_drop_that_is_lost_with_the_end_of_the_manifest_is_reported() {
-    let (disk, _) = History { seed: 3, is_node: false, is_purged: false, is_closed: true }.run();
+    let (disk, _) =
+        History { seed: 3, is_node: false, is_purged: false, is_closed: true, is_forked: false }.run();
     let (environment, executor) = environment(&disk);
     let db = Db::open_in(&environment, DIR, options()).unwrap();
     db.keyspace("dropped").unwrap().put("old", "").unwrap();
