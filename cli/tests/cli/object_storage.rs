@@ -147,7 +147,7 @@ fn execute(
         }
         "GET" => match state.objects.get(&name) {
             Some((content, _)) => ("200 OK", content.clone()),
-            None => ("404 Not Found", Vec::new()),
+            None => ("404 Not Found", b"<Error><Code>NoSuchKey</Code></Error>".to_vec()),
         },
         "POST" if query.contains_key("delete") => {
             let text = String::from_utf8(body).unwrap();

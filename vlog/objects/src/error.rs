@@ -7,7 +7,7 @@ use object_store::Error;
 
 /// Parts of answers that need an operator. The library has no kind for the answers to listings and to deletions of
 /// several objects, and it takes a missing bucket for a missing object.
-const DENIED: [&str; 8] = [
+const DENIED: [&str; 9] = [
     "401 Unauthorized",
     "403 Forbidden",
     "AccessDenied",
@@ -16,7 +16,12 @@ const DENIED: [&str; 8] = [
     "NoSuchBucket",
     "ContainerNotFound",
     "bucket does not exist",
+    "container does not exist",
 ];
+/// Parts of answers with the status 404 which prove that the object is missing. Proxies send this status, too. Azure has
+/// a code of its own for copies, and the library drops the code of one deletion in a batch.
+const MISSING: [&str; 4] =
+    ["NoSuchKey", "BlobNotFound", "CannotVerifyCopySource", "Bulk delete request failed for key"];
 /// Codes of objects that a lifecycle rule has archived.
 const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
 /// Parts of the answers to a read that begins after the end of its object: from a server, and from a directory.
@@ -53,7 +58,13 @@ impl From<Error> for Failed {
             _ if has(&ARCHIVED) => ObjectErrorKind::NotFound,
             _ if has(&DENIED) || is_refused_by_directory(&error) => ObjectErrorKind::Denied,
             Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => ObjectErrorKind::Denied,
-            Error::NotFound { .. } => ObjectErrorKind::NotFound,
+            Error::NotFound { .. } if has(&MISSING) || is_missing_in_directory(&error) => {
+                ObjectErrorKind::NotFound
+            }
+            Error::NotFound { .. } => {
+                let advice = "this answer names no missing object, so check the endpoint and any proxy";
+                return Self::unreachable(format!("{cause}; {advice}"));
+            }
             _ => ObjectErrorKind::Unreachable,
         };
         Self { kind, cause }
@@ -66,11 +77,20 @@ impl From<io::Error> for Failed {
     }
 }
 
+/// Returns the kinds of the errors of the operating system among the causes.
+fn io_kinds(error: &Error) -> impl Iterator<Item = io::ErrorKind> {
+    let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
+    causes.filter_map(|cause| cause.downcast_ref()).map(io::Error::kind)
+}
+
+/// Returns true if a directory has no such file.
+fn is_missing_in_directory(error: &Error) -> bool {
+    io_kinds(error).any(|kind| kind == io::ErrorKind::NotFound)
+}
+
 /// Returns true if a directory refuses the request.
 fn is_refused_by_directory(error: &Error) -> bool {
-    let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
-    let mut kinds = causes.filter_map(|cause| cause.downcast_ref()).map(io::Error::kind);
-    kinds.any(|kind| {
+    io_kinds(error).any(|kind| {
         matches!(
             kind,
             io::ErrorKind::PermissionDenied

@@ -7,7 +7,8 @@
 //! 1. A request fails after 60 s without progress, or after the [`kv_vfs::Patience`] of a read. A slow transfer is no
 //!    error.
 //! 2. A written object is durable on return, also in a directory.
-//! 3. Only an answer of the store makes an object "not found". A missing bucket or directory is "denied".
+//! 3. Only an answer of the store makes an object "not found". A missing bucket or directory is "denied", and the status
+//!    404 without the code of a missing object is "unreachable".
 
 mod blocking;
 mod error;

@@ -52,7 +52,10 @@ fn open(listener: &TcpListener, further: &[(&str, &str)]) -> Result<ObjectStorag
 fn answering(status: &'static str, code: &'static str) -> BlockingObjects {
     let (listener, storage) = server();
     std::thread::spawn(move || {
-        let mut connection = accept(&listener).0.into_inner();
+        let (mut connection, head) = accept(&listener);
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        connection.read_exact(&mut vec![0; length.unwrap_or(0)]).unwrap();
+        let mut connection = connection.into_inner();
         let body = format!("<Error><Code>{code}</Code></Error>");
         write!(connection, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
     });
@@ -152,11 +155,13 @@ fn a_missing_directory_is_no_missing_object() {
     objects.put("a", b"").unwrap();
 }
 
-/// Catches: all objects that count as lost because of a wrong bucket; expired credentials that count as an outage.
+/// Catches: all objects that count as lost because of a wrong bucket or a proxy; expired credentials that count as an outage.
 #[test]
 fn answers_of_a_server_have_their_kinds() {
     for (status, code, kind) in [
         ("404 Not Found", "NoSuchKey", ObjectErrorKind::NotFound),
+        ("404 Not Found", "BlobNotFound", ObjectErrorKind::NotFound),
+        ("404 Not Found", "no route to this host", ObjectErrorKind::Unreachable),
         ("403 Forbidden", "InvalidObjectState", ObjectErrorKind::NotFound),
         ("404 Not Found", "NoSuchBucket", ObjectErrorKind::Denied),
         ("403 Forbidden", "SignatureDoesNotMatch", ObjectErrorKind::Denied),
@@ -171,6 +176,24 @@ fn answers_of_a_server_have_their_kinds() {
         ObjectErrorKind::Denied
     );
     assert_eq!(answering("416 Range Not Satisfiable", "").get("a", 5..9, Patience::Client), Ok(Vec::new()));
+}
+
+/// Catches: a deletion that counts as done, or a folder that counts as empty, although no object store has answered.
+#[test]
+fn no_request_takes_a_missing_bucket_or_a_proxy_for_a_missing_object() {
+    for (code, kind) in [("NoSuchBucket", ObjectErrorKind::Denied), ("", ObjectErrorKind::Unreachable)] {
+        let objects = || answering("404 Not Found", code);
+        for error in [
+            objects().get("a", 0..1, Patience::Client).unwrap_err(),
+            objects().put("a", b"").unwrap_err(),
+            objects().upload("a").unwrap_err(),
+            objects().copy("a", "b").unwrap_err(),
+            objects().list("a").unwrap_err(),
+            objects().delete("a").unwrap_err(),
+        ] {
+            assert_eq!(error.kind, kind, "{error}");
+        }
+    }
 }
 
 /// Catches: long writes to the socket; an option that long uploads ignore.
