@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::Problem;
+use kv_lsm::cold::why_no_file_moves;
 use kv_lsm::{DiskSpace, Store};
 use kv_manifest::names;
 use kv_vfs::{BLOCK, Reserve};
@@ -93,6 +94,8 @@ struct Measured {
     put_refused: Mutex<Option<(Instant, Instant)>>,
     /// True if the node has object storage that works.
     can_move_files: AtomicBool,
+    /// Reason why no file moves to object storage, while puts are about to be refused.
+    why_no_file_moves: Mutex<Option<String>>,
     /// Time at which the last put that is slowed down continues.
     paced_until: Mutex<Instant>,
 }
@@ -110,6 +113,7 @@ impl DiskGuard {
             free_files: u64::MAX.into(),
             put_refused: Mutex::default(),
             can_move_files: false.into(),
+            why_no_file_moves: Mutex::default(),
             paced_until: Mutex::new(Instant::now()),
         }))
     }
@@ -127,6 +131,11 @@ impl DiskGuard {
                 let free_files = store.free_files().ok().flatten();
                 self.0.free_files.store(free_files.unwrap_or(u64::MAX), Ordering::Relaxed);
                 self.update(space);
+                // The report takes time for each file, so only a disk that runs low asks for it.
+                let is_needed = cold.is_enabled && self.gives_up(Keeps::PastRevisions);
+                let verdicts = is_needed.then(|| store.cold_report().ok()).flatten();
+                *self.0.why_no_file_moves.lock() =
+                    verdicts.and_then(|verdicts| why_no_file_moves(&cold, &verdicts));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot read the free disk space; the last known value stays \
@@ -204,8 +213,10 @@ impl DiskGuard {
         if available >= put_free_min {
             return self.check_files(PUT_FREE_FILES_MIN);
         }
+        let cold =
+            self.0.why_no_file_moves.lock().as_ref().map(|why| format!("{why}; or ")).unwrap_or_default();
         Err(KvError::Failed(format!(
-            "the disk is nearly full: {} MiB free, puts need {} MiB; free disk space or delete keys, and \
+            "the disk is nearly full: {} MiB free, puts need {} MiB; {cold}free disk space or delete keys, and \
              puts resume automatically",
             available >> 20,
             put_free_min >> 20

@@ -67,7 +67,7 @@ pub enum ColdDecision {
     Recalled,
     /// GC will collect the file.
     Garbage,
-    /// The live values are too short on average.
+    /// The live values are too short on average, and the long ones have too few of the bytes.
     ShortValues {
         /// Mean length in bytes.
         mean: u64,
@@ -111,7 +111,7 @@ impl fmt::Display for ColdDecision {
             Self::Recalled => write!(f, "stays: recalled since the start"),
             Self::Garbage => write!(f, "stays: GC will collect it"),
             Self::ShortValues { mean, min } => {
-                write!(f, "stays: its values have {mean} bytes on average, the minimum is {min}")
+                write!(f, "stays: most of its bytes are in values below {min} bytes; the mean is {mean}")
             }
             Self::TooYoung { age, min } => {
                 write!(f, "stays: written {} s ago, the minimum is {} s", age.as_secs(), min.as_secs())
@@ -134,22 +134,52 @@ impl ColdSituation {
 
 /// Returns the decision on each candidate, in their order. At most one file is chosen, to move or to be collected. Moves
 /// come first, because they free disk space.
+///
+/// Judges the lengths of values by their mean alone. A running store also measures files whose mean is too low.
 #[must_use]
 pub fn decide(
     candidates: &[ColdCandidate],
     options: &ColdOptions,
     situation: &ColdSituation,
 ) -> Vec<ColdDecision> {
-    let first_decision = |candidate: &ColdCandidate| match candidate.is_cold {
+    decide_measured(candidates, options, situation, &|_| Some(u64::MAX))
+}
+
+/// Returns true if the values of a file are long enough for a move. `None`: only a measurement can tell.
+///
+/// `short_bytes` includes dead values. So it stays an upper limit, and a file needs only one measurement.
+pub(super) fn has_long_values(
+    usage: &FileUsage,
+    short_bytes: Option<u64>,
+    options: &ColdOptions,
+) -> Option<bool> {
+    match usage.live_bytes.checked_div(usage.live_values) {
+        Some(mean) if mean >= options.value_bytes_min => Some(true),
+        _ => short_bytes.map(|bytes| bytes <= usage.live_bytes / 2),
+    }
+}
+
+/// Does the work of [`decide`]. `short_bytes` returns the bytes of the short values in a file, if they are measured. A
+/// file that needs a measurement is chosen only if no other one can move. The caller measures it, and decides again.
+pub(super) fn decide_measured(
+    candidates: &[ColdCandidate],
+    options: &ColdOptions,
+    situation: &ColdSituation,
+    short_bytes: &dyn Fn(u64) -> Option<u64>,
+) -> Vec<ColdDecision> {
+    let is_long = |file: &ColdCandidate| has_long_values(&file.usage, short_bytes(file.usage.file), options);
+    let first_decision = |file: &ColdCandidate| match file.is_cold {
         true => ColdDecision::Cold,
-        false => reason_to_stay(candidate, options, situation).unwrap_or(ColdDecision::Waiting),
+        false => reason_to_stay(file, is_long(file), options, situation).unwrap_or(ColdDecision::Waiting),
     };
     let mut decisions: Vec<ColdDecision> = candidates.iter().map(first_decision).collect();
     let reads_per_byte = |file: &ColdCandidate| file.reads as f64 / file.usage.file_bytes.max(1) as f64;
     let waiting =
         candidates.iter().zip(&mut decisions).filter(|(_, decision)| **decision == ColdDecision::Waiting);
-    let coldest = waiting
-        .min_by(|(a, _), (b, _)| reads_per_byte(a).total_cmp(&reads_per_byte(b)).then(b.age.cmp(&a.age)));
+    let coldest = waiting.min_by(|(a, _), (b, _)| {
+        let by_reads = reads_per_byte(a).total_cmp(&reads_per_byte(b));
+        is_long(b).cmp(&is_long(a)).then(by_reads).then(b.age.cmp(&a.age))
+    });
     if let Some((_, decision)) = coldest {
         *decision = ColdDecision::Move;
         return decisions;
@@ -162,9 +192,10 @@ pub fn decide(
     decisions
 }
 
-/// Returns the reason why a local file stays; `None` if it may move.
+/// Returns the reason why a local file stays; `None` if it may move. `is_long`: the result of [`has_long_values`].
 fn reason_to_stay(
     candidate: &ColdCandidate,
+    is_long: Option<bool>,
     options: &ColdOptions,
     situation: &ColdSituation,
 ) -> Option<ColdDecision> {
@@ -183,7 +214,7 @@ fn reason_to_stay(
         }
         _ if candidate.is_recalled => ColdDecision::Recalled,
         _ if candidate.awaits_gc || mean.is_none() => ColdDecision::Garbage,
-        (_, Some(mean), _) if mean < options.value_bytes_min => {
+        (_, Some(mean), _) if is_long == Some(false) => {
             ColdDecision::ShortValues { mean, min: options.value_bytes_min }
         }
         (.., Some(age)) if age < age_min => ColdDecision::TooYoung { age, min: age_min },

@@ -115,3 +115,18 @@ fn uploads_are_faster_the_fuller_the_disk_is() {
     }
     assert_eq!(rates(ColdOptions { bytes_per_second_max: 0, ..ColdOptions::default() }), [f64::INFINITY; 5]);
 }
+
+/// Catches: a limit that is off by one; measurements that delay a file which can move at once.
+#[test]
+fn a_file_with_a_low_mean_is_measured_after_the_others_have_moved() {
+    let mixed = ColdCandidate { usage: FileUsage { live_values: 1024, ..file(1).usage }, ..file(1) };
+    let decisions = |files: &[ColdCandidate], short_bytes| {
+        decide_measured(files, &ColdOptions::default(), &disk(80), &|_| short_bytes)
+    };
+    let files = [mixed, ColdCandidate { reads: 9, ..file(2) }];
+    assert_eq!(decisions(&files, None), [ColdDecision::Waiting, ColdDecision::Move]);
+    assert_eq!(decisions(&files[..1], None), [ColdDecision::Move]);
+    assert_eq!(decisions(&files, Some(4 * MIB)), [ColdDecision::Move, ColdDecision::Waiting]);
+    let short = ColdDecision::ShortValues { mean: 8192, min: 16_384 };
+    assert_eq!(decisions(&files, Some(4 * MIB + 1)), [short, ColdDecision::Move]);
+}

@@ -217,8 +217,31 @@ impl ColdState {
         Ok(())
     }
 
-    /// Writes a hold for the cold files of a checkpoint in `dir`, if it has any.
+    /// Asks for an object that does not exist. Any answer of the store shows that it works.
+    pub(crate) fn probe(&self, patience: Patience) -> Result<(), StoreError> {
+        if_found(self.files.access.get(&claim_name(self.home, 0), 0..1, patience))?;
+        Ok(())
+    }
+
+    /// Reads one byte of an object, if there is one: a store that refuses reads may still answer that an object is missing.
+    pub(super) fn probe_reads(&self) -> Result<(), StoreError> {
+        let file = self.files.all().into_iter().find(|file| !file.is_lost.load(Ordering::Relaxed));
+        let Some(file) = file else { return self.probe(Patience::Client) };
+        if_found(self.files.access.get(&file.object_name(self.home), 0..1, Patience::Client))?;
+        Ok(())
+    }
+
+    /// Writes a hold for the cold files of a checkpoint in `dir`, if it has any. If that fails, deletes the files in `dir`:
+    /// they are no store, and their links would keep disk space.
     pub(crate) fn hold_for_checkpoint(&self, state: &ManifestState, dir: &Path) -> Result<(), ObjectError> {
+        self.write_checkpoint_hold(state, dir).inspect_err(|_| {
+            let listed = self.files.vfs.list(dir).unwrap_or_default().into_iter();
+            let of_store = listed.filter(|entry| names::parse(&entry.name).is_some());
+            of_store.for_each(|entry| self.files.discard(&dir.join(entry.name)));
+        })
+    }
+
+    fn write_checkpoint_hold(&self, state: &ManifestState, dir: &Path) -> Result<(), ObjectError> {
         let objects: Vec<u128> = state.cold.files().map(|(_, object)| object).collect();
         if objects.is_empty() {
             return Ok(());

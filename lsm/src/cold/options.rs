@@ -24,7 +24,8 @@ pub struct ColdOptions {
     pub disk_percent: u64,
     /// Minimum age of a file; at most an hour if the disk is nearly full. Default 7 days.
     pub age_min: Duration,
-    /// Minimum mean length of the live values in a file, in bytes. Default 16 KiB.
+    /// A file moves only if half of its live bytes are in values of at least this length, or if this is their mean
+    /// length. Default 16 KiB.
     pub value_bytes_min: u64,
     /// Disk space for cold values that were read, in bytes. Default 0: `max(disk / 10, 2 × part_bytes)`.
     pub cache_bytes: u64,

@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_manifest::ColdObjectState;
-use kv_vfs::Space;
+use kv_vfs::{ObjectErrorKind, Space};
 
 use super::access::ColdFailure;
-use super::decide::{ColdCandidate, ColdDecision, ColdSituation, decide};
+use super::decide::{ColdCandidate, ColdDecision, ColdSituation, decide_measured};
 use super::files::{ColdCounters, ColdFile, ColdFiles};
 use super::stub::object_name;
 use crate::error::StoreError;
@@ -65,6 +65,22 @@ impl ColdFile {
     }
 }
 
+impl StoreError {
+    /// Returns the text of the error without the address and the answer of the object store, which only administrators may
+    /// see.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn public_text(&self) -> String {
+        let reason = match self.object_error().map(|error| error.kind) {
+            None => return self.to_string(),
+            Some(ObjectErrorKind::Denied) => "access to the object store is denied, or is not configured",
+            Some(ObjectErrorKind::Unreachable) => "the object store gives no usable answer",
+            Some(ObjectErrorKind::NotFound) => "the object store has no such object",
+        };
+        format!("{reason} (details are in the log of the node)")
+    }
+}
+
 /// Facts about a store that only the running store has.
 pub(crate) struct LiveFacts<'a> {
     pub is_on: bool,
@@ -73,6 +89,8 @@ pub(crate) struct LiveFacts<'a> {
     pub uptime: Option<Duration>,
     /// Returns the age of a local file, the number of its reads, and whether it was recalled.
     pub history: &'a dyn Fn(u64) -> (Option<Duration>, u64, bool),
+    /// Returns the bytes of the short values in a local file, if they are measured.
+    pub short_bytes: &'a dyn Fn(u64) -> Option<u64>,
 }
 
 /// Decides on the files of a GC report.
@@ -113,7 +131,8 @@ pub(crate) fn verdicts(
             decision,
         }
     };
-    candidates.iter().zip(decide(&candidates, &options.cold, &situation)).map(verdict).collect()
+    let decisions = decide_measured(&candidates, &options.cold, &situation, facts.short_bytes);
+    candidates.iter().zip(decisions).map(verdict).collect()
 }
 
 impl StoreInner {
@@ -131,7 +150,9 @@ impl StoreInner {
             )
         };
         let uptime = Some(clock.monotonic().saturating_sub(cold.started));
-        let facts = LiveFacts { is_on: cold.is_on(), collects: self.collects(), uptime, history: &history };
+        let short_bytes = &|file| notes.local.get(&file).and_then(|seen| seen.short_bytes);
+        let (is_on, collects) = (cold.is_on(), self.collects());
+        let facts = LiveFacts { is_on, collects, uptime, history: &history, short_bytes };
         Ok(verdicts(report, &cold.files, &tree.options, space, &facts))
     }
 

@@ -65,18 +65,28 @@ pub(super) struct FileHistory {
     pub written_ms: u64,
     /// Number of reads, halved every day.
     pub reads: u64,
+    /// Bytes of the short values in the file, live or not; `None` until they are measured.
+    pub short_bytes: Option<u64>,
 }
 
 /// A new object, until the manifest has it in use or its move is given up.
 #[derive(Debug)]
 pub(crate) struct ObjectReservation {
     pub object: u128,
+    /// True if the move has failed, and so has the deletion of what it has left.
+    pub(super) needs_deletion: bool,
     uploading: Arc<Mutex<BTreeMap<u128, bool>>>,
 }
 
 impl Drop for ObjectReservation {
     fn drop(&mut self) {
-        self.uploading.lock().insert(self.object, false);
+        let mut uploading = self.uploading.lock();
+        // An object that is not listed here is released like that of an earlier process.
+        _ = if self.needs_deletion {
+            uploading.remove(&self.object)
+        } else {
+            uploading.insert(self.object, false)
+        };
     }
 }
 
@@ -128,13 +138,14 @@ impl ColdState {
     pub(super) fn new_object(&self) -> ObjectReservation {
         let object = self.random();
         self.uploading.lock().insert(object, true);
-        ObjectReservation { object, uploading: self.uploading.clone() }
+        ObjectReservation { object, needs_deletion: false, uploading: self.uploading.clone() }
     }
 
     /// Returns the edits for the objects of moves that have failed. No file has ever used them.
     ///
     /// Those of this process are forgotten: if an upload has created one, a listing finds it as an unknown object. Those
-    /// of earlier processes are released, because no listing shows what a killed upload has left in a directory.
+    /// of earlier processes, and those whose deletion has failed, are released: no listing shows what an unfinished upload
+    /// has left in a directory.
     pub(super) fn edits_for_abandoned(&self, state: &ManifestState) -> Vec<Edit> {
         let mut uploading = self.uploading.lock();
         uploading.retain(|object, is_running| {

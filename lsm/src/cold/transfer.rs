@@ -22,17 +22,27 @@ const ATTEMPTS: usize = 3;
 /// Length of one read of the local file. A write of the log may have to wait for it.
 const READ_BYTES: usize = 4 * CHUNK_BYTES as usize;
 
-/// A transfer in progress. If it is dropped, its object is abandoned.
+/// Progress of a transfer.
+enum TransferStage {
+    /// The local file is being uploaded.
+    Upload(Arc<dyn File>, Box<dyn ObjectUpload>),
+    /// The object exists, and is read back. A failed read can be repeated.
+    ReadBack,
+    /// The upload of a part has failed.
+    Failed,
+    /// The whole file was uploaded, but its object is missing, wrong, or perhaps not durable.
+    Wasted,
+}
+
+/// A transfer in progress. If it is dropped, the daily rounds delete its object after the deletion delay.
 pub(super) struct Transfer {
     number: u64,
     reservation: ObjectReservation,
-    file: Arc<dyn File>,
+    stage: TransferStage,
     stub: Stub,
     /// Copies of the parts of the file that the stub has, and the checksums of the chunks so far.
     copies: [Vec<u8>; 2],
     checksums: Vec<u8>,
-    /// `None` once the object exists, and is read back.
-    upload: Option<Box<dyn ObjectUpload>>,
     /// Offset of the next part, and the hash of the parts before it.
     offset: u64,
     hash: Xxh3,
@@ -76,8 +86,7 @@ impl Transfer {
         Ok(Self {
             number: segment.identity.file,
             reservation,
-            file,
-            upload: Some(files.access.upload(&stub.object_name())?),
+            stage: TransferStage::Upload(file, files.access.upload(&stub.object_name())?),
             stub,
             copies: Default::default(),
             checksums: Vec::new(),
@@ -86,40 +95,72 @@ impl Transfer {
         })
     }
 
-    /// Returns the length of the file in bytes.
-    pub(super) fn bytes(&self) -> u64 {
-        self.stub.bytes
+    /// Returns the number of the file.
+    pub(super) fn file(&self) -> u64 {
+        self.number
+    }
+
+    /// Returns the bytes that are still to be uploaded or read back.
+    pub(super) fn bytes_left(&self) -> u64 {
+        self.stub.bytes - self.offset + if self.is_uploading() { self.stub.bytes } else { 0 }
     }
 
     /// Returns true if the next step is an upload.
     pub(super) fn is_uploading(&self) -> bool {
-        self.upload.is_some()
+        matches!(self.stage, TransferStage::Upload(..))
+    }
+
+    /// Returns true if the object is complete. The transfer then needs no local file, and can continue after a failed step.
+    pub(super) fn is_uploaded(&self) -> bool {
+        matches!(self.stage, TransferStage::ReadBack)
+    }
+
+    /// Returns true if the whole file was uploaded in vain.
+    pub(super) fn is_wasted(&self) -> bool {
+        matches!(self.stage, TransferStage::Wasted)
     }
 
     /// Returns true once the object is verified.
     pub(super) fn is_verified(&self) -> bool {
         let is_read_back = self.offset == self.stub.bytes
             || planted_bug::is("local file removed before its object is verified");
-        !self.is_uploading() && is_read_back
+        self.is_uploaded() && is_read_back
     }
 
-    /// Uploads one part, or reads one back. Returns its length.
+    /// Uploads one part, or reads one back. Returns its length. After an error, only a transfer that
+    /// [is uploaded](Self::is_uploaded) can continue.
     pub(super) fn step(&mut self, cold: &ColdState) -> Result<u64, StoreError> {
         let length = (self.stub.bytes - self.offset).min(OBJECT_PART_BYTES as u64);
-        match self.upload.take() {
-            Some(upload) => self.upload_part(cold, upload, length)?,
-            None => self.read_part_back(cold, length)?,
+        match std::mem::replace(&mut self.stage, TransferStage::Failed) {
+            TransferStage::Upload(file, upload) => self.upload_part(cold, file, upload, length)?,
+            TransferStage::ReadBack => {
+                self.stage = TransferStage::ReadBack;
+                self.read_part_back(cold, length)?;
+            }
+            TransferStage::Failed | TransferStage::Wasted => {
+                return Err(StoreError::Cancelled(format!("the move of file {} has failed", self.number)));
+            }
         }
         Ok(length)
+    }
+
+    /// Ends the transfer, and deletes its object, or the rest of its upload, at once: a store that fails each move would
+    /// otherwise collect a week of attempts. No stub in use has ever named the object.
+    pub(super) fn cancel(mut self, cold: &ColdState) {
+        if let Err(error) = cold.files.access.delete(&self.stub.object_name()) {
+            tracing::warn!(%error, "cannot delete the object of a failed move; a daily round deletes it");
+            self.reservation.needs_deletion = true;
+        }
     }
 
     fn upload_part(
         &mut self,
         cold: &ColdState,
+        file: Arc<dyn File>,
         mut upload: Box<dyn ObjectUpload>,
         length: u64,
     ) -> Result<(), StoreError> {
-        let part = self.read_part(length)?;
+        let part = self.read_part(&*file, length)?;
         let (start, end) = (self.offset, self.offset + length);
         for (copy, range) in self.copies.iter_mut().zip(self.stub.copied_ranges()) {
             let in_part = |offset: u64| (offset.clamp(start, end) - start) as usize;
@@ -127,26 +168,29 @@ impl Transfer {
         }
         cold.files.access.request(|_| upload.write_part(part))?;
         if end < self.stub.bytes {
-            (self.offset, self.upload) = (end, Some(upload));
+            (self.offset, self.stage) = (end, TransferStage::Upload(file, upload));
             return Ok(());
         }
+        // A request that fails may still create the object.
+        self.stage = TransferStage::Wasted;
         cold.files.access.request(|_| upload.finish())?;
+        self.stage = TransferStage::ReadBack;
         (self.offset, self.stub.hash) = (0, std::mem::take(&mut self.hash).digest128());
         Ok(())
     }
 
     /// Reads the next part by direct I/O, so that a move does not push hot data out of the page cache.
     /// Also adds the part to the checksums and to the hash.
-    fn read_part(&mut self, length: u64) -> io::Result<Vec<u8>> {
+    fn read_part(&mut self, file: &dyn File, length: u64) -> io::Result<Vec<u8>> {
         let (length, mut buffer) = (length as usize, AlignedBuf::new());
         buffer.resize(READ_BYTES.min(length));
         buffer.pad_to_block();
         let (mut part, mut yielder) = (Vec::with_capacity(length), Yielder::default());
         while part.len() < length {
-            let got = self.file.read_at(buffer.as_mut_slice(), self.offset + part.len() as u64)?;
+            let got = file.read_at(buffer.as_mut_slice(), self.offset + part.len() as u64)?;
             let piece = buffer.as_slice().get(..READ_BYTES.min(length - part.len()));
             let Some(piece) = piece.filter(|piece| got >= piece.len()) else {
-                let why = format!("{} became shorter while it was moved", self.file.path().display());
+                let why = format!("{} became shorter while it was moved", file.path().display());
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
             };
             yielder.count(piece.len());
@@ -161,50 +205,72 @@ impl Transfer {
     fn read_part_back(&mut self, cold: &ColdState, length: u64) -> Result<(), StoreError> {
         let (objects, name) = (&cold.files.access, self.stub.object_name());
         let part = if_found(objects.get(&name, self.offset..self.offset + length, Patience::Background))?;
-        let part = part.ok_or_else(|| wrong_answer(objects, &name, "it is missing after its upload"))?;
+        let Some(part) = part else {
+            self.stage = TransferStage::Wasted;
+            return Err(wrong_answer(objects, &name, "it is missing or archived after its upload").into());
+        };
         Yielder::pieces(&part).for_each(|piece| self.hash.update(piece));
         self.offset += length;
         if self.offset == self.stub.bytes && self.hash.digest128() != self.stub.hash {
-            // Otherwise a store that damages each upload would collect a week of attempts.
-            objects.delete(&name)?;
+            self.stage = TransferStage::Wasted;
             return Err(wrong_answer(objects, &name, "it has other bytes than were uploaded").into());
         }
         Ok(())
     }
 
-    /// Writes the stub, and makes it durable with its name.
+    /// Writes the stub, and makes it durable with its name. Cancels the transfer if that fails.
     pub(super) fn finish(mut self, cold: &ColdState) -> Result<TransferredFile, StoreError> {
         assert!(self.is_verified(), "a stub is written only for a verified object");
+        if let Err(error) = self.write_stub(cold) {
+            self.cancel(cold);
+            return Err(error);
+        }
+        Ok(TransferredFile { number: self.number, stub: self.stub, reservation: self.reservation })
+    }
+
+    fn write_stub(&mut self, cold: &ColdState) -> Result<(), StoreError> {
         let files = &cold.files;
         let path = files.stub_path(self.number);
-        let contents = self.stub.encode(&[self.copies.concat(), self.checksums].concat());
+        let contents = self.stub.encode(&[&self.copies.concat()[..], &self.checksums].concat());
         // The deletion of an earlier stub may have failed.
         files.discard(&path);
         let stub = files.vfs.create(&path, IoMode::Buffered)?;
         stub.write_at(&contents, 0).inspect_err(|_| files.discard(&path))?;
         planted_bug::unless("stub not synced", || stub.sync_data()).map_err(sync_failed)?;
-        files.vfs.sync_dir(&files.dir).map_err(sync_failed)?;
-        Ok(TransferredFile { number: self.number, stub: self.stub, reservation: self.reservation })
+        files.vfs.sync_dir(&files.dir).map_err(sync_failed)
     }
 }
 
 impl TransferredFile {
-    /// Transfers a file on the caller's thread. Begins again if the object store has failed.
+    /// Transfers a file on the caller's thread. If the object store fails, repeats the read, or else the whole transfer.
     pub(crate) fn of(
         cold: &ColdState,
         manifest: &SharedManifest,
         segment: &SegmentDescriptor,
     ) -> Result<Self, StoreError> {
-        let attempt = || {
-            let mut transfer = Transfer::begin(cold, manifest, segment)?;
+        let mut unverified = None;
+        let mut attempt = || {
+            let mut transfer =
+                unverified.take().map_or_else(|| Transfer::begin(cold, manifest, segment), Ok)?;
             while !transfer.is_verified() {
-                transfer.step(cold)?;
+                let Err(error) = transfer.step(cold) else { continue };
+                if transfer.is_uploaded() {
+                    unverified = Some(transfer)
+                } else {
+                    transfer.cancel(cold)
+                }
+                return Err(error);
             }
             transfer.finish(cold)
         };
-        let has_ended =
-            |result: &Result<_, StoreError>| !result.as_ref().is_err_and(|e| e.object_error().is_some());
-        std::iter::repeat_with(attempt).take(ATTEMPTS - 1).find(has_ended).unwrap_or_else(attempt)
+        let mut result = attempt();
+        for _ in 1..ATTEMPTS {
+            if result.as_ref().is_err_and(|error| error.object_error().is_some()) {
+                result = attempt();
+            }
+        }
+        unverified.into_iter().for_each(|transfer| transfer.cancel(cold));
+        result
     }
 
     /// Returns the edit that makes the file cold.

@@ -8,20 +8,20 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_manifest::{SegmentMeta, names};
-use kv_vfs::{Objects, Patience, Step, Worker};
+use kv_vfs::{Patience, Step, Worker};
 use kv_vlog::{SegmentDescriptor, ValueReader};
 
-use super::access::{FailureSlot, if_found, waiting};
-use super::decide::{ColdDecision, upload_time};
-use super::homes::claim_name;
+use super::access::{FailureSlot, waiting};
+use super::decide::{ColdDecision, has_long_values, upload_time};
 use super::options::DAY;
+use super::short_values::short_bytes;
 use super::state::FileHistory;
 use super::transfer::{Transfer, TransferredFile};
 use crate::error::StoreError;
 use crate::gc::job::GcJob;
 use crate::gc::repairs::is_lost;
 use crate::gc::state::FileReservation;
-use crate::gc::{Eligibility, eligibility};
+use crate::gc::{Eligibility, eligibility, file_usage};
 use crate::store::manifest::segment_input;
 use crate::store::progress::WorkProgress;
 use crate::store::{Store, StoreInner};
@@ -32,6 +32,8 @@ const COLLECT_STEP_BYTES: u64 = 1 << 20;
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 /// Longest delay after a failed job, and the delay after a failed round or probe.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(16);
+/// Longest delay of moves after a whole file was uploaded in vain.
+const WASTED_DELAY_MAX: Duration = Duration::from_secs(256);
 
 /// A complete segment file that no other job can take, and that is not deleted.
 pub(super) struct ReservedFile {
@@ -49,9 +51,18 @@ enum Job {
 pub(crate) struct ColdWorker {
     shared: Arc<StoreInner>,
     job: Option<Job>,
+    /// A move whose object could not be read back. It continues before any other one. Meanwhile, its file is not
+    /// reserved, so that GC and healing do not wait for the object store.
+    unverified: Option<Transfer>,
     /// End of the pause that the rate limit or a failure demands. A wake does not shorten it.
     resume_at: Duration,
     retry_delay: Duration,
+    /// End of a pause of moves alone: after a wasted upload, or after the measurement of a file that stays.
+    move_at: Duration,
+    /// Length of this pause after the next wasted upload.
+    wasted_delay: Duration,
+    /// True if the last measured file may move, despite its mean.
+    was_last_measured_long: bool,
     tidy_at: Duration,
     probe_at: Duration,
     /// True once a listing has shown which objects are there.
@@ -67,7 +78,7 @@ impl Worker for ColdWorker {
         let is_stopping = shared.is_stopping();
         let pause = shared.cold.pause.lock().clone();
         if is_stopping || pause.is_some() || !shared.cold.is_on() || shared.check().is_err() {
-            self.job = None;
+            (self.job, self.unverified) = (None, None);
             shared.cold.can_free_space.store(false, Ordering::Release);
             pause.inspect(|latch| latch.open());
             return if is_stopping { Step::Done } else { Step::Idle };
@@ -93,8 +104,12 @@ impl ColdWorker {
         Self {
             shared,
             job: None,
+            unverified: None,
             resume_at: now,
             retry_delay: RETRY_DELAY_MIN,
+            move_at: now,
+            wasted_delay: RETRY_DELAY_MIN,
+            was_last_measured_long: false,
             tidy_at,
             probe_at: now,
             has_listed: false,
@@ -125,7 +140,16 @@ impl ColdWorker {
             |wanted| verdicts.iter().find(|verdict| verdict.decision == wanted).map(|verdict| verdict.file);
         // With a wrong URL, the only copy of a value would be where nobody looks for it.
         let is_home = self.has_listed && !cold.files.are_all_lost();
-        let to_move = chosen(ColdDecision::Move).filter(|_| is_home);
+        let may_move = |file| {
+            let decision =
+                verdicts.iter().find(|verdict| verdict.file == file).map(|verdict| &verdict.decision);
+            matches!(decision, Some(ColdDecision::Move | ColdDecision::Waiting))
+        };
+        if let Some(obsolete) = self.unverified.take_if(|transfer| !may_move(transfer.file())) {
+            obsolete.cancel(cold);
+        }
+        let to_move = self.unverified.as_ref().map(Transfer::file).or(chosen(ColdDecision::Move));
+        let to_move = to_move.filter(|_| is_home);
         if to_move.is_none() {
             shared.note_result(&cold.move_failure, None);
         }
@@ -133,16 +157,8 @@ impl ColdWorker {
         cold.can_free_space
             .store(!has_failed && (to_move.is_some() || self.moves_after_purge()), Ordering::Release);
         self.limit_cache()?;
-        if let Some(file) = to_move {
-            if has_failed {
-                // During an outage, this saves the verification of the file, and a change-set.
-                self.probe(Patience::Background)?;
-            }
-            let reserved = shared.reserve_file(file)?;
-            let transfer = Transfer::begin(cold, &shared.manifest, &reserved.segment);
-            let transfer = transfer.inspect_err(|error| shared.note_damage(file, error))?;
-            let progress = shared.begin_work("move to the object store", 2 * transfer.bytes());
-            self.job = Some(Job::Move(Box::new((reserved, transfer)), progress));
+        if let Some(file) = to_move.filter(|_| now >= self.move_at) {
+            self.begin_move(file, has_failed, now).inspect_err(|error| shared.note_damage(file, error))?;
         } else if let Some(file) = chosen(ColdDecision::Collect).filter(|_| shared.collects()) {
             let job = match GcJob::begin(&shared, &[file]) {
                 // The file was dropped since the report.
@@ -153,9 +169,66 @@ impl ColdWorker {
         } else {
             let until_tidy = self.tidy_at.saturating_sub(now);
             let until_probe = cold.files.read_failure.get().map_or(Duration::MAX, |_| RETRY_DELAY_MAX);
-            return Ok(Step::After(options.gc.interval.min(until_tidy).min(until_probe)));
+            let until_move = to_move.map_or(Duration::MAX, |_| self.move_at.saturating_sub(now));
+            return Ok(Step::After(options.gc.interval.min(until_tidy).min(until_probe).min(until_move)));
         }
         Ok(Step::More)
+    }
+
+    /// Begins or continues the move of a file. Only measures the file if the lengths of its values are still unknown.
+    fn begin_move(&mut self, file: u64, has_failed: bool, now: Duration) -> Result<(), StoreError> {
+        let shared = self.shared.clone();
+        let cold = &shared.cold;
+        if self.unverified.is_none() {
+            if shared.has_long_values(file).is_none() {
+                return self.measure(file, now);
+            }
+            if has_failed {
+                // During an outage, this saves the verification of the file, and a change-set.
+                cold.probe(Patience::Background)?;
+            }
+        }
+        let reserved = shared.reserve_file(file)?;
+        let transfer = match self.unverified.take() {
+            Some(transfer) => transfer,
+            None => Transfer::begin(cold, &shared.manifest, &reserved.segment)?,
+        };
+        let progress = shared.begin_work("move to the object store", transfer.bytes_left());
+        self.job = Some(Job::Move(Box::new((reserved, transfer)), progress));
+        Ok(())
+    }
+
+    /// Reads a file to count the bytes of its short values.
+    fn measure(&mut self, file: u64, now: Duration) -> Result<(), StoreError> {
+        let shared = &self.shared;
+        let reserved = shared.reserve_file(file)?;
+        let short_bytes = short_bytes(&*shared.cold.files.vfs, &reserved.segment, &shared.tree.options)?;
+        shared
+            .cold
+            .notes
+            .lock()
+            .local
+            .entry(file)
+            .and_modify(|history| history.short_bytes = Some(short_bytes));
+        self.was_last_measured_long = shared.has_long_values(file) == Some(true);
+        if !self.was_last_measured_long {
+            // No upload limits the rate of these reads.
+            self.move_at = now + shared.upload_time(reserved.reader.file_bytes()?)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a transfer whose step has failed if it can continue, and cancels it otherwise.
+    fn interrupt_move(&mut self, transfer: Transfer) {
+        if transfer.is_uploaded() {
+            self.unverified = Some(transfer);
+            return;
+        }
+        if transfer.is_wasted() {
+            self.move_at = self.shared.clock.monotonic() + self.wasted_delay;
+            self.wasted_delay = WASTED_DELAY_MAX.min(2 * self.wasted_delay);
+        }
+        transfer.cancel(&self.shared.cold);
     }
 
     fn advance(&mut self, job: Job, now: Duration) -> Result<Step, StoreError> {
@@ -163,12 +236,18 @@ impl ColdWorker {
         match job {
             Job::Move(mut running, progress) if !running.1.is_verified() => {
                 let is_upload = running.1.is_uploading();
-                let bytes = running.1.step(&shared.cold)?;
+                let bytes = match running.1.step(&shared.cold) {
+                    Ok(bytes) => bytes,
+                    Err(error) => {
+                        let (reserved, transfer) = *running;
+                        drop(reserved);
+                        self.interrupt_move(transfer);
+                        return Err(error);
+                    }
+                };
                 progress.advance(bytes);
                 if is_upload {
-                    let (options, space) = (&shared.tree.options, shared.tree.vfs.space(&shared.tree.dir)?);
-                    let nearly_full_bytes = options.nearly_full_bytes(shared.manifest.live_bytes(), space);
-                    self.resume_at = now + upload_time(bytes, &options.cold, space, nearly_full_bytes);
+                    self.resume_at = now + shared.upload_time(bytes)?;
                 }
                 self.job = Some(Job::Move(running, progress));
             }
@@ -176,7 +255,7 @@ impl ColdWorker {
                 let (reserved, transfer) = *running;
                 shared.make_cold(&reserved, &transfer.finish(&shared.cold)?)?;
                 shared.note_result(&shared.cold.move_failure, None);
-                self.retry_delay = RETRY_DELAY_MIN;
+                (self.retry_delay, self.wasted_delay) = (RETRY_DELAY_MIN, RETRY_DELAY_MIN);
             }
             Job::Collect(file, mut job) => {
                 let has_more = waiting(Patience::Background, || job.step(COLLECT_STEP_BYTES));
@@ -205,13 +284,6 @@ impl ColdWorker {
         Step::More
     }
 
-    /// Asks for an object that does not exist. Any answer shows that the store works.
-    fn probe(&self, patience: Patience) -> Result<(), StoreError> {
-        let cold = &self.shared.cold;
-        if_found(cold.files.access.get(&claim_name(cold.home, 0), 0..1, patience))?;
-        Ok(())
-    }
-
     /// Finds wrong settings after the start, and ends a failure of reads once the store answers again. Both happen even if
     /// no client reads a cold value.
     fn probe_reads(&mut self, now: Duration) {
@@ -222,7 +294,7 @@ impl ColdWorker {
         }
         let listing = if self.has_listed { Ok(()) } else { shared.look_for_lost() };
         self.has_listed = listing.is_ok();
-        shared.note_result(slot, listing.and_then(|()| self.probe(Patience::Client)).as_ref().err());
+        shared.note_result(slot, listing.and_then(|()| shared.cold.probe_reads()).as_ref().err());
         self.probe_at = shared.clock.monotonic() + RETRY_DELAY_MAX;
     }
 
@@ -239,12 +311,13 @@ impl ColdWorker {
         });
         let before = cold.notes.lock().local.clone();
         let history = |(file, segment): (u64, u64)| {
-            let FileHistory { written_ms, reads } = before.get(&file).copied().unwrap_or_else(|| {
+            let history = before.get(&file).copied().unwrap_or_else(|| {
                 let modified = cold.files.vfs.modified_ms(&cold.files.segment_path(file)).ok().flatten();
-                FileHistory { written_ms: modified.unwrap_or(u64::MAX).min(clock.unix_ms()), reads: 0 }
+                let written_ms = modified.unwrap_or(u64::MAX).min(clock.unix_ms());
+                FileHistory { written_ms, reads: 0, short_bytes: None }
             });
             let new_reads = log.value_reader(segment).map_or(0, |reader| reader.take_reads());
-            (file, FileHistory { written_ms, reads: (reads >> halvings) + new_reads })
+            (file, FileHistory { reads: (history.reads >> halvings) + new_reads, ..history })
         };
         let local: BTreeMap<_, _> = owners.into_iter().map(history).collect();
         cold.notes.lock().local = local;
@@ -253,15 +326,15 @@ impl ColdWorker {
     /// Returns true if a file will probably move as soon as its entries are flushed and purged.
     fn moves_after_purge(&self) -> bool {
         let options = &self.shared.tree.options.cold;
-        let has_long_values = |owner: &SegmentMeta| {
+        let may_move = |owner: &SegmentMeta| {
             let mean = owner.sealed.as_ref().and_then(|info| info.value_bytes.checked_div(info.values));
-            mean.is_some_and(|mean| mean >= options.value_bytes_min)
+            mean.is_some_and(|mean| mean >= options.value_bytes_min || self.was_last_measured_long)
         };
         options.age_min.is_zero()
             && self.shared.manifest.with_state(|state| {
                 let mut needed =
                     state.segments.values().filter(|s| eligibility(state, s) != Eligibility::Complete);
-                needed.any(has_long_values)
+                needed.any(may_move)
             })
     }
 
@@ -301,6 +374,24 @@ impl StoreInner {
         let mut notes = self.cold.notes.lock();
         (notes.last_error, notes.is_error_of_store) =
             (Some(error.to_string()), error.object_error().is_some());
+    }
+
+    /// Returns the minimum duration of an upload of so many bytes.
+    fn upload_time(&self, bytes: u64) -> Result<Duration, StoreError> {
+        let (options, space) = (&self.tree.options, self.tree.vfs.space(&self.tree.dir)?);
+        Ok(upload_time(
+            bytes,
+            &options.cold,
+            space,
+            options.nearly_full_bytes(self.manifest.live_bytes(), space),
+        ))
+    }
+
+    /// Returns the result of [`has_long_values`] for a local file; `None` also if there is no such file.
+    fn has_long_values(&self, file: u64) -> Option<bool> {
+        let usage = self.manifest.with_state(file_usage).into_iter().find(|usage| usage.file == file)?;
+        let short_bytes = self.cold.notes.lock().local.get(&file).and_then(|history| history.short_bytes);
+        has_long_values(&usage, short_bytes, &self.tree.options.cold)
     }
 
     /// Lists a file as damaged if the error says so. Jobs then leave it to healing.

@@ -35,7 +35,9 @@ pub fn cold_report(
         let modified_ms = vfs.modified_ms(&dir.join(names::segment_name(file))).ok().flatten();
         (modified_ms.map(|ms| Duration::from_millis(clock.unix_ms().saturating_sub(ms))), 0, false)
     };
-    let facts = LiveFacts { is_on: true, collects: options.gc.automatic, uptime: None, history: &history };
+    // Files are not measured, so the mean length of their values decides.
+    let (collects, short_bytes) = (options.gc.automatic, &|_| Some(u64::MAX));
+    let facts = LiveFacts { is_on: true, collects, uptime: None, history: &history, short_bytes };
     Ok(verdicts(
         gc_report(vfs, dir, state, options, Priority::Normal)?,
         &files,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::{DirectoryIdentity, ManifestState, names};
-use kv_vfs::{BLOCK, File, IoMode, Vfs, is_link_impossible};
+use kv_vfs::{BLOCK, File, IoMode, Patience, Vfs, is_link_impossible};
 use kv_vlog::format::{GROUP_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use kv_vlog::{GroupHeader, SegmentHeader};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
@@ -32,7 +32,8 @@ impl Store {
     /// files are copied; [`Store::linked_checkpoint`] refuses that.
     ///
     /// The copy has the same identity as the store. Of cold files it gets the stubs. A [hold](crate::cold::holds) keeps
-    /// their objects until it is released, so the call then waits for the object store.
+    /// their objects until it is released, so the call then needs the object store. It fails after 10 s if that does not
+    /// answer, before it creates `dir`, and after 60 s if only the hold gets no answer.
     ///
     /// # Errors
     /// [`StoreError::Invalid`] if `dir` holds a store already; otherwise a failed read or write.
@@ -52,6 +53,10 @@ impl Store {
     fn checkpoint_with(&self, dir: &Path, without_links: WithoutLinks) -> Result<(), StoreError> {
         let tree = &self.shared.tree;
         let vfs = &*tree.vfs;
+        if self.shared.manifest.with_state(|state| state.cold.files().next().is_some()) {
+            // Outside the lock below, for which backups wait.
+            self.shared.cold.probe(Patience::Client)?;
+        }
         kv_vfs::create_dir(vfs, dir)?;
         if vfs.list(dir)?.iter().any(|entry| names::parse(&entry.name).is_some()) {
             return Err(StoreError::Invalid(format!("{} is not empty", dir.display())));

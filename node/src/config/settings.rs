@@ -348,7 +348,8 @@ section! {
     disk_percent: u64 = 70, SettingKind::count(0, 100);
     /// Minimum age of a file that moves. At most one hour while the disk is nearly full.
     age_ms: u64 = 7 * 86_400_000, SettingKind::millis(0, 3_650 * 86_400_000);
-    /// Minimum mean size of the live values in a file that moves. Each read of a cold value costs a request.
+    /// A file moves only if values of at least this size have half of its live bytes, or if this is their mean size.
+    /// Each read of a cold value costs a request.
     value_bytes_min: u64 = 16 * KIB, SettingKind::bytes(0, GIB);
     /// Disk space for cold values that were read. 0: a tenth of the disk.
     cache_bytes: u64 = 0, SettingKind::bytes(0, 1 << 50);

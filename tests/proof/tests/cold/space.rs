@@ -153,3 +153,22 @@ fn cold_garbage_is_collected_once_and_dead_files_are_dropped_without_a_read() {
     );
     node.check_nothing_is_lost_or_left();
 }
+
+/// Catches: a file that stays because many short values lower the mean, although they have few of its bytes.
+#[test]
+fn a_file_moves_if_long_values_have_half_of_its_bytes() {
+    for (long_values, moves) in [(3, true), (1, false)] {
+        let (_, mut node) = empty_node(|options| {
+            (options.segment_bytes, options.log_flush_bytes_max) = (4 * MIB..=4 * MIB, 4 * MIB);
+            (options.gc.automatic, options.cold.value_bytes_min) = (false, 16 << 10);
+        });
+        let lengths = [2 << 10; 60].into_iter().chain(std::iter::repeat_n(50 << 10, long_values));
+        for (number, length) in (0..).zip(lengths) {
+            node.write(key(number), Some(Dice(number).bytes(length, INCOMPRESSIBLE))).unwrap();
+        }
+        node.run(&[Settle, Read]);
+        let decision = node.store.cold_report().unwrap().remove(0).decision;
+        let is_short = matches!(decision, ColdDecision::ShortValues { .. });
+        assert_eq!((decision == ColdDecision::Cold, is_short), (moves, !moves), "{decision}");
+    }
+}
