@@ -458,8 +458,9 @@ impl ColdFiles {
     }
 
     fn lost(&self, file: &ColdFile, stub: &Stub, offset: u64, why: &str) -> io::Error {
-        let (name, url, object) = (names::segment_name(file.number), self.access.url(), stub.object_name());
-        data_lost(format!("{name}, offset {offset}: its object {url}/{object} {why}"))
+        // Without the URL: clients see this text.
+        let (name, object) = (names::segment_name(file.number), stub.object_name());
+        data_lost(format!("{name}, offset {offset}: its object {object} {why}"))
     }
 
     fn patience(&self) -> io::Result<Patience> {

@@ -110,9 +110,9 @@ impl StoreInner {
         // If most objects are missing, the URL is probably wrong. Healing would fetch all values from other nodes.
         let heals = lost.len() <= files.len().div_ceil(2);
         for (number, name) in lost {
-            let (file, url) = (names::segment_name(number), cold.files.access.url());
-            let why = format!("{file}: its object {url}/{name} is missing, or has a wrong length");
-            tracing::error!("{why}");
+            let file = names::segment_name(number);
+            let why = format!("{file}: its object {name} is missing, or has a wrong length");
+            tracing::error!(url = cold.files.access.url(), "{why}");
             if heals {
                 self.gc_state.note_damage(&file, &why);
             }
