@@ -317,7 +317,7 @@ impl Members {
         let short: Vec<String> = short.iter().map(u64::to_string).collect();
         Err(KvError::Failed(format!(
             "the disks of nodes {} are nearly full, and puts need a majority with free space; free disk \
-             space there, and puts resume automatically",
+             space there, and puts resume automatically; `kvadmin cluster health` has the details",
             short.join(" and ")
         )))
     }

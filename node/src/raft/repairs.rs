@@ -107,7 +107,10 @@ impl Healer {
             match through_outage(outage_max, attempt).await.map_err(|panic| panic.to_string())? {
                 Ok(found) => return Ok(found),
                 // No repair helps while the object storage fails.
-                Err(error) if error.object_error().is_some() => return Err(error.to_string()),
+                Err(error) if error.object_error().is_some() => {
+                    tracing::warn!(%error, "cannot read cold values for a snapshot or a comparison");
+                    return Err(error.public_text());
+                }
                 Err(error) if error.to_string() == last_error => break,
                 Err(error) => last_error = error.to_string(),
             }

@@ -379,5 +379,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, String> {
     let done = crate::tasks::run_blocking(work).await.map_err(|error| error.to_string())?;
-    done.map_err(|error| format!("cannot store the snapshot: {error}"))
+    // The leader shows the text in `cluster health`.
+    done.inspect_err(|error| tracing::warn!(%error, "cannot store the snapshot"))
+        .map_err(|error| format!("cannot store the snapshot: {}", error.public_text()))
 }
