@@ -203,6 +203,15 @@ pub async fn fill(
         let mover = ColdRestore::open(&environment(), dir, cold).map_err(failure)?;
         // One at a time, so that the disk needs space for only one. The newest first: the end of the log must stay.
         for file in movable.into_iter().rev() {
+            let available = RealVfs.space(dir)?.available;
+            if available < file.bytes {
+                let why = format!(
+                    "has {} bytes, and only {available} are free; even with --cold, the disk must hold the tables, the \
+                     end of the log, and one more segment file: use a larger disk",
+                    file.bytes
+                );
+                return Err(Failure::error(why).of(&file.name));
+            }
             copy(target, file, dir, &progress).await?;
             mover.add(&file.name).map_err(failure)?;
         }
