@@ -132,13 +132,9 @@ fn status_lines(status: &ColdStatus) -> Vec<String> {
     if status.paused {
         lines.push("all files were recalled: none moves until the node restarts".into());
     }
-    lines.extend(
-        status
-            .last_error
-            .iter()
-            .filter(|_| status.problems.is_empty())
-            .map(|why| format!("last error: {why}")),
-    );
+    // Older nodes have the error in the message of the problem.
+    let is_new = |why: &&String| !status.problems.iter().any(|problem| problem.message.contains(*why));
+    lines.extend(status.last_error.iter().filter(is_new).map(|why| format!("last error: {why}")));
     for problem in &status.problems {
         lines.push(format!("{}: {}", problem.kind, problem.message));
         lines.extend(problem.command.iter().map(|command| format!("  run: {command}")));

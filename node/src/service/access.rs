@@ -134,6 +134,11 @@ impl Guard {
         if let Some(user) = user.as_ref().filter(|_| request.needed().has_parts()) {
             return Box::pin(super::uploads::USER.scope(user.name.clone(), handle(request))).await;
         }
+        if user.as_ref().is_some_and(|user| user.role < UserRole::Admin)
+            && request.name() == "Admin.cold_status"
+        {
+            return Box::pin(super::cold::WITHOUT_ANSWERS.scope((), handle(request))).await;
+        }
         if request.role() < UserRole::Admin || NOT_LOGGED.contains(&request.name()) {
             return handle(request).await;
         }

@@ -59,7 +59,7 @@ impl Admin for AdminService {
     }
 
     async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
-        self.0.blocking(move |shared| cold::status(shared, with_files)).await
+        cold::status(self.0, with_files).await
     }
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {

@@ -9,13 +9,13 @@ use kv_api::stats::{
 use kv_lsm::gc::{Candidate, Eligibility, FileDecision, Plan, Priority};
 use kv_lsm::{GcStats, PinOwner, PinnedFile, Store, StoreError};
 
-/// Converts an error of the store.
+/// Converts an error of the store. Any user may see the result.
 pub(super) fn to_wire(error: &StoreError) -> KvError {
     match error {
         StoreError::Invalid(why) => KvError::Invalid(why.clone()),
         StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest: *oldest },
         damage if damage.is_damage() => KvError::Corrupt(damage.to_string()),
-        other => KvError::Unavailable(other.to_string()),
+        other => KvError::Unavailable(other.public_text()),
     }
 }
 

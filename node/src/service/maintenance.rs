@@ -258,10 +258,16 @@ pub(super) async fn read_backup(
         let bytes = bytes.map_err(|error| match error {
             StoreError::Io(lost) if kv_vfs::is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
             other => other,
-        })?;
-        Ok(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })
+        });
+        Ok(match bytes {
+            // The caller is an administrator, and may see the answer of the object storage.
+            Err(error) if error.object_error().is_some() => Err(KvError::Unavailable(error.to_string())),
+            bytes => {
+                Ok(bytes.map(|bytes| BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })?)
+            }
+        })
     };
-    shared.blocking(read).await
+    shared.blocking(read).await?
 }
 
 #[cfg(test)]

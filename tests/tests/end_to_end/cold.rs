@@ -301,8 +301,12 @@ async fn a_backup_has_the_cold_values() {
     node.kill();
 
     let Some(disk) = Disk::mount(&place.path("small")) else { return };
-    disk.fill_except(4 << 20);
     let restore = ["restore", &backups, "--data-dir", &place.text("small/data")];
+    disk.fill_except(1 << 20);
+    offline(&[&restore[..], &["--cold", &place.text("store")]].concat())
+        .fails_with_code(1, &["use a larger disk"]);
+    disk.clear();
+    disk.fill_except(4 << 20);
     offline(&restore).fails_with_code(1, &["--cold URL"]);
     let restored = offline(&[&restore[..], &["--cold", &place.text("store")]].concat()).json_with_code(0);
     assert!(restored["cold_files"].as_u64() > Some(0), "{restored}");
@@ -441,4 +445,59 @@ async fn a_leader_that_lacks_the_cold_values_is_named_and_rebuilt() {
     check(&cluster.nodes[&2].client().stale()).await;
     node.kvadmin(["cluster", "compare"]).expect_code(0);
     cluster.terminate();
+}
+
+/// Catches: the address of the storage, or its answer, in any text that a user without the role admin gets; a log and a
+/// status that hide them from administrators, too.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_administrators_see_where_and_why_the_storage_fails() {
+    let place = Place::new();
+    let (node, store, token) = (place.filled().await, place.text("store"), place.text("token"));
+    node.kvadmin(["user", "add", "app", "--role=write", "--out", &token]).expect_code(0);
+    let home = place.path("store").join(status(&node)["home"].as_str().unwrap());
+    let as_user = |args: &[&str]| {
+        let result = node.kvadmin([&["--token-file", &token, "--timeout=2", "-o", "json"], args].concat());
+        format!("{}{}", String::from_utf8_lossy(&result.stdout), result.stderr)
+    };
+    let check_texts = async |problem: &str, reason: &str| {
+        let client = node.client().with_deadline(Duration::from_secs(2));
+        let mut scan = client.scan(Scan::all());
+        let (get, long, scan) = tokio::join!(client.get("key01"), client.get("key05"), scan.next());
+        let errors = [get.err(), long.err(), scan.unwrap().err()];
+        for text in errors.map(|error| error.unwrap().to_string()) {
+            assert!(text.contains(reason) && !text.contains(&store), "{text}");
+        }
+        let mut health = std::iter::repeat_with(|| as_user(&["cluster", "health"])).take(600);
+        let health = health.find(|text| text.contains(problem)).unwrap();
+        // The field `url` is the setting, which all users may read.
+        let cold = as_user(&["cold", "status", "--files"]).replacen(&store, "", 1);
+        let page = node.http_get("/status.json").1;
+        for text in [health, cold, page, as_user(&["vlog", "gc", "plan"]), as_user(&["scrub", "status"])] {
+            assert!(!text.contains(&store), "{text}");
+        }
+    };
+    rename(&place.path("store"), &place.path("unmounted"));
+    check_texts("cold-denied", "denied").await;
+    assert!(node.kvadmin(["cold", "status"]).expect_code(3).contains("is its disk mounted?"));
+    assert!(node.process.stderr().lines().any(|line| line.contains("for a client") && line.contains(&store)));
+    rename(&place.path("unmounted"), &place.path("store"));
+    files::remove_dir(&home);
+    node.kvadmin(["verify", "--cold"]).expect_code(6);
+    check_texts("damaged", "is missing").await;
+}
+
+/// Catches: "free disk space" as the only advice, although a setting keeps all files on the disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_put_tells_why_no_file_moves() {
+    let place = Place::new();
+    let Some(disk) = Disk::mount(&place.path("small")) else { return };
+    let node = place.launch("small/data").setting("cold.value_bytes_min", "4MiB").start();
+    fill(&node.client()).await;
+    node.kvadmin(["flush"]).expect_code(0);
+    wait_for(&node, |now| now["segment_files"].to_string().contains("most of its bytes"));
+    disk.fill_except(4 << 20);
+    let client = node.client();
+    let puts = futures::stream::iter(0..1000).then(|_| client.put("key", item(1).1));
+    let refused = std::pin::pin!(puts.filter_map(async |put| put.err())).next().await.unwrap().to_string();
+    assert!(refused.contains("values below cold.value_bytes_min"), "{refused}");
 }

@@ -16,13 +16,24 @@ use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::metrics::Metrics;
 
+tokio::task_local! {
+    /// Set while the handler of `Admin.cold_status` runs for a user who is no administrator.
+    pub(super) static WITHOUT_ANSWERS: ();
+}
+
 /// Returns a [`ColdStatus`] as JSON.
-pub(super) fn status(shared: &Shared, with_files: bool) -> Result<String, StoreError> {
+pub(super) async fn status(shared: Arc<Shared>, with_files: bool) -> Result<String, KvError> {
+    let is_admin = WITHOUT_ANSWERS.try_with(|()| ()).is_err();
+    shared.blocking(move |shared| status_json(shared, with_files, is_admin)).await
+}
+
+fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<String, StoreError> {
     let (store, node_id) = (&shared.store, shared.raft.id());
     let stats = store.cold_status();
     let file =
         |ColdVerdict { file, object, decision }| ColdFileStatus { file, object, why: decision.to_string() };
     let verdicts = if with_files { store.cold_report()? } else { Vec::new() };
+    let text = |error: StoreError| if is_admin { error.to_string() } else { error.public_text() };
     let status = ColdStatus {
         node_id,
         url: store.options().cold.objects.as_ref().map(|objects| objects.url()),
@@ -38,7 +49,7 @@ pub(super) fn status(shared: &Shared, with_files: bool) -> Result<String, StoreE
         read_bytes: stats.counters.read_bytes,
         failed_reads: stats.counters.failed_reads,
         problems: problems::problems(node_id, &stats, store.unix_ms()),
-        last_error: stats.failure.map(|failure| failure.error.to_string()).or(stats.last_error),
+        last_error: stats.failure.map(|failure| text(failure.error.into())).or(stats.last_error),
         lost_objects: stats.lost_objects,
         segment_files: verdicts.into_iter().map(file).collect(),
     };

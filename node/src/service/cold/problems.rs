@@ -7,7 +7,8 @@ use kv_vfs::ObjectErrorKind;
 /// Duration from which on an outage of the object storage is a problem, in ms.
 const UNREACHABLE_AFTER_MS: u64 = 60_000;
 
-/// Returns the problems of node `id` with its object storage.
+/// Returns the problems of node `id` with its object storage. They have neither its address nor its answer: all users,
+/// and the status page, can read them.
 pub(in crate::service) fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
     let problem = |kind: &str, what: String, command: Option<String>| Problem {
         node: Some(id),
@@ -16,14 +17,15 @@ pub(in crate::service) fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> V
         command,
     };
     let failure = stats.failure.as_ref().and_then(|failure| {
-        let (error, ms) = (&failure.error, now_ms.saturating_sub(failure.since_unix_ms));
+        let ms = now_ms.saturating_sub(failure.since_unix_ms);
         let effect = "so it cannot read or move cold values";
-        if error.kind == ObjectErrorKind::Denied {
+        let details = "`kvadmin cold status --all-nodes` shows administrators the last error";
+        if failure.error.kind == ObjectErrorKind::Denied {
             let what =
                 format!("has no access to its object storage, {effect}; check cold.url and the credentials");
-            return Some(problem("cold-denied", format!("{what}: {error}"), None));
+            return Some(problem("cold-denied", format!("{what}; {details}"), None));
         }
-        let what = format!("has not reached its object storage for {} s, {effect}: {error}", ms / 1000);
+        let what = format!("has not reached its object storage for {} s, {effect}; {details}", ms / 1000);
         (ms >= UNREACHABLE_AFTER_MS).then(|| problem("cold-unreachable", what, None))
     });
     let lost = stats.lost_objects.first().map(|first| {

@@ -10,7 +10,7 @@ use kv_lsm::{StoreError, cold};
 use kv_vfs::Patience;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::service::convert;
 use crate::tasks::OwnThread;
@@ -21,6 +21,8 @@ const THREADS_MAX: usize = 64;
 const WAITING_MAX: usize = 1_024;
 /// Maximum duration of a read for a client. With its default deadline of 10 s, the client still learns the reason.
 const CLIENT_WAIT_MAX: Duration = Duration::from_secs(8);
+/// Minimum time between two lines in the log about failed reads.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reads that wait for object storage. Clones share the limits.
 #[derive(Clone, Debug)]
@@ -29,12 +31,14 @@ pub(in crate::service) struct ColdReads {
     slots: Arc<Semaphore>,
     /// Threads are started when they are first needed.
     idle: Arc<Mutex<Vec<OwnThread>>>,
+    /// Time of the last line in the log.
+    logged: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Default for ColdReads {
     fn default() -> Self {
         let (waiting, slots) = (Semaphore::new(WAITING_MAX).into(), Semaphore::new(THREADS_MAX).into());
-        Self { waiting, slots, idle: Arc::default() }
+        Self { waiting, slots, idle: Arc::default(), logged: Arc::default() }
     }
 }
 
@@ -80,13 +84,25 @@ impl ColdReads {
                 (ended, slot)
             });
             match running.await.map_err(unavailable)? {
-                (Ok(Err(error)), _) if error.object_error().is_some() => Err(unavailable(error)),
+                (Ok(Err(error)), _) if error.object_error().is_some() => {
+                    self.log_failure(&error);
+                    Err(unavailable(error.public_text()))
+                }
                 (ended, slot) => Ok((convert::read_result(ended)?, slot)),
             }
         };
         let late =
             |_| unavailable(format_args!("it has not sent the value within {} s", CLIENT_WAIT_MAX.as_secs()));
         timeout(CLIENT_WAIT_MAX, reading).await.map_err(late)?
+    }
+
+    /// Logs the address and the answer of the object storage, which the client does not get.
+    fn log_failure(&self, error: &StoreError) {
+        let mut logged = self.logged.lock();
+        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            tracing::warn!(%error, "cannot read a cold value for a client");
+        }
     }
 }
 
