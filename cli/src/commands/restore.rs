@@ -200,20 +200,18 @@ pub async fn fill(
     futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
     record_clock_offset(catalogue, dir)?;
     if !movable.is_empty() {
+        const TOO_SMALL: &str = "; even with --cold, the disk must hold the tables, the end of the log, and one more \
+                                 segment file: use a larger disk";
         let mover = ColdRestore::open(&environment(), dir, cold).map_err(failure)?;
         // One at a time, so that the disk needs space for only one. The newest first: the end of the log must stay.
         for file in movable.into_iter().rev() {
-            let available = RealVfs.space(dir)?.available;
-            if available < file.bytes {
-                let why = format!(
-                    "has {} bytes, and only {available} are free; even with --cold, the disk must hold the tables, the \
-                     end of the log, and one more segment file: use a larger disk",
-                    file.bytes
-                );
-                return Err(Failure::error(why).of(&file.name));
-            }
-            copy(target, file, dir, &progress).await?;
-            mover.add(&file.name).map_err(failure)?;
+            // The copy is tried nevertheless: root may use more than the free space.
+            let advice = if RealVfs.space(dir)?.available < file.bytes { TOO_SMALL } else { "" };
+            copy(target, file, dir, &progress).await.map_err(|failure| failure.and(advice))?;
+            mover.add(&file.name).map_err(|error| match &error {
+                kv_lsm::StoreError::Io(why) if kv_vfs::is_full(why) => failure(error).and(TOO_SMALL),
+                _ => failure(error),
+            })?;
         }
     }
     drop(progress);

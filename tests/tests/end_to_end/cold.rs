@@ -302,10 +302,13 @@ async fn a_backup_has_the_cold_values() {
 
     let Some(disk) = Disk::mount(&place.path("small")) else { return };
     let restore = ["restore", &backups, "--data-dir", &place.text("small/data")];
-    disk.fill_except(1 << 20);
-    offline(&[&restore[..], &["--cold", &place.text("store")]].concat())
-        .fails_with_code(1, &["use a larger disk"]);
-    disk.clear();
+    // Unlike `disk`, this file system has no reserve for root.
+    let run =
+        |command: &[&str]| Command::new(command[0]).args(&command[1..]).arg(place.path("small")).status();
+    assert!(run(&["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs"]).unwrap().success());
+    let too_small = offline(&[&restore[..], &["--cold", &place.text("store")]].concat());
+    assert!(run(&["umount"]).unwrap().success());
+    too_small.fails_with_code(1, &["use a larger disk"]);
     disk.fill_except(4 << 20);
     offline(&restore).fails_with_code(1, &["--cold URL"]);
     let restored = offline(&[&restore[..], &["--cold", &place.text("store")]].concat()).json_with_code(0);
@@ -494,7 +497,7 @@ async fn a_refused_put_tells_why_no_file_moves() {
     let node = place.launch("small/data").setting("cold.value_bytes_min", "4MiB").start();
     fill(&node.client()).await;
     node.kvadmin(["flush"]).expect_code(0);
-    wait_for(&node, |now| now["segment_files"].to_string().contains("most of its bytes"));
+    wait_for(&node, |now| now["segment_files"].to_string().contains("4194304"));
     disk.fill_except(4 << 20);
     let client = node.client();
     let puts = futures::stream::iter(0..1000).then(|_| client.put("key", item(1).1));
