@@ -157,6 +157,9 @@ async fn stats_du_and_history_say_where_the_space_went() {
         .fails_with_code(1, &["engine.keep_versions"]);
     node.kvadmin(["get", "movie", "--revision", "99999999999"])
         .fails_with_code(1, &["no revision 99999999999 yet"]);
+    // Both versions have the same parts.
+    node.kvadmin(["touch", "movie", "--ttl", "1h"]).expect_code(0);
+    assert_eq!(rows(&["du", "movie"])[0], "9.0 MiB 1 0 B movie");
     node.kvadmin(["history", "none"]).fails_with_code(4, &["has no revisions"]);
     node.terminate().expect_code(0);
 }
