@@ -4,6 +4,7 @@
 //! 1. A reader never waits for a thread to become free: it does a download that no thread has begun.
 //! 2. The threads serve the readers in turn.
 //! 3. After a failed request, the threads leave the downloads of this reader alone until one of its own succeeds.
+//! 4. A thread begins a download only if the link has room for it ([`LinkLoad`]).
 //!
 //! [`ColdReadAhead`]: crate::ColdReadAhead
 
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 
 use super::access::{self, waiting};
 use super::files::{ColdFile, ColdFiles};
+use super::link::{LinkLoad, LinkShare, TARGET};
 use crate::key::Seq;
 
 /// Maximum number of threads of a store. With values of 64 KiB and 30 ms for a request, they get 133 MiB/s.
@@ -60,6 +62,16 @@ enum DownloadState {
 }
 
 impl Download {
+    /// Returns the bytes of the file that the request gets.
+    fn range(&self) -> Range<u64> {
+        let start = self.records.first().map_or(0, |first| first.located.range().start);
+        start..self.records.iter().map(|record| record.located.range().end).max().unwrap_or(start)
+    }
+
+    fn bytes(&self) -> u64 {
+        self.range().end - self.range().start
+    }
+
     /// Sends the request if it is due. Returns its result, or `None` if it is not due.
     fn run(&self, files: &ColdFiles) -> Option<Result<(), ObjectError>> {
         let ended = Arc::new(Latch::default());
@@ -76,8 +88,7 @@ impl Download {
 
     fn values(&self, files: &ColdFiles) -> Result<Vec<Option<StoredValue>>, ObjectError> {
         let Some(first) = self.records.first() else { return Ok(Vec::new()) };
-        let start = first.located.range().start;
-        let end = self.records.iter().map(|record| record.located.range().end).max().unwrap_or(start);
+        let Range { start, end } = self.range();
         let parse = |bytes: &Bytes| {
             let value = |ColdRecord { located, key, seq, .. }: &ColdRecord| {
                 let Range { start: from, end: to } = located.range();
@@ -111,7 +122,7 @@ pub(crate) struct DownloadThreads {
     threads_max: usize,
     /// Taken before `queues`.
     threads: Mutex<Vec<Arc<dyn WorkerHandle>>>,
-    queues: Arc<Mutex<Queues>>,
+    queues: Mutex<Queues>,
 }
 
 #[derive(Debug, Default)]
@@ -123,6 +134,7 @@ struct Queues {
     turn: u64,
     /// Numbers of the threads that wait for a wake.
     idle: BTreeSet<usize>,
+    link: LinkLoad,
     is_stopped: bool,
 }
 
@@ -133,13 +145,19 @@ struct ReaderQueue {
 }
 
 impl Queues {
-    /// Returns the next download, and its reader.
-    fn next(&mut self) -> Option<(u64, Weak<Download>)> {
-        let in_turn = self.by_reader.range(self.turn..).chain(self.by_reader.range(..self.turn));
-        let reader = in_turn.filter(|(_, queue)| !queue.is_paused && !queue.due.is_empty());
-        let reader = reader.map(|(reader, _)| *reader).next()?;
-        self.turn = reader + 1;
-        Some((reader, self.by_reader.get_mut(&reader)?.due.pop_front()?))
+    /// Returns the next download that may begin, with its reader and its share of the link.
+    fn next(&mut self) -> Option<(u64, Arc<Download>, LinkShare)> {
+        while !self.link.is_full() {
+            let in_turn = self.by_reader.range(self.turn..).chain(self.by_reader.range(..self.turn));
+            let reader = in_turn.filter(|(_, queue)| !queue.is_paused && !queue.due.is_empty());
+            let reader = reader.map(|(reader, _)| *reader).next()?;
+            self.turn = reader + 1;
+            if let Some(download) = self.by_reader.get_mut(&reader)?.due.pop_front()?.upgrade() {
+                let share = self.link.begin(download.bytes());
+                return Some((reader, download, share));
+            }
+        }
+        None
     }
 }
 
@@ -151,24 +169,43 @@ impl DownloadThreads {
         Arc::new(Self { files, executor, threads_max, threads, queues })
     }
 
-    /// Changes the queue of a reader, and wakes or starts a thread for each download in it.
-    fn change_queue(&self, reader: u64, change: impl FnOnce(&mut ReaderQueue)) {
-        let (mut threads, mut queues) = (self.threads.lock(), self.queues.lock());
+    /// Changes the queue of a reader.
+    fn change_queue(self: &Arc<Self>, reader: u64, change: impl FnOnce(&mut ReaderQueue)) {
+        let mut queues = self.queues.lock();
         let queue = queues.by_reader.entry(reader).or_default();
         queue.due.retain(|download| download.strong_count() > 0);
         change(queue);
-        let needed = if queue.is_paused { 0 } else { queue.due.len() };
-        for _ in 0..needed {
-            match queues.idle.pop_first().and_then(|number| threads.get(number)) {
-                Some(thread) => thread.wake(),
-                None if threads.len() == self.threads_max || queues.is_stopped => break,
-                None => {
-                    let (number, files, queues) = (threads.len(), self.files.clone(), self.queues.clone());
-                    let worker = Box::new(Downloader { number, files, queues });
-                    threads.push(self.executor.spawn(&format!("reader-cold-{number}"), worker));
-                }
+        drop(queues);
+        self.wake_one();
+    }
+
+    /// Wakes or starts a thread if a download may begin. That thread does the same for the next one.
+    fn wake_one(self: &Arc<Self>) {
+        let (mut threads, mut queues) = (self.threads.lock(), self.queues.lock());
+        let has_work = |queue: &ReaderQueue| !queue.is_paused && !queue.due.is_empty();
+        if queues.is_stopped || queues.link.is_full() || !queues.by_reader.values().any(has_work) {
+            return;
+        }
+        match queues.idle.pop_first().and_then(|number| threads.get(number)) {
+            Some(thread) => thread.wake(),
+            None if threads.len() == self.threads_max => {}
+            None => {
+                let number = threads.len();
+                let worker = Box::new(Downloader { number, threads: self.clone() });
+                threads.push(self.executor.spawn(&format!("reader-cold-{number}"), worker));
             }
         }
+    }
+
+    /// Does [`Download::run`], and then returns its share of the link.
+    fn run(&self, download: &Download, share: LinkShare) -> Option<Result<(), ObjectError>> {
+        let began = self.files.clock.monotonic();
+        let result = download.run(&self.files);
+        let took = self.files.clock.monotonic().saturating_sub(began);
+        // A quick refusal proves no speed, but a timeout may come from a crowded link.
+        let counts = result.as_ref().is_some_and(|result| result.is_ok() || took > TARGET);
+        self.queues.lock().link.end(share, counts.then_some(took));
+        result
     }
 
     /// Stops the threads. Waits for their requests, so interrupt these first.
@@ -205,7 +242,8 @@ impl DownloadQueue {
     pub(crate) fn add(&self, records: Vec<ColdRecord>, patience: Patience) -> Vec<QueuedRecord> {
         let mut queued = BTreeMap::new();
         let mut downloads = BTreeMap::new();
-        for group in side_by_side(records) {
+        let request_bytes_max = self.threads.queues.lock().link.bytes_max().min(REQUEST_BYTES_MAX);
+        for group in side_by_side(records, request_bytes_max) {
             let (positions, records): (Vec<_>, _) = group.into_iter().unzip();
             let state = Mutex::new(DownloadState::Due(None));
             let download = Arc::new(Download { records, patience, fills_cache: self.fills_cache, state });
@@ -223,8 +261,13 @@ impl DownloadQueue {
     pub(crate) fn take(&self, record: &QueuedRecord) -> Result<Option<StoredValue>, ObjectError> {
         let QueuedRecord { download, number } = record;
         // An attempt that has failed before this call is repeated: the outage may be over.
-        if download.run(self.files()).transpose()?.is_some() {
-            self.threads.change_queue(self.reader, |queue| queue.is_paused = false);
+        if matches!(*download.state.lock(), DownloadState::Due(_)) {
+            let share = self.threads.queues.lock().link.begin(download.bytes());
+            let result = self.threads.run(download, share);
+            let has_failed = matches!(result, Some(Err(_)));
+            // Also wakes the threads that this download has kept from the link.
+            self.threads.change_queue(self.reader, |queue| queue.is_paused = has_failed);
+            result.transpose()?;
         }
         loop {
             let ended = match &mut *download.state.lock() {
@@ -246,7 +289,7 @@ impl Drop for DownloadQueue {
 }
 
 /// Divides records into groups for one request each. Returns each record with its position in `records`.
-fn side_by_side(records: Vec<ColdRecord>) -> Vec<Vec<(usize, ColdRecord)>> {
+fn side_by_side(records: Vec<ColdRecord>, request_bytes_max: u64) -> Vec<Vec<(usize, ColdRecord)>> {
     let mut records: Vec<_> = records.into_iter().enumerate().collect();
     records.sort_by_key(|(_, record)| (record.file.number, record.located.range().start));
     let mut groups: Vec<Vec<(usize, ColdRecord)>> = Vec::new();
@@ -256,7 +299,7 @@ fn side_by_side(records: Vec<ColdRecord>) -> Vec<Vec<(usize, ColdRecord)>> {
             group.first().zip(group.last()).is_some_and(|((_, first), (_, last))| {
                 first.file.number == record.file.number
                     && start <= last.located.range().end + gap_bytes_max(end - start)
-                    && end <= first.located.range().start + REQUEST_BYTES_MAX
+                    && end <= first.located.range().start + request_bytes_max
             })
         };
         match groups.last_mut().filter(has_room) {
@@ -270,14 +313,14 @@ fn side_by_side(records: Vec<ColdRecord>) -> Vec<Vec<(usize, ColdRecord)>> {
 /// Worker that does queued downloads.
 struct Downloader {
     number: usize,
-    files: Arc<ColdFiles>,
-    queues: Arc<Mutex<Queues>>,
+    threads: Arc<DownloadThreads>,
 }
 
 impl Worker for Downloader {
     fn step(&mut self) -> Step {
-        let (reader, queued) = {
-            let mut queues = self.queues.lock();
+        let threads = &self.threads;
+        let (reader, download, share) = {
+            let mut queues = threads.queues.lock();
             if queues.is_stopped {
                 return Step::Done;
             }
@@ -288,12 +331,12 @@ impl Worker for Downloader {
             queues.idle.remove(&self.number);
             next
         };
-        if let Some(download) = queued.upgrade()
-            && let Some(Err(_)) = waiting(download.patience, || download.run(&self.files))
-            && let Some(queue) = self.queues.lock().by_reader.get_mut(&reader)
+        threads.wake_one();
+        if let Some(Err(_)) = waiting(download.patience, || threads.run(&download, share))
+            && let Some(queue) = threads.queues.lock().by_reader.get_mut(&reader)
         {
             queue.is_paused = true;
-            queue.due.push_front(queued);
+            queue.due.push_front(Arc::downgrade(&download));
         }
         Step::More
     }

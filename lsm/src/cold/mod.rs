@@ -20,6 +20,7 @@ pub(crate) mod fetch;
 pub(crate) mod files;
 mod full_disk;
 pub(crate) mod homes;
+mod link;
 pub(crate) mod options;
 mod recall;
 pub(crate) mod report;

@@ -133,7 +133,7 @@ fn reads_backups_and_checkpoints_work_while_files_move_both_ways() {
     );
 }
 
-/// Catches: a snapshot that sends one request at a time; a get that waits behind them; a
+/// Catches: a snapshot that sends one request at a time, or crowds a link of unknown speed; a get that waits behind them; a
 /// shutdown that waits for their timeouts.
 #[test]
 fn reads_ahead_run_at_once_and_block_neither_gets_nor_the_shutdown() {
@@ -155,7 +155,7 @@ fn reads_ahead_run_at_once_and_block_neither_gets_nor_the_shutdown() {
         let snapshot =
             scope.spawn(|| waiting(Patience::Background, || store.export().page(None, usize::MAX)));
         let until = Instant::now() + Duration::from_secs(20);
-        while readers() < 64 && Instant::now() < until {
+        while readers() < 6 && Instant::now() < until {
             thread::yield_now();
         }
         let get = || waiting(Patience::Client, || store.get(&key(60), None));
@@ -167,7 +167,8 @@ fn reads_ahead_run_at_once_and_block_neither_gets_nor_the_shutdown() {
         store.get(b"local", None).unwrap().unwrap();
         store.close().unwrap();
         objects.set_service(ObjectService::Down);
-        assert!(in_time && readers() == 64, "{senders:?}");
+        // Before the first answer, the link gets 512 KiB.
+        assert!(in_time && readers() <= 27, "{senders:?}");
         assert!(get.join().unwrap().is_err() && snapshot.join().unwrap().is_err());
     });
 }
