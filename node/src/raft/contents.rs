@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kv_api::KvError;
 use kv_api::admin::{ContentsReport, DifferingRange, Problem};
-use kv_lsm::{DamagedValue, RangeHash, ScanRange, StateExport};
+use kv_lsm::{DamagedValue, RangeHash, ScanRange, StateExport, Store};
 use openraft::{RaftMetrics, ServerState};
 use tokio::time::{Instant, timeout};
 
@@ -30,6 +30,8 @@ use super::restored::DIFFERS;
 use super::types::TypeConfig;
 use crate::tasks::run_blocking;
 
+/// Number of repairs after which a rebuild takes a value of the leader for lost.
+const REPAIR_ROUNDS_MAX: u32 = 3;
 /// Part of the node that reports the result of the last comparison.
 const PART: &str = "contents";
 /// Approximate size of the keys and values of a range, in bytes.
@@ -334,13 +336,22 @@ impl RaftNode {
 
     /// Checks what can be known in advance: this node can read its data, and the member has space for it.
     async fn check_transfer(&self, id: u64) -> Result<(), String> {
-        self.repair_once().await;
-        let store = self.store().clone();
-        let inspect = move || {
+        let inspect = |store: Arc<Store>| {
             let is_current = |lost: &DamagedValue| matches!(store.find(&lost.key), Ok(Some(found)) if found.revision == lost.revision);
             (store.lost_values().into_iter().find(is_current), store.export().bytes())
         };
-        let (lost, bytes) = run_blocking(inspect).await.map_err(|panic| panic.to_string())?;
+        let mut rounds = 0;
+        let (lost, bytes) = loop {
+            // The repair of a file may find further lost values. The next round fetches them.
+            self.repair_once().await;
+            rounds += 1;
+            let store = self.store().clone();
+            let (lost, bytes) =
+                run_blocking(move || inspect(store)).await.map_err(|panic| panic.to_string())?;
+            if lost.is_none() || rounds == REPAIR_ROUNDS_MAX {
+                break (lost, bytes);
+            }
+        };
         if let Some(lost) = lost {
             return Err(format!(
                 "the leader has lost a value that no other node has sent: write or delete the key \"{}\"",
