@@ -9,7 +9,8 @@ use kv_api::{
 };
 
 use crate::{
-    CasOutcome, Client, Error, IntoBytes, Ttl, once::Answered, short_calls::SMALL_BYTES, values::Shortened,
+    CasOutcome, Client, Error, IntoBytes, Ttl, object::Header, once::Answered, short_calls::SMALL_BYTES,
+    values::Shortened,
 };
 
 /// Maximum number of conditions and operations that debug output shows.
@@ -254,6 +255,8 @@ impl Client {
         let _writing = match (&write.conditions[..], &write.changes[..]) {
             ([], []) => return Ok(Answered::done(0)),
             (_, []) => return Box::pin(self.inner.verify(write, until)).await,
+            // At some positions of a common batch, such content would count as the header of an object.
+            ([], [KeyChange::Put { value, .. }]) if Header::of(value).is_some() => None,
             ([], [change]) if change.payload_bytes() <= SMALL_BYTES && !change.has_parts() => {
                 let prepare = || {
                     let inner = Arc::clone(&self.inner);

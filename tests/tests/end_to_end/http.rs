@@ -343,6 +343,10 @@ async fn values_that_look_like_a_header_are_ordinary_values() {
         assert_eq!(site.curl(&format!("/{http}"), &["--range", "3-9"]).2, value[3..=9]);
         expected.extend(keys.map(|key| (key, value.clone())));
     }
+    // The client would combine these puts, and one would have the position of a real header.
+    let together: Vec<_> = (0..20).map(|number| (format!("together{number}"), header(2))).collect();
+    futures::future::try_join_all(together.iter().map(|(key, value)| client.put(key, value))).await.unwrap();
+    expected.extend(together);
     let scanned = client.transaction(async |t| t.scan(Scan::all()).await).await.unwrap();
     assert_eq!(client.list(Scan::all()).try_collect::<Vec<_>>().await.unwrap(), scanned);
     assert!(scanned.iter().map(|item| item.value.as_deref().unwrap()).eq(expected.values()));
