@@ -86,13 +86,17 @@ fn a_cache_of_size_0_keeps_nothing() {
     db.close().unwrap();
 }
 
+/// Catches: a value of one chunk that is read again for each range; a part of a longer value that is cached as the value.
 #[test]
-fn reading_a_part_of_a_value_does_not_cache_it() {
+fn reading_a_range_caches_only_a_value_that_was_read_whole() {
     let (_disk, db) = filled(cached());
-    db.get_range(KEY, 0, 10).unwrap().unwrap();
-    assert_eq!((stats(&db).values, stats(&db).misses), (0, 1));
+    assert_eq!(db.get_range(KEY, 0, 10).unwrap().unwrap().value.len(), 10);
     assert_eq!(db.get_range(KEY, 0, u64::MAX).unwrap().unwrap().value.len(), 3000);
-    assert_eq!((stats(&db).values, stats(&db).misses), (1, 2), "the range was the whole value");
+    assert_eq!((stats(&db).values, stats(&db).misses), (1, 1), "one checksum covers the whole value");
+    db.put("chunks", vec![7; kv_vlog::VALUE_CHUNK_BYTES + 1]).unwrap();
+    assert_eq!(db.get_range("chunks", 0, 10).unwrap().unwrap().value.len(), 10);
+    assert_eq!(stats(&db).values, 1);
+    assert_eq!(db.get("chunks").unwrap().unwrap().value.len(), kv_vlog::VALUE_CHUNK_BYTES + 1);
     db.close().unwrap();
 }
 

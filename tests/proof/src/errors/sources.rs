@@ -33,8 +33,10 @@ const CALLS: [&str; 19] = [
 ];
 
 /// Files that are not searched: tests, and code that only offline tools use. These tools write nothing, or
-/// only to a new directory. `lsm/tests/repair` tests failures during a repair.
-const NOT_SEARCHED: [&str; 9] = [
+/// only to a new directory. `lsm/tests/repair` tests failures during a repair, and `lsm/tests/snapshot/fork.rs`
+/// those during the first start of a copy.
+const NOT_SEARCHED: [&str; 10] = [
+    "lsm/src/fork.rs",
     "/tests/",
     "tests.rs",
     "/testing.rs",
@@ -47,7 +49,12 @@ const NOT_SEARCHED: [&str; 9] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 37] = [
+const EXPLAINED: [(&str, &str); 40] = [
+    // `stopped_at`, which only repair calls.
+    ("lsm/src/store/changes.rs", "vfs.open_read(&dir.join(CHANGES)"),
+    ("lsm/src/store/changes.rs", ".read_exact_at(head.as_flattened_mut()"),
+    // Deletes a checkpoint whose hold has failed. An error leaves its files, which are no store without `CURRENT`.
+    ("lsm/src/cold/homes.rs", "self.files.vfs.list(dir).unwrap_or_default()"),
     // `TableWriter::abandon`, which only repair calls.
     ("lsm/src/table/writer.rs", "self.vfs.remove(&self.path)?"),
     // `TableReader::open_without_manifest`, which only repair calls. The second line also occurs in `open`,
