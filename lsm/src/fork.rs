@@ -4,7 +4,7 @@
 //! find another value under it. So the log of the copy continues far ahead, at a random distance:
 //!
 //! ```text
-//! restore, repair, checkpoint   write the empty file FORK
+//! restore, repair, checkpoint   write the file FORK
 //! first start                   apply and flush the log -> one change-set moves its end -> delete FORK
 //! ```
 //! A crash before the last step only makes the next start skip once more.
@@ -36,6 +36,8 @@ const DISTANCE_MAX: u64 = 1 << 32;
 const LAST_DISTANCE_MAX: u64 = 1 << 16;
 /// First entry whose revisions reach 2^53, from which on many JSON parsers round numbers.
 const EXACT_INDEX_END: u64 = 1 << (53 - 16);
+/// Maximum length of the file `FORK`.
+const MARK_BYTES_MAX: u64 = 16;
 
 /// A store whose history is about to part from that of its original.
 #[derive(Debug)]
@@ -48,13 +50,22 @@ impl<'a> Fork<'a> {
     /// follows (big-endian). The key has no value, and its revision is that of the entry after the skipped ones.
     pub const KEY_PREFIX: &'static [u8] = b"\0kv/skipped/";
 
-    /// Marks `dir` as a copy that may lack writes of its original. Durable on return.
-    pub(crate) fn mark(vfs: &dyn Vfs, dir: &Path) -> io::Result<()> {
+    /// Marks `dir` as a copy that may lack writes of its original. It has at least the entries up to `applied`. Durable
+    /// on return.
+    pub(crate) fn mark(vfs: &dyn Vfs, dir: &Path, applied: Option<Position>) -> io::Result<()> {
         let path = dir.join(names::FORK);
         if !vfs.exists(&path)? {
-            vfs.create(&path, IoMode::Buffered)?.sync_data()?;
+            let file = vfs.create(&path, IoMode::Buffered)?;
+            file.write_at(applied.map(|at| format!("{}\n", at.index)).unwrap_or_default().as_bytes(), 0)?;
+            file.sync_data()?;
         }
         vfs.sync_dir(dir)
+    }
+
+    /// Returns the index of an entry that the copy in `dir` had when it was marked, if that can be read.
+    pub(crate) fn marked_entry(vfs: &dyn Vfs, dir: &Path) -> Option<u64> {
+        let text = vfs.read_all(&dir.join(names::FORK), MARK_BYTES_MAX).ok()?;
+        std::str::from_utf8(&text).ok()?.strip_suffix('\n')?.parse().ok()
     }
 
     /// Returns the fork of a store that is known to be a copy, also without a mark.
@@ -132,6 +143,7 @@ impl<'a> Fork<'a> {
         let StoreInner { tree, manifest, .. } = &*self.store.shared;
         let identity = tree.table_identity(manifest.allocate_file_number());
         let mut writer = TableWriter::create(&tree.vfs, &tree.dir, &identity, &tree.table_options())?;
+        writer.set_cause("fork");
         let empty = InternalValue::Inline(Bytes::new(), Expiry::NEVER);
         writer.add_with_parts(&record_key(skipped.start), seq_of(skipped.end, 0), &empty, None)?;
         let summary = writer.finish()?;

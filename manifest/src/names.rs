@@ -16,7 +16,7 @@ pub const PLACE: &str = DIRECTORY_IDENTITY;
 pub const CLOCK: &str = "CLOCK";
 /// The file with the newest changes of a store that was closed, for watchers.
 pub const CHANGES: &str = "CHANGES";
-/// The empty file that marks a copy whose revisions must skip ahead at its first start. [`parse`] does not know it.
+/// The file that marks a copy whose revisions must skip ahead at its first start. [`parse`] does not know it.
 #[doc(hidden)]
 pub const FORK: &str = "FORK";
 /// The file that reserves disk space for writes on a full disk.

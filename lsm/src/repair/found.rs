@@ -16,6 +16,7 @@ use kv_vlog::{Position, SalvageFile};
 
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
+use crate::fork::Fork;
 use crate::key::Seq;
 use crate::offline::files::{
     FOREIGN_MANIFEST, Origin, missing_change_sets, newest_change_set, origin, origin_in_manifest,
@@ -67,6 +68,8 @@ pub(super) struct Inventory {
     pub manifest_file: Option<u64>,
     /// Index of the last applied entry, if `CHANGES` shows a clean stop.
     pub stopped_at: Option<u64>,
+    /// Index of the last entry that any file shows to have been applied, whether the manifest names the file or not.
+    pub applied_at_least: Option<u64>,
 }
 
 /// A file with the name of a table.
@@ -119,6 +122,13 @@ impl Inventory {
         let named = current_manifest(&**vfs, dir).ok();
         let mut inventory = Self::with_manifest(manifest, named, origin, &segments, report);
         inventory.stopped_at = stopped_at(&**vfs, dir, origin.1);
+        // The table of an unfinished snapshot or fork is ahead of the log.
+        let of_own_log = |table: &&Arc<TableReader>| {
+            origin_of_table(table) == origin && !["install", "fork"].contains(&&*table.properties().cause)
+        };
+        let opened = tables.iter().filter_map(|file| file.opened.as_ref().ok());
+        let in_tables = opened.filter(of_own_log).map(|table| table.properties().seq_max >> 16).max();
+        inventory.applied_at_least = in_tables.max(inventory.stopped_at).max(Fork::marked_entry(&**vfs, dir));
         inventory.add_tables(dir, tables, origin, report)?;
         inventory.add_segments(segments, origin, report);
         Ok(inventory)

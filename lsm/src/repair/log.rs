@@ -431,6 +431,7 @@ impl<'a> LogReading<'a> {
         let flushed_next = flushed.map_or(0, |at| at.index + 1);
         let next = self.next.unwrap_or(self.first_unflushed);
         let recorded_next = log_end::recorded_last_index(inventory).map_or(0, |last| last + 1);
+        let recorded_next = recorded_next.max(inventory.applied_at_least.map_or(0, |last| last + 1));
         let known_next = recorded_next.max(flushed_next).max(self.committed_next);
         if known_next > next {
             self.complete_from = known_next;

@@ -33,6 +33,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_manifest::names::{self, FileName};
 use kv_manifest::{Manifest, ManifestError};
 use kv_vfs::Vfs;
 use kv_vlog::{LogTime, PartList, Position, SalvageError, SalvageReader, UploadId, Vote};
@@ -114,12 +115,12 @@ pub fn repair(
         // Reads that have failed count as damage. But the values are not lost if only the object store has failed.
         let filled = cold.read_failure.get().map_or(filled, |failure| Err(failure.error.into()));
         // Without these offsets, log time would not count the time since the last entry.
-        let offsets = clock_offsets(environment, dir);
+        let offsets = clock_offsets(environment, dir, store.log_time());
         let recorded = filled.and_then(|()| store.record_clock_offsets(|_| offsets));
         let closed = recorded.and_then(|()| store.close());
         store.stop();
         closed?;
-        Ok(Fork::mark(&**vfs, &work)?)
+        Ok(Fork::mark(&**vfs, &work, store.applied())?)
     });
     // All data is durable, so the directory gets its final name.
     created.and_then(|()| Ok(vfs.rename(&work, into)?)).inspect_err(|_| discard(&**vfs, &work))?;
@@ -133,11 +134,24 @@ pub fn repair(
 }
 
 /// Returns the clock offsets with which a start on the damaged directory would continue log time; `None` if they are lost.
-fn clock_offsets(Environment { vfs, clock, .. }: &Environment, dir: &Path) -> Option<ClockOffsets> {
-    match Manifest::open(vfs.clone(), clock.clone(), dir) {
-        Ok(manifest) => Some(ClockRecord::open(&**vfs, dir, &manifest).ok()?.offsets().unwrap_or_default()),
-        Err(_) => ClockOffsets::read(&**vfs, dir).ok()?,
+/// `time` is the log time of its last entry.
+fn clock_offsets(
+    Environment { vfs, clock, .. }: &Environment,
+    dir: &Path,
+    time: LogTime,
+) -> Option<ClockOffsets> {
+    if let Ok(manifest) = Manifest::open(vfs.clone(), clock.clone(), dir) {
+        return Some(ClockRecord::open(&**vfs, dir, &manifest).ok()?.offsets().unwrap_or_default());
     }
+    ClockOffsets::read(&**vfs, dir).ok().flatten().or_else(|| {
+        // No entry is younger than the last write to a file, so no key expires early.
+        let files = vfs.list(dir).ok().filter(|_| time > 0)?.into_iter();
+        let segments = files.filter(|file| matches!(names::parse(&file.name), Some(FileName::Segment(_))));
+        let written_ms = segments.filter_map(|file| vfs.modified_ms(&dir.join(file.name)).ok()?).max()?;
+        // An offset below 0 may come from a copy that has reset the times of the files.
+        let wall_offset_ms = written_ms.checked_sub(u64::from(time) * 1000)?.cast_signed();
+        Some(ClockOffsets { wall_offset_ms, ..ClockOffsets::default() })
+    })
 }
 
 /// Restores the data of the inventory into the new store. `work` is the directory of that store.
@@ -463,7 +477,7 @@ pub fn make_independent(environment: &Environment, dir: &Path, node_id: u64) -> 
     store.stop();
     closed?;
     Manifest::open(environment.vfs.clone(), environment.clock.clone(), dir)?.leave_cluster(node_id)?;
-    Fork::mark(&*environment.vfs, dir)?;
+    Fork::mark(&*environment.vfs, dir, restored.applied)?;
     Ok(restored)
 }
 

@@ -61,6 +61,7 @@ impl Store {
         if vfs.list(dir)?.iter().any(|entry| names::parse(&entry.name).is_some()) {
             return Err(StoreError::Invalid(format!("{} is not empty", dir.display())));
         }
+        let applied = self.applied();
         self.shared.log.make_durable()?;
         // Until the hold exists, no file may become cold or local.
         let cold = &self.shared.cold;
@@ -86,7 +87,7 @@ impl Store {
         cold.hold_for_checkpoint(&copy.state, dir)?;
         // The checkpoint of an embedded store keeps its past revisions.
         if self.membership().is_some() {
-            Fork::mark(vfs, dir)?;
+            Fork::mark(vfs, dir, applied)?;
         }
         // Write CURRENT last, when all other files and their names are durable. Without CURRENT, an
         // incomplete copy is not a store.

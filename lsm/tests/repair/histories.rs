@@ -48,7 +48,7 @@ pub fn options() -> Options {
     }
 }
 
-struct Dice(u64);
+pub struct Dice(pub u64);
 
 impl Dice {
     fn below(&mut self, end: u64) -> u64 {
@@ -157,13 +157,13 @@ fn write_embedded(db: &Db, dice: &mut Dice, contents: &mut Contents) {
     contents.insert(key, value);
 }
 
-fn open_node(environment: &Environment) -> Arc<Store> {
+pub fn open_node(environment: &Environment) -> Arc<Store> {
     let identity = StoreIdentity { cluster_id: [7; 16], node_id: 1, incarnation: 3 };
     let options = Options { change_list_bytes: 1 << 20, ..options() };
     Store::open(environment, Path::new(DIR), options, Some(identity)).unwrap()
 }
 
-fn write_node(store: &Store, dice: &mut Dice, contents: &mut Contents) {
+pub fn write_node(store: &Store, dice: &mut Dice, contents: &mut Contents) {
     let log = store.log();
     let mut at = log
         .state()

@@ -216,3 +216,24 @@ fn a_drop_that_is_lost_with_the_end_of_the_manifest_is_reported() {
     let (report, _) = repair_after(&disk, &[&Loss::Cut(Path::new(DIR).join(&manifest.file), end)]);
     assert!(!report.by_manifest && report.doubtful_keys.count > 0, "{report:?}");
 }
+
+/// Catches: "nothing is lost" although `CHANGES`, or a table that the manifest does not name, has later entries.
+#[test]
+fn older_copies_of_manifest_and_log_are_reported() {
+    for evidence in [names::CHANGES, ".sst"] {
+        let (disk, _) =
+            History { seed: 1, is_node: true, is_purged: false, is_closed: true, is_forked: false }.run();
+        let later = disk.kill_clone();
+        let (environment, _executor) = environment(&later);
+        let store = open_node(&environment);
+        write_node(&store, &mut Dice(1), &mut Contents::new());
+        store.close().unwrap();
+        store.stop();
+        for path in later.files().into_iter().filter(|path| path.to_string_lossy().contains(evidence)) {
+            let name = path.file_name().unwrap().to_str().unwrap();
+            kv_manifest::replace_file(&disk, Path::new(DIR), name, &later.read_file(&path).unwrap()).unwrap();
+        }
+        let (report, _) = repair_after(&disk, &[]);
+        assert!(!report.lost_entries.is_empty(), "{evidence}: {report:?}");
+    }
+}

@@ -38,3 +38,34 @@ fn a_node_starts_on_a_repaired_directory() {
     let report = kvadmin(NO_NODE, ["-o", "json", "check", "--data-dir", into]).json_with_code(0);
     assert_eq!((&report["keys"], &report["problems"]), (&10.into(), &serde_json::Value::Array(Vec::new())));
 }
+
+/// Catches: "nothing is lost" for a checkpoint whose log is cut short, as by an interrupted copy.
+#[test]
+fn a_checkpoint_that_is_cut_short_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, saved, new] = ["data", "saved", "new"].map(|name| dir.path().join(name));
+    let node = Node::start(&data);
+    node.kvadmin(["put", "key", "the last value"]).expect_code(0);
+    node.kvadmin(["checkpoint", saved.to_str().unwrap()]).expect_code(0);
+    let segment = files::segments(&saved).pop().unwrap();
+    let value_at = files::read(&segment).windows(14).position(|bytes| bytes == b"the last value").unwrap();
+    files::truncate(&segment, value_at as u64 / 4096 * 4096);
+    kvadmin(NO_NODE, ["repair", saved.to_str().unwrap(), "--into", new.to_str().unwrap(), "--whole-log"])
+        .expect_code(6);
+}
+
+/// Catches: times to live that begin anew after a repair without the manifest and `CLOCK`.
+#[test]
+fn log_time_continues_without_manifest_and_clock() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, new] = ["data", "new"].map(|name| dir.path().join(name));
+    let node = Node::start(&data);
+    node.kvadmin(["put", "key", "value", "--ttl=1h"]).expect_code(0);
+    node.kill();
+    let lost = files::names(&data).into_iter().filter(|name| name.starts_with("MANIFEST") || name == "CLOCK");
+    lost.for_each(|name| files::remove(&data.join(name)));
+    let (from, into) = (data.to_str().unwrap(), new.to_str().unwrap());
+    kvadmin(NO_NODE, ["repair", from, "--into", into, "--whole-log", "--node-id=1"]).expect_code(0);
+    let offsets = kv_lsm::ClockOffsets::read(&kv_vfs::RealVfs, &new).unwrap().unwrap();
+    assert!((0..60_000).contains(&offsets.wall_offset_ms), "{offsets:?}");
+}
