@@ -37,6 +37,8 @@ pub struct Failure {
     pub exit: Exit,
     /// Message: what failed, why, and what to do.
     message: String,
+    /// Error of the file system, if a full disk is the cause.
+    full_disk: Option<String>,
 }
 
 impl std::error::Error for Failure {}
@@ -50,12 +52,25 @@ impl std::fmt::Display for Failure {
 impl Failure {
     /// Creates a failure with this exit code.
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into() }
+        Self { exit, message: message.into(), full_disk: None }
     }
 
     /// Creates a failure with the general exit code [`Exit::Error`].
     pub fn error(message: impl Into<String>) -> Self {
         Self::new(Exit::Error, message)
+    }
+
+    /// Records the error of the file system that has caused the failure.
+    pub fn caused_by(self, error: &std::io::Error) -> Self {
+        Self { full_disk: kv_vfs::is_full(error).then(|| error.to_string()), ..self }
+    }
+
+    /// Replaces the advice in the message, if a full disk is the cause.
+    pub fn on_full_disk(self, advice: &str) -> Self {
+        match &self.full_disk {
+            Some(why) => Self { message: format!("{why}; {advice}"), ..self },
+            None => self,
+        }
     }
 
     /// Appends `more` to the message.
@@ -102,7 +117,7 @@ impl From<kv_objects::InvalidStorage> for Failure {
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
-        Self::error(error.to_string())
+        Self::error(error.to_string()).caused_by(&error)
     }
 }
 

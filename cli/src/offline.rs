@@ -90,6 +90,10 @@ pub fn failure(error: impl Into<StoreError>) -> Failure {
                         file is lost: see `kvadmin check`";
             Failure::error(format!("{error}; {hint}"))
         }
+        StoreError::Io(io)
+        | StoreError::Table(TableError::Io(io))
+        | StoreError::Manifest(kv_manifest::ManifestError::Io(io))
+        | StoreError::Vlog(kv_vlog::VlogError::Io(io)) => Failure::error(error.to_string()).caused_by(io),
         StoreError::Invalid(why) => Failure::error(why.clone()),
         _ => Failure::error(error.to_string()),
     }

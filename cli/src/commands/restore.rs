@@ -45,12 +45,15 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     }
     let cold = cold_storage::for_new_directory(args.cold.as_ref())?;
     let stays = catalogue.files.iter().filter(|file| args.cold.is_none() || !is_segment(file));
-    let advice = if args.cold.is_none() {
-        "; with --cold URL, values that do not fit go to object storage"
-    } else {
-        ""
+    let advice = match args.cold {
+        None => "with --cold URL, values that do not fit go to object storage",
+        Some(_) => {
+            "even with --cold, the disk must hold the tables, the end of the log, and one more segment file: use a \
+             larger disk"
+        }
     };
-    check_space(&work, stays.map(|file| file.bytes).sum()).map_err(|failure| failure.and(advice))?;
+    check_space(&work, stays.map(|file| file.bytes).sum())
+        .map_err(|failure| failure.and("; ").and(advice))?;
     kv_vfs::create_dir(&RealVfs, &work)?;
     if RealVfs.exists(&dir)? {
         RealVfs.copy_owner(&dir, &work)?;
@@ -61,8 +64,9 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let unfinished = UnfinishedDirectory::new(work.clone());
     let node = args.node_id.unwrap_or(catalogue.node_id);
     let home = cold.home;
-    let restored = fill(&target, &catalogue, &work, node, cold, context).await?;
-    let cold_files = cold_storage::record_home(&work, home)?;
+    let advised = |failure: Failure| failure.on_full_disk(advice);
+    let restored = fill(&target, &catalogue, &work, node, cold, context).await.map_err(advised)?;
+    let cold_files = cold_storage::record_home(&work, home).map_err(advised)?;
     // All data is durable, so the directory gets its final name.
     if work.starts_with(&dir) {
         move_files(&work, &dir)?;
@@ -200,18 +204,11 @@ pub async fn fill(
     futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
     record_clock_offset(catalogue, dir)?;
     if !movable.is_empty() {
-        const TOO_SMALL: &str = "; even with --cold, the disk must hold the tables, the end of the log, and one more \
-                                 segment file: use a larger disk";
         let mover = ColdRestore::open(&environment(), dir, cold).map_err(failure)?;
         // One at a time, so that the disk needs space for only one. The newest first: the end of the log must stay.
         for file in movable.into_iter().rev() {
-            // The copy is tried nevertheless: root may use more than the free space.
-            let advice = if RealVfs.space(dir)?.available < file.bytes { TOO_SMALL } else { "" };
-            copy(target, file, dir, &progress).await.map_err(|failure| failure.and(advice))?;
-            mover.add(&file.name).map_err(|error| match &error {
-                kv_lsm::StoreError::Io(why) if kv_vfs::is_full(why) => failure(error).and(TOO_SMALL),
-                _ => failure(error),
-            })?;
+            copy(target, file, dir, &progress).await?;
+            mover.add(&file.name).map_err(failure)?;
         }
     }
     drop(progress);
