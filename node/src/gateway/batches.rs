@@ -11,7 +11,7 @@ use kv_client::{Batch, Client, Error, Expect};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::pacing::RequestBody;
+use super::body::RequestBody;
 use super::reply::{HttpError, json, written};
 use super::request::{condition, header, ttl};
 

@@ -4,7 +4,9 @@
 //! here can bypass the check of rights.
 
 mod batches;
+mod body;
 mod browser;
+mod get;
 mod inside;
 mod lists;
 mod pacing;
@@ -29,10 +31,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use kv_api::transport::budget::Account;
 use kv_api::transport::{ByteBudget, Connection, ConnectionSlot};
 
+use self::body::RequestBody;
 use self::browser::BrowserRules;
 use self::inside::Clients;
 pub(crate) use self::inside::Inside;
-use self::pacing::{PacedIo, RequestBody};
+use self::pacing::PacedIo;
 use self::reply::HttpError;
 use self::request::{Action, Resource};
 use crate::config::Settings;
@@ -124,7 +127,7 @@ impl Caller {
             (Resource::parse(&head.method, &head.uri)?, clients.with_token(token)?);
         let headers = &head.headers;
         let answer = match action {
-            Action::Get => values::get(client, key, head, &self.replies).await,
+            Action::Get => get::get(client, key, head, &self.replies).await,
             Action::Put { ttl } => values::put(&client, key, ttl, headers, body).await,
             Action::Delete => values::delete(&client, key, headers).await,
             Action::List(page) => lists::list(&client, key, page, &self.replies).await,
