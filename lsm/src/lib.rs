@@ -232,6 +232,8 @@ pub use parts::{PartPointer, PartPointers};
 pub use read::RangeSize;
 #[doc(hidden)]
 pub use read::cold_ahead::ColdReadAhead;
+#[doc(hidden)]
+pub use read::held::{HeldCensus, HeldValue};
 pub use read::iter::{Bookmark, Iter, IterOptions};
 pub use read::scan::{Scan, ScanOrder};
 pub use read::snapshot::{Entries, Snapshot};

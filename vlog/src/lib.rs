@@ -65,6 +65,8 @@ pub use options::{
     SegmentKind, VlogOptions,
 };
 pub use parts::{PART_PREFIX, PART_PREFIX_END, PARTS_MAX, PartKey, PartList, PartName, PartSource, UploadId};
+#[doc(hidden)]
+pub use read::held::{FileUsers, HeldFiles};
 pub use read::lost::DamagedEntry;
 pub use read::recycler::{FileRecycler, RecyclableFile};
 pub use read::segment_files::{LocatedValue, SegmentFiles};

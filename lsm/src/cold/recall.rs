@@ -239,7 +239,8 @@ impl StoreInner {
         let in_use = catalog.objects().count() - kept.len();
         if in_use > 0 {
             return Err(StoreError::Invalid(format!(
-                "a scan, a backup or a snapshot still uses {in_use} objects: recall all files again when it has ended"
+                "a download, a scan, a backup or a snapshot still uses {in_use} objects: recall all files again when it \
+                 has ended"
             )));
         }
         if catalog.is_empty() {

@@ -30,6 +30,8 @@ pub(crate) struct GcState {
     pub(super) file_ages: Mutex<FileAges>,
     pub(crate) usage_tracker: DiskUsageTracker,
     pub(crate) obsolete_files: ObsoleteFiles,
+    /// Has one further reference for each [`crate::HeldValue`].
+    pub(crate) held_values: Arc<()>,
     /// Damaged values, and copies of them.
     pub(crate) repairs: Arc<Repairs>,
     /// True if automatic GC is paused.

@@ -1,6 +1,7 @@
 //! Reads of keys, without a scan: values, versions, and estimates of sizes.
 
 pub(crate) mod cold_ahead;
+pub(crate) mod held;
 pub(crate) mod iter;
 pub(crate) mod prefetch;
 pub(crate) mod scan;

@@ -124,6 +124,13 @@ impl ScanItem {
         self
     }
 
+    /// Returns the key that the record of the value has, the version, and the pin that keeps its files.
+    pub(super) fn into_version(self) -> (Bytes, StoredVersion, Option<Pin>) {
+        // A copy, because the key may be a slice of a block or of a request.
+        let key = self.stored_key().into_owned().into();
+        (key, StoredVersion { seq: self.revision, value: self.slot, parts: self.parts }, self._pin)
+    }
+
     /// Returns the key that the record of the value has.
     #[inline]
     pub(crate) fn stored_key(&self) -> Cow<'_, [u8]> {
@@ -275,13 +282,8 @@ impl ValueLoader {
         mut downloaded: impl FnMut(usize, &ValuePointer) -> Option<Bytes>,
     ) -> Result<Found, StoreError> {
         let value_bytes = list.value_bytes();
-        let range = range.map_or(0..value_bytes, |range| cut(range, value_bytes));
+        let range = joined_range(range, value_bytes)?;
         let length = range.end - range.start;
-        if length > JOINED_READ_BYTES_MAX {
-            return Err(StoreError::Invalid(format!(
-                "the value has {value_bytes} bytes: read it in ranges of at most {JOINED_READ_BYTES_MAX}"
-            )));
-        }
         let (mut value, mut joined) = (Bytes::new(), Vec::new());
         for (number, (part, in_part)) in (1..).zip(parts.within(range)) {
             let record = ValueName { key: &part.key, revision: part.seq, owner: key };
@@ -334,16 +336,25 @@ impl ValueLoader {
         if range.as_ref().is_some_and(Range::is_empty) {
             return Ok(Bytes::new());
         }
-        match self.value_at(at, name.key, name.revision, range.clone(), read_for, located) {
-            Err(error) if is_lost(&error) => match self.repairs.copy_of(name.revision, at) {
-                Some(copy) => Ok(part(&copy, range)),
-                None => {
-                    self.repairs.list(name, at, &error);
-                    Err(error)
-                }
-            },
-            read => read,
+        self.value_at(at, name.key, name.revision, range.clone(), read_for, located)
+            .or_else(|error| self.copy_or_list(name, at, range, error))
+    }
+
+    /// Handles the error of a read. If the record is damaged, returns its copy, or lists it if there is none.
+    pub(super) fn copy_or_list(
+        &self,
+        name: ValueName<'_>,
+        at: &ValuePointer,
+        range: Option<Range<u64>>,
+        error: StoreError,
+    ) -> Result<Bytes, StoreError> {
+        if is_lost(&error) {
+            match self.repairs.copy_of(name.revision, at) {
+                Some(copy) => return Ok(part(&copy, range)),
+                None => self.repairs.list(name, at, &error),
+            }
         }
+        Err(error)
     }
 
     /// Finds the values that must be read from files: see [`Vlog::locate`].
@@ -396,7 +407,8 @@ impl ValueLoader {
         }
     }
 
-    fn value_at(
+    /// Reads a record through the cache. `range` must be within the value of the record.
+    pub(super) fn value_at(
         &self,
         at: &ValuePointer,
         key: &[u8],
@@ -414,9 +426,10 @@ impl ValueLoader {
         let cache_to_fill = value_cache.filter(|_| cache_use == CacheUse::Fill);
         let value = match range {
             // Only the requested part is read and checked, so there is no whole value to cache.
-            Some(range) if is_chunked(at.value_bytes) => {
-                self.log.value_range(pointer(at), key, revision, range)?
-            }
+            Some(range) if is_chunked(at.value_bytes) => match located {
+                Some(located) => located.read_range(key, revision, range)?,
+                None => self.log.value_range(pointer(at), key, revision, range)?,
+            },
             range => {
                 let value = match located {
                     Some(located) => self.log.read_located(located, key, revision)?,
@@ -441,6 +454,17 @@ impl ValueLoader {
 /// Returns true if a part of a value of this length can be read without the rest.
 pub(super) fn is_chunked(value_bytes: u64) -> bool {
     value_bytes > VALUE_CHUNK_BYTES as u64
+}
+
+/// Cuts a range at the end of a value that may have parts. Fails if it is too long for one read.
+pub(super) fn joined_range(range: Option<Range<u64>>, value_bytes: u64) -> Result<Range<u64>, StoreError> {
+    let range = range.map_or(0..value_bytes, |range| cut(range, value_bytes));
+    if range.end - range.start > JOINED_READ_BYTES_MAX {
+        return Err(StoreError::Invalid(format!(
+            "the value has {value_bytes} bytes: read it in ranges of at most {JOINED_READ_BYTES_MAX}"
+        )));
+    }
+    Ok(range)
 }
 
 /// Cuts a range at the end of a value.

@@ -9,6 +9,7 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub(crate) struct State {
     pub(crate) waiting: VecDeque<DeletingFile>,
     /// Length of all files that are being deleted.
     bytes: u64,
+    /// Last owners of obsolete files, which the worker drops. At most one for each such file or pin.
+    last_owners: Vec<Box<dyn Debug + Send>>,
     pub(crate) stopped: bool,
 }
 
@@ -84,6 +87,22 @@ impl DeletionPacer {
         if let Some(worker) = self.worker.get() {
             worker.wake();
             worker.join();
+        }
+    }
+
+    /// Makes the worker drop the last owner of obsolete files, so that the caller does not wait for their deletion.
+    /// After [`DeletionPacer::stop`], drops it at once.
+    pub(crate) fn drop_later(&self, last_owner: impl Debug + Send + 'static) {
+        let mut state = self.state.lock();
+        if state.stopped {
+            // The deletion takes the lock.
+            drop(state);
+            return drop(last_owner);
+        }
+        state.last_owners.push(Box::new(last_owner));
+        drop(state);
+        if let Some(worker) = self.worker.get() {
+            worker.wake();
         }
     }
 
@@ -224,6 +243,13 @@ impl Worker for DeletionWorker {
         let Self { pacer, stop_store, current } = self;
         let (next, stopped) = {
             let mut state = pacer.state.lock();
+            let last_owners = std::mem::take(&mut state.last_owners);
+            if !last_owners.is_empty() {
+                // The deletion takes the lock.
+                drop(state);
+                drop(last_owners);
+                return Step::More;
+            }
             (current.take().or_else(|| state.waiting.pop_front()), state.stopped)
         };
         let Some(mut deleting) = next else { return if stopped { Step::Done } else { Step::Idle } };

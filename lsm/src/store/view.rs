@@ -7,9 +7,10 @@
 //! its pin, and of all earlier pins, has ended.
 //!
 //! Owners that keep a pin for long register their kind ([`PinOwner`]), so that reports can say why a file still
-//! exists.
+//! exists. A download keeps no pin, but only the files of its value ([`crate::HeldValue`]).
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,8 +18,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_manifest::{KeySpaces, TableMeta};
-use kv_vlog::{LogTime, Position, Vlog};
-use parking_lot::Mutex;
+use kv_vlog::{FileUsers, LogTime, Position, Vlog};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
@@ -298,8 +299,10 @@ struct Details {
     /// Segments whose values were in the file.
     segments: Vec<u64>,
     bytes: u64,
-    /// Number of the last pin that keeps the file.
-    pin: u64,
+    /// Number of the last pin that keeps the file; `None` after that pin has ended.
+    pin: Option<u64>,
+    /// Readers that have the file itself, and so keep it without a pin.
+    users: FileUsers,
 }
 
 /// An obsolete file that is not deleted yet.
@@ -329,19 +332,39 @@ impl ObsoleteFiles {
     /// Returns the files and the owners that keep them. `any_pin` is any pin of the chain: all share the list
     /// of owners.
     pub(crate) fn files(&self, any_pin: &Pin) -> Vec<PinnedFile> {
-        let files = self.0.lock();
-        let describe = |(file, Details { segments, bytes, pin }): (&u64, &Details)| PinnedFile {
+        let files = self.existing();
+        let describe = |(file, Details { segments, bytes, pin, .. }): (&u64, &Details)| PinnedFile {
             file: *file,
             segments: segments.clone(),
             bytes: *bytes,
-            by: any_pin.owners_up_to(*pin),
+            by: pin.map(|pin| any_pin.owners_up_to(pin)).unwrap_or_default(),
         };
         files.iter().map(describe).collect()
     }
 
     /// Returns the total length of the files.
     pub(crate) fn bytes(&self) -> u64 {
-        self.0.lock().values().map(|details| details.bytes).sum()
+        self.existing().values().map(|details| details.bytes).sum()
+    }
+
+    /// Returns the total length of those of these files that are obsolete. The caller keeps them.
+    pub(crate) fn bytes_of(&self, numbers: impl Iterator<Item = u64>) -> u64 {
+        let files = self.0.lock();
+        numbers.filter_map(|number| files.get(&number)).map(|details| details.bytes).sum()
+    }
+
+    /// Returns the number of held values for each file that has any.
+    pub(crate) fn holders(&self) -> BTreeMap<u64, usize> {
+        let files = self.0.lock();
+        let holders = files.iter().map(|(file, details)| (*file, details.users.holders()));
+        holders.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// Locks the list, and removes the files that are deleted.
+    fn existing(&self) -> MutexGuard<'_, BTreeMap<u64, Details>> {
+        let mut files = self.0.lock();
+        files.retain(|_, details| details.pin.is_some() || details.users.any());
+        files
     }
 }
 
@@ -359,11 +382,12 @@ impl PendingDeletion {
             segments.sort_unstable();
             segments
         };
-        let describe = |file: &ObsoleteFile| {
+        if let Some(&ObsoleteFile { number, bytes, .. }) = file.as_ref() {
+            let segments = segments_in(number);
+            let users = segments.first().map(|segment| log.file_users(*segment, number)).unwrap_or_default();
             // `Pin::attach_deletions` sets the number of the pin.
-            Details { segments: segments_in(file.number), bytes: file.bytes, pin: 0 }
-        };
-        obsolete_files.0.lock().extend(file.iter().map(|file| (file.number, describe(file))));
+            obsolete_files.0.lock().insert(number, Details { segments, bytes, pin: Some(0), users });
+        }
         Self { log: log.clone(), locations, file, obsolete_files: obsolete_files.clone() }
     }
 }
@@ -390,6 +414,11 @@ impl Pin {
         *owners.lock().entry(key).or_default() += 1;
         let registration = PinOwnerGuard { owners: owners.clone(), key };
         Pin { link: self.link.clone(), _registration: Some(Arc::new(registration)) }
+    }
+
+    /// Ends this reference without I/O. If it was the last one, returns the pin: dropping that deletes files.
+    pub(crate) fn release(self) -> Option<impl std::fmt::Debug + Send + use<>> {
+        Arc::into_inner(self.link)
     }
 
     /// Returns the owners of this pin and all before it: they would keep a file that became obsolete now.
@@ -436,7 +465,7 @@ impl PendingDeletion {
         if let Some(file) = &self.file
             && let Some(details) = self.obsolete_files.0.lock().get_mut(&file.number)
         {
-            details.pin = pin;
+            details.pin = Some(pin);
         }
     }
 }
@@ -444,8 +473,13 @@ impl PendingDeletion {
 impl Drop for PendingDeletion {
     fn drop(&mut self) {
         self.log.release_locations(&self.locations, self.file.as_ref().map(|file| &*file.path));
-        if let Some(file) = &self.file {
-            self.obsolete_files.0.lock().remove(&file.number);
+        if let Some(file) = &self.file
+            && let Entry::Occupied(mut listed) = self.obsolete_files.0.lock().entry(file.number)
+        {
+            listed.get_mut().pin = None;
+            if !listed.get().users.any() {
+                listed.remove();
+            }
         }
     }
 }

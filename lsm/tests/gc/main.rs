@@ -14,11 +14,15 @@ mod compaction;
 mod crash;
 #[path = "../snapshot/crash_helpers.rs"]
 mod crash_helpers;
+#[expect(dead_code, reason = "shared with the tests of the model")]
+#[path = "../model/dice.rs"]
+mod dice;
 mod explained;
 mod faults;
 mod fire;
 mod foreseen;
 mod full;
+mod held;
 mod killed;
 #[path = "../snapshot/node.rs"]
 mod node;

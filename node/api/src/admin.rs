@@ -206,7 +206,7 @@ pub struct GcHeld {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GcPin {
     /// Kind of reader, for display: `scans or iterators`, `exports or transfers`, `checkpoints`,
-    /// `collections`.
+    /// `collections`, `downloads`.
     pub by: String,
     /// Number of these readers.
     pub count: u64,

@@ -7,7 +7,7 @@ use kv_api::stats::{
     Written,
 };
 use kv_lsm::gc::{Candidate, Eligibility, FileDecision, Plan, Priority};
-use kv_lsm::{GcStats, PinOwner, PinnedFile, Store, StoreError};
+use kv_lsm::{GcStats, HeldCensus, HeldValue, PinOwner, PinnedFile, Store, StoreError};
 
 /// Converts an error of the store. Any user may see the result.
 pub(super) fn to_wire(error: &StoreError) -> KvError {
@@ -126,13 +126,14 @@ fn stalls(stalls: &kv_lsm::StallStats) -> Stalls {
 pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreError> {
     let priority_min = if any_garbage { Priority::Emergency } else { Priority::Normal };
     let report = store.gc_report(priority_min)?;
+    let downloads = HeldValue::census(store);
     let files = report.candidates.into_iter().zip(report.decision.verdicts);
     Ok(GcStatus {
         paused: store.gc_is_paused(),
         emergency: report.decision.priority == Priority::Emergency,
         plan: report.decision.plan.map(gc_plan),
         files: files.map(|(candidate, (_, verdict))| gc_file(candidate, &verdict)).collect(),
-        held: report.held.into_iter().map(gc_held).collect(),
+        held: report.held.into_iter().map(|file| gc_held(file, &downloads)).collect(),
         pins: report.pins.into_iter().map(gc_pin).collect(),
         snapshots: report.snapshots,
         totals: gc_totals(store.gc_stats()),
@@ -159,12 +160,18 @@ pub fn kept_data(store: &Store) -> Result<Vec<KeptData>, StoreError> {
         count: newest.saturating_sub(oldest >> 16),
         bytes: None,
     });
+    let HeldCensus { values, by_file, .. } = HeldValue::census(store);
+    let downloads = (values > 0).then(|| {
+        let held = report.held.iter().filter(|file| by_file.contains_key(&file.file));
+        let bytes = Some(held.map(|file| file.bytes).sum());
+        KeptData { kept_for: DOWNLOADS.into(), count: values as u64, bytes }
+    });
     let readers = report.pins.into_iter().map(|(owner, count)| {
         let held = report.held.iter().filter(|file| file.by.iter().any(|(by, _)| *by == owner));
         let bytes = Some(held.map(|file| file.bytes).sum());
         KeptData { kept_for: owner.name().into(), count: count as u64, bytes }
     });
-    Ok([log].into_iter().chain(past).chain(readers).collect())
+    Ok([log].into_iter().chain(past).chain(readers).chain(downloads).collect())
 }
 
 /// Converts the result of one GC run.
@@ -187,9 +194,14 @@ fn gc_file(candidate: Candidate, verdict: &FileDecision) -> GcFile {
     }
 }
 
-fn gc_held(held: PinnedFile) -> GcHeld {
+/// Name of held values in reports.
+const DOWNLOADS: &str = "downloads";
+
+fn gc_held(held: PinnedFile, downloads: &HeldCensus) -> GcHeld {
     let PinnedFile { file, segments, bytes, by } = held;
-    GcHeld { file, segments, bytes, pins: by.into_iter().map(gc_pin).collect() }
+    let downloads =
+        downloads.by_file.get(&file).map(|count| GcPin { by: DOWNLOADS.into(), count: *count as u64 });
+    GcHeld { file, segments, bytes, pins: by.into_iter().map(gc_pin).chain(downloads).collect() }
 }
 
 fn gc_pin((holder, count): (PinOwner, usize)) -> GcPin {

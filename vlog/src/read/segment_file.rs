@@ -43,6 +43,8 @@ pub(crate) struct SegmentFile {
     remap: OnceLock<FooterRemap>,
     /// Recycler that gets the file after its last reader is done. Set when the segment becomes obsolete.
     obsolete: OnceLock<Arc<FileRecycler>>,
+    /// Has one further reference for each [`crate::HeldFiles`] with this file.
+    pub holders: Arc<()>,
 }
 
 #[derive(Debug)]
@@ -72,8 +74,8 @@ impl SegmentFile {
         file.get()?;
         let (written, identified) = (AtomicU64::new(written), AtomicBool::new(false));
         let (remap, obsolete) = (OnceLock::new(), OnceLock::new());
-        let reads = AtomicU64::new(0);
-        Ok(Arc::new(Self { path, file, written, reads, identity, identified, remap, obsolete }))
+        let (reads, holders) = Default::default();
+        Ok(Arc::new(Self { path, file, written, reads, identity, identified, remap, obsolete, holders }))
     }
 
     /// Marks the file as obsolete. When its last reader is done, the file is recycled or deleted. Until then,

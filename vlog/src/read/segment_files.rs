@@ -95,11 +95,19 @@ impl SegmentFiles {
 
     /// Returns the file that has the value, and the value's location in this file.
     pub(crate) fn locate(&self, pointer: Pointer) -> Result<(Arc<SegmentFile>, Pointer), VlogError> {
-        let mut newest_tried = None;
         // `location` takes the lock for each location anew, so that the lock is free while a remap is read
         // from disk.
-        for n in 0.. {
-            let Some(SegmentLocation { file, moved }) = self.location(pointer.segment, n) else { break };
+        self.locate_in(pointer, |n| self.location(pointer.segment, n))
+    }
+
+    /// [`SegmentFiles::locate`] among other locations of the pointer's segment. `location(0)` is the newest one.
+    pub(crate) fn locate_in(
+        &self,
+        pointer: Pointer,
+        location: impl Fn(usize) -> Option<SegmentLocation>,
+    ) -> Result<(Arc<SegmentFile>, Pointer), VlogError> {
+        let mut newest_tried = None;
+        for SegmentLocation { file, moved } in (0..).map_while(location) {
             if !moved {
                 return Ok((file, pointer));
             }
@@ -157,6 +165,11 @@ impl SegmentFiles {
     /// Returns the newest location of a segment's values.
     pub(crate) fn newest_location(&self, segment: u64) -> Option<SegmentLocation> {
         self.location(segment, 0)
+    }
+
+    /// Returns all locations of a segment's values, newest first.
+    pub(crate) fn locations(&self, segment: u64) -> Vec<SegmentLocation> {
+        self.files.read().get(&segment).cloned().unwrap_or_default()
     }
 
     /// Returns the `n`-th location of a segment's values; 0 is the newest one.
@@ -235,6 +248,13 @@ impl LocatedValue {
     #[doc(hidden)]
     pub fn parse(&self, record: &Bytes, key: &[u8], seq: u64) -> Result<StoredValue, VlogError> {
         self.file.parse_value(record, self.at, key, seq)
+    }
+
+    /// Returns a part of a chunked value, as [`crate::Vlog::value_range`] does.
+    #[doc(hidden)]
+    pub fn read_range(&self, key: &[u8], seq: u64, range: Range<u64>) -> Result<Bytes, VlogError> {
+        let part = self.file.read_value_range(self.at, key, seq, range)?;
+        part.ok_or_else(|| self.corruption("a value of this length should be in chunks".into()))
     }
 
     pub(crate) fn corruption(&self, why: String) -> VlogError {

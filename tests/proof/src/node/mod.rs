@@ -71,6 +71,7 @@ impl Subject for Node {
         "Create table by the caller",
         "in rewrite",
         "in stop",
+        "in release",
         // First segment, next segment, group, footer.
         "Create segment by the caller",
         "Create segment by vlog-writer",

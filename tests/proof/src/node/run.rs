@@ -1,9 +1,10 @@
 //! Runs a script on a node, and records the requests and acknowledgements.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use kv_lsm::{ExportRecord, ExportValue, Store, StoreError};
+use kv_lsm::{ExportRecord, ExportValue, HeldValue, Store, StoreError};
 use kv_manifest::Manifest;
 use kv_vfs::{ManualClock, Vfs};
 use kv_vlog::{
@@ -22,6 +23,7 @@ use crate::world::{TestProcess, dir, options};
 /// Runs all steps of a seed on an empty disk, or those up to the first error.
 pub fn run(seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<(), StoreError> {
     let mut opened = Node.open(vfs, process)?;
+    let mut held = Vec::new();
     for step in script(&mut Dice(seed)) {
         opened = match step {
             Step::Close => {
@@ -42,7 +44,12 @@ pub fn run(seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> 
             }
             step => {
                 let driver = Driver { store: &opened.store, process };
-                if let Err(error) = driver.step(step) {
+                let done = match step {
+                    Step::Hold => driver.hold().map(|values| held = values),
+                    Step::Release => driver.release(std::mem::take(&mut held)),
+                    step => driver.step(step),
+                };
+                if let Err(error) = done {
                     driver.after_failure();
                     opened.store.stop();
                     return Err(error);
@@ -177,8 +184,29 @@ impl Driver<'_> {
                 self.install(payloads)?;
             }
             Step::Advance(time) => self.process.advance(time),
-            Step::Close | Step::Stop | Step::Rewrite => unreachable!("`run` handles these steps"),
+            Step::Close | Step::Stop | Step::Rewrite | Step::Hold | Step::Release => {
+                unreachable!("`run` handles these steps")
+            }
         }
+        Ok(())
+    }
+
+    /// Holds all values. Returns each with its bytes.
+    fn hold(&self) -> Result<Vec<(HeldValue, Bytes)>, StoreError> {
+        let mut held = Vec::new();
+        for (key, (_, value, _)) in contents(self.store)? {
+            held.extend(self.store.find(&key)?.map(|item| (HeldValue::new(self.store, item), value)));
+        }
+        Ok(held)
+    }
+
+    /// Reads held values, releases them, and lets the store delete their files.
+    fn release(&self, held: Vec<(HeldValue, Bytes)>) -> Result<(), StoreError> {
+        self.process.set_stage("release");
+        for (value, expected) in held {
+            assert!(value.read(0..u64::MAX)?.value == expected, "{value:?} has changed");
+        }
+        self.process.advance(Duration::from_millis(1));
         Ok(())
     }
 

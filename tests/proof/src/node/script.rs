@@ -33,6 +33,10 @@ pub enum Step {
     Purge(u64),
     /// Replaces everything by a new leader's snapshot, which covers the committed entries and then these.
     Install(Vec<Payload>),
+    /// Holds all values, as downloads do.
+    Hold,
+    /// Reads the held values, and releases them.
+    Release,
     /// Advances the clock, and does background work.
     Advance(Duration),
     /// Closes the store cleanly and opens it again.
@@ -193,7 +197,8 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     insert(STEPS, vec![Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(2), Step::Close]);
     insert(STEPS * 5 / 6, truncation_below_the_replay_position(dice).into());
     insert(STEPS * 4 / 5, truncation_that_only_a_header_records(dice).into());
-    insert(STEPS * 3 / 4, install(dice).into());
+    // The installation makes all files of the held values obsolete.
+    insert(STEPS * 3 / 4, [Step::Hold].into_iter().chain(install(dice)).chain([Step::Release]).collect());
     insert(STEPS * 2 / 3, vec![Step::Rewrite]);
     insert(STEPS * 2 / 3, upload(dice, vec![Step::Install(vec![Payload::Blank])]));
     // The checksum of the log begins early (see below), and begins again here.

@@ -8,6 +8,7 @@
 
 mod bulk;
 mod copies;
+mod held;
 mod moves;
 mod reads;
 mod space;

@@ -1,0 +1,207 @@
+//! One version of a value, kept readable for a download that may take hours.
+//!
+//! A [`ScanItem`] keeps all files that become obsolete during its life. A [`HeldValue`] keeps only the files in which
+//! its bytes were when it was made, and reads there, wherever GC moves them later. Only damage makes it look for the
+//! present location of its version.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_vlog::{Expiry, HeldFiles};
+use parking_lot::Mutex;
+
+use super::values::{Found, ReadFor, ScanItem, ValueLoader, joined_range};
+use crate::error::StoreError;
+use crate::gc::repairs::{ValueName, is_lost};
+use crate::key::{InternalValue, Seq, ValuePointer, pointer};
+use crate::parts::StoredVersion;
+use crate::store::{Store, StoreInner};
+use crate::table::CacheUse;
+
+/// A value that stays readable, whatever happens to its key. Keeps only the files that have its bytes.
+///
+/// Making and dropping one never waits for the disk. Several threads may read at the same time.
+pub struct HeldValue {
+    values: Arc<ValueLoader>,
+    /// Key in the record of the value.
+    key: Bytes,
+    hold: Mutex<Arc<VersionHold>>,
+    /// Reference that [`HeldValue::census`] counts.
+    _counted: Arc<()>,
+}
+
+/// A version, and the files that its pointers lead to.
+struct VersionHold {
+    store: Arc<StoreInner>,
+    version: StoredVersion,
+    files: HeldFiles,
+}
+
+/// Held values of a store, for reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HeldCensus {
+    /// Number of held values.
+    pub values: usize,
+    /// Number of held values that keep each obsolete file, by file number. Has no zeroes.
+    pub by_file: BTreeMap<u64, usize>,
+}
+
+/// Reaction of a read to a damaged record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnDamage {
+    Fail,
+    /// Uses the copy from another replica, or lists the record, so that a copy is fetched.
+    Repair,
+}
+
+impl HeldValue {
+    /// Holds the value of an item of this store, and releases all else that the item keeps.
+    #[must_use]
+    pub fn new(store: &Store, item: ScanItem) -> Self {
+        let (key, version, pin) = item.into_version();
+        let hold = VersionHold::new(&store.shared, version);
+        if let Some(deletions) = pin.and_then(|pin| pin.release()) {
+            store.shared.deletion_pacer.drop_later(deletions);
+        }
+        let _counted = store.shared.gc_state.held_values.clone();
+        Self { values: store.values.clone(), key, hold: Mutex::new(hold), _counted }
+    }
+
+    /// Counts the held values of a store, and those that keep each obsolete file.
+    #[must_use]
+    pub fn census(store: &Store) -> HeldCensus {
+        let gc = &store.shared.gc_state;
+        HeldCensus { values: Arc::strong_count(&gc.held_values) - 1, by_file: gc.obsolete_files.holders() }
+    }
+
+    /// Returns the revision of the write that stored the value.
+    #[must_use]
+    pub fn revision(&self) -> Seq {
+        self.hold.lock().version.seq
+    }
+
+    /// Returns the length of the value in bytes.
+    #[must_use]
+    pub fn value_bytes(&self) -> u64 {
+        self.hold.lock().version.value.value_bytes()
+    }
+
+    /// Returns the expiry of the value.
+    #[must_use]
+    pub fn expires(&self) -> Expiry {
+        self.hold.lock().version.value.expires()
+    }
+
+    /// Returns the local bytes of the obsolete files that this value keeps. Other readers may keep them, too. Needs no
+    /// I/O.
+    #[must_use]
+    pub fn obsolete_bytes(&self) -> u64 {
+        let hold = self.hold();
+        hold.store.gc_state.obsolete_files.bytes_of(hold.files.numbers())
+    }
+
+    /// Returns the bytes of the value in `range`, cut at the end of the value.
+    ///
+    /// # Errors
+    /// Those of [`Store::read`].
+    pub fn read(&self, range: Range<u64>) -> Result<Found, StoreError> {
+        match self.read_from(&self.hold(), range.clone(), OnDamage::Fail) {
+            Err(error) if is_lost(&error) => {
+                self.follow_version()?;
+                self.read_from(&self.hold(), range, OnDamage::Repair)
+            }
+            read => read,
+        }
+    }
+
+    fn hold(&self) -> Arc<VersionHold> {
+        self.hold.lock().clone()
+    }
+
+    /// Holds the present files of the version, if the store still has it. A repair may have written them anew.
+    fn follow_version(&self) -> Result<(), StoreError> {
+        let old = self.hold();
+        let view = old.store.tree.view();
+        match view.find(&self.key, old.version.seq) {
+            Ok(Some(version))
+                if version.seq == old.version.seq && version.value != InternalValue::Tombstone =>
+            {
+                *self.hold.lock() = VersionHold::new(&old.store, version);
+            }
+            Err(error) if !is_lost(&error) => return Err(error),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn read_from(
+        &self,
+        hold: &VersionHold,
+        range: Range<u64>,
+        on_damage: OnDamage,
+    ) -> Result<Found, StoreError> {
+        let StoredVersion { seq: revision, value, parts } = &hold.version;
+        let InternalValue::Pointer(at, expires) = value else {
+            return self.values.read(&self.key, &hold.version, Some(range), ReadFor::Get);
+        };
+        let range = joined_range(Some(range), at.value_bytes)?;
+        let read = |name: ValueName<'_>, at: &ValuePointer, range: Range<u64>, read_for| {
+            let located = hold.files.locate(&hold.store.log, pointer(at)).map_err(StoreError::from);
+            let range = Some(range);
+            let read = located.and_then(|located| {
+                self.values.value_at(at, name.key, name.revision, range.clone(), read_for, located.as_ref())
+            });
+            match read {
+                Err(error) if on_damage == OnDamage::Repair => {
+                    self.values.copy_or_list(name, at, range, error)
+                }
+                read => read,
+            }
+        };
+        let value = match parts {
+            _ if range.is_empty() => Bytes::new(),
+            None => read(ValueName::of(&self.key, *revision), at, range, ReadFor::Get)?,
+            Some(parts) => {
+                let pieces = parts.within(range).map(|(part, in_part)| {
+                    let name = ValueName { key: &part.key, revision: part.seq, owner: &self.key };
+                    read(name, &part.pointer, in_part, ReadFor::Scan(CacheUse::Peek))
+                });
+                match pieces.collect::<Result<Vec<_>, _>>()?.as_slice() {
+                    [only] => only.clone(),
+                    pieces => pieces.concat().into(),
+                }
+            }
+        };
+        Ok(Found { value, revision: *revision, value_bytes: at.value_bytes, expires: *expires })
+    }
+}
+
+impl std::fmt::Debug for HeldValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HeldValue").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
+impl VersionHold {
+    /// The caller keeps a pin of the view in which it has found the version.
+    fn new(store: &Arc<StoreInner>, version: StoredVersion) -> Arc<Self> {
+        let files = match (&version.parts, &version.value) {
+            // The record that lists the parts is never read.
+            (Some(parts), _) => HeldFiles::new(&store.log, parts.iter().map(|part| pointer(&part.pointer))),
+            (None, InternalValue::Pointer(at, _)) => HeldFiles::new(&store.log, [pointer(at)]),
+            (None, _) => HeldFiles::default(),
+        };
+        Arc::new(Self { store: store.clone(), version, files })
+    }
+}
+
+impl Drop for VersionHold {
+    fn drop(&mut self) {
+        if let Some(unused) = std::mem::take(&mut self.files).release() {
+            self.store.deletion_pacer.drop_later(unused);
+        }
+    }
+}
