@@ -66,6 +66,8 @@ pub use options::{
 };
 pub use parts::{PART_PREFIX, PART_PREFIX_END, PARTS_MAX, PartKey, PartList, PartName, PartSource, UploadId};
 #[doc(hidden)]
+pub use read::buffer::ReadBuffer;
+#[doc(hidden)]
 pub use read::held::{FileUsers, HeldFiles};
 pub use read::lost::DamagedEntry;
 pub use read::recycler::{FileRecycler, RecyclableFile};

@@ -12,10 +12,11 @@
 //! To read a part of a chunked value, only the head and the chunks with that part are read and verified.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kv_vfs::planted_bug;
 
 use crate::parts::PartList;
@@ -262,11 +263,13 @@ impl StoredValue {
                 if chunks.iter().all(|c| !c.zstd) {
                     return Ok(self.body.clone());
                 }
-                let mut out = BytesMut::new();
+                let mut out = Vec::new();
                 for chunk in chunks {
-                    out.extend_from_slice(&chunk.decode_stored(chunk.stored_in(&self.body)?)?);
+                    let start = out.len();
+                    out.resize(start + chunk.value_bytes, 0);
+                    chunk.decode_into(chunk.stored_in(&self.body)?, 0, out.split_at_mut(start).1)?;
                 }
-                Ok(out.freeze())
+                Ok(out.into())
             }
         }
     }
@@ -321,10 +324,24 @@ impl Chunk {
         Err(format!("checksum of the chunk at {} does not match", self.value_offset))
     }
 
-    /// Verifies and decompresses the chunk. `stored` has only the stored bytes of this chunk.
-    pub(crate) fn decode_stored(&self, stored: &[u8]) -> Result<Vec<u8>, String> {
+    /// Returns the bytes of the chunk that belong to this range of the value, as offsets in the chunk.
+    pub(crate) fn part_in(&self, range: &Range<u64>) -> Range<usize> {
+        let in_chunk =
+            |offset: u64| offset.saturating_sub(self.value_offset).min(self.value_bytes as u64) as usize;
+        in_chunk(range.start)..in_chunk(range.end)
+    }
+
+    /// Verifies the chunk, and fills `out` with its uncompressed bytes from offset `from` on. `stored` has only the
+    /// stored bytes of this chunk.
+    pub(crate) fn decode_into(&self, stored: &[u8], from: usize, out: &mut [u8]) -> Result<(), String> {
         self.verify_stored(stored)?;
-        if self.zstd { decompress(stored, self.value_bytes as u64) } else { Ok(stored.to_vec()) }
+        if self.zstd && out.len() == self.value_bytes {
+            return decompress_with(out.len() as u64, |zstd| zstd.decompress_to_buffer(stored, out));
+        }
+        let decompressed = self.zstd.then(|| decompress(stored, self.value_bytes as u64)).transpose()?;
+        let part = decompressed.as_deref().unwrap_or(stored).get(from..from + out.len());
+        out.copy_from_slice(part.ok_or("a part lies beyond its chunk")?);
+        Ok(())
     }
 }
 
@@ -459,18 +476,28 @@ fn with_compressed<T>(raw: &[u8], level: i32, f: impl FnOnce(&[u8]) -> T) -> Opt
 fn decompress(compressed: &[u8], value_bytes: u64) -> Result<Vec<u8>, String> {
     // Damaged data cannot use too much memory: `value_bytes` comes from a verified header, and zstd does not
     // write more than that.
-    let raw = DECOMPRESSOR.with_borrow_mut(|kept| {
+    let mut raw = Vec::with_capacity(value_bytes as usize);
+    decompress_with(value_bytes, |zstd| zstd.decompress_to_buffer(compressed, &mut raw))?;
+    Ok(raw)
+}
+
+/// Runs `decompress`, which must return the length `value_bytes`, with the decompressor of this thread.
+fn decompress_with(
+    value_bytes: u64,
+    decompress: impl FnOnce(&mut zstd::bulk::Decompressor<'static>) -> std::io::Result<usize>,
+) -> Result<(), String> {
+    let length = DECOMPRESSOR.with_borrow_mut(|kept| {
         let zstd = match kept {
             Some(zstd) => zstd,
             none => none.insert(zstd::bulk::Decompressor::new()?),
         };
-        zstd.decompress(compressed, value_bytes as usize)
+        decompress(zstd)
     });
-    let raw = raw.map_err(|e| format!("zstd: {e}"))?;
-    if raw.len() as u64 != value_bytes {
-        return Err(format!("decompresses to {} bytes instead of {value_bytes}", raw.len()));
+    let length = length.map_err(|e| format!("zstd: {e}"))?;
+    if length as u64 != value_bytes {
+        return Err(format!("decompresses to {length} bytes instead of {value_bytes}"));
     }
-    Ok(raw)
+    Ok(())
 }
 
 fn read_u32(bytes: &[u8], at: usize) -> u32 {

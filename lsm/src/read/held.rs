@@ -9,10 +9,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_vlog::{Expiry, HeldFiles};
+use kv_vfs::with_read_ahead;
+use kv_vlog::{Expiry, HeldFiles, ReadBuffer};
 use parking_lot::Mutex;
 
-use super::values::{Found, ReadFor, ScanItem, ValueLoader, joined_range};
+use super::values::{Found, ReadFor, ScanItem, ValueLoader, is_chunked, joined_range};
 use crate::error::StoreError;
 use crate::gc::repairs::{ValueName, is_lost};
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
@@ -103,12 +104,13 @@ impl HeldValue {
         hold.store.gc_state.obsolete_files.bytes_of(hold.files.numbers())
     }
 
-    /// Returns the bytes of the value in `range`, cut at the end of the value.
+    /// Returns the bytes of the value in `range`, cut at the end of the value. Ranges that begin and end at borders of
+    /// chunks are read and verified once, and not copied. The disk reads ahead of ranges that follow each other.
     ///
     /// # Errors
     /// Those of [`Store::read`].
     pub fn read(&self, range: Range<u64>) -> Result<Found, StoreError> {
-        match self.read_from(&self.hold(), range.clone(), OnDamage::Fail) {
+        match with_read_ahead(|| self.read_from(&self.hold(), range.clone(), OnDamage::Fail)) {
             Err(error) if is_lost(&error) => {
                 self.follow_version()?;
                 self.read_from(&self.hold(), range, OnDamage::Repair)
@@ -148,35 +150,91 @@ impl HeldValue {
             return self.values.read(&self.key, &hold.version, Some(range), ReadFor::Get);
         };
         let range = joined_range(Some(range), at.value_bytes)?;
-        let read = |name: ValueName<'_>, at: &ValuePointer, range: Range<u64>, read_for| {
-            let located = hold.files.locate(&hold.store.log, pointer(at)).map_err(StoreError::from);
-            let range = Some(range);
-            let read = located.and_then(|located| {
-                self.values.value_at(at, name.key, name.revision, range.clone(), read_for, located.as_ref())
-            });
-            match read {
-                Err(error) if on_damage == OnDamage::Repair => {
-                    self.values.copy_or_list(name, at, range, error)
-                }
-                read => read,
+        let own = ValueName::of(&self.key, *revision);
+        let value = if range.is_empty() {
+            Bytes::new()
+        } else if parts.is_none() && !is_chunked(at.value_bytes) {
+            let read = self.read_cached(hold, own, at, range.clone(), ReadFor::Get);
+            read.or_else(|error| self.after_failure(on_damage, own, at, range, error))?
+        } else {
+            let mut buffer = ReadBuffer::new((range.end - range.start) as usize);
+            let mut rest = buffer.as_mut_slice();
+            let mut append = |name: ValueName<'_>, at: &ValuePointer, range: Range<u64>| {
+                let out = rest.split_off_mut(..(range.end - range.start) as usize).unwrap_or_default();
+                self.fill(hold, name, at, range.clone(), out).or_else(|error| {
+                    copy_exactly(&self.after_failure(on_damage, name, at, range, error)?, out)
+                })
+            };
+            match parts {
+                None => append(own, at, range)?,
+                Some(parts) => parts.within(range).try_for_each(|(part, in_part)| {
+                    append(
+                        ValueName { key: &part.key, revision: part.seq, owner: &self.key },
+                        &part.pointer,
+                        in_part,
+                    )
+                })?,
             }
-        };
-        let value = match parts {
-            _ if range.is_empty() => Bytes::new(),
-            None => read(ValueName::of(&self.key, *revision), at, range, ReadFor::Get)?,
-            Some(parts) => {
-                let pieces = parts.within(range).map(|(part, in_part)| {
-                    let name = ValueName { key: &part.key, revision: part.seq, owner: &self.key };
-                    read(name, &part.pointer, in_part, ReadFor::Scan(CacheUse::Peek))
-                });
-                match pieces.collect::<Result<Vec<_>, _>>()?.as_slice() {
-                    [only] => only.clone(),
-                    pieces => pieces.concat().into(),
-                }
-            }
+            buffer.freeze()
         };
         Ok(Found { value, revision: *revision, value_bytes: at.value_bytes, expires: *expires })
     }
+
+    /// Fills `out` with `range` of one record. Adds nothing to the value cache: a long value would displace many others.
+    fn fill(
+        &self,
+        hold: &VersionHold,
+        name: ValueName<'_>,
+        at: &ValuePointer,
+        range: Range<u64>,
+        out: &mut [u8],
+    ) -> Result<(), StoreError> {
+        if is_chunked(at.value_bytes)
+            && let Some(located) = hold.files.locate(&hold.store.log, pointer(at))?
+        {
+            located.fill(name.key, name.revision, range.start, out)?;
+        } else {
+            copy_exactly(&self.read_cached(hold, name, at, range, ReadFor::Scan(CacheUse::Peek))?, out)?;
+        }
+        self.values.count_read_for_get();
+        Ok(())
+    }
+
+    /// Returns `range` of a record that has no chunks, or is only in memory so far.
+    fn read_cached(
+        &self,
+        hold: &VersionHold,
+        name: ValueName<'_>,
+        at: &ValuePointer,
+        range: Range<u64>,
+        read_for: ReadFor,
+    ) -> Result<Bytes, StoreError> {
+        let located = hold.files.locate(&hold.store.log, pointer(at))?;
+        self.values.value_at(at, name.key, name.revision, Some(range), read_for, located.as_ref())
+    }
+
+    fn after_failure(
+        &self,
+        on_damage: OnDamage,
+        name: ValueName<'_>,
+        at: &ValuePointer,
+        range: Range<u64>,
+        error: StoreError,
+    ) -> Result<Bytes, StoreError> {
+        match on_damage {
+            OnDamage::Fail => Err(error),
+            OnDamage::Repair => self.values.copy_or_list(name, at, Some(range), error),
+        }
+    }
+}
+
+/// Fails if a record has fewer bytes than its pointer says: the rest of `out` has bytes of an earlier read.
+fn copy_exactly(bytes: &[u8], out: &mut [u8]) -> Result<(), StoreError> {
+    if bytes.len() != out.len() {
+        return Err(StoreError::Damaged("a value has another length than its pointer says".into()));
+    }
+    out.copy_from_slice(bytes);
+    Ok(())
 }
 
 impl std::fmt::Debug for HeldValue {

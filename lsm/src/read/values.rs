@@ -211,6 +211,11 @@ impl ValueLoader {
         self.read_for_gets.load(Ordering::Relaxed)
     }
 
+    /// Counts a read from a segment that a get has made without this loader.
+    pub(super) fn count_read_for_get(&self) {
+        self.read_for_gets.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Returns the value of a version, or its bytes in `range`, cut at the end of the value.
     pub(crate) fn read(
         &self,
@@ -426,10 +431,9 @@ impl ValueLoader {
         let cache_to_fill = value_cache.filter(|_| cache_use == CacheUse::Fill);
         let value = match range {
             // Only the requested part is read and checked, so there is no whole value to cache.
-            Some(range) if is_chunked(at.value_bytes) => match located {
-                Some(located) => located.read_range(key, revision, range)?,
-                None => self.log.value_range(pointer(at), key, revision, range)?,
-            },
+            Some(range) if is_chunked(at.value_bytes) => {
+                self.log.value_range(pointer(at), key, revision, range)?
+            }
             range => {
                 let value = match located {
                     Some(located) => self.log.read_located(located, key, revision)?,

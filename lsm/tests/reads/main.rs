@@ -5,6 +5,7 @@
 mod checkpoint;
 mod export;
 mod faults;
+mod held;
 mod neighbours;
 mod parallel;
 mod stats;

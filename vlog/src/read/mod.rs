@@ -1,5 +1,6 @@
 //! Reads entries and values: the newest from memory, the others from segment files.
 
+pub(crate) mod buffer;
 pub(crate) mod held;
 pub(crate) mod lost;
 pub(crate) mod recycler;

@@ -1,6 +1,5 @@
-//! Reads entries and values from segment files, and verifies them on every read. Reuses the memory of long reads.
+//! Reads entries and values from segment files, and verifies them on every read.
 
-use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -9,7 +8,6 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kv_vfs::{OpenFiles, RecordRead, SharedFile, Vfs, planted_bug};
-use parking_lot::Mutex;
 
 use crate::entry::{Entry, Op, OpValue, Pointer, ValueRecord};
 use crate::error::VlogError;
@@ -17,12 +15,15 @@ use crate::format::footer::{self, FooterHead, Remap, RemapCache, RemapEntry};
 use crate::format::header::{GroupHeader, SegmentHeader, SegmentIdentity};
 use crate::format::record::{self, OpHeader, Parsed};
 use crate::format::{GROUP_HEADER_BYTES, OP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES};
+use crate::read::buffer::ReadBuffer;
 use crate::read::recycler::FileRecycler;
 use crate::scan::SegmentScanner;
 use crate::value::{Chunk, Codec, StoredValue, chunk_head_len, parse_chunks, value_crc};
 
 /// Length of the first read of a record whose length is not known yet. Most small entries are complete in it.
 const FIRST_READ_BYTES: usize = 4 << 10;
+/// Bytes of a chunk table that are read with the header of its record: all of it for a value of up to 16 MiB.
+const FIRST_TABLE_BYTES: usize = 520;
 
 /// A segment file for reading. Its descriptor is opened on use and cached ([`kv_vfs::OpenFiles`]).
 #[derive(Debug)]
@@ -112,14 +113,21 @@ impl SegmentFile {
 
     /// Reads bytes, which belong to `record` if that is given.
     fn read_in(&self, record: Option<&RecordRead<'_>>, offset: u64, len: usize) -> Result<Bytes, VlogError> {
+        let mut buffer = ReadBuffer::new(len);
+        self.fill(record, offset, buffer.as_mut_slice())?;
+        Ok(buffer.freeze())
+    }
+
+    /// [`SegmentFile::read_in`] into the caller's memory.
+    fn fill(&self, record: Option<&RecordRead<'_>>, offset: u64, out: &mut [u8]) -> Result<(), VlogError> {
         self.identify()?;
         self.reads.fetch_add(1, Ordering::Relaxed);
-        self.read_unidentified(record, offset, len)
+        self.fill_unidentified(record, offset, out)
     }
 
     /// Reads some bytes of the record of a value.
     fn read_part(&self, pointer: Pointer, offset: u64, len: usize) -> Result<Bytes, VlogError> {
-        self.read_in(Some(&RecordRead { range: record_range(pointer), is_intact: None }), offset, len)
+        self.read_in(Some(&part_of_record(pointer)), offset, len)
     }
 
     /// Returns the number of reads since the last call.
@@ -141,10 +149,9 @@ impl SegmentFile {
         {
             return Ok(());
         }
-        match SegmentHeader::decode(
-            &self.path,
-            &self.read_unidentified(None, 0, SEGMENT_HEADER_BYTES as usize)?,
-        ) {
+        let mut header = [0; SEGMENT_HEADER_BYTES as usize];
+        self.fill_unidentified(None, 0, &mut header)?;
+        match SegmentHeader::decode(&self.path, &header) {
             Err(error @ VlogError::Corruption { .. }) if self.first_group_has_identity()? => {
                 tracing::warn!(%error, "the segment header is damaged; reading goes on, because the first group proves whose segment it is");
             }
@@ -157,38 +164,35 @@ impl SegmentFile {
     /// Returns true if the first group was written for this segment of this data directory. Fails only if the
     /// caller must not wait for the disk.
     fn first_group_has_identity(&self) -> Result<bool, VlogError> {
-        let first = match self.read_unidentified(
-            None,
-            u64::from(SEGMENT_HEADER_BYTES),
-            GROUP_HEADER_BYTES as usize,
-        ) {
+        let mut bytes = [0; GROUP_HEADER_BYTES as usize];
+        let first = match self.fill_unidentified(None, u64::from(SEGMENT_HEADER_BYTES), &mut bytes) {
             Err(VlogError::Io(error)) if error.kind() == ErrorKind::WouldBlock => return Err(error.into()),
             first => first.ok(),
         };
         let ours = &self.identity;
-        Ok(first.and_then(|bytes| GroupHeader::decode(&bytes).ok()).is_some_and(|group| {
+        Ok(first.and_then(|()| GroupHeader::decode(&bytes).ok()).is_some_and(|group| {
             (group.owner, group.segment, group.generation, group.epoch)
                 == (ours.incarnation, ours.segment, ours.generation, ours.epoch)
         }))
     }
 
-    /// [`SegmentFile::read_in`] without the check of the identity.
-    fn read_unidentified(
+    /// [`SegmentFile::fill`] without the check of the identity.
+    fn fill_unidentified(
         &self,
         record: Option<&RecordRead<'_>>,
         offset: u64,
-        len: usize,
-    ) -> Result<Bytes, VlogError> {
-        let (mut buffer, file) = (Buffer::new(len), self.file.get()?);
+        out: &mut [u8],
+    ) -> Result<(), VlogError> {
+        let (len, file) = (out.len(), self.file.get()?);
         let got = match record {
-            Some(record) => file.read_record_at(buffer.as_mut_slice(), offset, record)?,
-            None => file.read_at(buffer.as_mut_slice(), offset)?,
+            Some(record) => file.read_record_at(out, offset, record)?,
+            None => file.read_at(out, offset)?,
         };
         if got < len {
             let why = format!("{len} bytes wanted, the file ends after {got}");
             return Err(self.corruption(offset, why));
         }
-        Ok(buffer.freeze())
+        Ok(())
     }
 
     pub(crate) fn corruption(&self, offset: u64, why: impl Into<String>) -> VlogError {
@@ -332,39 +336,55 @@ impl SegmentFile {
         range: Range<u64>,
     ) -> Result<Option<Bytes>, VlogError> {
         let Some(chunks) = self.chunks(pointer, key, seq, &range)? else { return Ok(None) };
-        if chunks.iter().all(|(_, chunk)| chunk.is_raw()) {
-            return self.read_raw_chunks(pointer, &chunks, &range).map(Some);
-        }
-        let mut out = Vec::with_capacity((range.end - range.start) as usize);
-        for (at, chunk) in chunks {
-            let stored = self.read_part(pointer, at, chunk.stored)?;
-            let raw = chunk.decode_stored(&stored).map_err(|why| self.corruption(at, why))?;
-            let from = range.start.saturating_sub(chunk.value_offset) as usize;
-            let to = (range.end - chunk.value_offset).min(chunk.value_bytes as u64) as usize;
-            out.extend_from_slice(raw.get(from..to).unwrap_or_default());
-        }
-        Ok(Some(Bytes::from(out)))
+        let mut buffer = ReadBuffer::new(chunks.iter().map(|(_, chunk)| chunk.part_in(&range).len()).sum());
+        self.fill_from_chunks(pointer, &chunks, range.start, buffer.as_mut_slice())?;
+        Ok(Some(buffer.freeze()))
     }
 
-    /// Reads uncompressed chunks with one read. If `range` covers all of them, their bytes are not copied.
-    fn read_raw_chunks(
+    /// Fills `out` with the bytes of a chunked value from offset `start` on. `None` if the value is not chunked.
+    pub(crate) fn fill_from_value(
+        &self,
+        pointer: Pointer,
+        key: &[u8],
+        seq: u64,
+        start: u64,
+        out: &mut [u8],
+    ) -> Result<Option<()>, VlogError> {
+        let chunks = self.chunks(pointer, key, seq, &(start..start + out.len() as u64))?;
+        chunks.map(|chunks| self.fill_from_chunks(pointer, &chunks, start, out)).transpose()
+    }
+
+    /// Fills `out` from the chunks that have its bytes. Whole chunks are read or decompressed directly into it. Only a
+    /// partly needed chunk is copied.
+    fn fill_from_chunks(
         &self,
         pointer: Pointer,
         chunks: &[(u64, Chunk)],
-        range: &Range<u64>,
-    ) -> Result<Bytes, VlogError> {
-        let Some((first_at, first)) = chunks.first() else { return Ok(Bytes::new()) };
-        let bytes = self.read_part(pointer, *first_at, chunks.iter().map(|(_, chunk)| chunk.stored).sum())?;
-        for (at, chunk) in chunks {
-            let from = (at - first_at) as usize;
-            let stored = bytes.get(from..from + chunk.stored).unwrap_or_default();
-            chunk.verify_stored(stored).map_err(|why| self.corruption(*at, why))?;
+        start: u64,
+        mut out: &mut [u8],
+    ) -> Result<(), VlogError> {
+        let range = start..start + out.len() as u64;
+        let is_direct = |chunk: &Chunk| chunk.is_raw() && chunk.part_in(&range).len() == chunk.value_bytes;
+        for run in chunks.chunk_by(|(_, before), (_, next)| is_direct(before) && is_direct(next)) {
+            let [(at, first), ..] = run else { continue };
+            let bytes = run.iter().map(|(_, chunk)| chunk.part_in(&range).len()).sum();
+            let Some(mut target) = out.split_off_mut(..bytes) else { break };
+            if !is_direct(first) {
+                let stored = self.read_part(pointer, *at, first.stored)?;
+                let decoded = first.decode_into(&stored, first.part_in(&range).start, target);
+                decoded.map_err(|why| self.corruption(*at, why))?;
+                continue;
+            }
+            self.fill(Some(&part_of_record(pointer)), *at, target)?;
+            for (at, chunk) in run {
+                let stored = target.split_off_mut(..chunk.stored).unwrap_or_default();
+                chunk.verify_stored(stored).map_err(|why| self.corruption(*at, why))?;
+            }
         }
-        let from = range.start.saturating_sub(first.value_offset) as usize;
-        let to = (range.end - first.value_offset) as usize;
-        let part = bytes.slice(from..to.min(bytes.len()));
-        // A small part must not keep whole chunks in memory.
-        Ok(if part.len() == bytes.len() { bytes } else { Bytes::copy_from_slice(&part) })
+        match out.is_empty() {
+            true => Ok(()),
+            false => Err(self.corruption(pointer.offset.into(), format!("the value has no bytes {range:?}"))),
+        }
     }
 
     /// Verifies the chunks that contain `range` of a value. `None` if the value is not chunked. Needs memory
@@ -397,7 +417,8 @@ impl SegmentFile {
         // The stored value follows header and key. A chunked value begins with the chunk table. The first 8
         // bytes of the table have the number of chunks, and so determine its length.
         let value_at = OP_HEADER_BYTES as usize + key.len();
-        let first = self.read_part(pointer, at, (value_at + 8).min(pointer.length as usize))?;
+        let first =
+            self.read_part(pointer, at, (value_at + FIRST_TABLE_BYTES).min(pointer.length as usize))?;
         let (header, found) = OpHeader::decode(&first).map_err(|why| self.corruption(at, why))?;
         if found != key || header.seq != seq || header.record_bytes() != u64::from(pointer.length) {
             return Err(self.corruption(at, "misdirected read: the record holds another key or version"));
@@ -409,7 +430,10 @@ impl SegmentFile {
         if head_len > header.stored_bytes as usize {
             return Err(self.corruption(at, "chunk table is longer than the value"));
         }
-        let head = self.read_part(pointer, at + value_at as u64, head_len)?;
+        let head = match value_at + head_len <= first.len() {
+            true => first.slice(value_at..value_at + head_len),
+            false => self.read_part(pointer, at + value_at as u64, head_len)?,
+        };
         if value_crc(key, Codec::Chunked, header.value_bytes, header.expires, &head) != header.value_crc {
             return Err(self.corruption(at, "checksum of the chunk table does not match"));
         }
@@ -450,142 +474,15 @@ pub(super) fn record_range(at: Pointer) -> Range<u64> {
     u64::from(at.offset)..u64::from(at.offset) + u64::from(at.length)
 }
 
+/// Describes a read of some bytes of a record.
+fn part_of_record(at: Pointer) -> RecordRead<'static> {
+    RecordRead { range: record_range(at), is_intact: None }
+}
+
 impl Drop for SegmentFile {
     fn drop(&mut self) {
         if let Some(recycler) = self.obsolete.take() {
             recycler.recycle_or_delete(&self.path);
-        }
-    }
-}
-
-/// Minimum length of a reused buffer. Shorter ones come from the allocator, which reuses them itself.
-const BUFFER_BYTES_MIN: usize = 16 << 10;
-/// Maximum length of a reused buffer. Longer ones are freed at once.
-const BUFFER_BYTES_MAX: usize = 2 << 20;
-/// Maximum number of unused buffers.
-const FREE_BUFFERS_MAX: usize = 64;
-/// Maximum total length of all unused buffers, in bytes.
-const FREE_BUFFER_BYTES_MAX: usize = 8 << 20;
-
-/// Unused buffers, shared by the whole process.
-static FREE_BUFFERS: Mutex<FreeBuffers> = Mutex::new(FreeBuffers { buffers: VecDeque::new(), bytes: 0 });
-
-/// Unused buffers. The one that was used last is at the back.
-#[derive(Debug)]
-struct FreeBuffers {
-    buffers: VecDeque<Vec<u8>>,
-    bytes: usize,
-}
-
-impl FreeBuffers {
-    /// Takes a buffer of at least `len` bytes, and at most an eighth more. Prefers the one that was used
-    /// last, because it is more likely in the processor's cache.
-    fn take(&mut self, len: usize) -> Option<Vec<u8>> {
-        let at = self.buffers.iter().rposition(|free| (len..=len + len / 8).contains(&free.len()))?;
-        let found = self.buffers.remove(at)?;
-        self.bytes -= found.len();
-        Some(found)
-    }
-
-    /// Adds a buffer. Returns those that exceed the limits.
-    fn add(&mut self, buffer: Vec<u8>) -> Vec<Vec<u8>> {
-        self.bytes += buffer.len();
-        self.buffers.push_back(buffer);
-        let mut excess = Vec::new();
-        while self.buffers.len() > FREE_BUFFERS_MAX || self.bytes > FREE_BUFFER_BYTES_MAX {
-            let Some(oldest) = self.buffers.pop_front() else { break };
-            self.bytes -= oldest.len();
-            excess.push(oldest);
-        }
-        excess
-    }
-}
-
-/// Memory for one read, which is reused. Its content is arbitrary at first.
-///
-/// Otherwise the allocator would return the memory of each long read to the system, and get it again page by
-/// page. For a value of 64 KiB, this would take as long as the read itself. Also, threads that get or return
-/// memory at the same time would wait for one lock of the kernel.
-#[derive(Debug)]
-struct Buffer {
-    bytes: Vec<u8>,
-    /// Length of the read.
-    len: usize,
-}
-
-impl Buffer {
-    fn new(len: usize) -> Self {
-        let free = if len < BUFFER_BYTES_MIN { None } else { FREE_BUFFERS.lock().take(len) };
-        Self { bytes: free.unwrap_or_else(|| vec![0; len]), len }
-    }
-
-    fn as_mut_slice(&mut self) -> &mut [u8] {
-        self.bytes.get_mut(..self.len).unwrap_or_default()
-    }
-
-    /// Returns the bytes. Their memory is used again after the last reference to them is dropped.
-    fn freeze(mut self) -> Bytes {
-        if self.len < BUFFER_BYTES_MIN {
-            return std::mem::take(&mut self.bytes).into();
-        }
-        Bytes::from_owner(self)
-    }
-}
-
-impl AsRef<[u8]> for Buffer {
-    fn as_ref(&self) -> &[u8] {
-        self.bytes.get(..self.len).unwrap_or_default()
-    }
-}
-
-impl Drop for Buffer {
-    fn drop(&mut self) {
-        if (BUFFER_BYTES_MIN..=BUFFER_BYTES_MAX).contains(&self.bytes.len()) {
-            let excess = FREE_BUFFERS.lock().add(std::mem::take(&mut self.bytes));
-            drop(excess); // Freed after the lock is released.
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn free() -> FreeBuffers {
-        FreeBuffers { buffers: VecDeque::new(), bytes: 0 }
-    }
-
-    #[test]
-    fn a_buffer_is_used_again_for_reads_of_about_its_length() {
-        let mut free = free();
-        assert!(free.add(vec![0; 80_000]).is_empty());
-        assert_eq!(free.take(80_001), None, "too short");
-        assert_eq!(free.take(70_000), None, "a value would keep too much unused memory");
-        assert_eq!(free.take(75_000).map(|found| found.len()), Some(80_000));
-        assert_eq!((free.take(75_000), free.bytes), (None, 0));
-    }
-
-    #[test]
-    fn unused_memory_is_bounded() {
-        let mut free = free();
-        // The long buffers exceed the total length, and the short ones after them exceed the number.
-        for len in (BUFFER_BYTES_MIN..BUFFER_BYTES_MAX).step_by(10_007).chain([BUFFER_BYTES_MIN; 1000]) {
-            free.add(vec![0; len]);
-            assert!(free.buffers.len() <= FREE_BUFFERS_MAX && free.bytes <= FREE_BUFFER_BYTES_MAX);
-            assert_eq!(free.bytes, free.buffers.iter().map(Vec::len).sum::<usize>());
-        }
-        assert_eq!(free.buffers.len(), FREE_BUFFERS_MAX);
-    }
-
-    #[test]
-    fn the_bytes_are_those_of_the_read() {
-        for len in [0, 1, BUFFER_BYTES_MIN - 1, BUFFER_BYTES_MIN, 100_000, 5 << 20] {
-            // The second read may get the buffer of the first one, with its bytes.
-            for fill in [1, 2] {
-                let mut buffer = Buffer::new(len);
-                buffer.as_mut_slice().fill(fill);
-                assert_eq!(buffer.freeze(), vec![fill; len]);
-            }
         }
     }
 }

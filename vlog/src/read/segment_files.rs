@@ -250,11 +250,12 @@ impl LocatedValue {
         self.file.parse_value(record, self.at, key, seq)
     }
 
-    /// Returns a part of a chunked value, as [`crate::Vlog::value_range`] does.
+    /// Fills `out` with the bytes of a chunked value from offset `start` on. Fails if the record has another key or
+    /// version.
     #[doc(hidden)]
-    pub fn read_range(&self, key: &[u8], seq: u64, range: Range<u64>) -> Result<Bytes, VlogError> {
-        let part = self.file.read_value_range(self.at, key, seq, range)?;
-        part.ok_or_else(|| self.corruption("a value of this length should be in chunks".into()))
+    pub fn fill(&self, key: &[u8], seq: u64, start: u64, out: &mut [u8]) -> Result<(), VlogError> {
+        let filled = self.file.fill_from_value(self.at, key, seq, start, out)?;
+        filled.ok_or_else(|| self.corruption("a value of this length should be in chunks".into()))
     }
 
     pub(crate) fn corruption(&self, why: String) -> VlogError {

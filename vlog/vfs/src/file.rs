@@ -9,6 +9,7 @@ use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::LocalKey;
 
 use rustix::io::Errno;
 
@@ -273,20 +274,42 @@ pub trait File: Send + Sync + Debug {
 thread_local! {
     /// True while reads of this thread fail instead of waiting for a disk.
     static REFUSES: Cell<bool> = const { Cell::new(false) };
+    /// True while long reads of this thread let the kernel read ahead.
+    static READS_AHEAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `read` while a flag of this thread is set.
+fn with_flag<T>(flag: &'static LocalKey<Cell<bool>>, read: impl FnOnce() -> T) -> T {
+    /// Restores the previous state, even after a panic.
+    struct Restore(&'static LocalKey<Cell<bool>>, bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            self.0.set(self.1);
+        }
+    }
+    let _restore = Restore(flag, flag.replace(true));
+    read()
+}
+
+/// Runs `read`, which is likely to be followed by reads of the next bytes. The kernel then reads ahead of long reads,
+/// too, and caches the bytes in large pages. These need a third of the processor time, also in later reads. The price: a
+/// sync may wait behind the longer requests.
+#[doc(hidden)]
+pub fn with_read_ahead<T>(read: impl FnOnce() -> T) -> T {
+    with_flag(&READS_AHEAD, read)
+}
+
+/// Returns true within [`with_read_ahead`].
+#[doc(hidden)]
+#[must_use]
+pub fn reads_ahead() -> bool {
+    READS_AHEAD.get()
 }
 
 /// Runs `read`. File reads in it fail with [`std::io::ErrorKind::WouldBlock`] if they would have to wait for
 /// the disk.
 pub fn without_waiting<T>(read: impl FnOnce() -> T) -> T {
-    /// Restores the previous state, even after a panic.
-    struct Restore(bool);
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            REFUSES.set(self.0);
-        }
-    }
-    let _restore = Restore(REFUSES.replace(true));
-    read()
+    with_flag(&REFUSES, read)
 }
 
 /// Returns true within [`without_waiting`].

@@ -34,6 +34,8 @@ pub use file::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs, data_lost,
     is_bad_sector, is_link_impossible, refuses_to_wait, without_waiting,
 };
+#[doc(hidden)]
+pub use file::{reads_ahead, with_read_ahead};
 pub use histogram::{Histogram, HistogramCounts};
 pub use objects::{
     OBJECT_PART_BYTES, ObjectEntry, ObjectError, ObjectErrorKind, ObjectUpload, Objects, Patience,

@@ -18,7 +18,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 use crate::BLOCK;
 use crate::file::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs, in_context,
-    refuses_to_wait,
+    reads_ahead, refuses_to_wait,
 };
 use crate::owner;
 
@@ -27,6 +27,7 @@ const IOV_MAX: usize = 1024;
 
 /// Minimum length of a long read. It is requested in pieces, instead of by the read-ahead of the kernel. On
 /// some disks, the kernel reads ahead 8 MiB in requests of 4 MiB, and a log sync waits behind each of them.
+/// Downloads accept that ([`crate::with_read_ahead`]).
 const LONG_READ_BYTES: usize = 128 << 10;
 /// Maximum length of the requests of a long read. The next piece is requested while one is read.
 const PIECE_BYTES: usize = 1 << 20;
@@ -466,7 +467,7 @@ impl RealFile {
         if refuses_to_wait() {
             return self.read_cached(buf, offset);
         }
-        if self.direct || buf.len() < LONG_READ_BYTES {
+        if self.direct || buf.len() < LONG_READ_BYTES || reads_ahead() {
             return self.file.read_at(buf, offset);
         }
         let ahead = buf.len().min(2 * PIECE_BYTES);
