@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::Problem;
+use kv_api::cause::texts;
 use kv_lsm::cold::why_no_file_moves;
 use kv_lsm::{DiskSpace, Store};
 use kv_manifest::names;
@@ -199,10 +200,7 @@ impl DiskGuard {
     /// Returns an error if there are fewer free inodes than this.
     fn check_files(&self, free_files_min: u64) -> Result<(), KvError> {
         match self.free_files() {
-            Some(free) if free < free_files_min => Err(KvError::Failed(format!(
-                "the disk has only {free} free inodes, so it can hold hardly any more files: delete files of other \
-                 programs, and writes resume automatically"
-            ))),
+            Some(free) if free < free_files_min => Err(texts::few_inodes(free)),
             _ => Ok(()),
         }
     }
@@ -213,14 +211,7 @@ impl DiskGuard {
         if available >= put_free_min {
             return self.check_files(PUT_FREE_FILES_MIN);
         }
-        let cold =
-            self.0.why_no_file_moves.lock().as_ref().map(|why| format!("{why}; or ")).unwrap_or_default();
-        Err(KvError::Failed(format!(
-            "the disk is nearly full: {} MiB free, puts need {} MiB; {cold}free disk space or delete keys, and \
-             puts resume automatically",
-            available >> 20,
-            put_free_min >> 20
-        )))
+        Err(texts::disk_nearly_full(available, put_free_min, self.0.why_no_file_moves.lock().as_deref()))
     }
 
     /// Slows a put of `bytes` bytes down while moves to object storage make space for it. Without this, all puts would
@@ -341,11 +332,7 @@ impl DiskGuard {
         if available.load(Ordering::Relaxed) >= kept_bytes.saturating_add(bytes) {
             return self.check_files(DELETE_FREE_FILES_MIN);
         }
-        Err(KvError::Failed(
-            "the disk is full, and there is no space even for deletes: remove or move other files, and \
-             writes resume automatically"
-                .into(),
-        ))
+        Err(texts::disk_full())
     }
 
     /// Returns the problem of this node's disk, if there is any, for the cluster's health report.

@@ -8,7 +8,7 @@ use kv_api::admin::{
     ClusterHealth, ClusterStatus, ContentsReport, DifferingRange, NodeStatus, Problem, Role,
 };
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
-use kv_client::{Admin, Error};
+use kv_client::{Admin, Cause, Error};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -194,7 +194,7 @@ fn is_current(health: &ClusterHealth) -> bool {
 
 /// Returns true if the answering node was removed from the cluster: several other nodes refuse it.
 fn is_removed(problems: &[Problem]) -> bool {
-    let is_refusal = |problem: &&Problem| problem.message.contains("not a member of the cluster");
+    let is_refusal = |problem: &&Problem| Cause::of_problem(problem) == Some(Cause::NotAMember);
     // A single message proves nothing: it can also say that the answering node refuses a removed one.
     problems.iter().filter(is_refusal).count() > 1
 }

@@ -8,10 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_client::object::{
-    HEADER_BYTES, Header, REPLACED, object_of_part, part_key, upload_of_part, upload_prefix,
-};
-use kv_client::{Client, Error, Expect, PutOptions, Ttl, ValueStream};
+use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
+use kv_client::{Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot, StoreError};
 use kv_vfs::RealVfs;
@@ -296,7 +294,7 @@ impl Copier {
                 if received.is_empty() {
                     received = match value.next().await {
                         Some(Ok(next)) => next,
-                        Some(Err(Error::Failed(why))) if why == REPLACED => return Ok(None),
+                        Some(Err(error)) if error.cause() == Some(Cause::Replaced) => return Ok(None),
                         Some(Err(Error::Corrupt(_))) | None => return Ok(Some(false)),
                         Some(Err(error)) => return Err(error.into()),
                     };

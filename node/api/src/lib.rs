@@ -2,6 +2,7 @@
 //! This crate depends on no engine and no consensus library.
 
 pub mod admin;
+pub mod cause;
 pub mod cold;
 pub mod combining;
 pub mod encoding;
@@ -19,6 +20,7 @@ pub mod uploads;
 pub mod users;
 pub mod watch;
 
+pub use cause::Cause;
 pub use error::{KvError, Limit};
 pub use limits::{InvalidLimits, Limits};
 #[doc(hidden)]

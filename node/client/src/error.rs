@@ -1,7 +1,7 @@
 //! Errors of calls, and of single attempts.
 
 use bytes::Bytes;
-use kv_api::{KvError, Limit, kv::Revision, transport::TlsError};
+use kv_api::{Cause, KvError, Limit, kv::Revision, transport::TlsError};
 
 use crate::values::Shortened;
 
@@ -133,6 +133,24 @@ impl Error {
     /// false, the write certainly has no effect.
     pub fn may_have_happened(&self) -> bool {
         matches!(self, Error::Unknown(_) | Error::Deadline { may_have_happened: true, .. })
+    }
+
+    /// Returns the cause, if it is one that programs tell apart, such as a full disk. The texts of errors may change.
+    ///
+    /// ```
+    /// # use kv_client::{Cause, Error};
+    /// fn needs_new_token(error: &Error) -> bool {
+    ///     matches!(error.cause(), Some(Cause::NoToken | Cause::UnknownToken))
+    /// }
+    /// ```
+    pub fn cause(&self) -> Option<Cause> {
+        match self {
+            Error::Denied(why) => Cause::of_denial(why),
+            Error::Failed(why) => Cause::of_failure(why),
+            Error::Deadline { last, .. } => Cause::of_attempts(last),
+            Error::NotKvnode { reason, .. } => Cause::of_greeting(reason),
+            _ => None,
+        }
     }
 
     /// Returns true if the client could not connect to the cluster.

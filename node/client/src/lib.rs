@@ -68,7 +68,7 @@ pub use bytes::Bytes;
 pub use client::{Builder, Client};
 pub use error::Error;
 pub use kv_api::{
-    KvError, Limit, Limits,
+    Cause, KvError, Limit, Limits,
     admin::{
         BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport, GcRun,
         GcStatus, KeptData, NodeStatus, PinnedBackup, Problem, ScrubReport, SegmentStatus, TablesReport,

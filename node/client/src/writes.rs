@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kv_api::{
+    cause::texts::UPLOAD_ENDED,
     kv::{Check, Expect, Revision, WriteReply},
     once::{AtomicWrite, Condition, KeyChange},
 };
@@ -280,10 +281,9 @@ impl Client {
                 "cannot add {summand} to {:?}: its value is no whole number, or the sum needs more than 64 bits",
                 Shortened(key)
             ))),
-            Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(Error::Failed(
-                "the upload is no longer there: it has expired, or another writer has continued or ended it"
-                    .into(),
-            )),
+            Some(_) if write.changes.iter().any(KeyChange::has_parts) => {
+                Err(Error::Failed(UPLOAD_ENDED.into()))
+            }
             Some(_) => {
                 Err(Error::Unknown("a node refused a write for a condition that it does not have".into()))
             }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{Method, Request, StatusCode};
+use axum::http::{Method, Request};
 use axum::response::Response;
 use futures::StreamExt as _;
 use hyper::body::{Body as _, Incoming};
@@ -126,7 +126,7 @@ impl Caller {
         let (Resource { key, action }, client) =
             (Resource::parse(&head.method, &head.uri)?, clients.with_token(token)?);
         let headers = &head.headers;
-        let answer = match action {
+        match action {
             Action::Get => get::get(client, key, head, &self.replies).await,
             Action::Put { ttl } => values::put(&client, key, ttl, headers, body).await,
             Action::Delete => values::delete(&client, key, headers).await,
@@ -135,10 +135,6 @@ impl Caller {
                 lists::watch(&client, key, after, headers, self.slot.end_token().clone()).await
             }
             Action::Batch => batches::commit(&client, headers, body).await,
-        };
-        answer.map_err(|error| match error.status {
-            StatusCode::FORBIDDEN if token.is_none() => request::token_needed(),
-            _ => error,
-        })
+        }
     }
 }

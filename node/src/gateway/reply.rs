@@ -8,10 +8,8 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use kv_client::{Error, Limit, Revision};
+use kv_client::{Cause, Error, Limit, Revision};
 use serde_json::{Map, Value, json};
-
-use crate::service::UNKNOWN_TOKEN;
 
 /// Reason why a request has failed.
 #[derive(Debug, PartialEq, Eq)]
@@ -50,9 +48,18 @@ impl HttpError {
 
 impl From<Error> for HttpError {
     fn from(error: Error) -> Self {
-        let status = match &error {
+        let status = match (&error, error.cause()) {
             _ if error.may_have_happened() => StatusCode::GATEWAY_TIMEOUT,
-            Error::Refused { key, current } => {
+            (_, Some(Cause::NoToken)) => {
+                let why = "this node requires a token: send `Authorization: Bearer TOKEN`; an administrator creates \
+                           one with `kvadmin user add`";
+                return Self::new(StatusCode::UNAUTHORIZED, why);
+            }
+            (_, Some(Cause::UnknownToken)) => StatusCode::UNAUTHORIZED,
+            (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
+                StatusCode::INSUFFICIENT_STORAGE
+            }
+            (Error::Refused { key, current }, _) => {
                 let now =
                     current.map_or("does not exist".into(), |current| format!("has revision {current}"));
                 let why =
@@ -60,14 +67,13 @@ impl From<Error> for HttpError {
                 let header = current.map(|current| (ETAG, etag(current)));
                 return Self { header, ..Self::new(StatusCode::PRECONDITION_FAILED, why) };
             }
-            Error::Denied(why) if why == UNKNOWN_TOKEN => StatusCode::UNAUTHORIZED,
-            Error::Denied(_) => StatusCode::FORBIDDEN,
-            Error::TooLarge { limit: Limit::Key, .. } => StatusCode::URI_TOO_LONG,
-            Error::TooLarge { limit: Limit::Ttl, .. } | Error::Invalid(_) | Error::Content(_) => {
+            (Error::Denied(_), _) => StatusCode::FORBIDDEN,
+            (Error::TooLarge { limit: Limit::Key, .. }, _) => StatusCode::URI_TOO_LONG,
+            (Error::TooLarge { limit: Limit::Ttl, .. } | Error::Invalid(_) | Error::Content(_), _) => {
                 StatusCode::BAD_REQUEST
             }
-            Error::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-            Error::Failed(_) | Error::Corrupt(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            (Error::TooLarge { .. }, _) => StatusCode::PAYLOAD_TOO_LARGE,
+            (Error::Failed(_) | Error::Corrupt(_), _) => StatusCode::INTERNAL_SERVER_ERROR,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error)
@@ -112,4 +118,22 @@ pub(super) fn item(key: &[u8], revision: Revision, value: Option<(u64, Option<u6
         item.extend([("value_bytes".into(), value_bytes.into()), ("expires_at".into(), expires_at.into())]);
     }
     item.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_api::KvError;
+    use kv_api::cause::texts;
+
+    use super::*;
+
+    /// Catches: a client that repeats a request at once although the disk is full, or takes a full quota for a bug.
+    #[test]
+    fn lack_of_space_has_a_status_of_its_own() {
+        for error in [texts::disk_full(), texts::too_many_uploads(), texts::too_many_upload_bytes(2, 1)] {
+            let KvError::Failed(why) = error else { panic!("{error}") };
+            assert_eq!(HttpError::from(Error::Failed(why)).status, 507);
+        }
+        assert_eq!(HttpError::from(Error::Failed("another reason".into())).status, 500);
+    }
 }

@@ -177,11 +177,6 @@ pub(super) fn malformed_token() -> HttpError {
     )
 }
 
-pub(super) fn token_needed() -> HttpError {
-    let why = "this node requires a token: send `Authorization: Bearer TOKEN`; an administrator creates one with `kvadmin user add`";
-    HttpError::new(StatusCode::UNAUTHORIZED, why)
-}
-
 /// Returns the condition of a write. Refuses all that it cannot express: to ignore one could lose data.
 pub(super) fn condition(headers: &HeaderMap) -> Result<Option<Expect>, HttpError> {
     if headers.contains_key(CONTENT_RANGE) {

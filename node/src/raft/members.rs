@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::{NodeStatus, Problem, Role};
+use kv_api::cause::texts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -314,12 +315,7 @@ impl Members {
         if short.is_empty() || with_space.len() > short.len() {
             return Ok(());
         }
-        let short: Vec<String> = short.iter().map(u64::to_string).collect();
-        Err(KvError::Failed(format!(
-            "the disks of nodes {} are nearly full, and puts need a majority with free space; free disk \
-             space there, and puts resume automatically; `kvadmin cluster health` has the details",
-            short.join(" and ")
-        )))
+        Err(texts::disks_nearly_full(&short))
     }
 
     /// Returns the reports of members that hold other data than the cluster.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::cause::texts;
 use kv_api::kv::{
     Check, Expect, GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteReply, WriteRequest,
 };
@@ -36,11 +37,6 @@ const LOGGED_BYTES_MAX: usize = 500;
 
 /// Requests that copy a backup. Each backup needs many of them, and its `Admin.begin_backup` is logged.
 const NOT_LOGGED: [&str; 2] = ["Admin.backup_files", "Admin.read_backup"];
-
-const NO_TOKEN: &str = "this node requires a token; an administrator creates one with `kvadmin user add`; \
-     give it to `kvadmin --token-file`, or to `Builder::token` of the client";
-pub(crate) const UNKNOWN_TOKEN: &str = "no user has this token: the user was removed, or belongs to another cluster; \
-     an administrator creates a new token with `kvadmin user add`";
 
 /// Result of looking up the user of a token.
 struct FoundUser {
@@ -168,11 +164,8 @@ impl Guard {
             }
             access.requests_without_token.fetch_add(1, Ordering::Relaxed);
             return match access.require_tokens {
-                true if has_no_users(&self.shared).await => {
-                    let why = "this node requires a token, but there are no users yet";
-                    Err(KvError::denied(format!("{why}: {}", FIRST_USER)))
-                }
-                true => Err(KvError::denied(NO_TOKEN)),
+                true if has_no_users(&self.shared).await => Err(texts::no_users(FIRST_USER)),
+                true => Err(texts::no_token()),
                 false => Ok(None),
             };
         };
@@ -182,7 +175,7 @@ impl Guard {
         // The user may be so new that this node does not know it yet.
         self.shared.raft.read_barrier().await?;
         let user = self.find(token, current_users(&self.shared).await?);
-        user.map(Some).ok_or_else(|| KvError::denied(UNKNOWN_TOKEN))
+        user.map(Some).ok_or_else(texts::unknown_token)
     }
 
     /// Returns the user with this token. Searches `users` only if the list has changed since the last

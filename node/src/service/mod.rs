@@ -33,7 +33,7 @@ use kv_api::members::BootstrapId;
 use kv_api::transport::{Connection, ServeOptions, Service, Welcome, serve};
 use kv_vfs::planted_bug;
 
-pub(crate) use access::{UNKNOWN_TOKEN, warn_without_users};
+pub(crate) use access::warn_without_users;
 pub use admin::AdminService;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
+use kv_api::cause::texts;
 use kv_api::uploads::UPLOADS_MAX;
 use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
@@ -49,21 +50,14 @@ pub(super) struct UploadSums {
 impl UploadLimits {
     /// Returns an error if a user who has these uploads may not add to them.
     pub(super) fn check(&self, disk: &DiskGuard, has: UploadSums, added: UploadSums) -> Result<(), KvError> {
-        const ADVICE: &str = "`kvadmin uploads` lists and ends them";
         if has.uploads + added.uploads > UPLOADS_MAX && added.uploads > 0 {
-            return Err(KvError::Failed(format!(
-                "a user may have {UPLOADS_MAX} unfinished uploads; {ADVICE}"
-            )));
+            return Err(texts::too_many_uploads());
         }
         let (free_bytes, put_free_min) = disk.bytes();
         let free_bytes = free_bytes.saturating_sub(put_free_min);
         let bytes_max = self.bytes_max.unwrap_or(free_bytes.midpoint(has.stored_bytes));
         if has.stored_bytes >= bytes_max && added.stored_bytes > 0 {
-            return Err(KvError::Failed(format!(
-                "the unfinished uploads of this user have {} bytes, and `limits.upload_bytes_max` allows {bytes_max}; \
-             {ADVICE}",
-                has.stored_bytes
-            )));
+            return Err(texts::too_many_upload_bytes(has.stored_bytes, bytes_max));
         }
         Ok(())
     }

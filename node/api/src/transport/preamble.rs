@@ -14,6 +14,7 @@ use super::{
     message,
     tls::{HANDSHAKE, TlsError},
 };
+use crate::cause::texts::strange_greeting;
 use crate::{Limits, members::BootstrapId, once::SessionGrant, users::Token};
 
 #[doc(hidden)]
@@ -201,7 +202,7 @@ where
         return Err(io::Error::from(TlsError::Required).into());
     }
     if !can_be_preamble(&answer) {
-        return Err(PreambleError::NotKvnode(format!("its first bytes are {:?}", printable(&answer))));
+        return Err(PreambleError::NotKvnode(strange_greeting(&printable(&answer))));
     }
     sent?;
     received.map_err(|error| match error.kind() {
@@ -277,7 +278,7 @@ where
                 return Err(PreambleError::NotKvnode("it uses TLS, and this node does not".into()));
             }
             if !can_be_preamble(&hello) {
-                return Err(PreambleError::NotKvnode(format!("its first bytes are {:?}", printable(&hello))));
+                return Err(PreambleError::NotKvnode(strange_greeting(&printable(&hello))));
             }
             if hello.len() == HELLO_BYTES {
                 break;
@@ -404,7 +405,7 @@ fn decode_welcome(bytes: &[u8]) -> Result<Welcome, PreambleError> {
 }
 
 fn strip_magic(bytes: &[u8]) -> Result<&[u8], PreambleError> {
-    let not_kvnode = || PreambleError::NotKvnode(format!("its first bytes are {:?}", printable(bytes)));
+    let not_kvnode = || PreambleError::NotKvnode(strange_greeting(&printable(bytes)));
     bytes.strip_prefix(&MAGIC).ok_or_else(not_kvnode)
 }
 

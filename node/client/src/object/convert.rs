@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::kv::{Expect, Item};
 
-use super::{Object, ObjectKey, REPLACED, object_of_part};
-use crate::{Client, Error, PutOptions, Scan, client::NEWEST};
+use super::{Object, ObjectKey, object_of_part};
+use crate::{Cause, Client, Error, PutOptions, Scan, client::NEWEST};
 
 /// Result of [`Client::convert_objects`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Client {
         match stored.map_err(|error| read_error.into_inner().unwrap_or(error)) {
             Ok(_) => done.converted += 1,
             Err(Error::Refused { .. }) => {}
-            Err(Error::Failed(why)) if why == REPLACED => {}
+            Err(error) if error.cause() == Some(Cause::Replaced) => {}
             Err(Error::Corrupt(why)) => done.damaged.push((key.clone(), why)),
             Err(error) => return Err(error),
         }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod calls;
+mod causes;
 mod failures;
 mod fake;
 mod objects;

@@ -39,6 +39,7 @@ async fn a_server_that_is_not_a_kvnode_is_reported_at_once() {
         assert!(error.to_string().starts_with(&format!("{address} is not a kvnode server")));
         assert!(error.is_unreachable() && !error.may_have_happened());
         assert_eq!(error.to_string().contains("HTTP port of a node"), words.starts_with(b"HTTP"), "{error}");
+        assert_eq!(error.cause(), words.starts_with(b"HTTP").then_some(kv_client::Cause::HttpServer));
     }
 }
 

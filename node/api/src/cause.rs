@@ -1,0 +1,205 @@
+//! Causes of errors that programs tell apart.
+//!
+//! An older client cannot decode a new variant of [`KvError`], so a cause travels as the start of a text. Only this file
+//! writes and recognises these texts. Programs of other versions rely on each start: never change or remove one.
+
+use crate::KvError;
+use crate::admin::Problem;
+
+/// Cause of an error, where its variant alone does not tell what to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Cause {
+    /// The node requires a token, and the client has none.
+    NoToken,
+    /// No user has the token of the client.
+    UnknownToken,
+    /// The value was replaced or deleted while it was read. Read it again from its start.
+    Replaced,
+    /// The disk of the leader, or the disks of a majority, have too little space. Writes resume when there is enough.
+    DiskFull,
+    /// The user has the maximum number of unfinished uploads.
+    TooManyUploads,
+    /// The unfinished uploads of the user have reached `limits.upload_bytes_max`.
+    TooManyUploadBytes,
+    /// The upload has expired, or another writer has continued or ended it.
+    UploadEnded,
+    /// The server at an address answers in HTTP, as the monitoring port of a node does.
+    HttpServer,
+    /// One node refuses another, because that is no member of the cluster.
+    NotAMember,
+}
+
+/// Starts of the texts of a missing right.
+const OF_DENIAL: [(&str, Cause); 2] =
+    [("this node requires a token", Cause::NoToken), ("no user has this token", Cause::UnknownToken)];
+
+/// Starts of the texts of [`KvError::Failed`].
+const OF_FAILURE: [(&str, Cause); 8] = [
+    ("the value was replaced while it was read", Cause::Replaced),
+    ("the disk is nearly full", Cause::DiskFull),
+    ("the disk is full", Cause::DiskFull),
+    ("the disk has only ", Cause::DiskFull),
+    ("the disks of nodes ", Cause::DiskFull),
+    ("a user may have ", Cause::TooManyUploads),
+    ("the unfinished uploads of this user have ", Cause::TooManyUploadBytes),
+    ("the upload is no longer there", Cause::UploadEnded),
+];
+
+impl Cause {
+    /// Recognises the reason of a missing right.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_denial(why: &str) -> Option<Self> {
+        Self::by_start(&OF_DENIAL, why)
+    }
+
+    /// Recognises the text of a failure.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_failure(why: &str) -> Option<Self> {
+        Self::by_start(&OF_FAILURE, why)
+    }
+
+    /// Recognises a text that quotes the last attempts of a call. The oldest nodes report a full disk as
+    /// [`KvError::Unavailable`], so the client repeats the call until its deadline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_attempts(text: &str) -> Option<Self> {
+        text.contains("unavailable: the disk is nearly full").then_some(Self::DiskFull)
+    }
+
+    /// Recognises the reason why a server is no kvnode.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_greeting(why: &str) -> Option<Self> {
+        why.starts_with("its first bytes are \"HTTP/").then_some(Self::HttpServer)
+    }
+
+    /// Recognises a problem of the cluster.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_problem(problem: &Problem) -> Option<Self> {
+        problem.message.contains("is not a member of the cluster").then_some(Self::NotAMember)
+    }
+
+    fn by_start(starts: &[(&str, Self)], text: &str) -> Option<Self> {
+        starts.iter().find(|(start, _)| text.starts_with(start)).map(|(_, cause)| *cause)
+    }
+}
+
+impl KvError {
+    /// Returns the cause, if it is one that programs tell apart.
+    #[must_use]
+    pub fn cause(&self) -> Option<Cause> {
+        match self {
+            Self::Failed(why) => Cause::of_failure(why),
+            Self::Unavailable(_) => Cause::of_attempts(&self.to_string()),
+            _ => self.denied_reason().and_then(Cause::of_denial),
+        }
+    }
+}
+
+/// Errors and texts that have a cause.
+#[doc(hidden)]
+pub mod texts {
+    use crate::KvError;
+    use crate::uploads::UPLOADS_MAX;
+
+    /// Text of a failure with [`Replaced`](super::Cause::Replaced). Older programs compare all of it.
+    pub const REPLACED: &str = "the value was replaced while it was read; read it again";
+    /// Text of a failure with [`UploadEnded`](super::Cause::UploadEnded).
+    pub const UPLOAD_ENDED: &str =
+        "the upload is no longer there: it has expired, or another writer has continued or ended it";
+    /// End of a problem with [`NotAMember`](super::Cause::NotAMember).
+    pub const NOT_A_MEMBER: &str = "it is not a member of the cluster";
+
+    const UPLOADS_ADVICE: &str = "`kvadmin uploads` lists and ends them";
+
+    /// Returns the error for a client without a token.
+    #[must_use]
+    pub fn no_token() -> KvError {
+        KvError::denied(
+            "this node requires a token; an administrator creates one with `kvadmin user add`; give it to `kvadmin \
+             --token-file`, or to `Builder::token` of the client",
+        )
+    }
+
+    /// Returns the error for a client without a token, while no user exists who could create one.
+    #[must_use]
+    pub fn no_users(advice: &str) -> KvError {
+        KvError::denied(format!("this node requires a token, but there are no users yet: {advice}"))
+    }
+
+    /// Returns the error for a token of no user. Older nodes compare all of its text.
+    #[must_use]
+    pub fn unknown_token() -> KvError {
+        KvError::denied(
+            "no user has this token: the user was removed, or belongs to another cluster; an administrator creates \
+             a new token with `kvadmin user add`",
+        )
+    }
+
+    /// Returns the error for a put that lacks disk space. `why_not_cold`: reason why no file moves to object storage.
+    #[must_use]
+    pub fn disk_nearly_full(free_bytes: u64, needed_bytes: u64, why_not_cold: Option<&str>) -> KvError {
+        let cold = why_not_cold.map(|why| format!("{why}; or ")).unwrap_or_default();
+        KvError::Failed(format!(
+            "the disk is nearly full: {} MiB free, puts need {} MiB; {cold}free disk space or delete keys, and \
+             puts resume automatically",
+            free_bytes >> 20,
+            needed_bytes >> 20
+        ))
+    }
+
+    /// Returns the error for a disk that has no space for any write.
+    #[must_use]
+    pub fn disk_full() -> KvError {
+        KvError::Failed(
+            "the disk is full, and there is no space even for deletes: remove or move other files, and writes \
+             resume automatically"
+                .into(),
+        )
+    }
+
+    /// Returns the error for a disk with too few free inodes.
+    #[must_use]
+    pub fn few_inodes(free: u64) -> KvError {
+        KvError::Failed(format!(
+            "the disk has only {free} free inodes, so it can hold hardly any more files: delete files of other \
+             programs, and writes resume automatically"
+        ))
+    }
+
+    /// Returns the error for a put for which these voters lack disk space.
+    #[must_use]
+    pub fn disks_nearly_full(nodes: &[u64]) -> KvError {
+        let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
+        KvError::Failed(format!(
+            "the disks of nodes {} are nearly full, and puts need a majority with free space; free disk space \
+             there, and puts resume automatically; `kvadmin cluster health` has the details",
+            nodes.join(" and ")
+        ))
+    }
+
+    /// Returns the error for one upload too many.
+    #[must_use]
+    pub fn too_many_uploads() -> KvError {
+        KvError::Failed(format!("a user may have {UPLOADS_MAX} unfinished uploads; {UPLOADS_ADVICE}"))
+    }
+
+    /// Returns the error for a part that exceeds the quota of its user.
+    #[must_use]
+    pub fn too_many_upload_bytes(bytes: u64, bytes_max: u64) -> KvError {
+        KvError::Failed(format!(
+            "the unfinished uploads of this user have {bytes} bytes, and `limits.upload_bytes_max` allows \
+             {bytes_max}; {UPLOADS_ADVICE}"
+        ))
+    }
+
+    /// Returns the reason why a server that has sent these bytes is no kvnode.
+    #[must_use]
+    pub fn strange_greeting(printable: &str) -> String {
+        format!("its first bytes are {printable:?}")
+    }
+}
