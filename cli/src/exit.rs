@@ -1,6 +1,6 @@
 //! Exit codes and error messages.
 
-use kv_client::{Error, Limit};
+use kv_client::{Cause, Error, Limit};
 
 /// Exit codes that scripts rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct Failure {
     message: String,
     /// Error of the file system, if a full disk is the cause.
     full_disk: Option<String>,
+    /// Cause of the error of the client, if there was one.
+    pub cause: Option<Cause>,
 }
 
 impl std::error::Error for Failure {}
@@ -52,7 +54,7 @@ impl std::fmt::Display for Failure {
 impl Failure {
     /// Creates a failure with this exit code.
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), full_disk: None }
+        Self { exit, message: message.into(), full_disk: None, cause: None }
     }
 
     /// Creates a failure with the general exit code [`Exit::Error`].
@@ -105,7 +107,7 @@ impl From<Error> for Failure {
             }
             _ => "",
         };
-        Self::new(exit, format!("{error}{hint}"))
+        Self { cause: error.cause(), ..Self::new(exit, format!("{error}{hint}")) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use futures::stream::{self, BoxStream};
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_client::{Client, Error, Value};
 use serde::Serialize;
@@ -31,9 +31,6 @@ struct Found<'a> {
 
 /// Maximum length of a value that is printed as JSON.
 const JSON_BYTES_MAX: u64 = 64 << 20;
-
-/// Length of a value up to which a stream needs only one request.
-const ONE_REQUEST_BYTES: u64 = 4 << 20;
 
 /// Runs the command.
 ///
@@ -143,17 +140,10 @@ async fn read(client: &Client, key: Bytes, args: &args::Get) -> Result<Option<(V
     let (offset, length) = (args.offset.unwrap_or(0), args.length.unwrap_or(u64::MAX));
     let range = offset..offset.saturating_add(length);
     let found = match args.revision {
-        None => client.get_stream_range(key.clone(), range).await?,
-        Some(revision) => client.get_stream_at(key.clone(), revision, range).await?,
+        None => client.get_stream_range(key, range).await?,
+        Some(revision) => client.get_stream_at(key, revision, range).await?,
     };
     let Some(found) = found else { return Ok(None) };
-    let wanted = length.min(found.value_bytes.saturating_sub(offset));
-    // What is printed cannot be taken back if the value is replaced meanwhile. One request prevents that.
-    let one_request = ONE_REQUEST_BYTES + 1..=client.limits().await?.value_bytes_max.into();
-    if args.out.is_none() && args.revision.is_none() && one_request.contains(&wanted) {
-        let found = client.get_range(key, offset, length).await?;
-        return Ok(found.map(|value| (value.clone(), stream::iter([Ok(value.bytes)]).boxed())));
-    }
     let (revision, value_bytes, expires_at) = (found.revision, found.value_bytes, found.expires_at);
     Ok(Some((Value { bytes: Bytes::new(), revision, value_bytes, expires_at }, found.boxed())))
 }

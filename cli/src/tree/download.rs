@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
-use kv_client::object::REPLACED;
-use kv_client::{Client, Error};
+use kv_client::{Cause, Client, Error};
 
 use super::{Budget, STREAM_BYTES};
 use crate::exit::Failure;
@@ -54,9 +53,9 @@ impl Downloader {
     }
 }
 
-/// Returns true if a read has failed because another client has replaced the value.
+/// Returns true if a read has failed because the value was replaced, and no node keeps the earlier one.
 pub fn is_replaced(failure: &Failure) -> bool {
-    failure.to_string().ends_with(REPLACED)
+    failure.cause == Some(Cause::Replaced)
 }
 
 /// Writes content to a file, from its start.

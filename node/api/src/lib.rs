@@ -5,6 +5,8 @@ pub mod admin;
 pub mod cause;
 pub mod cold;
 pub mod combining;
+#[doc(hidden)]
+pub mod downloads;
 pub mod encoding;
 pub mod error;
 pub mod kv;

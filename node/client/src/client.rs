@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::{
     Error, IntoEndpoints,
     endpoints::{Endpoint, Endpoints, Route, Size},
+    own_node::{OptionalNode, OwnNode},
     retry::Repeat,
     shared::ClientInner,
 };
@@ -149,6 +150,11 @@ impl Client {
         if self.deadline.is_some() { Duration::ZERO } else { Duration::from_secs(bytes / BYTES_PER_SECOND) }
     }
 
+    /// Returns the node from which this client prefers to read, if there is one.
+    pub(crate) fn nearby_endpoint(&self) -> Option<Arc<Endpoint>> {
+        self.reads_nearby.then(|| self.inner.first_endpoint())
+    }
+
     /// Returns the route of a read.
     pub(crate) fn read_route(&self) -> Route {
         match self.consistency {
@@ -169,6 +175,7 @@ pub struct Builder {
     retry_unknown_writes: bool,
     seed: Option<u64>,
     dialer: Arc<dyn Dialer>,
+    own_node: OptionalNode,
     tls: Option<Tls>,
     token: Option<String>,
 }
@@ -183,6 +190,7 @@ impl Default for Builder {
             retry_unknown_writes: false,
             seed: None,
             dialer: Arc::new(TcpDialer),
+            own_node: None,
             tls: None,
             token: None,
         }
@@ -246,6 +254,13 @@ impl Builder {
         self
     }
 
+    /// Names the node within which the client runs.
+    #[doc(hidden)]
+    pub fn within(mut self, node: impl OwnNode) -> Self {
+        self.own_node = Some(Arc::new(node));
+        self
+    }
+
     /// Encrypts all connections, and checks the certificates of the nodes. Each certificate must contain the
     /// host name or IP address at which the client reaches its node. Changed files are read again when the
     /// client connects. Default: no TLS.
@@ -294,6 +309,7 @@ impl Builder {
         let inner = ClientInner::new(
             Endpoints::new(addresses, self.bulk_connections),
             dialer,
+            self.own_node,
             token,
             self.connect_timeout,
             self.retry_unknown_writes,

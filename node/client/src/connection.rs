@@ -1,8 +1,9 @@
 //! A connection that is opened when needed, and opened again after it is lost.
 
 use std::{
+    panic::AssertUnwindSafe,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU8, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -37,6 +38,7 @@ use tokio::{
 use crate::{
     Error,
     error::{AttemptFailure, ConnectFailure},
+    own_node::{OptionalNode, RequestHandler},
     sessions::SessionPool,
 };
 
@@ -49,6 +51,11 @@ pub(crate) trait Rpc: 'static {
     type Request: Serialize + RequestName + Send + 'static;
     type Response: DeserializeOwned + Send + 'static;
     const SERVICE: Service;
+
+    /// Returns what replaces a connection, if the endpoint is the node within which the client runs.
+    fn enter(_: &DialOptions) -> Option<(Welcome, RequestHandler<Self::Request, Self::Response>)> {
+        None
+    }
 }
 
 pub(crate) struct KvRpc;
@@ -57,6 +64,10 @@ impl Rpc for KvRpc {
     type Request = KvRequest;
     type Response = KvResponse;
     const SERVICE: Service = Service::KV;
+
+    fn enter(options: &DialOptions) -> Option<(Welcome, RequestHandler)> {
+        options.own_node.as_ref()?.enter(&options.endpoint, options.token.as_ref())
+    }
 }
 
 pub(crate) struct AdminRpc;
@@ -156,21 +167,69 @@ impl KnownCluster {
     }
 }
 
+/// Way on which requests reach a node.
+enum Link<R: Rpc> {
+    Network {
+        channel: tarpc::client::Channel<TrackedRequest<R::Request>, R::Response>,
+        /// Task that sends the requests and receives the responses. It ends when the connection is lost.
+        dispatch: JoinHandle<()>,
+        /// What the node has said about the end of the connection.
+        end: ConnectionEnd,
+    },
+    OwnNode {
+        handler: RequestHandler<R::Request, R::Response>,
+        progress: TransferProgress,
+    },
+}
+
+impl<R: Rpc> Link<R> {
+    /// Reaches a node. Returns its first message, too.
+    async fn open(options: &DialOptions) -> Result<(Self, Welcome), ConnectFailure> {
+        if let Some((welcome, handler)) = R::enter(options) {
+            return Ok((Self::OwnNode { handler, progress: options.progress.clone() }, welcome));
+        }
+        let hello = Hello { service: R::SERVICE, token: options.token.clone() };
+        let connected =
+            timeout(options.timeout, connect_as(&*options.dialer, &options.endpoint, &hello)).await;
+        let (io, welcome) = connected
+            .unwrap_or(Err(PreambleError::Timeout))
+            .map_err(|error| connect_failure(error, options))?;
+        let mut config = tarpc::client::Config::default();
+        config.max_in_flight_requests = IN_FLIGHT_MAX;
+        let transport = ClientTransport::new(options.progress.watch(io), welcome.limits.frame_bytes_max);
+        let end = transport.end();
+        let client = tarpc::client::new(config, transport);
+        let endpoint = options.endpoint.clone();
+        let dispatch = tokio::spawn(async move {
+            if let Err(error) = client.dispatch.await {
+                tracing::debug!(endpoint, error = error_chain(&error), "connection lost");
+            }
+        });
+        Ok((Self::Network { channel: client.client, dispatch, end }, welcome))
+    }
+
+    /// Returns true if the link is open, and will stay open.
+    fn is_open(&self) -> bool {
+        match self {
+            Self::Network { dispatch, end, .. } => !dispatch.is_finished() && !end.is_announced(),
+            Self::OwnNode { .. } => true,
+        }
+    }
+}
+
 /// An open connection.
 pub(crate) struct NodeConnection<R: Rpc> {
-    channel: tarpc::client::Channel<TrackedRequest<R::Request>, R::Response>,
-    /// Task that sends the requests and receives the responses. It ends when the connection is lost.
-    dispatch: JoinHandle<()>,
+    link: Link<R>,
     /// What the client knew about the cluster when it accepted the node.
     cluster: KnownCluster,
-    /// What the node has said about the end of the connection.
-    end: ConnectionEnd,
     pub(crate) endpoint: String,
     /// Number of the node.
     pub(crate) node_id: u64,
     pub(crate) limits: Limits,
     /// `None`: the node does not support sessions.
     pub(crate) sessions: Option<Arc<SessionPool>>,
+    /// Answer of a node that does not know the calls of downloads.
+    pub(crate) refusal_of_downloads: OnceLock<AttemptFailure>,
 }
 
 impl<R: Rpc> NodeConnection<R> {
@@ -185,10 +244,21 @@ impl<R: Rpc> NodeConnection<R> {
         request: R::Request,
         until: Instant,
     ) -> Result<R::Response, AttemptFailure> {
+        let context = context(until.saturating_duration_since(Instant::now()));
+        let (channel, end) = match &self.link {
+            Link::Network { channel, end, .. } => (channel, end),
+            Link::OwnNode { handler, progress } => {
+                let answering = AssertUnwindSafe(handler(context, request)).catch_unwind();
+                let answer =
+                    timeout_at(until, answering).await.map_err(|_| AttemptFailure::Late { sent: true })?;
+                progress.note_movement();
+                let panicked = |_| AttemptFailure::Lost(format!("{}: the handler panicked", self.endpoint));
+                return answer.map_err(panicked)?.map_err(|error| self.refused(&error));
+            }
+        };
         let state = Arc::new(SendState::default());
         let tracked = TrackedRequest { request, state: Arc::clone(&state) };
-        let context = context(until.saturating_duration_since(Instant::now()));
-        let error = match timeout_at(until, self.channel.call(context, tracked)).await {
+        let error = match timeout_at(until, channel.call(context, tracked)).await {
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => error,
             Err(_) => RpcError::DeadlineExceeded,
@@ -198,7 +268,7 @@ impl<R: Rpc> NodeConnection<R> {
             return Err(AttemptFailure::Final(Error::TooLarge { limit, max, actual }));
         }
         let sent = !state.cancel();
-        let may_have_effect = sent && !(self.end.rest_had_no_effect() && Instant::now() < until);
+        let may_have_effect = sent && !(end.rest_had_no_effect() && Instant::now() < until);
         Err(match error {
             RpcError::DeadlineExceeded => AttemptFailure::Late { sent },
             RpcError::Server(error) => self.refused(&error),
@@ -284,6 +354,7 @@ impl<R: Rpc> Default for SharedConnection<R> {
 /// Settings for opening a connection.
 pub(crate) struct DialOptions {
     pub(crate) dialer: Arc<dyn Dialer>,
+    pub(crate) own_node: OptionalNode,
     pub(crate) token: Option<Token>,
     pub(crate) endpoint: String,
     pub(crate) timeout: Duration,
@@ -374,11 +445,7 @@ impl<R: Rpc> std::ops::Deref for ConnectionGuard<R> {
 fn is_usable<R: Rpc>(attempt: &ConnectionAttempt<R>, cluster: KnownCluster) -> bool {
     match attempt.peek() {
         None => true,
-        Some(Ok(connection)) => {
-            !connection.dispatch.is_finished()
-                && !connection.end.is_announced()
-                && connection.cluster == cluster
-        }
+        Some(Ok(connection)) => connection.link.is_open() && connection.cluster == cluster,
         Some(Err(_)) => false,
     }
 }
@@ -390,28 +457,20 @@ fn start_attempt<R: Rpc>(
     admit: impl FnOnce(&Welcome) -> Result<KnownCluster, Error> + Send + 'static,
 ) -> ConnectionAttempt<R> {
     let task = tokio::spawn(async move {
-        let hello = Hello { service: R::SERVICE, token: options.token.clone() };
-        let connected =
-            timeout(options.timeout, connect_as(&*options.dialer, &options.endpoint, &hello)).await;
-        let (io, welcome) = connected
-            .unwrap_or(Err(PreambleError::Timeout))
-            .map_err(|error| connect_failure(error, &options))?;
+        let (link, welcome) = Link::open(&options).await?;
         let cluster = admit(&welcome).map_err(ConnectFailure::Permanent)?;
-        let mut config = tarpc::client::Config::default();
-        config.max_in_flight_requests = IN_FLIGHT_MAX;
-        let transport = ClientTransport::new(options.progress.watch(io), welcome.limits.frame_bytes_max);
-        let end = transport.end();
-        let client = tarpc::client::new(config, transport);
-        let endpoint = options.endpoint.clone();
-        let dispatch = tokio::spawn(async move {
-            if let Err(error) = client.dispatch.await {
-                tracing::debug!(endpoint, error = error_chain(&error), "connection lost");
-            }
-        });
-        let (channel, endpoint) = (client.client, options.endpoint);
         let Welcome { node_id, limits, sessions, .. } = welcome;
         let sessions = sessions.map(|grant| SessionPool::new(grant, IN_FLIGHT_MAX));
-        Ok(Arc::new(NodeConnection { channel, dispatch, cluster, end, endpoint, node_id, limits, sessions }))
+        let (endpoint, refusal_of_downloads) = (options.endpoint, OnceLock::new());
+        Ok(Arc::new(NodeConnection {
+            link,
+            cluster,
+            endpoint,
+            node_id,
+            limits,
+            sessions,
+            refusal_of_downloads,
+        }))
     });
     let ended_early = |error| Err(ConnectFailure::Transient(format!("dialling ended early: {error}")));
     task.map(move |result| result.unwrap_or_else(ended_early)).boxed().shared()

@@ -53,6 +53,8 @@ pub(crate) enum Route {
     Any,
     /// This node and no other.
     Only(String),
+    /// This node for each second attempt, beginning with the first. Otherwise as [`Route::Leader`].
+    Preferring(String),
 }
 
 /// Size of a call.
@@ -320,8 +322,8 @@ impl Endpoints {
             {
                 self.nth(0)
             }
-            (Route::Leader | Route::First, Some(leader)) => leader,
-            (Route::Leader | Route::First, None) => {
+            (Route::Leader | Route::First | Route::Preferring(_), Some(leader)) => leader,
+            (Route::Leader | Route::First | Route::Preferring(_), None) => {
                 self.listed_leader().unwrap_or_else(|| self.nth(self.current.load(Ordering::Relaxed)))
             }
             (Route::Any, _) => self.nth(self.current.load(Ordering::Relaxed)),
@@ -394,7 +396,7 @@ impl Endpoints {
 
     /// Returns an endpoint by its number. The configured endpoints come first, then the others. Numbers after
     /// the last one begin again at the first endpoint.
-    fn nth(&self, n: usize) -> Arc<Endpoint> {
+    pub(crate) fn nth(&self, n: usize) -> Arc<Endpoint> {
         let others = self.others();
         let index = n.checked_rem(self.configured.len() + others.len()).unwrap_or(0);
         match self.configured.get(index) {
@@ -404,7 +406,7 @@ impl Endpoints {
     }
 
     /// Returns the endpoint with this address. Creates it if the client does not know the address yet.
-    fn named(&self, address: &str) -> Arc<Endpoint> {
+    pub(crate) fn named(&self, address: &str) -> Arc<Endpoint> {
         if let Some(endpoint) = self.configured.iter().find(|endpoint| endpoint.address == address) {
             return Arc::clone(endpoint);
         }

@@ -43,13 +43,17 @@ mod admin;
 pub mod blocking;
 mod client;
 mod connection;
+mod download;
 mod endpoints;
 mod error;
+mod kept_version;
 mod keys;
 mod mirror;
 pub mod object;
 mod old_names;
 mod once;
+mod own_node;
+mod pieces;
 mod reads;
 pub mod recipes;
 mod retry;
@@ -66,6 +70,9 @@ mod writes;
 pub use admin::Admin;
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
+#[doc(hidden)]
+pub use download::Download;
+pub use download::ValueStream;
 pub use error::Error;
 pub use kv_api::{
     Cause, KvError, Limit, Limits,
@@ -83,7 +90,10 @@ pub use kv_api::{
     watch::{Change, ChangedValue, WatchPosition},
 };
 pub use mirror::Mirrored;
-pub use object::ValueStream;
+#[doc(hidden)]
+pub use own_node::{OwnNode, RequestHandler};
+#[doc(hidden)]
+pub use pieces::PieceMemory;
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
 pub use upload::{PutOptions, Upload};

@@ -11,10 +11,11 @@ use kv_api::{
 use tokio::time::Instant;
 
 use crate::{
-    Client, Error, IntoBytes, Value,
+    Cause, Client, Error, IntoBytes, Value,
     client::{NEWEST, NO_BYTES, WHOLE},
     endpoints::{Endpoint, Size},
     error::mismatch,
+    kept_version::KeptVersion,
     object::Header,
     retry::Repeat,
     short_calls::SMALL_BYTES,
@@ -227,6 +228,16 @@ impl Client {
     }
 
     async fn fetch(&self, request: &GetRequest, size: Size, until: Instant) -> Result<Option<Value>, Error> {
+        if size == Size::Bulk {
+            match Box::pin(KeptVersion::read_all(self, request, until)).await {
+                // The node has lost the version. One request gets the present one.
+                Err(error) if error.cause() == Some(Cause::Replaced) => {}
+                read => {
+                    read.iter().flatten().for_each(|found| self.inner.value_sizes.learn(found.value_bytes));
+                    return read;
+                }
+            }
+        }
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = self.inner.connect(&endpoint, size, until).await?;
             connection.limits.check_stored_key(&request.key)?;

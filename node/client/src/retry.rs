@@ -94,8 +94,15 @@ where
 {
     let (mut history, until) = (RetryState::new(endpoints, route, repeat), time.end);
     let mut silent = SilentAttempts::default();
+    let mut is_preferred_next = true;
     loop {
-        let endpoint = silent.pick_another(endpoints, route);
+        let preferred = match route {
+            Route::Preferring(address) if is_preferred_next => Some(endpoints.named(address)),
+            _ => None,
+        };
+        is_preferred_next = !is_preferred_next;
+        let endpoint = preferred.filter(|preferred| !silent.has(preferred));
+        let endpoint = endpoint.unwrap_or_else(|| silent.pick_another(endpoints, route));
         let mut trying = Box::pin(attempt(Arc::clone(&endpoint)));
         let has_further_endpoint = silent.count() + 1 < endpoints.count();
         let may_ask_another = !matches!(route, Route::Only(_)) && has_further_endpoint;
@@ -422,12 +429,16 @@ impl<F> SilentAttempts<F> {
         self.0.len()
     }
 
+    fn has(&self, endpoint: &Arc<Endpoint>) -> bool {
+        self.0.iter().any(|(silent, _)| Arc::ptr_eq(silent, endpoint))
+    }
+
     /// Returns the endpoint for the next attempt: one without a silent attempt, if there is one. `endpoints`
     /// alone could return a silent leader again, because the other nodes name it until they elect a new one.
     fn pick_another(&self, endpoints: &Endpoints, route: &Route) -> Arc<Endpoint> {
         let mut picked = endpoints.pick(route);
         for _ in 0..endpoints.count() {
-            if self.0.iter().all(|(silent, _)| !Arc::ptr_eq(silent, &picked)) {
+            if !self.has(&picked) {
                 break;
             }
             endpoints.avoid(&picked);

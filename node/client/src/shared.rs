@@ -17,6 +17,7 @@ use crate::{
     },
     endpoints::{Endpoint, Endpoints, Nodes, Route, Size},
     error::AttemptFailure,
+    own_node::OptionalNode,
     retry::{self, Jitter, Repeat, SILENCE_MAX},
     short_calls::{ShortWrites, ValueSizePredictor},
 };
@@ -34,6 +35,7 @@ pub(crate) const SHORT_WAITS_MAX: usize = 128;
 pub(crate) struct ClientInner {
     endpoints: Endpoints,
     dialer: Arc<dyn Dialer>,
+    own_node: OptionalNode,
     token: Option<Token>,
     connect_timeout: Duration,
     pub(crate) retry_unknown_writes: bool,
@@ -53,6 +55,7 @@ impl ClientInner {
     pub(crate) fn new(
         endpoints: Endpoints,
         dialer: Arc<dyn Dialer>,
+        own_node: OptionalNode,
         token: Option<Token>,
         connect_timeout: Duration,
         retry_unknown_writes: bool,
@@ -61,6 +64,7 @@ impl ClientInner {
         Self {
             endpoints,
             dialer,
+            own_node,
             token,
             connect_timeout,
             retry_unknown_writes,
@@ -76,6 +80,10 @@ impl ClientInner {
 
     pub(crate) fn endpoint_addresses(&self) -> Vec<String> {
         self.endpoints.configured_addresses()
+    }
+
+    pub(crate) fn first_endpoint(&self) -> Arc<Endpoint> {
+        self.endpoints.nth(0)
     }
 
     pub(crate) async fn run<T, F, Fut>(
@@ -206,6 +214,7 @@ impl ClientInner {
     ) -> Result<Arc<NodeConnection<R>>, AttemptFailure> {
         let options = DialOptions {
             dialer: Arc::clone(&self.dialer),
+            own_node: self.own_node.clone(),
             token: self.token.clone(),
             endpoint: endpoint.address.clone(),
             timeout: retry::time_for_attempt(until, self.connect_timeout),

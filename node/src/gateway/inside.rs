@@ -1,95 +1,64 @@
-//! The clients of the gateway. They reach their own node through pipes in memory, and other nodes over the network.
+//! The clients of the gateway. They call the handlers of their own node directly, and reach other nodes over the network.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use kv_api::transport::{
-    AllowedNodes, BoxIo, Connection, ConnectionRefusal, ConnectionSlots, Dialer, Hello, Service, preamble,
-};
+use kv_api::transport::{BoxIo, Dialer, Welcome};
 use kv_api::users::{Token, TokenHash};
-use kv_client::Client;
+use kv_client::{Client, OwnNode, RequestHandler};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::reply::HttpError;
 use super::request::malformed_token;
-use crate::service::{self, Serving, Shared};
+use crate::service::{InsideService, Shared};
 
 /// Maximum number of tokens whose clients are kept.
 const CLIENTS_MAX: usize = 64;
-/// Maximum number of pipes.
-const PIPES_MAX: usize = 4096;
-/// Maximum number of bytes in a pipe, in each direction.
-const PIPE_BYTES: usize = 256 << 10;
 
 /// Connections of the gateway to the nodes.
 #[derive(Clone)]
 pub(crate) struct Inside {
     shared: Arc<Shared>,
-    serving: Serving,
     /// Address under which the clients know this node.
     address: String,
     dialer: Arc<dyn Dialer>,
-    slots: ConnectionSlots,
     stop: CancellationToken,
 }
 
 impl Inside {
-    /// `dialer` reaches the other nodes. `stop` ends the pipes, after the last HTTP request.
+    /// `dialer` reaches the other nodes. `stop` ends the calls to this node, after the last HTTP request.
     pub(crate) fn new(
         shared: Arc<Shared>,
-        serving: Serving,
         address: String,
         dialer: Arc<dyn Dialer>,
         stop: CancellationToken,
     ) -> Self {
-        Self {
-            shared,
-            serving,
-            address,
-            dialer,
-            slots: ConnectionSlots::new(PIPES_MAX, Duration::ZERO),
-            stop,
-        }
+        Self { shared, address, dialer, stop }
     }
+}
 
-    fn is_own(&self, address: &str) -> bool {
+impl OwnNode for Inside {
+    fn enter(&self, address: &str, token: Option<&Token>) -> Option<(Welcome, RequestHandler)> {
         let raft = &self.shared.raft;
-        address == self.address
-            || raft.members().iter().any(|member| member.id == raft.id() && member.addr == address)
-    }
-
-    /// Answers the requests in a pipe, as those of a client without a certificate.
-    async fn answer(self, mut io: BoxIo) {
-        let (welcome, slot) = (self.shared.welcome(), self.slots.enter(&self.stop));
-        let decide = |service| match service {
-            Service::KV if slot.is_some() => Ok(&welcome),
-            Service::KV => Err(ConnectionRefusal::Busy),
-            _ => Err(ConnectionRefusal::UnknownService),
-        };
-        let (Ok(Some(Hello { service, token })), Some(slot)) =
-            (preamble::answer_hello(&mut io, decide).await, slot)
-        else {
-            return;
-        };
-        let (peer, nodes, stop) = ("http".into(), AllowedNodes::Named([].into()), slot.end_token().clone());
-        let connection = Connection { service, token, peer, nodes, io, stop, slot: Arc::new(slot) };
-        self.stop.run_until_cancelled(service::answer(connection, self.serving, self.shared)).await;
+        let is_own = address == self.address
+            || raft.members().iter().any(|member| member.id == raft.id() && member.addr == address);
+        is_own.then(|| {
+            let service = InsideService::new(self.shared.clone(), token, self.stop.clone());
+            let handler: RequestHandler =
+                Box::new(move |context, request| service.clone().answer(context, request).boxed());
+            (self.shared.welcome(), handler)
+        })
     }
 }
 
 impl Dialer for Inside {
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxIo>> {
-        if !self.is_own(address) {
-            // The certificate of this node would give each caller the rights of an administrator.
-            return self.dialer.dial_anonymously(address);
-        }
-        let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
-        tokio::spawn(self.clone().answer(Box::new(theirs)));
-        Box::pin(async { Ok(Box::new(ours) as BoxIo) })
+        // The certificate of this node would give each caller the rights of an administrator.
+        self.dialer.dial_anonymously(address)
     }
 }
 
@@ -115,7 +84,10 @@ impl Clients {
         let client = match known {
             Some((_, client)) => client,
             None => {
-                let builder = Client::builder().endpoints([&self.inside.address]).dialer(self.inside.clone());
+                let builder = Client::builder()
+                    .endpoints([&self.inside.address])
+                    .dialer(self.inside.clone())
+                    .within(self.inside.clone());
                 token.into_iter().fold(builder, kv_client::Builder::token).build()?.reading_nearby()
             }
         };

@@ -54,6 +54,7 @@ pub(crate) struct Gateway {
     /// Memory for the bodies of requests. With the budget of other clients, a request could wait for its own memory.
     bodies: ByteBudget,
     replies: ByteBudget,
+    downloads: kv_client::PieceMemory,
 }
 
 /// One connection.
@@ -66,13 +67,14 @@ struct Caller {
 
 impl Gateway {
     pub(crate) fn new(settings: &Settings, inside: Inside) -> Arc<Self> {
-        let budget =
-            || ByteBudget::new(u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX));
+        let bytes = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
+        let budget = || ByteBudget::new(bytes);
         Arc::new(Self {
             clients: Clients::new(inside),
             rules: BrowserRules::new(settings),
             bodies: budget(),
             replies: budget(),
+            downloads: get::download_memory(bytes / 2),
         })
     }
 
@@ -127,7 +129,7 @@ impl Caller {
             (Resource::parse(&head.method, &head.uri)?, clients.with_token(token)?);
         let headers = &head.headers;
         match action {
-            Action::Get => get::get(client, key, head, &self.replies).await,
+            Action::Get => get::get(client, key, head, &self.gateway.downloads).await,
             Action::Put { ttl } => values::put(&client, key, ttl, headers, body).await,
             Action::Delete => values::delete(&client, key, headers).await,
             Action::List(page) => lists::list(&client, key, page, &self.replies).await,

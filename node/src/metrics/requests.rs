@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use kv_api::KvError;
 use kv_api::admin::AdminResponse;
-use kv_api::kv::KvResponse;
+use kv_api::kv::{KvRequest, KvResponse};
 use kv_api::transport::{BoxIo, RefusedRequests, Service};
 use kv_vfs::Histogram;
 use tarpc::context::Context;
@@ -98,7 +98,7 @@ macro_rules! replies {
 }
 
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
-    GetMany Uploads Parts EndUpload Watch WatchedKeys);
+    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
@@ -216,6 +216,29 @@ impl ServiceRequests {
         }))
     }
 
+    /// Counts the keys and values of a write that has passed no connection.
+    pub(crate) fn count_request(&self, request: &KvRequest) {
+        let bytes = match request {
+            KvRequest::WriteOnce { request } => request.write.payload_bytes(),
+            KvRequest::Write { request } => request.payload_bytes(),
+            _ => 0,
+        };
+        self.received_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    /// Counts the value or the items of a reply that passes no connection.
+    pub(crate) fn count_response(&self, response: &KvResponse) {
+        use KvResponse::{Get, Open, Piece, Preview, Reverse, Scan};
+        let bytes = match response {
+            Get(Ok(Some(found))) | Open(Ok(Some(found))) | Piece(Ok(Some(found))) => found.value.len() as u64,
+            Scan(Ok(page)) | Preview(Ok(page)) | Reverse(Ok(page)) => {
+                page.items.iter().map(|item| item.page_bytes()).sum()
+            }
+            _ => 0,
+        };
+        self.sent_bytes.fetch_add(bytes, Relaxed);
+    }
+
     /// Returns the number of requests with this outcome.
     fn count(&self, outcome: &str) -> u64 {
         let outcomes = self.methods.iter().flat_map(|method| method.outcomes.iter());
@@ -228,8 +251,9 @@ impl Call {
     /// Records the start of a request.
     pub fn begin(service: &Arc<ServiceRequests>, context: &Context, request: &impl RequestName) -> Self {
         let name = match request.name() {
-            // One label for all writes, whichever version the client has.
+            // One label for all writes and one for all gets, whichever version the client has.
             "Kv.write_once" => "Kv.write",
+            "Kv.open" => "Kv.get",
             name => name,
         };
         let new = || Arc::new(Method { name: name.to_owned(), outcomes: List::default() });

@@ -283,6 +283,7 @@ impl HealthSource for NodeHealth {
         }
         metrics.scrubs(&self.shared.scrub_counts());
         self.shared.watch_metrics(&mut metrics);
+        crate::service::download_metrics(&self.shared, &mut metrics);
         self.shared.cold_metrics(&mut metrics);
         metrics.disk(&self.shared.disk);
         metrics.log(&self.shared.store);

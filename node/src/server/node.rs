@@ -312,15 +312,14 @@ fn serve<A: Acceptor>(
     let mut clients = ServeOptions::new(settings.limits.request_bytes_max(), budget);
     clients.reply_bytes_max = REPLY_BYTES_MAX;
     let serving = Serving { clients, peers: peer::serve_options() };
-    let (pipes, node) = (CancellationToken::new(), shared.clone());
-    let gateway =
-        Gateway::new(settings, Inside::new(shared.clone(), serving.clone(), address, dialer, pipes.clone()));
+    let (ended, node) = (CancellationToken::new(), shared.clone());
+    let gateway = Gateway::new(settings, Inside::new(shared.clone(), address, dialer, ended.clone()));
     let answer = move |connection: Connection| match connection.service {
         Service::HTTP => gateway.clone().answer(connection).boxed(),
         _ => service::answer(connection, serving.clone(), shared.clone()).boxed(),
     };
     async move {
-        let _end_of_pipes = pipes.drop_guard();
+        let _ends_calls_of_gateway = ended.drop_guard();
         listen_as(acceptor, listening, stop, move || node.welcome(), answer).await;
     }
 }

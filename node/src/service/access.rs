@@ -17,7 +17,7 @@ use kv_api::kv::{
 };
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::transport::{Connection, ConnectionSlot};
-use kv_api::users::{TokenHash, User, UserRole};
+use kv_api::users::{Token, TokenHash, User, UserRole};
 use kv_api::watch::WatchRequest;
 use kv_lsm::{ScanOrder, ScanRange};
 use kv_vlog::USER_PREFIX;
@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use tarpc::{RequestName, ServerError};
 use tokio_util::sync::CancellationToken;
 
-use super::attempts::read_healing;
+use super::call::{ClientCall, Threads};
 use super::kv::remaining_range;
 use super::shared::{Shared, UserRecord, Users};
 use super::stopping::{self, Continues};
@@ -60,7 +60,8 @@ pub(super) struct Guard {
     repetitions: Repetitions,
     /// Cancelled when the connection must end.
     stop: CancellationToken,
-    slot: Arc<ConnectionSlot>,
+    /// `None`: the client is within this node.
+    slot: Option<Arc<ConnectionSlot>>,
 }
 
 impl Guard {
@@ -71,17 +72,24 @@ impl Guard {
             role: UserRole::Admin,
             prefixes: Vec::new(),
         });
-        Arc::new(Self {
+        let Connection { token, peer, stop, slot, .. } = connection;
+        let inside = Self::inside(shared, token.as_ref(), stop.clone());
+        Arc::new(Self { address: peer.clone(), node: node.map(Arc::new), slot: Some(slot.clone()), ..inside })
+    }
+
+    /// Returns the guard of the gateway's client. It has only the rights of its token.
+    pub(super) fn inside(shared: Arc<Shared>, token: Option<&Token>, stop: CancellationToken) -> Self {
+        Self {
             shared,
-            address: connection.peer.clone(),
-            token: connection.token.as_ref().map(|token| token.hash()),
-            node: node.map(Arc::new),
+            address: "http".into(),
+            token: token.map(Token::hash),
+            node: None,
             last_found: Mutex::default(),
             has_logged_refusal: AtomicBool::new(false),
             repetitions: Repetitions::default(),
-            stop: connection.stop.clone(),
-            slot: connection.slot.clone(),
-        })
+            stop,
+            slot: None,
+        }
     }
 
     /// Runs the handler of a request if the user has the necessary right. If the node stops, answers the request
@@ -93,7 +101,7 @@ impl Guard {
     ) -> Result<R::Response, ServerError>
     where
         R: Method,
-        F: FnOnce(R) -> Fut,
+        F: FnOnce(ClientCall, R) -> Fut,
         Fut: Future<Output = Result<R::Response, ServerError>>,
     {
         if self.stop.is_cancelled() {
@@ -101,7 +109,7 @@ impl Guard {
         }
         let (refusal, role, waits) = (request.refusal(), request.role(), request.waits());
         // Otherwise watchers would keep new clients out.
-        let _idle = waits.then(|| self.slot.begin_inactivity());
+        let _idle = self.slot.as_ref().filter(|_| waits).map(|slot| slot.begin_inactivity());
         tokio::select! {
             // In this order, because most requests are answered at once.
             biased;
@@ -113,7 +121,7 @@ impl Guard {
     async fn check_and_handle<R, F, Fut>(&self, request: R, handle: F) -> Result<R::Response, ServerError>
     where
         R: Method,
-        F: FnOnce(R) -> Fut,
+        F: FnOnce(ClientCall, R) -> Fut,
         Fut: Future<Output = Result<R::Response, ServerError>>,
     {
         let authorized = match self.user().await {
@@ -127,16 +135,12 @@ impl Guard {
                 return Ok(request.refuse(error));
             }
         };
+        let call = ClientCall::from(self.shared.clone()).by(user.clone());
         if let Some(user) = user.as_ref().filter(|_| request.needed().has_parts()) {
-            return Box::pin(super::uploads::USER.scope(user.name.clone(), handle(request))).await;
-        }
-        if user.as_ref().is_some_and(|user| user.role < UserRole::Admin)
-            && request.name() == "Admin.cold_status"
-        {
-            return Box::pin(super::cold::WITHOUT_ANSWERS.scope((), handle(request))).await;
+            return Box::pin(super::uploads::USER.scope(user.name.clone(), handle(call, request))).await;
         }
         if request.role() < UserRole::Admin || NOT_LOGGED.contains(&request.name()) {
-            return handle(request).await;
+            return handle(call, request).await;
         }
         let mut line = AuditLine {
             user: user.map_or_else(|| "-".into(), |user| user.name.clone()),
@@ -145,7 +149,7 @@ impl Guard {
             result: "not known: the caller did not wait".into(),
             is_repetition: false,
         };
-        let response = handle(request).await;
+        let response = handle(call, request).await;
         let error = response.as_ref().ok().and_then(R::error);
         line.is_repetition = self.repetitions.record(&line.request, error);
         line.result = match &response {
@@ -372,6 +376,9 @@ methods! {
         EndUpload { name } needs Write, Keys::One(&name.key), "the key";
         Watch { request } needs Read, watched(request), "the range";
         WatchedKeys { request } needs Read, watched(request), "the range";
+        Open { request } needs Read, Keys::One(&request.get.key), "the key";
+        Piece { key } needs Read, Keys::One(key), "the key";
+        Close { key } needs Read, Keys::One(key), "the key";
     }
 }
 
@@ -530,7 +537,9 @@ pub(super) async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, Kv
     if let Some(users) = cached() {
         return Ok(users);
     }
-    let users = Arc::new(read_healing(shared, move |store| Users::read(store, changes)).await?);
+    let call = ClientCall::without_request(shared.clone());
+    let users =
+        Arc::new(call.read(Threads::Blocking, move |shared, _| Users::read(&shared.store, changes)).await?);
     *access.users.lock() = Some(users.clone());
     Ok(users)
 }

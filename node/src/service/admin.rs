@@ -16,26 +16,38 @@ use kv_api::users::{TokenHash, User};
 use kv_lsm::ScanRange;
 use tarpc::context::Context;
 
+use super::call::ClientCall;
 use super::maintenance::{self, WithoutLinks};
 use super::shared::Shared;
 use super::{access, cold, convert, inventory, scrub};
 
-/// Implementation of [`Admin`].
+/// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
-pub struct AdminService(pub Arc<Shared>);
+pub struct AdminService<C = Arc<Shared>>(pub C);
 
-impl Admin for AdminService {
+impl<C: Into<ClientCall>> AdminService<C> {
+    fn call(self) -> ClientCall {
+        self.0.into()
+    }
+
+    fn node(self) -> Arc<Shared> {
+        Arc::clone(&self.call())
+    }
+}
+
+impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn cluster_status(self, _: Context) -> Result<ClusterStatus, KvError> {
-        let cluster_id = self.0.raft.cluster_id();
+        let raft = &self.node().raft;
+        let cluster_id = raft.cluster_id();
         Ok(ClusterStatus {
             cluster_id: cluster_id.iter().map(|byte| format!("{byte:02x}")).collect(),
-            leader_id: self.0.raft.leader(),
-            nodes: self.0.raft.all_status().await,
+            leader_id: raft.leader(),
+            nodes: raft.all_status().await,
         })
     }
 
     async fn segments(self, _: Context) -> Result<Vec<SegmentStatus>, KvError> {
-        let segments = self.0.blocking(|shared| shared.store.segments()).await?;
+        let segments = self.node().blocking(|shared| shared.store.segments()).await?;
         let status = |info: kv_lsm::SegmentInfo| SegmentStatus {
             segment: info.segment,
             file: info.file,
@@ -51,40 +63,40 @@ impl Admin for AdminService {
     }
 
     async fn verify(self, _: Context) -> Result<VerifyReport, KvError> {
-        self.0.blocking(|shared| cold::verify_segments(&shared.store)).await
+        self.node().blocking(|shared| cold::verify_segments(&shared.store)).await
     }
 
     async fn verify_cold(self, _: Context) -> Result<VerifyReport, KvError> {
-        cold::verify(self.0).await
+        cold::verify(self.node()).await
     }
 
     async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
-        cold::status(self.0, with_files).await
+        cold::status(&self.call(), with_files).await
     }
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {
-        cold::recall(self.0, files).await
+        cold::recall(self.node(), files).await
     }
 
     async fn transfer_leader(self, _: Context, to: u64) -> Result<(), KvError> {
-        self.0.raft.transfer_leader(to).await
+        self.node().raft.transfer_leader(to).await
     }
 
     async fn flush(self, _: Context) -> Result<(), KvError> {
-        maintenance::flush(self.0).await
+        maintenance::flush(self.node()).await
     }
 
     async fn gc_status(self, _: Context, any_garbage: bool) -> Result<GcStatus, KvError> {
-        self.0.blocking(move |shared| convert::gc_status(&shared.store, any_garbage)).await
+        self.node().blocking(move |shared| convert::gc_status(&shared.store, any_garbage)).await
     }
 
     async fn gc_run(self, _: Context) -> Result<Vec<GcRun>, KvError> {
-        let runs = self.0.blocking(|shared| shared.store.gc_run()).await?;
+        let runs = self.node().blocking(|shared| shared.store.gc_run()).await?;
         Ok(runs.into_iter().map(convert::gc_run).collect())
     }
 
     async fn gc_pause(self, _: Context, paused: bool) -> Result<(), KvError> {
-        let store = &self.0.store;
+        let store = &self.node().store;
         if paused {
             store.gc_pause()
         } else {
@@ -94,75 +106,75 @@ impl Admin for AdminService {
     }
 
     async fn stats(self, _: Context) -> Result<Stats, KvError> {
-        self.0.blocking(|shared| Ok(convert::stats(shared.raft.id(), &shared.store.stats()?))).await
+        self.node().blocking(|shared| Ok(convert::stats(shared.raft.id(), &shared.store.stats()?))).await
     }
 
     async fn compact(self, _: Context, from: Bytes, to: Option<Bytes>) -> Result<CompactReport, KvError> {
-        maintenance::compact(self.0, ScanRange { from, to }).await
+        maintenance::compact(self.node(), ScanRange { from, to }).await
     }
 
     async fn checkpoint(self, _: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        maintenance::checkpoint(self.0, dir, WithoutLinks::Refuse).await
+        maintenance::checkpoint(self.node(), dir, WithoutLinks::Refuse).await
     }
 
     async fn copy_checkpoint(self, _: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        maintenance::checkpoint(self.0, dir, WithoutLinks::Copy).await
+        maintenance::checkpoint(self.node(), dir, WithoutLinks::Copy).await
     }
 
     async fn verify_tables(self, _: Context) -> Result<TablesReport, KvError> {
-        maintenance::verify_tables(self.0).await
+        maintenance::verify_tables(self.node()).await
     }
 
     async fn cluster_health(self, _: Context) -> Result<ClusterHealth, KvError> {
-        Ok(self.0.raft.cluster_health().await)
+        Ok(self.node().raft.cluster_health().await)
     }
 
     async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
-        Ok(self.0.raft.notices())
+        Ok(self.node().raft.notices())
     }
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {
-        self.0.blocking(|shared| convert::kept_data(&shared.store)).await
+        self.node().blocking(|shared| convert::kept_data(&shared.store)).await
     }
 
     async fn overview(self, _: Context, recount: bool) -> Result<String, KvError> {
-        Ok(self.0.overview_json(recount).await)
+        Ok(self.node().overview_json(recount).await)
     }
 
     async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {
-        inventory::prefix_usage(&self.0, prefix, limit).await
+        inventory::prefix_usage(&self.call(), prefix, limit).await
     }
 
     async fn key_history(self, _: Context, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
-        inventory::key_history(&self.0, key, limit).await
+        inventory::key_history(&self.call(), key, limit).await
     }
 
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
         match run {
-            true => scrub::run(self.0).await,
-            false => self.0.blocking(|shared| Ok(shared.scrub_report())).await,
+            true => scrub::run(self.node()).await,
+            false => self.node().blocking(|shared| Ok(shared.scrub_report())).await,
         }
     }
 
     async fn compare_contents(self, _: Context) -> Result<ContentsReport, KvError> {
-        self.0.raft.compare_contents().await
+        self.node().raft.compare_contents().await
     }
 
     async fn rebuild_node(self, _: Context, id: u64) -> Result<(), KvError> {
-        self.0.raft.rebuild_member(id).await
+        self.node().raft.rebuild_member(id).await
     }
 
     async fn trust_clock(self, _: Context) -> Result<(), KvError> {
-        self.0.raft.trust_clock().await
+        self.node().raft.trust_clock().await
     }
 
     async fn replace_node(self, _: Context, old: u64, new: u64, address: String) -> Result<(), KvError> {
         let (change, dry_run) = (MemberChange::Replace { old, new, addr: address }, false);
-        self.0.raft.change_members(change, dry_run).await.map(drop)
+        self.node().raft.change_members(change, dry_run).await.map(drop)
     }
 
     async fn members(self, _: Context) -> Result<Vec<Member>, KvError> {
-        Ok(self.0.raft.members())
+        Ok(self.node().raft.members())
     }
 
     async fn change_members(
@@ -171,27 +183,27 @@ impl Admin for AdminService {
         change: MemberChange,
         dry_run: bool,
     ) -> Result<MembersChange, KvError> {
-        self.0.raft.change_members(change, dry_run).await
+        self.node().raft.change_members(change, dry_run).await
     }
 
     async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
-        access::add_user(self.0, user, token).await
+        access::add_user(self.node(), user, token).await
     }
 
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {
-        access::list_users(self.0).await
+        access::list_users(self.node()).await
     }
 
     async fn remove_user(self, _: Context, name: String) -> Result<bool, KvError> {
-        access::remove_user(self.0, &name).await
+        access::remove_user(self.node(), &name).await
     }
 
     async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
-        maintenance::begin_backup(self.0).await
+        maintenance::begin_backup(self.call()).await
     }
 
     async fn backup_files(self, _: Context, backup: u64, after: String) -> Result<Vec<BackupFile>, KvError> {
-        maintenance::backup_files(&self.0, backup, &after)
+        maintenance::backup_files(&self.call(), backup, &after)
     }
 
     async fn read_backup(
@@ -202,14 +214,14 @@ impl Admin for AdminService {
         offset: u64,
         length: u32,
     ) -> Result<BackupPart, KvError> {
-        maintenance::read_backup(&self.0, backup, file, offset, length).await
+        maintenance::read_backup(&self.call(), backup, file, offset, length).await
     }
 
     async fn end_backup(self, _: Context, backup: u64) -> Result<(), KvError> {
         let end = move |shared: &Shared| {
-            shared.backups.end(backup);
+            shared.kept.backups.end(backup);
             Ok(())
         };
-        self.0.blocking(end).await
+        self.node().blocking(end).await
     }
 }

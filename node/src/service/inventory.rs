@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
@@ -11,7 +10,7 @@ use kv_lsm::key::InternalValue;
 use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
 use tokio_util::sync::CancellationToken;
 
-use super::attempts::{healing, read_healing};
+use super::call::{Attempt, ClientCall, Threads};
 use super::shared::{Shared, check_keys, hidden};
 
 /// Number of the largest keys in an answer.
@@ -21,18 +20,14 @@ const PREFIX_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the sizes of the keys with a prefix. Such requests take turns, and end when their caller gives up.
 pub(super) async fn prefix_usage(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     prefix: Bytes,
     limit: u32,
 ) -> Result<PrefixUsage, KvError> {
-    shared.raft.read_barrier().await?;
-    let (_turn, given_up) = (shared.inventory_turn.lock().await, CancellationToken::new());
+    call.raft.read_barrier().await?;
+    let (_turn, given_up) = (call.inventory_turn.lock().await, CancellationToken::new());
     let _gives_up = given_up.clone().drop_guard();
-    let attempt = || {
-        let (prefix, given_up) = (prefix.clone(), given_up.clone());
-        shared.blocking(move |shared| count(&shared.store, &prefix, limit, &given_up))
-    };
-    healing(shared, attempt).await
+    call.read(Threads::Blocking, move |shared, _| count(&shared.store, &prefix, limit, &given_up)).await
 }
 
 fn count(
@@ -113,12 +108,12 @@ impl Groups {
 }
 
 /// Returns the revisions of a key that this node can read.
-pub(super) async fn key_history(shared: &Arc<Shared>, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
+pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
     check_keys([&key])?;
-    shared.raft.read_barrier().await?;
+    call.raft.read_barrier().await?;
     let range = ScanRange { to: Some([&key, &b"\0"[..]].concat().into()), from: key };
-    let node = shared.clone();
-    let read = move |store: &Arc<Store>| {
+    let read = move |node: &Shared, _: &Attempt| {
+        let store = &node.store;
         let mut history = KeyHistory { keep: node.keep_settings(), ..KeyHistory::default() };
         store.visit_versions(range.clone(), |KeptVersion { revision, value, usage, .. }| {
             if *usage != VersionUse::Dead {
@@ -137,5 +132,5 @@ pub(super) async fn key_history(shared: &Arc<Shared>, key: Bytes, limit: u32) ->
         })?;
         Ok(history)
     };
-    read_healing(shared, read).await
+    call.read(Threads::Blocking, read).await
 }

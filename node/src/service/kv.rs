@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::downloads::OpenRequest;
 use kv_api::kv::{
-    Consistency, Cursor, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision, ScanPage,
-    ScanRequest, ShortRead, WriteReply, WriteRequest,
+    ByteRange, Consistency, Cursor, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision,
+    ScanPage, ScanRequest, ShortRead, WriteReply, WriteRequest,
 };
 use kv_api::limits::MULTI_GET_MAX;
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
@@ -15,113 +17,156 @@ use kv_lsm::{ScanOrder, ScanRange, Snapshot};
 use kv_vfs::planted_bug;
 use tarpc::context::Context;
 
+use super::call::ClientCall;
 use super::convert::to_wire;
 use super::reading::{self, PageRead};
 use super::shared::{Shared, check_keys};
-use super::{uploads, watch, writing};
+use super::{downloads, uploads, watch, writing};
 
-/// Implementation of [`Kv`].
+/// Implementation of [`Kv`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
-pub struct KvService(pub Arc<Shared>);
+pub struct KvService<C = Arc<Shared>>(pub C);
 
-impl Kv for KvService {
+impl<C: Into<ClientCall>> Kv for KvService<C> {
     async fn get(self, _: Context, request: GetRequest) -> Result<Option<GetReply>, KvError> {
-        let shared = self.0;
-        check_keys([&request.key])?;
-        shared.limits.check_stored_key(&request.key)?;
-        barrier(&shared, request.consistency).await?;
-        reading::get(&shared, request).await.inspect(|_| shared.requests.count_reads(1))
+        let call = self.0.into();
+        admit_get(&call, &request).await?;
+        reading::get(&call, request).await.inspect(|_| call.requests.count_reads(1))
     }
 
     async fn write(self, _: Context, request: WriteRequest) -> Result<WriteReply, KvError> {
+        let call = self.0.into();
         let write = request.into();
-        writing::check_write(&self.0.limits, &write)?;
-        writing::write(self.0, write).await
+        writing::check_write(&call.limits, &write)?;
+        writing::write(Arc::clone(&call), write).await
     }
 
     async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
-        writing::write_once(self.0, request).await
+        let call = self.0.into();
+        writing::write_once(Arc::clone(&call), request).await
     }
 
     async fn find_write(self, _: Context, id: WriteId) -> Result<Option<OnceReply>, KvError> {
-        writing::find_write(&self.0, &id).await
+        let call = self.0.into();
+        writing::find_write(&call, &id).await
     }
 
     async fn verify(self, _: Context, write: AtomicWrite) -> Result<WriteReply, KvError> {
-        writing::verify(&self.0, write).await
+        let call = self.0.into();
+        writing::verify(&call, write).await
     }
 
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {
+        let call = self.0.into();
         let value_bytes_max = u64::MAX;
-        scan(self.0, request, value_bytes_max, ScanOrder::Ascending).await
+        scan(&call, request, value_bytes_max, ScanOrder::Ascending).await
     }
 
     async fn preview(self, _: Context, request: PreviewRequest) -> Result<ScanPage, KvError> {
-        scan(self.0, request.scan, request.value_bytes_max, ScanOrder::Ascending).await
+        let call = self.0.into();
+        scan(&call, request.scan, request.value_bytes_max, ScanOrder::Ascending).await
     }
 
     async fn reverse(self, _: Context, request: PreviewRequest) -> Result<ScanPage, KvError> {
-        scan(self.0, request.scan, request.value_bytes_max, ScanOrder::Descending).await
+        let call = self.0.into();
+        scan(&call, request.scan, request.value_bytes_max, ScanOrder::Descending).await
     }
 
     async fn release(self, _: Context, snapshot: u64) -> Result<(), KvError> {
+        let call = self.0.into();
         // If the snapshot has already expired, there is nothing to release.
-        self.0.scans.close(snapshot);
+        call.kept.scans.close(snapshot);
         Ok(())
     }
 
     async fn nodes(self, _: Context) -> Result<Vec<String>, KvError> {
-        let mut members = self.0.raft.members();
+        let call = self.0.into();
+        let mut members = call.raft.members();
         // A joining node first receives past memberships. Clients would take them for the current one.
-        if members.iter().all(|member| member.id != self.0.raft.id()) {
+        if members.iter().all(|member| member.id != call.raft.id()) {
             return Err(KvError::Unavailable("this node has not joined the cluster yet".into()));
         }
-        let first = self.0.raft.leader().unwrap_or(self.0.raft.id());
+        let first = call.raft.leader().unwrap_or(call.raft.id());
         // `false` sorts before `true`, so the member `first` comes first.
         members.sort_by_key(|member| member.id != first);
         Ok(members.into_iter().map(|member| member.addr).collect())
     }
 
     async fn multi_get(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
-        let gets = admit_gets(&self.0, request).await?;
-        Ok(counted(&self.0, reading::read_short(&self.0, &gets)))
+        let call = self.0.into();
+        let gets = admit_gets(&call, request).await?;
+        Ok(counted(&call, reading::read_short(&call, &gets)))
     }
 
     async fn get_many(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
-        let gets = admit_gets(&self.0, request).await?;
-        reading::read_many(&self.0, gets).await.map(|reads| counted(&self.0, reads))
+        let call = self.0.into();
+        let gets = admit_gets(&call, request).await?;
+        reading::read_many(&call, gets).await.map(|reads| counted(&call, reads))
     }
 
     // These calls are rare. Their futures are in boxes, because the future of each call is as large as the largest one.
     async fn uploads(self, _: Context, request: UploadsRequest) -> Result<UploadsReply, KvError> {
-        Box::pin(uploads::list(&self.0, request)).await
+        let call = self.0.into();
+        Box::pin(uploads::list(&call, request)).await
     }
 
     async fn parts(self, _: Context, name: UploadName, first: u32) -> Result<Vec<PartSummary>, KvError> {
-        Box::pin(uploads::parts(&self.0, name, first)).await
+        let call = self.0.into();
+        Box::pin(uploads::parts(&call, name, first)).await
     }
 
     async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
-        Box::pin(uploads::end(&self.0, name)).await
+        let call = self.0.into();
+        Box::pin(uploads::end(&call, name)).await
     }
 
     async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
-        watch::check(&self.0, &request)?;
+        let call = self.0.into();
+        watch::check(&call, &request)?;
         if !planted_bug::is("watch without a barrier") {
-            barrier(&self.0, request.consistency).await?;
+            barrier(&call, request.consistency).await?;
         }
-        let page = Box::pin(watch::changes(&self.0, request)).await;
+        let page = Box::pin(watch::changes(&call, request)).await;
         if let Err(KvError::Compacted { .. }) = page {
-            self.0.watchers.count_gap();
+            call.watchers.count_gap();
         }
         page
     }
 
     async fn watched_keys(self, _: Context, request: WatchRequest) -> Result<KeysPage, KvError> {
-        watch::check(&self.0, &request)?;
-        barrier(&self.0, request.consistency).await?;
-        Box::pin(watch::keys(&self.0, request)).await
+        let call = self.0.into();
+        watch::check(&call, &request)?;
+        barrier(&call, request.consistency).await?;
+        Box::pin(watch::keys(&call, request)).await
     }
+
+    async fn open(self, _: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+        let call = self.0.into();
+        admit_get(&call, &request.get).await?;
+        downloads::open(&call, request).await.inspect(|_| call.requests.count_reads(1))
+    }
+
+    async fn piece(
+        self,
+        _: Context,
+        key: Bytes,
+        download: u64,
+        range: ByteRange,
+    ) -> Result<Option<GetReply>, KvError> {
+        downloads::piece(&self.0.into(), (key, download), range).await
+    }
+
+    async fn close(self, _: Context, key: Bytes, download: u64) -> Result<(), KvError> {
+        self.0.into().kept.downloads.close(&(key, download));
+        Ok(())
+    }
+}
+
+/// Checks a get, and returns once this node can answer it.
+async fn admit_get(shared: &Shared, request: &GetRequest) -> Result<(), KvError> {
+    check_keys([&request.key])?;
+    shared.limits.check_stored_key(&request.key)?;
+    barrier(shared, request.consistency).await
 }
 
 /// Counts the gets that are answered. The client repeats the others.
@@ -157,29 +202,31 @@ pub(super) fn remaining_range(request: &ScanRequest, order: ScanOrder) -> ScanRa
 }
 
 async fn scan(
-    shared: Arc<Shared>,
+    call: &ClientCall,
     request: ScanRequest,
     value_bytes_max: u64,
     order: ScanOrder,
 ) -> Result<ScanPage, KvError> {
-    shared.limits.check_scan(&request)?;
+    call.limits.check_scan(&request)?;
     let range = remaining_range(&request, order);
     let snapshot = match &request.cursor {
-        Some(cursor) => shared.scans.get(cursor.snapshot)?,
+        Some(cursor) => call.kept.scans.get(cursor.snapshot, call.memory())?,
         None => {
-            barrier(&shared, request.consistency).await?;
-            Arc::new(snapshot(&shared, request.at_revision)?.without_uploads())
+            barrier(call, request.consistency).await?;
+            Arc::new(snapshot(call, request.at_revision)?.without_uploads())
         }
     };
     let scan_number = request.cursor.as_ref().map(|cursor| cursor.snapshot);
     let page = PageRead { range, order, keys_only: request.keys_only, limit: request.limit, value_bytes_max };
-    let (items, next) = reading::page(&shared, snapshot.clone(), page).await?;
-    shared.requests.count_reads(1);
+    let (items, next) = reading::page(call, snapshot.clone(), page).await?;
+    call.requests.count_reads(1);
     let next = match (next, scan_number) {
         (Some(from), Some(scan_number)) => Some(Cursor { snapshot: scan_number, from }),
-        (Some(from), None) => Some(Cursor { snapshot: shared.open_scan(snapshot), from }),
+        (Some(from), None) => {
+            Some(Cursor { snapshot: call.kept.scans.open(&call.store, snapshot, call.memory()), from })
+        }
         (None, Some(scan_number)) => {
-            shared.scans.close(scan_number);
+            call.kept.scans.close(scan_number);
             None
         }
         (None, None) => None,

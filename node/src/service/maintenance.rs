@@ -10,14 +10,15 @@ use kv_api::admin::{
     TablesReport,
 };
 use kv_api::limits::FRAME_BYTES_EXTRA;
-use kv_api::transport::{ReplyMemory, run_to_end};
+use kv_api::transport::run_to_end;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vfs::{Patience, Vfs};
 use kv_vlog::seq_of;
 use tokio::sync::Semaphore;
 
+use super::call::ClientCall;
 use super::long_work::yield_processor;
-use super::shared::{LastUse, Shared};
+use super::shared::Shared;
 
 /// Delay after which a refused caller may try again.
 const RETRY_AFTER_MS: u32 = 1_000;
@@ -195,37 +196,37 @@ const FILES_MAX: usize = 10_000;
 
 /// Pins the files of the store. They contain all writes that were acknowledged before the call, also on a
 /// follower.
-pub(super) async fn begin_backup(shared: Arc<Shared>) -> Result<PinnedBackup, KvError> {
-    shared.raft.read_barrier().await?;
-    let files = run_job(shared.clone(), "pin of all files for a backup".into(), |shared| {
+pub(super) async fn begin_backup(call: ClientCall) -> Result<PinnedBackup, KvError> {
+    call.raft.read_barrier().await?;
+    let files = run_job(Arc::clone(&call), "pin of all files for a backup".into(), |shared| {
         shared.store.export_files().map(Arc::new)
     })
     .await?;
     // Index of the last log entry in the files. Its log time is known once the entry is applied.
     let last_entry = files.last();
     if let Some(index) = last_entry {
-        shared.raft.wait_applied(index).await?;
+        call.raft.wait_applied(index).await?;
     }
     let (number_of_files, bytes) = files.size();
-    let used = LastUse::now();
-    let backup = shared.blocking(move |shared| Ok(shared.backups.begin(files, used))).await?;
+    let request = call.memory().clone();
+    let backup = call.blocking(move |shared| Ok(shared.kept.backups.begin(files, &request))).await?;
     Ok(PinnedBackup {
         backup,
-        node_id: shared.raft.id(),
+        node_id: call.raft.id(),
         // The number distinguishes the backups of two clusters with the same `--initial-cluster` list.
-        cluster_id: shared.raft.cluster().to_string(),
+        cluster_id: call.raft.cluster().to_string(),
         applied: last_entry,
         // Highest revision that this entry can contain.
         revision: last_entry.map_or(0, |index| seq_of(index, u16::MAX)),
-        log_time: last_entry.map_or(0, |index| shared.store.log_time_at(index)).into(),
+        log_time: last_entry.map_or(0, |index| call.store.log_time_at(index)).into(),
         files: number_of_files,
         bytes,
     })
 }
 
 /// Returns the files whose names follow `after`.
-pub(super) fn backup_files(shared: &Shared, backup: u64, after: &str) -> Result<Vec<BackupFile>, KvError> {
-    let files = shared.backups.get(backup)?.files_after(after, FILES_MAX);
+pub(super) fn backup_files(call: &ClientCall, backup: u64, after: &str) -> Result<Vec<BackupFile>, KvError> {
+    let files = call.kept.backups.get(backup, call.memory())?.files_after(after, FILES_MAX);
     let file = |file: kv_lsm::ExportedFile| BackupFile {
         name: file.name,
         bytes: file.bytes,
@@ -236,19 +237,18 @@ pub(super) fn backup_files(shared: &Shared, backup: u64, after: &str) -> Result<
 
 /// Reads a part of a file.
 pub(super) async fn read_backup(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     backup: u64,
     file: String,
     offset: u64,
     length: u32,
 ) -> Result<BackupPart, KvError> {
-    let files = shared.backups.get(backup)?;
+    let files = call.kept.backups.get(backup, call.memory())?;
     if length > READ_BYTES_MAX {
         return Err(KvError::Invalid(format!("a read of {length} bytes; the maximum is {READ_BYTES_MAX}")));
     }
-    ReplyMemory::current().reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
-    // This never fails, because the semaphore is never closed.
-    let slot = shared.backups.reads.clone().acquire_owned().await.ok();
+    call.memory().reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
+    let slot = call.kept.backups.read_slot().await;
     let read = move |_: &Shared| {
         let _slot = slot;
         yield_processor();
@@ -267,7 +267,7 @@ pub(super) async fn read_backup(
             }
         })
     };
-    shared.blocking(read).await?
+    call.blocking(read).await?
 }
 
 #[cfg(test)]

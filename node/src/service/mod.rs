@@ -3,11 +3,15 @@
 mod access;
 mod admin;
 mod attempts;
+mod call;
 mod cold;
 mod convert;
+mod downloads;
 mod figures;
 mod inventory;
+mod kept;
 mod kv;
+mod leases;
 mod load;
 mod long_work;
 mod maintenance;
@@ -28,20 +32,25 @@ mod writing;
 use std::sync::Arc;
 
 use kv_api::admin::{Admin as _, AdminRequest};
-use kv_api::kv::{Kv as _, KvRequest};
+use kv_api::kv::{Kv as _, KvRequest, KvResponse};
 use kv_api::members::BootstrapId;
 use kv_api::transport::{Connection, ServeOptions, Service, Welcome, serve};
+use kv_api::users::Token;
 use kv_vfs::planted_bug;
+use tarpc::ServerError;
+use tarpc::context::Context;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use access::warn_without_users;
 pub use admin::AdminService;
+pub(crate) use downloads::download_metrics;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;
 pub use shared::Shared;
 pub use upload_limits::UploadLimits;
 
 use self::access::Guard;
-use crate::metrics::requests::Call;
+use crate::metrics::requests::{Call, ServiceRequests};
 use crate::raft::peer::server::PeerService;
 use crate::raft::peer::{self, Peer as _};
 
@@ -78,21 +87,14 @@ pub async fn answer(connection: Connection, serving: Serving, shared: Arc<Shared
     let clients = ServeOptions { refused: requests.refused.clone(), ..serving.clients };
     let peers = ServeOptions { refused: requests.refused.clone(), ..serving.peers };
     if connection.service == Service::KV {
-        let service = KvService(shared);
-        serve(connection, clients, move |context, request: KvRequest| {
-            let call = Call::begin(&requests, &context, &request);
-            let service = service.clone().serve();
-            // In a box: the future has some KiB, which each function around the handler would copy.
-            let handle = move |request| Box::pin(tarpc::server::Serve::serve(service, context, request));
-            call.answer(guard.clone().run(request, handle))
-        })
-        .await;
+        serve(connection, clients, move |context, request| answer_kv(&guard, &requests, context, request))
+            .await;
     } else if connection.service == Service::ADMIN {
-        let service = AdminService(shared);
         serve(connection, clients, move |context, request: AdminRequest| {
             let call = Call::begin(&requests, &context, &request);
-            let service = service.clone().serve();
-            let handle = move |request| Box::pin(tarpc::server::Serve::serve(service, context, request));
+            let handle = move |call, request| {
+                Box::pin(tarpc::server::Serve::serve(AdminService(call).serve(), context, request))
+            };
             call.answer(guard.clone().run(request, handle))
         })
         .await;
@@ -103,5 +105,42 @@ pub async fn answer(connection: Connection, serving: Serving, shared: Arc<Shared
             call.answer(Box::pin(tarpc::server::Serve::serve(service.clone().serve(), context, request)))
         })
         .await;
+    }
+}
+
+fn answer_kv(
+    guard: &Arc<Guard>,
+    requests: &Arc<ServiceRequests>,
+    context: Context,
+    request: KvRequest,
+) -> impl Future<Output = Result<KvResponse, ServerError>> + use<> {
+    // In a box: the future has some KiB, which each function around the handler would copy.
+    let handle =
+        move |call, request| Box::pin(tarpc::server::Serve::serve(KvService(call).serve(), context, request));
+    Call::begin(requests, &context, &request).answer(guard.clone().run(request, handle))
+}
+
+/// Answers a client within this node, with the same checks as on a connection. That client limits its own memory.
+#[derive(Clone)]
+pub(crate) struct InsideService {
+    guard: Arc<Guard>,
+    requests: Arc<ServiceRequests>,
+}
+
+impl InsideService {
+    /// `stop` ends all requests.
+    pub(crate) fn new(shared: Arc<Shared>, token: Option<&Token>, stop: CancellationToken) -> Self {
+        let requests = shared.requests.of(Service::KV).clone();
+        Self { guard: Arc::new(Guard::inside(shared, token, stop)), requests }
+    }
+
+    pub(crate) async fn answer(
+        self,
+        context: Context,
+        request: KvRequest,
+    ) -> Result<KvResponse, ServerError> {
+        self.requests.count_request(&request);
+        let answered = answer_kv(&self.guard, &self.requests, context, request).await;
+        answered.inspect(|response| self.requests.count_response(response))
     }
 }

@@ -3,26 +3,24 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::downloads::check_whole_read;
 use kv_api::kv::{GetReply, GetRequest, Item, ShortRead};
 use kv_api::limits::FRAME_BYTES_EXTRA;
-use kv_api::transport::{ReplyMemory, StreamedValue};
-use kv_lsm::{ColdReadAhead, ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, Store, StoreError};
+use kv_api::transport::StreamedValue;
+use kv_lsm::{ColdReadAhead, HeldValue, ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, StoreError};
 
+use super::call::{Attempt, ClientCall, Threads};
 use super::cold::reads::unless_cold;
 use super::long_work::yield_processor;
 use super::shared::{Shared, hidden};
-use crate::raft::Healing;
 
 /// Maximum length of a value that is read before its reply is sent. Longer values are read while they are
 /// sent.
 const WHOLE_BYTES_MAX: u64 = 1 << 20;
-/// Maximum length of a value in a reply, which must fit into a frame. Only joined values can be longer.
-const VALUE_BYTES_MAX: u64 = 511 << 20;
 /// Maximum length of a value that is read without another thread, if it is in memory. Such a read takes some
 /// ten microseconds.
 const SHORT_BYTES_MAX: u64 = 64 << 10;
@@ -46,36 +44,12 @@ const CHECK_BYTES: u64 = 4 << 20;
 /// takes some tens of microseconds.
 const TURN_BYTES: u64 = 256 << 10;
 
-/// Number of repairs for which one read waits: it may meet a damaged table, and then a damaged value.
-const REPAIR_ROUNDS_MAX: u32 = 3;
-
 /// Time after which a page that waits for object storage is sent, even if it is not full.
 const COLD_PAGE_TIME: Duration = Duration::from_secs(1);
 /// The same if the next value is downloaded ahead: an early end would waste the downloads of all values after it.
 const READ_AHEAD_PAGE_TIME: Duration = Duration::from_secs(4);
 /// Memory of an item of such a page besides its key and value, in bytes.
 const COLD_ITEM_BYTES: u64 = 128;
-
-/// One attempt of a read, and the memory for its reply.
-struct Attempt {
-    memory: ReplyMemory,
-    /// Start of an attempt that may wait for object storage. It reserves memory only at its end: otherwise, local
-    /// reads would wait for this memory.
-    cold_since: Option<Instant>,
-    /// Memory that such an attempt needs, in bytes.
-    needed: AtomicU64,
-}
-
-impl Attempt {
-    fn local(memory: ReplyMemory) -> Self {
-        Self { memory, cold_since: None, needed: AtomicU64::new(0) }
-    }
-
-    fn try_reserve(&self, bytes: u64) -> bool {
-        self.needed.store(bytes, Ordering::Relaxed);
-        self.cold_since.is_some() || self.memory.try_reserve(bytes)
-    }
-}
 
 /// Result of a read.
 enum Read<T> {
@@ -89,24 +63,24 @@ enum Read<T> {
 }
 
 /// Returns the value of a key, or a part of it.
-pub(super) async fn get(shared: &Arc<Shared>, request: GetRequest) -> Result<Option<GetReply>, KvError> {
+pub(super) async fn get(call: &ClientCall, request: GetRequest) -> Result<Option<GetReply>, KvError> {
     // First try to read a short value from memory on this thread: passing a read to another thread and back
     // takes longer than most reads do.
     let short = Bounds { part_bytes_max: SHORT_BYTES_MAX, ..Bounds::NONE };
-    if let Some(found) = try_in_memory(shared, &request, &Attempt::local(ReplyMemory::current()), &short) {
+    if let Some(found) = try_in_memory(call, &request, &call.attempt(), &short) {
         return Ok(found);
     }
-    within_memory(shared, move |shared, attempt| read_value(shared, &request, attempt, &Bounds::NONE)).await
+    within_memory(call, move |shared, attempt| read_value(shared, &request, attempt, &Bounds::NONE)).await
 }
 
 /// Reads values that are short and in memory, on this thread.
-pub(super) fn read_short(shared: &Shared, requests: &[GetRequest]) -> Vec<ShortRead> {
-    let (attempt, mut before) = (Attempt::local(ReplyMemory::current()), 0);
-    let reply_bytes_max = COMMON_REPLY_BYTES_MAX.min(u64::from(shared.limits.page_bytes_max));
+pub(super) fn read_short(call: &ClientCall, requests: &[GetRequest]) -> Vec<ShortRead> {
+    let (attempt, mut before) = (call.attempt(), 0);
+    let reply_bytes_max = COMMON_REPLY_BYTES_MAX.min(u64::from(call.limits.page_bytes_max));
     let read = |request| {
         let value_bytes_max = COMMON_VALUE_BYTES_MAX.min(reply_bytes_max.saturating_sub(before));
         let bounds = Bounds { before, value_bytes_max, ..Bounds::NONE };
-        match try_in_memory(shared, request, &attempt, &bounds) {
+        match try_in_memory(call, request, &attempt, &bounds) {
             Some(Some(found)) => {
                 before += found.value.len() as u64 + FRAME_BYTES_EXTRA;
                 ShortRead::Found(found)
@@ -120,10 +94,10 @@ pub(super) fn read_short(shared: &Shared, requests: &[GetRequest]) -> Vec<ShortR
 
 /// Reads short values, also from disk, until the reply is full.
 pub(super) async fn read_many(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     requests: Vec<GetRequest>,
 ) -> Result<Vec<ShortRead>, KvError> {
-    let reply_bytes_max = COMMON_REPLY_BYTES_MAX.min(u64::from(shared.limits.page_bytes_max));
+    let reply_bytes_max = COMMON_REPLY_BYTES_MAX.min(u64::from(call.limits.page_bytes_max));
     let read = move |shared: &Shared, attempt: &Attempt| {
         let mut bounds = Bounds { value_bytes_max: COMMON_VALUE_BYTES_MAX, ..Bounds::NONE };
         let mut answers = Vec::with_capacity(requests.len());
@@ -143,7 +117,7 @@ pub(super) async fn read_many(
         }
         Ok(Read::Done(answers))
     };
-    within_memory(shared, read).await
+    within_memory(call, read).await
 }
 
 /// Returns the result of [`read_value`], or `None` if it would have to wait or failed.
@@ -176,7 +150,7 @@ pub(super) struct PageRead {
 /// Returns keys and values until the page is full, and the [`Cursor::from`](kv_api::kv::Cursor::from) of the
 /// next page.
 pub(super) async fn page(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     snapshot: Arc<Snapshot>,
     request: PageRead,
 ) -> Result<(Vec<Item>, Option<Bytes>), KvError> {
@@ -184,74 +158,31 @@ pub(super) async fn page(
         let page = Page { request: &request, attempt, items: Vec::new(), bytes: 0 };
         page.fill(shared, &snapshot)
     };
-    within_memory(shared, read).await
+    within_memory(call, read).await
 }
 
-/// Runs `read` on a thread for blocking work. If it reports too little memory, waits for the memory and runs
-/// it again.
+/// Runs a read. If it reports too little memory, waits for the memory and runs it again.
 async fn within_memory<T: Send + 'static>(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     read: impl Fn(&Shared, &Attempt) -> Result<Read<T>, StoreError> + Send + Sync + 'static,
 ) -> Result<T, KvError> {
-    let (reply_memory, read) = (ReplyMemory::current(), Arc::new(read));
-    let (mut rounds, mut healing) = (0, Healing::Done);
+    let read = Arc::new(read);
     loop {
-        let (attempt, local) = (Attempt::local(reply_memory.clone()), read.clone());
-        let found =
-            match shared.blocking(move |shared| unless_cold(local(shared, &attempt))).await.transpose() {
-                Some(found) => found,
-                None => Box::pin(read_cold(shared, &reply_memory, read.clone())).await,
-            };
-        let done = match found {
-            Ok(Read::Done(found)) => Ok(found),
-            Ok(Read::Long(found, item, part)) => {
-                send_after_reply(shared, &reply_memory, item, part).await.map(|()| found)
+        let read = read.clone();
+        match call.read(Threads::Blocking, move |shared, attempt| read(shared, attempt)).await? {
+            Read::Done(found) => return Ok(found),
+            Read::Long(found, item, part) => {
+                return Box::pin(send_after_reply(call, item, part)).await.map(|()| found);
             }
-            Ok(Read::Refused(bytes)) => {
-                reply_memory.reserve(bytes).await;
-                continue;
-            }
-            Err(error) => Err(error),
-        };
-        match done {
-            // Another node may have what is damaged here.
-            Err(KvError::Corrupt(_)) if rounds < REPAIR_ROUNDS_MAX && healing == Healing::Done => {
-                healing = Box::pin(shared.raft.heal()).await;
-                rounds += 1;
-            }
-            // The client asks another node.
-            Err(KvError::Corrupt(why)) if healing == Healing::Delayed => {
-                return Err(KvError::Unavailable(format!("a repair waits for a scan: {why}")));
-            }
-            Err(KvError::Corrupt(why)) => {
-                return Err(KvError::Corrupt(format!("no other node has sent a copy: {why}")));
-            }
-            done => return done,
+            Read::Refused(bytes) => call.memory().reserve(bytes).await,
         }
     }
-}
-
-/// Runs `read` on a thread that may wait for object storage.
-async fn read_cold<T: Send + 'static>(
-    shared: &Arc<Shared>,
-    reply_memory: &ReplyMemory,
-    read: Arc<impl Fn(&Shared, &Attempt) -> Result<T, StoreError> + Send + Sync + 'static>,
-) -> Result<T, KvError> {
-    reply_memory.release();
-    let (node, memory) = (shared.clone(), reply_memory.clone());
-    let waiting = move || {
-        let attempt = Attempt { cold_since: Some(Instant::now()), ..Attempt::local(memory) };
-        Ok((read(&node, &attempt)?, attempt.needed.into_inner()))
-    };
-    let ((found, needed), _slot) = shared.cold_reads.run_in_slot(waiting).await?;
-    reply_memory.reserve(needed).await;
-    Ok(found)
 }
 
 /// Returns true if a value of this length is sent after the reply, and not in it. This is only possible if
 /// the reply is sent to a client.
 fn is_sent_after_reply(length: u64, attempt: &Attempt) -> bool {
-    length > WHOLE_BYTES_MAX && attempt.memory.sends()
+    length > WHOLE_BYTES_MAX && attempt.can_stream()
 }
 
 /// Limits of [`read_value`].
@@ -275,26 +206,14 @@ fn read_value(
     attempt: &Attempt,
     bounds: &Bounds,
 ) -> Result<Read<Option<GetReply>>, StoreError> {
-    let found = match request.at_revision {
-        None => shared.store.find(&request.key)?,
-        Some(revision) => find_at(shared, &request.key, revision)?,
-    };
-    let Some(item) = found else { return Ok(Read::Done(None)) };
-    let (revision, value_bytes, expires) = (item.revision, item.slot.value_bytes(), item.slot.expires());
-    let part = request.range.map_or(0..value_bytes, |asked| {
-        let start = asked.offset.min(value_bytes);
-        start..asked.offset.saturating_add(asked.length).clamp(start, value_bytes)
-    });
+    let Some(item) = find(shared, request)? else { return Ok(Read::Done(None)) };
+    let value_bytes = item.slot.value_bytes();
+    let part = request.offsets_in(value_bytes);
     let length = part.end - part.start;
-    if length > VALUE_BYTES_MAX {
-        return Err(StoreError::Invalid(format!(
-            "the value has {value_bytes} bytes; read it with `get_stream`, or in ranges of at most {VALUE_BYTES_MAX}"
-        )));
-    }
-    let reply =
-        |value| Some(GetReply { value, revision, value_bytes, expires_at: shared.raft.expires_at(expires) });
+    check_whole_read(&part, value_bytes).map_err(StoreError::Invalid)?;
+    let reply = reply_of(shared, &item);
     if is_sent_after_reply(length, attempt) {
-        return Ok(Read::Long(reply(Bytes::new()), item, part));
+        return Ok(Read::Long(Some(reply), item, part));
     }
     let needed = bounds.before + length + FRAME_BYTES_EXTRA;
     let is_too_long = length > bounds.part_bytes_max || value_bytes > bounds.value_bytes_max;
@@ -303,7 +222,21 @@ fn read_value(
     }
     // The tree has all that a reply without bytes needs. The record of the value may be in object storage.
     let value = if part.is_empty() { Bytes::new() } else { shared.store.read(&item, Some(part))?.value };
-    Ok(Read::Done(reply(value)))
+    Ok(Read::Done(Some(GetReply { value, ..reply })))
+}
+
+/// Returns the reply for a version, without its bytes.
+pub(super) fn reply_of(shared: &Shared, item: &ScanItem) -> GetReply {
+    let (value_bytes, expires_at) = (item.slot.value_bytes(), shared.raft.expires_at(item.slot.expires()));
+    GetReply { value: Bytes::new(), revision: item.revision, value_bytes, expires_at }
+}
+
+/// Returns the version that a request asks for.
+pub(super) fn find(shared: &Shared, request: &GetRequest) -> Result<Option<ScanItem>, StoreError> {
+    match request.at_revision {
+        None => shared.store.find(&request.key),
+        Some(revision) => find_at(shared, &request.key, revision),
+    }
 }
 
 /// Returns the version that a key had at a past revision.
@@ -325,29 +258,25 @@ fn find_at(shared: &Shared, key: &Bytes, revision: u64) -> Result<Option<ScanIte
 
 /// Verifies a long part of a value, and then sends it after the reply. Verifies all of it first, because sent
 /// bytes cannot be taken back.
-async fn send_after_reply(
-    shared: &Arc<Shared>,
-    reply_memory: &ReplyMemory,
-    item: ScanItem,
-    part: Range<u64>,
-) -> Result<(), KvError> {
-    let (shared, item) = (shared.clone(), Arc::new(item));
-    let (start, bytes) = (part.start, part.end - part.start);
+async fn send_after_reply(call: &ClientCall, item: ScanItem, part: Range<u64>) -> Result<(), KvError> {
+    let reader = ClientCall::without_request(Arc::clone(call));
+    let value = Arc::new(HeldValue::new(&call.store, item.clone()));
+    let (start, bytes, item) = (part.start, part.end - part.start, Arc::new(item));
     for checked in split(part, CHECK_BYTES) {
         let item = item.clone();
-        let verify = move |store: &Arc<Store>| {
+        let verify = move |shared: &Shared, _: &Attempt| {
             split(checked.clone(), TURN_BYTES).try_for_each(|piece| {
                 yield_processor();
-                store.verify_value(&item, &piece)
+                shared.store.verify_value(&item, &piece)
             })
         };
-        shared.read_long(verify).await?;
+        reader.read(Threads::LongWork, verify).await?;
     }
-    reply_memory.send_streamed(StreamedValue::new(bytes, move |piece| {
-        let (shared, item) = (shared.clone(), item.clone());
+    call.memory().send_streamed(StreamedValue::new(bytes, move |piece| {
+        let (reader, value) = (reader.clone(), value.clone());
         let piece = start + piece.start..start + piece.end;
         async move {
-            let found = shared.read_long(move |store| store.read(&item, Some(piece.clone()))).await;
+            let found = reader.read(Threads::LongWork, move |_, _| value.read(piece.clone())).await;
             found.map(|found| found.value).map_err(io::Error::other)
         }
     }));
@@ -376,7 +305,7 @@ impl Page<'_> {
         let mut items_max = if self.request.limit == 0 { usize::MAX } else { self.request.limit as usize };
         let bytes_max = u64::from(shared.limits.page_bytes_max);
         let mut read_ahead = None;
-        if self.attempt.cold_since.is_some() {
+        if self.attempt.cold_since().is_some() {
             let items = self.cold_items(snapshot, items_max, bytes_max)?;
             items_max = items.len().max(1);
             let is_read_here = |item: &ScanItem| self.wanted_bytes(item) <= WHOLE_BYTES_MAX;
@@ -414,7 +343,7 @@ impl Page<'_> {
             let has_value = !self.request.keys_only && !is_too_long;
             let read_bytes = if has_value { wanted_bytes } else { 0 };
             let bytes = self.bytes + item.page_bytes() + read_bytes;
-            let is_late = self.attempt.cold_since.is_some_and(|since| {
+            let is_late = self.attempt.cold_since().is_some_and(|since| {
                 let is_ahead = ColdReadAhead::reads_whole(&found, read_bytes);
                 since.elapsed() >= if is_ahead { READ_AHEAD_PAGE_TIME } else { COLD_PAGE_TIME }
             });

@@ -1,21 +1,19 @@
-//! State that all request handlers share: users, open scans and backups, limits of parallel work, and its housekeeping.
+//! State that all request handlers share: users, limits of parallel work, and its housekeeping.
 //!
 //! Each user is a key below [`USER_PREFIX`], so users are replicated like all data. `docs/format/objects.md`
 //! describes the bytes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::admin::{Problem, ScrubReport};
 use kv_api::stats::Stats;
-use kv_api::transport::{ConnectionWatch, ReplyMemory};
 use kv_api::users::{TokenHash, User, UserRole};
 use kv_api::{KvError, Limits};
 use kv_lsm::cold::ColdStats;
-use kv_lsm::{FilesExport, ScanRange, Snapshot, Store, StoreError};
+use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::USER_PREFIX;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -25,6 +23,7 @@ use super::cold::problems::problems;
 use super::cold::reads::ColdReads;
 use super::convert;
 use super::figures::Overviews;
+use super::kept::KeptForClients;
 use super::long_work::LongWork;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
@@ -56,8 +55,7 @@ pub struct Shared {
     /// Metrics of the requests.
     pub requests: Requests,
     pub(super) access: Access,
-    pub(super) scans: OpenScans,
-    pub(super) backups: OpenBackups,
+    pub(super) kept: KeptForClients,
     pub(super) long_reads: LongWork,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
@@ -102,8 +100,7 @@ impl Shared {
         require_tokens: bool,
         uploads: UploadLimits,
     ) -> Arc<Self> {
-        let (scans, maintenance, cached_stats) =
-            (OpenScans::default(), MaintenanceSlots::default(), Mutex::default());
+        let (maintenance, cached_stats) = (MaintenanceSlots::default(), Mutex::default());
         Arc::new(Self {
             raft,
             store,
@@ -111,8 +108,7 @@ impl Shared {
             disk,
             requests: Requests::default(),
             access: Access::new(require_tokens),
-            scans,
-            backups: OpenBackups::default(),
+            kept: KeptForClients::default(),
             long_reads: LongWork::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
@@ -161,19 +157,11 @@ impl Shared {
         }
     }
 
-    /// Opens a scan. Returns its number for the cursor.
-    pub(super) fn open_scan(&self, snapshot: Arc<Snapshot>) -> u64 {
-        self.scans.open(snapshot, self.store.write_stats().user_bytes)
-    }
-
-    /// Ends scans and backups of clients that do not return. If the disk runs low, also gives up what the node keeps
-    /// for others.
+    /// Ends what the node keeps for clients that do not return. If the disk runs low, also gives up what it keeps for
+    /// others.
     fn release_disk_space(&self) {
-        let Self { scans, backups, store, disk, .. } = self;
-        scans
-            .prune(|written_before| disk.ends(Keeps::Scans, store.write_stats().user_bytes - written_before));
-        backups.prune(store, disk.gives_up(Keeps::Backups));
-        store.keep_past_revisions(!disk.gives_up(Keeps::PastRevisions));
+        self.kept.prune(&self.store, &self.disk);
+        self.store.keep_past_revisions(!self.disk.gives_up(Keeps::PastRevisions));
     }
 
     /// Returns the time since the last round of [`Shared::housekeeping`]. It is long if a disk or the async
@@ -248,204 +236,6 @@ pub(super) struct MaintenanceSlots(pub(super) Arc<Semaphore>);
 impl Default for MaintenanceSlots {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(JOBS_MAX)))
-    }
-}
-
-/// Last use by a client.
-#[derive(Debug)]
-pub(super) struct LastUse {
-    pub(super) time: Instant,
-    /// Connection of the last request.
-    connection: ConnectionWatch,
-    /// Time at which [`LastUse::is_over`] first saw that the connection had ended.
-    lost: Option<Instant>,
-}
-
-/// Times after which a client does not return.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct IdleLimits {
-    /// Maximum time between two requests.
-    pub(super) idle_max: Duration,
-    /// Maximum time between the end of the connection and the next request. Shorter, because most of these
-    /// clients have stopped, and do not reconnect.
-    pub(super) lost_max: Duration,
-}
-
-impl LastUse {
-    /// Returns a use by the request that this task serves.
-    pub(super) fn now() -> Self {
-        Self { time: Instant::now(), connection: ReplyMemory::current().connection(), lost: None }
-    }
-
-    /// Returns true if the client probably does not return. Call this at short intervals.
-    pub(super) fn is_over(&mut self, now: Instant, limits: IdleLimits) -> bool {
-        if self.connection.has_ended() {
-            self.lost.get_or_insert(now);
-        }
-        let is_lost = self.lost.is_some_and(|lost| now.saturating_duration_since(lost) >= limits.lost_max);
-        is_lost || now.saturating_duration_since(self.time) >= limits.idle_max
-    }
-}
-
-/// Maximum number of open scans. A further one ends the scan that has been idle for longest.
-const SCANS_MAX: usize = 1024;
-/// A client reads the last page while it fetches the next one, and may take long for that.
-const SCAN_IDLE_LIMITS: IdleLimits =
-    IdleLimits { idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
-
-/// Snapshots of open scans.
-#[derive(Debug)]
-pub(super) struct OpenScans {
-    inner: Mutex<ScansByNumber>,
-}
-
-#[derive(Debug)]
-struct ScansByNumber {
-    open: BTreeMap<u64, OpenScan>,
-    /// Number of the next scan.
-    next: u64,
-}
-
-#[derive(Debug)]
-struct OpenScan {
-    snapshot: Arc<Snapshot>,
-    /// Last page.
-    used: LastUse,
-    /// Bytes that users had written when the scan began.
-    written_before: u64,
-}
-
-impl Default for OpenScans {
-    /// Numbers start at the current time, so that a cursor from before a restart matches no scan.
-    fn default() -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { inner: Mutex::new(ScansByNumber { open: BTreeMap::new(), next: now.as_nanos() as u64 }) }
-    }
-}
-
-impl OpenScans {
-    /// Returns the snapshot of a scan, for its next page. The scan stays open, so that a page can be read
-    /// again.
-    pub(super) fn get(&self, number: u64) -> Result<Arc<Snapshot>, KvError> {
-        let mut inner = self.inner.lock();
-        let scan = inner.open.get_mut(&number).ok_or(KvError::SnapshotExpired)?;
-        scan.used = LastUse::now();
-        Ok(scan.snapshot.clone())
-    }
-
-    /// Closes a scan, if it is still open.
-    pub(super) fn close(&self, number: u64) {
-        self.inner.lock().open.remove(&number);
-    }
-
-    /// Removes the snapshots of clients that probably do not return, and those that keep too much disk space. This
-    /// depends on the number of bytes that users had written when the scan began.
-    pub(super) fn prune(&self, keeps_too_much: impl Fn(u64) -> bool) {
-        let now = Instant::now();
-        let is_over = |scan: &mut OpenScan| {
-            scan.used.is_over(now, SCAN_IDLE_LIMITS) || keeps_too_much(scan.written_before)
-        };
-        self.inner.lock().open.retain(|_, scan| !is_over(scan));
-    }
-
-    /// Opens a scan. Returns its number for the cursor.
-    pub(super) fn open(&self, snapshot: Arc<Snapshot>, written_before: u64) -> u64 {
-        self.prune(|_| false);
-        let mut inner = self.inner.lock();
-        let longest_idle = inner.open.iter().map(|(number, scan)| (scan.used.time, *number)).min();
-        if let Some((_, number)) = longest_idle.filter(|_| inner.open.len() >= SCANS_MAX) {
-            inner.open.remove(&number);
-        }
-        let number = inner.next;
-        inner.next += 1;
-        inner.open.insert(number, OpenScan { snapshot, used: LastUse::now(), written_before });
-        number
-    }
-}
-
-/// Maximum number of backups at a time. A further one ends the backup that has been idle for longest. The
-/// limit is high, so that this is an interrupted backup, and not a slow one that makes few calls.
-const BACKUPS_MAX: usize = 16;
-/// `kvadmin` makes a call at least every 30 s, and repeats a failed one for 60 s.
-const BACKUP_IDLE_LIMITS: IdleLimits =
-    IdleLimits { idle_max: Duration::from_secs(300), lost_max: Duration::from_secs(60) };
-/// Maximum number of parallel reads, so that the disk has time for other requests.
-const BACKUP_READS_MAX: usize = 2;
-
-/// Backups in progress.
-#[derive(Debug)]
-pub(super) struct OpenBackups {
-    /// Files and time of the last call, by the number of the backup.
-    open: Mutex<BTreeMap<u64, (Arc<FilesExport>, LastUse)>>,
-    /// Permits for parallel reads.
-    pub(super) reads: Arc<Semaphore>,
-}
-
-impl Default for OpenBackups {
-    fn default() -> Self {
-        Self { open: Mutex::default(), reads: Semaphore::new(BACKUP_READS_MAX).into() }
-    }
-}
-
-/// `begin`, `end` and `prune` may delete obsolete files, so they must run on a thread for blocking work. They
-/// release the lock first, so that other calls do not wait for the deletion.
-impl OpenBackups {
-    /// Keeps the files of a new backup, whose client has made the call `used`. Returns its number.
-    pub(super) fn begin(&self, files: Arc<FilesExport>, used: LastUse) -> u64 {
-        let mut open = self.open.lock();
-        let longest_idle = open.iter().map(|(number, (_, used))| (used.time, *number)).min();
-        let replaced =
-            longest_idle.filter(|_| open.len() >= BACKUPS_MAX).and_then(|(_, old)| open.remove(&old));
-        let number = rand::random();
-        open.insert(number, (files, used));
-        drop(open);
-        drop(replaced);
-        number
-    }
-
-    /// Returns the files of a backup.
-    pub(super) fn get(&self, number: u64) -> Result<Arc<FilesExport>, KvError> {
-        let mut open = self.open.lock();
-        let Some((files, used)) = open.get_mut(&number) else {
-            return Err(KvError::Failed(
-                "the node has released the files of this backup, after a restart or a long pause, because its \
-                 disk is nearly full, or because many other backups began: run the command again, and it \
-                 continues"
-                    .into(),
-            ));
-        };
-        *used = LastUse::now();
-        Ok(files.clone())
-    }
-
-    /// Releases the files of a backup.
-    pub(super) fn end(&self, number: u64) {
-        let ended = self.open.lock().remove(&number);
-        drop(ended);
-    }
-
-    /// Ends the backups of clients that probably do not return. On a nearly full disk, also ends those that keep files
-    /// which the store no longer needs: otherwise not even deletes would free disk space.
-    pub(super) fn prune(&self, store: &Store, disk_runs_low: bool) {
-        let now = Instant::now();
-        let over = self
-            .open
-            .lock()
-            .extract_if(.., |_, (_, used)| used.is_over(now, BACKUP_IDLE_LIMITS))
-            .collect::<Vec<_>>();
-        drop(over);
-        if !disk_runs_low {
-            return;
-        }
-        let open =
-            self.open.lock().iter().map(|(number, (files, _))| (*number, files.clone())).collect::<Vec<_>>();
-        for (number, files) in open {
-            let bytes = files.obsolete_bytes(store);
-            if bytes > 0 {
-                tracing::warn!("ended a backup that kept {} MiB on the nearly full disk", bytes >> 20);
-                self.end(number);
-            }
-        }
     }
 }
 

@@ -17,7 +17,8 @@ use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::attempts::{healing, read_healing};
+use super::attempts::read_healing;
+use super::call::{ClientCall, Threads};
 use super::shared::{Shared, check_keys};
 use super::upload_limits::{CountedWrite, UploadSums};
 use crate::raft::features::PARTS;
@@ -255,7 +256,7 @@ pub(super) async fn parts(
         }
         Ok(listed)
     };
-    healing(shared, || shared.read_long(read.clone())).await
+    ClientCall::from(shared.clone()).read(Threads::LongWork, move |shared, _| read(&shared.store)).await
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.

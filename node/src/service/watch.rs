@@ -10,17 +10,17 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::{Consistency, Revision, ScanRequest};
 use kv_api::limits::{FRAME_BYTES_EXTRA, ITEM_BYTES};
-use kv_api::transport::{ReplyMemory, release_request_memory};
+use kv_api::transport::release_request_memory;
 use kv_api::watch::{
     Change, ChangedValue, KeysPage, WAIT_MS_MAX, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchRequest,
 };
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{ScanRange, ScanStep, Snapshot, Store, StoredChange};
+use kv_lsm::{ScanRange, ScanStep, Snapshot, StoredChange};
 use kv_vfs::planted_bug;
 use kv_vlog::Expiry;
 use tokio::time::{Instant, sleep_until};
 
-use super::attempts::read_healing;
+use super::call::{Attempt, ClientCall, Threads};
 use super::convert::to_wire;
 use super::shared::Shared;
 use super::watchers::{EXAMINED_MAX, Woken};
@@ -34,21 +34,21 @@ const PAGE_BYTES_MAX: u64 = 4 << 20;
 const PAGE_VERSIONS_MAX: u64 = 65_536;
 
 /// Returns the next changes. The caller has passed the barrier.
-pub(super) async fn changes(shared: &Arc<Shared>, request: WatchRequest) -> Result<WatchPage, KvError> {
+pub(super) async fn changes(call: &ClientCall, request: WatchRequest) -> Result<WatchPage, KvError> {
     let range = ScanRange { from: request.from.clone(), to: request.to.clone() };
     let wait = Duration::from_millis(request.wait_ms.into());
     let mut timer = pin!(sleep_until(Instant::now() + wait));
     let (mut after, mut may_wait) = (request.after, !wait.is_zero());
-    let system_changes = shared.raft.system_changes();
+    let system_changes = call.raft.system_changes();
     loop {
-        let snapshot = shared.store.snapshot();
+        let snapshot = call.store.snapshot();
         let (newest, log_time) = (snapshot.seq(), snapshot.time());
         let page = |changes, through| WatchPage {
             changes,
             through,
             newest,
             log_time,
-            log_clock: shared.raft.log_clock(),
+            log_clock: call.raft.log_clock(),
         };
         let through = after.unwrap_or(newest);
         if through > newest && request.consistency == Consistency::Linearizable && after == request.after {
@@ -56,17 +56,17 @@ pub(super) async fn changes(shared: &Arc<Shared>, request: WatchRequest) -> Resu
             return Err(KvError::Compacted { oldest: newest });
         }
         // The user may have lost the right to see these changes. The next call checks it.
-        if shared.raft.system_changes() != system_changes {
+        if call.raft.system_changes() != system_changes {
             return Ok(page(Vec::new(), through));
         }
-        let (found, through) = read_list(shared, &request, through, newest)?;
+        let (found, through) = read_list(call, &request, through, newest)?;
         if !found.is_empty() || !may_wait {
-            let changes = with_values(shared, snapshot, found, request.value_bytes_max).await?;
+            let changes = with_values(call, snapshot, found, request.value_bytes_max).await?;
             return Ok(page(changes, through));
         }
         drop(snapshot);
         after = Some(through);
-        let waiter = if through < newest { None } else { shared.watchers.add(&range, through, newest)? };
+        let waiter = if through < newest { None } else { call.watchers.add(&range, through, newest)? };
         let Some(waiter) = waiter else {
             may_wait = Instant::now() < timer.deadline();
             tokio::task::yield_now().await;
@@ -144,14 +144,14 @@ fn wanted_bytes(change: &StoredChange, value_bytes_max: Option<u32>) -> Option<u
 }
 
 /// Returns the keys that exist, as of `request.after` or later. The caller has passed the barrier.
-pub(super) async fn keys(shared: &Arc<Shared>, request: WatchRequest) -> Result<KeysPage, KvError> {
+pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<KeysPage, KvError> {
     let WatchRequest { from, to, after, value_bytes_max, .. } = request;
-    let snapshot = Arc::new(shared.store.snapshot().without_uploads());
+    let snapshot = Arc::new(call.store.snapshot().without_uploads());
     if Some(snapshot.seq()) < after {
         return Err(KvError::Unavailable("this node has not received the requested revision yet".into()));
     }
     let scanned = snapshot.clone();
-    let list = move |_: &Arc<Store>| {
+    let list = move |_: &Shared, _: &Attempt| {
         let mut scan = scanned.scan(ScanRange { from: from.clone(), to: to.clone() })?;
         let (mut found, mut page, mut versions_left) = (Vec::new(), PageSize::default(), PAGE_VERSIONS_MAX);
         loop {
@@ -169,14 +169,14 @@ pub(super) async fn keys(shared: &Arc<Shared>, request: WatchRequest) -> Result<
             found.push(change);
         }
     };
-    let (found, next) = read_healing(shared, list).await?;
+    let (found, next) = call.read(Threads::Blocking, list).await?;
     let revision = snapshot.seq();
-    Ok(KeysPage { puts: with_values(shared, snapshot, found, value_bytes_max).await?, next, revision })
+    Ok(KeysPage { puts: with_values(call, snapshot, found, value_bytes_max).await?, next, revision })
 }
 
 /// Adds the requested values that the snapshot still has.
 async fn with_values(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     snapshot: impl Into<Arc<Snapshot>>,
     found: Vec<StoredChange>,
     value_bytes_max: Option<u32>,
@@ -186,25 +186,25 @@ async fn with_values(
     if found.iter().any(|change| wanted_bytes(change, value_bytes_max).is_some()) {
         let mut page = PageSize::default();
         found.iter().for_each(|change| _ = page.add(change, value_bytes_max));
-        ReplyMemory::current().reserve(page.bytes + FRAME_BYTES_EXTRA).await;
+        call.memory().reserve(page.bytes + FRAME_BYTES_EXTRA).await;
         let found = found.clone();
-        let read = move |store: &Arc<Store>| {
+        let read = move |shared: &Shared, _: &Attempt| {
             let value = |change: &StoredChange| {
                 let item =
                     wanted_bytes(change, value_bytes_max).map(|_| snapshot.find(&change.key)).transpose()?;
                 let item = item.flatten().filter(|item| item.revision == change.revision);
-                item.map(|item| Ok(store.read(&item, None)?.value)).transpose()
+                item.map(|item| Ok(shared.store.read(&item, None)?.value)).transpose()
             };
             found.iter().map(value).collect()
         };
-        values = read_healing(shared, read).await?;
+        values = call.read(Threads::Blocking, read).await?;
     }
     let mut values = values.into_iter();
     let change = |StoredChange { key, revision, put }: &StoredChange| {
         let value = values.next().flatten();
         let put = put.map(|(value_bytes, expires): (u64, Expiry)| ChangedValue {
             value_bytes,
-            expires_at: shared.raft.expires_at(expires),
+            expires_at: call.raft.expires_at(expires),
             log_expiry: expires.time(),
             value,
         });

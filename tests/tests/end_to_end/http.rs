@@ -2,7 +2,7 @@
 //!
 //! `KV_LONG_MB` sets the length of the long value.
 
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
@@ -493,9 +493,9 @@ fn slow_upload_outlasts_a_faster_one() {
     }
 }
 
-/// Catches: an answer with bytes of two versions; stalled clients that take unlimited memory, or keep it from others.
+/// Catches: stalled clients that take unlimited memory, or keep it from others.
 #[test]
-fn stalled_clients_hold_up_nobody_and_never_get_a_mix_of_versions() {
+fn stalled_clients_hold_up_nobody() {
     let dir = tempfile::tempdir().unwrap();
     let node = Launch::new(&dir.path().join("data")).setting("limits.in_flight_bytes_max", "32MiB").start();
     let (site, file) = (Site::of(&node.listen), dir.path().join("value"));
@@ -504,13 +504,6 @@ fn stalled_clients_hold_up_nobody_and_never_get_a_mix_of_versions() {
         assert_eq!(site.curl("/a", &["-T", file.to_str().unwrap()]).0, 200);
     };
     store(1);
-    let mut reader = request(&node, "GET /a HTTP/1.1");
-    reader.read_exact(&mut [0; 1000]).unwrap();
-    store(2);
-    let mut received = Vec::new();
-    reader.read_to_end(&mut received).unwrap();
-    assert!(received.len() < 23 * MIB && received.iter().all(|byte| *byte == 1));
-
     let before = files::peak_memory(node.process.id());
     let readers: Vec<_> = (0..50).map(|_| request(&node, "GET /a HTTP/1.1")).collect();
     let writers: Vec<_> = (0..20)

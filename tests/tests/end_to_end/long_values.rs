@@ -427,7 +427,10 @@ async fn damaged_object_is_reported_and_leaves_no_upload() {
 fn blocking_client_writes_and_reads_with_readers() {
     use std::io::Read as _;
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path());
+    // Only for its address, which stays free during a restart.
+    let cluster = Cluster::new(dir.path(), &programs().kvnode);
+    let start = || Launch::new(&dir.path().join("data")).listen(&cluster.addresses[&1]).start();
+    let node = start();
     let client = kv_client::blocking::Client::connect([&node.listen]).unwrap();
     let value = Content::long(1).pieces(0..30 * MIB).collect::<Vec<_>>().concat();
     client.put_reader("key", &value[..], PutOptions::new().ttl(Duration::from_secs(600))).unwrap();
@@ -436,6 +439,8 @@ fn blocking_client_writes_and_reads_with_readers() {
     assert!(read == value[7..] && reader.value.expires_at.is_some());
     let mut reader = client.get_reader("key", ..).unwrap().unwrap();
     client.put("key", "replaced").unwrap();
+    node.kill();
+    let node = start();
     for _ in 0..2 {
         assert!(reader.read_to_end(&mut read).unwrap_err().to_string().contains("replaced"));
     }

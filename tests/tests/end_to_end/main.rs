@@ -16,6 +16,7 @@ mod crash_loop;
 mod deposed_leader;
 mod descending;
 mod distant;
+mod downloads;
 mod expiry;
 mod features;
 mod few_files;

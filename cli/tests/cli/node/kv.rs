@@ -1,6 +1,8 @@
 //! The `Kv` service of the in-memory node against which the tests run kvadmin.
 
+use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::downloads::OpenRequest;
 use kv_api::kv::*;
 use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
@@ -99,6 +101,18 @@ impl Kv for Services {
 
     async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {
         Ok(KeysPage::default())
+    }
+
+    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+        self.get(context, request.get).await
+    }
+
+    async fn piece(self, _: Context, _: Bytes, _: u64, _: ByteRange) -> Result<Option<GetReply>, KvError> {
+        Ok(None)
+    }
+
+    async fn close(self, _: Context, _: Bytes, _: u64) -> Result<(), KvError> {
+        Ok(())
     }
 
     async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {

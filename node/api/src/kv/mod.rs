@@ -4,7 +4,10 @@ mod messages;
 
 pub use messages::*;
 
+use bytes::Bytes;
+
 use crate::KvError;
+use crate::downloads::OpenRequest;
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use crate::watch::{KeysPage, WatchPage, WatchRequest};
@@ -54,4 +57,10 @@ pub trait Kv {
     async fn watch(request: WatchRequest) -> Result<WatchPage, KvError>;
     /// Lists the first keys of a range, as of [`WatchRequest::after`] or later. Does not wait.
     async fn watched_keys(request: WatchRequest) -> Result<KeysPage, KvError>;
+    /// Begins a download; `None`: the key does not exist. Older nodes do not know this call, nor the following ones.
+    async fn open(request: OpenRequest) -> Result<Option<GetReply>, KvError>;
+    /// Reads at most 1 MiB of the version of a download; `None`: the node does not keep it.
+    async fn piece(key: Bytes, download: u64, range: ByteRange) -> Result<Option<GetReply>, KvError>;
+    /// Ends a download, if the node still keeps its version.
+    async fn close(key: Bytes, download: u64) -> Result<(), KvError>;
 }

@@ -164,7 +164,9 @@ impl TransferProgress {
         self.since + Duration::from_millis(self.moved_ms.load(Ordering::Relaxed))
     }
 
-    fn note_movement(&self) {
+    /// Records a sign of life of the other side.
+    #[doc(hidden)]
+    pub fn note_movement(&self) {
         let now = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.moved_ms.store(now, Ordering::Relaxed);
     }

@@ -2,6 +2,8 @@
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
+use bytes::Bytes;
+use kv_api::downloads::OpenRequest;
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
@@ -92,6 +94,18 @@ impl Kv for Echo {
 
     async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {
         Ok(KeysPage::default())
+    }
+
+    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+        self.get(context, request.get).await
+    }
+
+    async fn piece(self, _: Context, _: Bytes, _: u64, _: ByteRange) -> Result<Option<GetReply>, KvError> {
+        Ok(None)
+    }
+
+    async fn close(self, _: Context, _: Bytes, _: u64) -> Result<(), KvError> {
+        Ok(())
     }
 
     async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {

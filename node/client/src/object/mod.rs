@@ -24,6 +24,7 @@ use futures::{
 };
 use kv_api::kv::Item;
 
+pub use crate::download::ValueStream;
 use crate::{Client, Error, Scan};
 
 pub use convert::Conversion;
@@ -31,7 +32,8 @@ pub use parts::{
     BadHeader, ContentCrc, HEADER_BYTES, Header, PART_KEY_EXTRA_BYTES, Plan, needs_parts, object_of_part,
     part_key, part_prefix, upload_of_part, upload_prefix,
 };
-pub use read::{Object, REPLACED, ValueStream};
+pub(crate) use read::{ATTEMPTS, Identity};
+pub use read::{Object, REPLACED};
 pub use write::{ObjectKey, StoredPart};
 
 /// Extra keys in the limit of a continued scan. An object counts as one item towards the limit of a listing, but

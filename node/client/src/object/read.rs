@@ -1,73 +1,32 @@
-//! Reads long values and objects piece by piece.
+//! Reads objects, and tells them from ordinary values.
 
-use std::{
-    fmt,
-    future::ready,
-    ops::{Bound, Range, RangeBounds},
-    pin::Pin,
-    task::{Context, Poll},
-};
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use futures::{
-    Stream, StreamExt as _, TryStreamExt as _,
+    StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
 use kv_api::kv::{ByteRange, Revision};
 
 use super::parts::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use crate::{
-    Client, Error, IntoBytes, Scan, Value,
+    Cause, Client, Error, Scan, Value,
     client::{NEWEST, NO_BYTES},
-    shared::in_background,
+    pieces::{PieceMemory, PieceStream},
 };
 
 /// Error message if a value was replaced while it was read.
-pub const REPLACED: &str = "the value was replaced while it was read; read it again";
+pub const REPLACED: &str = kv_api::cause::texts::REPLACED;
 
-/// Number of bytes that one request reads.
-const PIECE_BYTES: u64 = 4 << 20;
-/// Maximum number of requests in flight.
-const REQUESTS_MAX: usize = 4;
 /// Maximum number of attempts to read an object while other clients replace it.
-const ATTEMPTS: u32 = 5;
+pub(crate) const ATTEMPTS: u32 = 5;
 
 /// Range of a header in its value.
 const HEADER: Option<ByteRange> = Some(ByteRange { offset: 0, length: HEADER_BYTES as u64 });
 
 /// A range of what is stored at a key, and the object whose header that is.
 type Identified = Option<(Value, Option<Object>)>;
-
-type Pieces = BoxStream<'static, Result<Bytes, Error>>;
-
-/// A value that arrives in pieces, in order. The stream ends after the first error.
-pub struct ValueStream {
-    /// Revision of the key.
-    pub revision: Revision,
-    /// Length of the whole value in bytes.
-    pub value_bytes: u64,
-    /// Time at which the key expires, in seconds since 1970; `None`: never.
-    pub expires_at: Option<u64>,
-    pieces: Pieces,
-}
-
-impl Stream for ValueStream {
-    type Item = Result<Bytes, Error>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.pieces.poll_next_unpin(cx)
-    }
-}
-
-impl fmt::Debug for ValueStream {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { revision, value_bytes, .. } = self;
-        f.debug_struct("ValueStream")
-            .field("revision", revision)
-            .field("value_bytes", value_bytes)
-            .finish_non_exhaustive()
-    }
-}
 
 impl Client {
     /// Like [`Client::get_stored`], but joins the value if it is stored in parts.
@@ -175,7 +134,7 @@ impl Client {
             let pieces = object.read(from..to);
             match pieces.try_fold(BytesMut::new(), async |all, piece| Ok(append(all, &piece))).await {
                 Ok(bytes) => return Ok(Some(Value { bytes: bytes.freeze(), value_bytes, ..head })),
-                Err(Error::Failed(why)) if why == REPLACED && attempts < ATTEMPTS => attempts += 1,
+                Err(error) if error.cause() == Some(Cause::Replaced) && attempts < ATTEMPTS => attempts += 1,
                 Err(error) => return Err(error),
             }
             let Some(newer) = self.get_stored(key.clone(), range, at_revision).await? else {
@@ -184,111 +143,42 @@ impl Client {
             found = newer;
         }
     }
+}
 
-    /// Reads a value of any length, with at most 32 MiB of memory. Returns `None` if the key does not exist.
-    ///
-    /// ```no_run
-    /// # use futures::TryStreamExt;
-    /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
-    /// let mut video = client.get_stream("video").await?.expect("it is there");
-    /// while let Some(piece) = video.try_next().await? {
-    ///     println!("{} bytes", piece.len());
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// See [`Client::get`]. The stream ends with [`Error::Failed`] if the key is written or touched meanwhile, and
-    /// with [`Error::Corrupt`] if the content does not match its checksum.
-    pub async fn get_stream<F>(&self, key: impl IntoBytes<F>) -> Result<Option<ValueStream>, Error> {
-        self.get_stream_range(key, ..).await
-    }
+/// What is stored at a key.
+pub(crate) enum Identity {
+    /// An ordinary value.
+    Plain,
+    /// An ordinary value with the length of a header, and all its bytes.
+    LikeHeader(Value),
+    /// A header, and its object.
+    Object(Value, Object),
+    /// The key was written or deleted meanwhile.
+    Replaced,
+}
 
-    /// [`get_stream`](Client::get_stream) for a range of the value, such as `1000..` or `0..=99`. The range is cut at
-    /// the end of the value.
-    ///
-    /// # Errors
-    /// See [`Client::get_stream`].
-    pub async fn get_stream_range<F>(
-        &self,
-        key: impl IntoBytes<F>,
-        range: impl RangeBounds<u64>,
-    ) -> Result<Option<ValueStream>, Error> {
-        self.stream(key.into_bytes(), NEWEST, offsets(range)).await
-    }
-
-    /// [`get_stream_range`](Client::get_stream_range) as of a past revision.
-    ///
-    /// # Errors
-    /// See [`Client::get_at`].
-    pub async fn get_stream_at<F>(
-        &self,
-        key: impl IntoBytes<F>,
-        revision: Revision,
-        range: impl RangeBounds<u64>,
-    ) -> Result<Option<ValueStream>, Error> {
-        self.stream(key.into_bytes(), Some(revision), offsets(range)).await
-    }
-
-    async fn stream(
-        &self,
-        key: Bytes,
+impl Identity {
+    /// Finds out what a version is. `found` may have any of its bytes. Makes calls only if it has the length of a header.
+    pub(crate) async fn of(
+        client: &Client,
+        key: &Bytes,
         at: Option<Revision>,
-        range: Range<u64>,
-    ) -> Result<Option<ValueStream>, Error> {
-        let piece_at =
-            move |offset: u64, end: u64| Some(ByteRange { offset, length: PIECE_BYTES.min(end - offset) });
-        let first = piece_at(range.start, range.end);
-        let Some(found) = self.get_stored(key.clone(), first, at).await? else { return Ok(None) };
-        let Some((head, object)) = self.identify(&key, first, at, found).await? else { return Ok(None) };
-        let Value { revision, value_bytes, expires_at, .. } = head;
-        if let Some(object) = object {
-            let value_bytes = object.bytes();
-            let pieces = object.read(range.start.min(value_bytes)..range.end.min(value_bytes));
-            return Ok(Some(ValueStream { revision, value_bytes, expires_at, pieces }));
+        found: &Value,
+    ) -> Result<Self, Error> {
+        if found.value_bytes != HEADER_BYTES as u64 {
+            return Ok(Self::Plain);
         }
-        let (client, end) = (self.clone(), range.end.min(value_bytes));
-        let rest = (range.start.saturating_add(head.bytes.len() as u64)..end).step_by(PIECE_BYTES as usize);
-        let rest = rest.map(move |offset| {
-            let (client, key) = (client.clone(), key.clone());
-            in_background(async move {
-                let piece = client.get_stored(key, piece_at(offset, end), at).await?;
-                let piece = piece.filter(|piece| piece.revision == revision);
-                piece.map(|piece| piece.bytes).ok_or_else(|| Error::Failed(REPLACED.into()))
-            })
-        });
-        let pieces = stream::once(ready(Ok(head.bytes))).chain(stream::iter(rest).buffered(REQUESTS_MAX));
-        // Only objects have a checksum of the whole content.
-        let expected_crc = None;
-        Ok(Some(ValueStream {
-            revision,
-            value_bytes,
-            expires_at,
-            pieces: until_error(pieces.boxed(), expected_crc),
-        }))
+        Ok(match Box::pin(client.identify(key, HEADER, at, found.clone())).await? {
+            Some((header, Some(object))) => Self::Object(header, object),
+            Some((whole, None)) if whole.value_bytes == HEADER_BYTES as u64 => Self::LikeHeader(whole),
+            _ => Self::Replaced,
+        })
     }
 }
 
 /// Returns the offsets of a range, cut at the end of a value of this length.
 fn within(range: Option<ByteRange>, value_bytes: u64) -> Range<u64> {
-    let ByteRange { offset, length } = range.unwrap_or(ByteRange { offset: 0, length: u64::MAX });
-    offset.min(value_bytes)..offset.saturating_add(length).min(value_bytes)
-}
-
-/// Returns a range whose end is not before its start.
-fn offsets(range: impl RangeBounds<u64>) -> Range<u64> {
-    let start = match range.start_bound() {
-        Bound::Included(start) => *start,
-        Bound::Excluded(before) => before.saturating_add(1),
-        Bound::Unbounded => 0,
-    };
-    let end = match range.end_bound() {
-        Bound::Included(last) => last.saturating_add(1),
-        Bound::Excluded(end) => *end,
-        Bound::Unbounded => u64::MAX,
-    };
-    start..end.max(start)
+    range.map_or(0..value_bytes, |range| range.offsets_in(value_bytes))
 }
 
 /// An object that is stored in parts.
@@ -299,14 +189,6 @@ pub struct Object {
     header: Header,
     /// Past revision to read; `None`: the newest one.
     revision: Option<Revision>,
-}
-
-/// A piece of a part.
-#[derive(Clone, Copy)]
-struct Piece {
-    part: u32,
-    offset: u64,
-    bytes: u64,
 }
 
 impl Object {
@@ -347,27 +229,30 @@ impl Object {
 
     /// Reads a range of the content, in order. Verifies the checksum if the range is the whole content.
     pub fn read(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, Error>> {
-        let plan = self.header.plan;
-        let expected_crc = (range == (0..self.bytes())).then_some(self.header.content_crc);
-        let pieces = (0..plan.parts).flat_map(move |part| {
-            let (start, length) = plan.part(part);
-            let end = (start + u64::from(length)).min(range.end);
-            let from = start.max(range.start);
-            // Empty for a part outside of the requested range.
-            let pieces = (from..end.max(from)).step_by(PIECE_BYTES as usize);
-            pieces.map(move |at| Piece { part, offset: at - start, bytes: PIECE_BYTES.min(end - at) })
-        });
-        let object = self.clone();
-        let pieces = stream::iter(pieces).map(move |piece| in_background(object.clone().read_piece(piece)));
-        until_error(pieces.buffered(REQUESTS_MAX).boxed(), expected_crc)
+        self.read_in(range, &PieceMemory::default())
     }
 
-    async fn read_piece(self, piece: Piece) -> Result<Bytes, Error> {
-        let Piece { part, offset, bytes } = piece;
+    pub(crate) fn read_in(&self, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
+        let expected_crc = (range == (0..self.bytes())).then_some(self.header.content_crc);
+        let (object, range) = (self.clone(), range.start..range.end.min(self.bytes()));
+        verified(memory.read(range, move |piece| object.clone().read_piece(piece)), expected_crc)
+    }
+
+    async fn read_piece(self, mut piece: Range<u64>) -> Result<Bytes, Error> {
+        let (part_bytes, mut found) = (u64::from(self.header.plan.part_bytes).max(1), Vec::new());
+        while !piece.is_empty() {
+            let (part, offset) = (piece.start / part_bytes, piece.start % part_bytes);
+            let length = (part_bytes - offset).min(piece.end - piece.start);
+            found.push(self.read_part(part as u32, ByteRange { offset, length }).await?);
+            piece.start += length;
+        }
+        Ok(if let [only] = found.as_slice() { only.clone() } else { found.concat().into() })
+    }
+
+    async fn read_part(&self, part: u32, range: ByteRange) -> Result<Bytes, Error> {
         let key = part_key(&self.key, self.header.upload, part);
-        let part_of_value = Some(ByteRange { offset, length: bytes });
-        let found = self.client.get_stored(key.into(), part_of_value, self.revision).await?;
-        match found.map(|found| found.bytes).filter(|found| found.len() as u64 == bytes) {
+        let found = self.client.get_stored(key.into(), Some(range), self.revision).await?;
+        match found.map(|found| found.bytes).filter(|found| found.len() as u64 == range.length) {
             Some(found) => Ok(found),
             None if self.revision.is_none() && self.is_replaced().await? => {
                 Err(Error::Failed(REPLACED.into()))
@@ -390,7 +275,7 @@ fn append(mut all: BytesMut, piece: &[u8]) -> BytesMut {
 
 /// Ends the stream after the first error. If `expected_crc` is given, also verifies the checksum of the content
 /// at the end.
-fn until_error(pieces: Pieces, expected_crc: Option<u32>) -> Pieces {
+fn verified(pieces: PieceStream, expected_crc: Option<u32>) -> PieceStream {
     // `None` after an error: the stream then ends.
     let state = Some((pieces, crc32fast::Hasher::new()));
     stream::unfold(state, move |state| async move {

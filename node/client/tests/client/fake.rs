@@ -11,6 +11,7 @@ use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     admin::*,
+    downloads::OpenRequest,
     kv::*,
     members::{BootstrapId, Member, MemberChange, MembersChange},
     once::{AtomicWrite, OnceReply, OnceRequest, SessionGrant, WriteId},
@@ -177,6 +178,18 @@ impl Kv for Fake {
 
     async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {
         Ok(KeysPage::default())
+    }
+
+    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+        self.get(context, request.get).await
+    }
+
+    async fn piece(self, _: Context, _: Bytes, _: u64, _: ByteRange) -> Result<Option<GetReply>, KvError> {
+        Ok(None)
+    }
+
+    async fn close(self, _: Context, _: Bytes, _: u64) -> Result<(), KvError> {
+        Ok(())
     }
 
     async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {

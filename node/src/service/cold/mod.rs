@@ -12,19 +12,15 @@ use kv_lsm::cold::{self, ColdStats, ColdVerdict};
 use kv_lsm::{Store, StoreError};
 use kv_vfs::Patience;
 
+use super::call::ClientCall;
 use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::metrics::Metrics;
 
-tokio::task_local! {
-    /// Set while the handler of `Admin.cold_status` runs for a user who is no administrator.
-    pub(super) static WITHOUT_ANSWERS: ();
-}
-
 /// Returns a [`ColdStatus`] as JSON.
-pub(super) async fn status(shared: Arc<Shared>, with_files: bool) -> Result<String, KvError> {
-    let is_admin = WITHOUT_ANSWERS.try_with(|()| ()).is_err();
-    shared.blocking(move |shared| status_json(shared, with_files, is_admin)).await
+pub(super) async fn status(call: &ClientCall, with_files: bool) -> Result<String, KvError> {
+    let is_admin = call.is_admin();
+    call.blocking(move |shared| status_json(shared, with_files, is_admin)).await
 }
 
 fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<String, StoreError> {

@@ -56,15 +56,7 @@ impl ColdReads {
         (WAITING_MAX - self.waiting.available_permits()) as u64
     }
 
-    /// Runs a read for a client.
-    pub(in crate::service) async fn run<T: Send + 'static>(
-        &self,
-        read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, KvError> {
-        self.run_in_slot(read).await.map(|(found, _slot)| found)
-    }
-
-    /// Like [`Self::run`], but the caller frees the slot. Until then, the number of slots limits the memory of results.
+    /// Runs a read for a client. The caller frees the slot. Until then, the number of slots limits the memory of results.
     pub(in crate::service) async fn run_in_slot<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
@@ -126,12 +118,14 @@ mod tests {
         let (hanging, reads, mut calls) = (STORE.write().await, ColdReads::default(), JoinSet::new());
         for _ in 0..WAITING_MAX {
             let reads = reads.clone();
-            calls.spawn(async move { reads.run(|| Ok(*STORE.blocking_read())).await });
+            calls.spawn(async move {
+                reads.run_in_slot(|| Ok(*STORE.blocking_read())).await.map(|(found, _slot)| found)
+            });
         }
         while reads.waiting() < WAITING_MAX as u64 || reads.slots.available_permits() > 0 {
             yield_now().await;
         }
-        let refused = reads.run(|| Ok(())).await.unwrap_err();
+        let refused = reads.run_in_slot(|| Ok(())).await.map(|(found, _slot)| found).unwrap_err();
         assert!(
             matches!(&refused, KvError::Unavailable(why) if why.contains("1024 other reads")),
             "{refused}"
@@ -140,7 +134,7 @@ mod tests {
         assert_eq!((reads.waiting(), reads.slots.available_permits()), (0, 0));
         drop(hanging);
         drop(reads.slots.acquire_many(THREADS_MAX as u32).await.unwrap());
-        assert_eq!(reads.run(|| Ok(7)).await, Ok(7));
+        assert_eq!(reads.run_in_slot(|| Ok(7)).await.map(|(found, _slot)| found), Ok(7));
         assert_eq!(reads.idle.lock().len(), THREADS_MAX);
     }
 
@@ -149,7 +143,7 @@ mod tests {
     async fn the_time_in_the_queue_counts() {
         let (reads, began) = (ColdReads::default(), tokio::time::Instant::now());
         let _taken = reads.slots.acquire_many(THREADS_MAX as u32).await.unwrap();
-        let late = reads.run(|| Ok(())).await.unwrap_err();
+        let late = reads.run_in_slot(|| Ok(())).await.map(|(found, _slot)| found).unwrap_err();
         assert!(
             late.to_string().contains("within 8 s") && began.elapsed() < Duration::from_secs(10),
             "{late}"

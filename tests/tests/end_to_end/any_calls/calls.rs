@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{
     ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
     PreviewRequest, ScanRequest, WriteOp, WriteRequest,
@@ -54,7 +55,7 @@ impl AnyCall for KvRequest {
             p.upload_of(key)
         };
         let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
-        match p.below(40) {
+        match p.below(43) {
             0..4 => Self::Get { request: get(p) },
             4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
             5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
@@ -80,6 +81,16 @@ impl AnyCall for KvRequest {
                 let checks = p.rarely(3, |p| p.list(|p| check(p, None))).unwrap_or_default();
                 Self::Write { request: WriteRequest { checks, ops: p.list(write_op) } }
             }
+            21 => {
+                let (get, download) = (get(p), p.small(2).into());
+                Self::Open { request: OpenRequest { get, download, whole_bytes_max: p.small(3) } }
+            }
+            22 => {
+                let GetRequest { key, range, .. } = get(p);
+                let range = range.unwrap_or(ByteRange { offset: 0, length: PIECE_BYTES_MAX.into() });
+                Self::Piece { key, download: p.small(2).into(), range }
+            }
+            23 => Self::Close { key: p.key(), download: p.small(4).into() },
             _ => Self::WriteOnce { request: once(p) },
         }
     }

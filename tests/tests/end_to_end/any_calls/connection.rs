@@ -21,7 +21,9 @@ where
     Resp: DeserializeOwned + Send + 'static,
 {
     let (io, welcome) = connect_as(&TcpDialer, address, &Hello { service, token }).await.unwrap();
-    let new = tarpc::client::new(Config::default(), ClientTransport::new(io, welcome.limits.frame_bytes_max));
+    // A node closes the connection after a longer request.
+    let bytes_max = welcome.limits.frame_bytes_needed() as u32;
+    let new = tarpc::client::new(Config::default(), ClientTransport::new(io, bytes_max));
     tokio::spawn(new.dispatch);
     new.client
 }

@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::KvRequest;
 use kv_api::members::MemberChange;
+use kv_api::transport::client::too_long;
 use kv_api::transport::{Service, context};
 use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, number_from_env, programs, seed};
 use parking_lot::Mutex;
@@ -97,6 +98,7 @@ async fn call<R: AnyCall>(search: &SharedSearch, channel: &Channel<R, R::Respons
     let Search { pools, tally, .. } = &mut *search.lock();
     let outcome = match answer {
         Err(_) if short_deadline.is_some() => "GivenUp".into(),
+        Err(error) if too_long(&error).is_some() => "NotSent".into(),
         Err(error) => return Err(format!("no answer to {text}: {error:?}")),
         Ok(response) => {
             let outcome = outcome_of(&response);

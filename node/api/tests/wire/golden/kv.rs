@@ -251,4 +251,33 @@ fn watching() -> Vec<Sample> {
         ),
         reply_of("watched keys, last page", &KvResponse::WatchedKeys(Ok(KeysPage::default()))),
     ]
+    .into_iter()
+    .chain(downloads())
+    .collect()
+}
+
+fn downloads() -> Vec<Sample> {
+    let (key, download, range) = (bytes::Bytes::from("a"), 0x0102, ByteRange { offset: 3, length: 4 });
+    let get = GetRequest {
+        key: key.clone(),
+        consistency: Consistency::Linearizable,
+        range: Some(range),
+        at_revision: None,
+    };
+    let found = |value: &'static str| GetReply {
+        value: value.into(),
+        revision: 70_001,
+        value_bytes: 9,
+        expires_at: None,
+    };
+    let request = kv_api::downloads::OpenRequest { get, download, whole_bytes_max: 2 };
+    vec![
+        request_of("open", &KvRequest::Open { request }),
+        reply_of("open", &KvResponse::Open(Ok(Some(found(""))))),
+        request_of("piece", &KvRequest::Piece { key: key.clone(), download, range }),
+        reply_of("piece", &KvResponse::Piece(Ok(Some(found("defg"))))),
+        reply_of("piece, not kept", &KvResponse::Piece(Ok(None))),
+        request_of("close", &KvRequest::Close { key, download }),
+        reply_of("close", &KvResponse::Close(Ok(()))),
+    ]
 }

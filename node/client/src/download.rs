@@ -1,0 +1,239 @@
+//! Reads one version of a key as a stream, whatever its length and form.
+
+use std::{
+    fmt,
+    future::ready,
+    ops::{Bound, Range, RangeBounds},
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use kv_api::{
+    cause::texts::REPLACED,
+    kv::{ByteRange, Consistency, GetRequest, Revision},
+};
+
+use crate::{
+    Client, Error, IntoBytes, Value,
+    client::NEWEST,
+    kept_version::{KeptVersion, is_whole},
+    object::{self, Identity, Object},
+    pieces::{PieceMemory, PieceStream},
+};
+
+/// A value that arrives in pieces, in order. The stream ends after the first error.
+pub struct ValueStream {
+    /// Revision of the key.
+    pub revision: Revision,
+    /// Length of the whole value in bytes.
+    pub value_bytes: u64,
+    /// Time at which the key expires, in seconds since 1970; `None`: never.
+    pub expires_at: Option<u64>,
+    pieces: PieceStream,
+}
+
+impl Stream for ValueStream {
+    type Item = Result<Bytes, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.pieces.poll_next_unpin(cx)
+    }
+}
+
+impl fmt::Debug for ValueStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { revision, value_bytes, .. } = self;
+        f.debug_struct("ValueStream")
+            .field("revision", revision)
+            .field("value_bytes", value_bytes)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Reads a value of any length, with at most 16 MiB of memory. Returns `None` if the key does not exist.
+    ///
+    /// The stream has the version that the key had at this call, also if the key is written or deleted meanwhile. The
+    /// node keeps this version until the stream is dropped, or has not been read for 10 minutes.
+    ///
+    /// ```no_run
+    /// # use futures::TryStreamExt;
+    /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
+    /// let mut video = client.get_stream("video").await?.expect("it is there");
+    /// while let Some(piece) = video.try_next().await? {
+    ///     println!("{} bytes", piece.len());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`Client::get`]. The stream ends with [`Error::Failed`] if the key has changed, and no node keeps the version:
+    /// the node has stopped, its disk is nearly full, or the value is an [object](crate::object). It ends with
+    /// [`Error::Corrupt`] if the content does not match its checksum.
+    pub async fn get_stream<F>(&self, key: impl IntoBytes<F>) -> Result<Option<ValueStream>, Error> {
+        self.get_stream_range(key, ..).await
+    }
+
+    /// [`get_stream`](Client::get_stream) for a range of the value, such as `1000..` or `0..=99`. The range is cut at
+    /// the end of the value.
+    ///
+    /// # Errors
+    /// See [`Client::get_stream`].
+    pub async fn get_stream_range<F>(
+        &self,
+        key: impl IntoBytes<F>,
+        range: impl RangeBounds<u64>,
+    ) -> Result<Option<ValueStream>, Error> {
+        self.stream(key.into_bytes(), NEWEST, offsets(range)).await
+    }
+
+    /// [`get_stream_range`](Client::get_stream_range) as of a past revision.
+    ///
+    /// # Errors
+    /// See [`Client::get_at`].
+    pub async fn get_stream_at<F>(
+        &self,
+        key: impl IntoBytes<F>,
+        revision: Revision,
+        range: impl RangeBounds<u64>,
+    ) -> Result<Option<ValueStream>, Error> {
+        self.stream(key.into_bytes(), Some(revision), offsets(range)).await
+    }
+
+    async fn stream(
+        &self,
+        key: Bytes,
+        at: Option<Revision>,
+        range: Range<u64>,
+    ) -> Result<Option<ValueStream>, Error> {
+        let memory = PieceMemory::default();
+        match Download::open(self, key, at, range.clone(), memory.piece_bytes()).await? {
+            Some(download) => download.read(range, &memory).await.map(Some),
+            None => Ok(None),
+        }
+    }
+}
+
+/// A version of a key whose bytes can be read.
+#[doc(hidden)]
+pub struct Download {
+    version: Value,
+    source: Source,
+}
+
+enum Source {
+    /// `version` has the bytes from this offset on.
+    Received(u64),
+    Kept(KeptVersion),
+    Object(Object),
+}
+
+impl fmt::Debug for Download {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Download").field("revision", &self.version.revision).finish_non_exhaustive()
+    }
+}
+
+impl Download {
+    /// Finds the version of a key, for a later read within `range`. If this has at most `whole_bytes_max` bytes, they
+    /// are read at once.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn open(
+        client: &Client,
+        key: Bytes,
+        at: Option<Revision>,
+        range: Range<u64>,
+        whole_bytes_max: u32,
+    ) -> Result<Option<Self>, Error> {
+        let length = range.end.saturating_sub(range.start);
+        let wanted = Some(ByteRange { offset: range.start, length });
+        let mut get = GetRequest { key, consistency: client.consistency, range: wanted, at_revision: at };
+        for _ in 0..object::ATTEMPTS {
+            let mut kept = KeptVersion::new(client, &get);
+            let first = ByteRange { offset: range.start, length: length.min(whole_bytes_max.into()) };
+            let opening = kept.open(&get, whole_bytes_max, Some(first), client.until_for(first.length));
+            let Some(version) = opening.await? else { return Ok(None) };
+            let (version, source) = match Identity::of(client, &get.key, at, &version).await? {
+                Identity::Plain if is_whole(&get, &version.bytes, version.value_bytes) => {
+                    (version, Source::Received(range.start))
+                }
+                Identity::Plain => {
+                    kept.move_nearby().await;
+                    (version, Source::Kept(kept))
+                }
+                Identity::LikeHeader(whole) => (whole, Source::Received(0)),
+                Identity::Object(header, object) => {
+                    (Value { value_bytes: object.bytes(), ..header }, Source::Object(object))
+                }
+                Identity::Replaced => {
+                    get.consistency = Consistency::Linearizable;
+                    continue;
+                }
+            };
+            return Ok(Some(Self { version, source }));
+        }
+        Err(Error::Failed(REPLACED.into()))
+    }
+
+    /// Returns the revision of the key.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.version.revision
+    }
+
+    /// Returns the length of the whole value.
+    #[must_use]
+    pub fn value_bytes(&self) -> u64 {
+        self.version.value_bytes
+    }
+
+    /// Reads a part of the range that was opened. Waits for the first piece, so that its error is that of this call.
+    ///
+    /// # Errors
+    /// See [`Client::get_stream`].
+    pub async fn read(self, range: Range<u64>, memory: &PieceMemory) -> Result<ValueStream, Error> {
+        let Value { bytes, revision, value_bytes, expires_at } = self.version;
+        let range = range.start.min(value_bytes)..range.end.min(value_bytes);
+        let mut pieces = match self.source {
+            _ if range.is_empty() => stream::empty().boxed(),
+            Source::Received(offset) if offset <= range.start && range.end - offset <= bytes.len() as u64 => {
+                let part = bytes.slice((range.start - offset) as usize..(range.end - offset) as usize);
+                return Ok(ValueStream { revision, value_bytes, expires_at, pieces: one_piece(part) });
+            }
+            Source::Received(_) => {
+                return Err(Error::Invalid("a download can read only the range that it has opened".into()));
+            }
+            Source::Kept(kept) => kept.pieces(range, memory),
+            Source::Object(object) => object.read_in(range, memory),
+        };
+        let pieces = match pieces.try_next().await? {
+            Some(first) => one_piece(first).chain(pieces).boxed(),
+            None => one_piece(Bytes::new()),
+        };
+        Ok(ValueStream { revision, value_bytes, expires_at, pieces })
+    }
+}
+
+fn one_piece(bytes: Bytes) -> PieceStream {
+    stream::once(ready(Ok(bytes))).boxed()
+}
+
+/// Returns a range whose end is not before its start.
+fn offsets(range: impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end.max(start)
+}

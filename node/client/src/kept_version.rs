@@ -1,0 +1,299 @@
+//! Calls with which a client reads one version of a key piece by piece.
+//!
+//! `open` passes one read barrier. If the wanted bytes are more than a piece, the node keeps the version until it is
+//! dropped here. A node that does not keep it, such as another one after a failure, opens the same revision.
+
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::{Bytes, BytesMut};
+use futures::TryStreamExt as _;
+use kv_api::{
+    KvError,
+    cause::texts::REPLACED,
+    downloads::{OpenRequest, check_whole_read},
+    kv::{ByteRange, Consistency, GetReply, GetRequest, KvRequest, KvResponse, Revision},
+};
+use parking_lot::Mutex;
+use tokio::{runtime::Handle, time::{Instant, timeout_at}};
+
+use crate::{
+    Client, Error, Value,
+    connection::{KvRpc, NodeConnection},
+    endpoints::{Endpoint, Route, Size},
+    error::{AttemptFailure, mismatch},
+    pieces::{PieceMemory, PieceStream},
+    retry::Repeat,
+};
+
+/// Time by which a piece may exceed the default deadline while bytes arrive from its node. The pieces that are requested
+/// ahead share the link.
+const SLOW_LINK_TIME: Duration = Duration::from_secs(600);
+/// Deadline for telling a node that a download has ended. Without that, the node ends it after a time.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
+/// Time for moving a download to the nearby node.
+const MOVE_TIME_MAX: Duration = Duration::from_secs(1);
+/// Number of nodes without the version after which a piece fails. In between, the node that had it is asked again.
+const MISSES_MAX: u32 = 3;
+
+/// Returns true if `bytes` are all that a request has asked for.
+pub(crate) fn is_whole(get: &GetRequest, bytes: &[u8], value_bytes: u64) -> bool {
+    let wanted = get.offsets_in(value_bytes);
+    bytes.len() as u64 == wanted.end - wanted.start
+}
+
+/// A version that nodes keep until this is dropped.
+pub(crate) struct KeptVersion {
+    client: Client,
+    key: Bytes,
+    number: u64,
+    /// Past revision that the caller reads.
+    at: Option<Revision>,
+    /// Revision of the version, once it is open.
+    revision: Revision,
+    /// Nodes that may keep the version. The last one has answered last.
+    nodes: Mutex<Vec<Arc<Endpoint>>>,
+    runtime: Handle,
+}
+
+impl KeptVersion {
+    pub(crate) fn new(client: &Client, get: &GetRequest) -> Self {
+        Self {
+            client: client.clone(),
+            key: get.key.clone(),
+            number: client.inner.random(),
+            at: get.at_revision,
+            revision: 0,
+            nodes: Mutex::default(),
+            runtime: Handle::current(),
+        }
+    }
+
+    /// Reads all that a get asks for into memory.
+    pub(crate) async fn read_all(client: &Client, get: &GetRequest, until: Instant) -> Result<Option<Value>, Error> {
+        let (mut kept, memory) = (Self::new(client, get), PieceMemory::default());
+        let Some(version) = kept.open(get, memory.piece_bytes(), get.range, until).await? else { return Ok(None) };
+        if is_whole(get, &version.bytes, version.value_bytes) {
+            return Ok(Some(version));
+        }
+        let range = get.offsets_in(version.value_bytes);
+        check_whole_read(&range, version.value_bytes).map_err(Error::Invalid)?;
+        let mut all = BytesMut::with_capacity((range.end - range.start) as usize);
+        let reading = kept.pieces(range, &memory).try_for_each(|piece| {
+            all.extend_from_slice(&piece);
+            std::future::ready(Ok(()))
+        });
+        let late = |_| Error::Deadline { may_have_happened: false, last: "the value has not arrived in time".into() };
+        match client.deadline {
+            Some(_) => timeout_at(until, reading).await.map_err(late)??,
+            None => reading.await?,
+        }
+        Ok(Some(Value { bytes: all.freeze(), ..version }))
+    }
+
+    /// Finds the version. `of_old_node`: the range to get from a node that keeps no versions.
+    pub(crate) async fn open(&mut self, get: &GetRequest, whole_bytes_max: u32, of_old_node: Option<ByteRange>, until: Instant) -> Result<Option<Value>, Error> {
+        let bytes_max = get.range.map_or(u64::MAX, |range| range.length).min(whole_bytes_max.into());
+        let inner = &self.client.inner;
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = inner.connect(&endpoint, Size::of(bytes_max), until).await?;
+            connection.limits.check_stored_key(&get.key)?;
+            match self.open_at(&endpoint, &connection, get.clone(), whole_bytes_max, until).await {
+                Err(failure) if is_unknown_call(&failure) => {
+                    read_once(&connection, GetRequest { range: of_old_node, ..get.clone() }, until).await
+                }
+                opened => opened,
+            }
+        };
+        let found = inner.run(&self.client.read_route(), Repeat::Read, until, attempt).await?;
+        let Some(GetReply { value: bytes, revision, value_bytes, expires_at }) = found else {
+            return Ok(None);
+        };
+        self.revision = revision;
+        Ok(Some(Value { bytes, revision, value_bytes, expires_at }))
+    }
+
+    async fn open_at(
+        &self,
+        endpoint: &Arc<Endpoint>,
+        connection: &NodeConnection<KvRpc>,
+        get: GetRequest,
+        whole_bytes_max: u32,
+        until: Instant,
+    ) -> Result<Option<GetReply>, AttemptFailure> {
+        // Before the call, whose answer may never arrive.
+        self.record(endpoint, true);
+        let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max };
+        let found = match call_if_known(connection, KvRequest::Open { request }, until).await {
+            Ok(KvResponse::Open(found)) => found.map_err(AttemptFailure::from),
+            Ok(_) => Err(mismatch(&connection.endpoint)),
+            Err(failure) if is_unknown_call(&failure) => Err(failure),
+            Err(failure) => return Err(failure),
+        };
+        let is_kept = matches!(&found, Ok(Some(found)) if !is_whole(&get, &found.value, found.value_bytes));
+        self.record(endpoint, is_kept);
+        found
+    }
+
+    /// Makes the nearby node of a client keep the version, if another node has opened it, for example during an election.
+    /// The download then does not end with that other node.
+    pub(crate) async fn move_nearby(&self) {
+        let Some(nearby) = self.client.nearby_endpoint() else { return };
+        if self.nodes.lock().last().is_none_or(|keeper| Arc::ptr_eq(keeper, &nearby)) {
+            return;
+        }
+        let (until, first_byte) = (Instant::now() + MOVE_TIME_MAX, ByteRange { offset: 0, length: 1 });
+        let moving = async {
+            let connection = self.client.inner.connect(&nearby, Size::Small, until).await?;
+            self.continue_at(&nearby, &connection, first_byte, until).await
+        };
+        if !matches!(Box::pin(moving).await, Ok(Some(_))) {
+            // The nearby node may keep it nevertheless, but is not asked first.
+            self.nodes.lock().sort_by_key(|node| !Arc::ptr_eq(node, &nearby));
+        }
+    }
+
+    fn record(&self, endpoint: &Arc<Endpoint>, may_keep: bool) {
+        let mut nodes = self.nodes.lock();
+        nodes.retain(|node| node.address != endpoint.address);
+        nodes.extend(may_keep.then(|| Arc::clone(endpoint)));
+    }
+
+    /// Returns the bytes in a range of the version.
+    pub(crate) fn pieces(self, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
+        let kept = Arc::new(self);
+        memory.read(range, move |piece| Arc::clone(&kept).read(piece))
+    }
+
+    async fn read(self: Arc<Self>, piece: Range<u64>) -> Result<Bytes, Error> {
+        let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
+        let (client, misses) = (&self.client, AtomicU32::new(0));
+        let until = client.until_for(range.length);
+        let latest = if client.deadline.is_none() { until + SLOW_LINK_TIME } else { until };
+        let keeper = self.nodes.lock().last().map(|node| node.address.clone());
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = client.inner.connect(&endpoint, Size::Bulk, until).await?;
+            let reading = self.read_at(&connection, range, latest);
+            let silence_max = until.saturating_duration_since(Instant::now());
+            let mut found = endpoint.progress.wait(silence_max, reading).await.ok_or(AttemptFailure::Late { sent: true })??;
+            if found.is_none() {
+                found = Box::pin(self.continue_at(&endpoint, &connection, range, until)).await?;
+            }
+            let is_last = || {
+                keeper.as_ref().is_none_or(|keeper| *keeper == endpoint.address)
+                    || misses.fetch_add(1, Ordering::Relaxed) + 1 >= MISSES_MAX
+            };
+            match found {
+                Some(piece) if piece.len() as u64 == range.length => Ok(piece),
+                Some(_) => Err(mismatch(&connection.endpoint)),
+                None if is_last() => Err(AttemptFailure::Final(Error::Failed(REPLACED.into()))),
+                None => Err(AttemptFailure::Again("another node has kept the version")),
+            }
+        };
+        let route = keeper.clone().map_or_else(|| client.read_route(), Route::Preferring);
+        client.inner.run(&route, Repeat::Read, until, attempt).await
+    }
+
+    /// Returns a piece; `None` if this node does not keep the version.
+    async fn read_at(
+        &self,
+        connection: &NodeConnection<KvRpc>,
+        range: ByteRange,
+        until: Instant,
+    ) -> Result<Option<Bytes>, AttemptFailure> {
+        let request = KvRequest::Piece { key: self.key.clone(), download: self.number, range };
+        match call_if_known(connection, request, until).await {
+            Ok(KvResponse::Piece(found)) => Ok(self.own(found?)),
+            Ok(_) => Err(mismatch(&connection.endpoint)),
+            Err(failure) if is_unknown_call(&failure) => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Makes a node keep the version, and returns a piece; `None` if the node no longer has the version.
+    async fn continue_at(
+        &self,
+        endpoint: &Arc<Endpoint>,
+        connection: &NodeConnection<KvRpc>,
+        range: ByteRange,
+        until: Instant,
+    ) -> Result<Option<Bytes>, AttemptFailure> {
+        let (key, consistency) = (self.key.clone(), self.client.consistency);
+        let get = GetRequest { key, consistency, range: Some(range), at_revision: self.at };
+        let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..get.clone() };
+        match self.open_at(endpoint, connection, same, 0, until).await {
+            Ok(_) => self.read_at(connection, range, until).await,
+            Err(failure) if is_unknown_call(&failure) => {
+                Ok(self.own(read_once(connection, get, until).await?))
+            }
+            Err(AttemptFailure::Answered(KvError::Compacted { .. })) => Ok(None),
+            Err(AttemptFailure::Answered(KvError::Invalid(why))) if consistency == Consistency::Stale => {
+                // This node has not received the revision yet.
+                Err(KvError::Unavailable(why).into())
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns the bytes of a reply if they belong to this version.
+    fn own(&self, found: Option<GetReply>) -> Option<Bytes> {
+        found.filter(|found| found.revision == self.revision).map(|found| found.value)
+    }
+}
+
+impl Drop for KeptVersion {
+    fn drop(&mut self) {
+        for node in self.nodes.get_mut().drain(..) {
+            let inner = Arc::clone(&self.client.inner);
+            let request = KvRequest::Close { key: self.key.clone(), download: self.number };
+            self.runtime.spawn(async move {
+                let until = Instant::now() + CLOSE_TIME_MAX;
+                let closing =
+                    async { inner.connect(&node, Size::Bulk, until).await?.call(request, until).await };
+                if let Err(failure) = closing.await {
+                    tracing::debug!(?failure, "a node keeps a download until it is idle");
+                }
+            });
+        }
+    }
+}
+
+/// Makes a call of downloads, unless the node has refused one before: it counts each as a malformed request.
+async fn call_if_known(
+    connection: &NodeConnection<KvRpc>,
+    request: KvRequest,
+    until: Instant,
+) -> Result<KvResponse, AttemptFailure> {
+    if let Some(refusal) = connection.refusal_of_downloads.get() {
+        return Err(refusal.clone());
+    }
+    let called = connection.call(request, until).await;
+    called.inspect_err(|failure| {
+        if is_unknown_call(failure) {
+            connection.refusal_of_downloads.get_or_init(|| failure.clone());
+        }
+    })
+}
+
+fn is_unknown_call(failure: &AttemptFailure) -> bool {
+    matches!(failure, AttemptFailure::Final(Error::Protocol { .. }))
+}
+
+/// Reads from a node of an earlier version, which keeps nothing between two calls.
+async fn read_once(
+    connection: &NodeConnection<KvRpc>,
+    request: GetRequest,
+    until: Instant,
+) -> Result<Option<GetReply>, AttemptFailure> {
+    match connection.call(KvRequest::Get { request }, until).await? {
+        KvResponse::Get(found) => Ok(found?),
+        _ => Err(mismatch(&connection.endpoint)),
+    }
+}
+

@@ -1,0 +1,25 @@
+//! Calls of a client that runs within a node, to this node. They pass messages, so no value is copied.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use kv_api::{
+    kv::{KvRequest, KvResponse},
+    transport::Welcome,
+    users::Token,
+};
+use tarpc::{ServerError, context::Context};
+
+/// Answers the requests of one user, with all checks of a connection.
+#[doc(hidden)]
+pub type RequestHandler<Request = KvRequest, Response = KvResponse> =
+    Box<dyn Fn(Context, Request) -> BoxFuture<'static, Result<Response, ServerError>> + Send + Sync>;
+
+/// The node within which a client runs.
+#[doc(hidden)]
+pub trait OwnNode: Send + Sync + 'static {
+    /// Returns what replaces a connection to this address; `None` for the address of another node.
+    fn enter(&self, address: &str, token: Option<&Token>) -> Option<(Welcome, RequestHandler)>;
+}
+
+pub(crate) type OptionalNode = Option<Arc<dyn OwnNode>>;

@@ -1,0 +1,197 @@
+//! Reads a range piece by piece, in order. All readers of long values use this loop.
+
+use std::{collections::VecDeque, ops::Range, sync::Arc, task::Poll};
+
+use bytes::Bytes;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    stream::{self, BoxStream},
+};
+use kv_api::downloads::PIECE_BYTES_MAX;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    task::JoinHandle,
+};
+
+use crate::Error;
+
+/// Maximum number of pieces that one reader has requested, and not returned yet.
+const AHEAD_MAX: usize = 8;
+
+/// Pieces in order. The stream ends after the first error.
+pub(crate) type PieceStream = BoxStream<'static, Result<Bytes, Error>>;
+
+/// Length of pieces, and the memory for them.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct PieceMemory {
+    piece_bytes: u32,
+    /// Permits for pieces, which several readers share.
+    shared: Option<Arc<Semaphore>>,
+}
+
+impl Default for PieceMemory {
+    fn default() -> Self {
+        Self { piece_bytes: PIECE_BYTES_MAX, shared: None }
+    }
+}
+
+impl PieceMemory {
+    /// Returns memory for readers that drop each piece before they need the next one. Each reader may always hold one
+    /// piece, so none waits for another. Further pieces of all readers together have at most `shared_bytes`.
+    #[must_use]
+    pub fn limited(piece_bytes: u32, shared_bytes: u32) -> Self {
+        let piece_bytes = piece_bytes.clamp(1, PIECE_BYTES_MAX);
+        Self { piece_bytes, shared: Some(Arc::new(Semaphore::new((shared_bytes / piece_bytes) as usize))) }
+    }
+
+    /// Returns the length of a piece.
+    #[must_use]
+    pub fn piece_bytes(&self) -> u32 {
+        self.piece_bytes
+    }
+
+    /// Returns the pieces of a range. They end at multiples of their length, so that no chunk on disk is read twice.
+    pub(crate) fn read<R, F>(&self, range: Range<u64>, read: R) -> PieceStream
+    where
+        R: Fn(Range<u64>) -> F + Send + 'static,
+        F: Future<Output = Result<Bytes, Error>> + Send + 'static,
+    {
+        let own = self.shared.as_ref().map(|_| Arc::new(Semaphore::new(1)));
+        let reader = PieceReader { read, rest: range, memory: self.clone(), own, ahead: VecDeque::new() };
+        let next = async |mut reader: PieceReader<R>| Ok(reader.next().await?.map(|piece| (piece, reader)));
+        stream::try_unfold(reader, next).boxed()
+    }
+}
+
+struct PieceReader<R> {
+    read: R,
+    /// Bytes that are not requested yet.
+    rest: Range<u64>,
+    memory: PieceMemory,
+    /// Permit for the one piece that needs no shared memory.
+    own: Option<Arc<Semaphore>>,
+    /// Each has a task, so that its call is not late while the stream is not polled.
+    ahead: VecDeque<JoinHandle<Result<Bytes, Error>>>,
+}
+
+impl<R> Drop for PieceReader<R> {
+    fn drop(&mut self) {
+        self.ahead.iter().for_each(JoinHandle::abort);
+    }
+}
+
+impl<R, F> PieceReader<R>
+where
+    R: Fn(Range<u64>) -> F + 'static,
+    F: Future<Output = Result<Bytes, Error>> + Send + 'static,
+{
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.ahead.is_empty() && !self.rest.is_empty() {
+            let permit = match self.own.clone() {
+                Some(own) => own.acquire_owned().await.ok(),
+                None => None,
+            };
+            // The own node may have the piece in memory. It is then sent while the processor still has it in its cache.
+            let mut piece = self.request(permit).boxed();
+            if let Poll::Ready(piece) = futures::poll!(&mut piece) {
+                return piece.map(Some);
+            }
+            self.ahead.push_back(tokio::spawn(piece));
+        }
+        // If all pieces have arrived, the caller is the slower side, and more of them would only take memory.
+        if self.ahead.back().is_some_and(|last| !last.is_finished()) {
+            self.request_ahead();
+        }
+        let Some(first) = self.ahead.front_mut() else { return Ok(None) };
+        let piece = first.await;
+        self.ahead.pop_front();
+        let ended = |error| Error::Failed(format!("the task of a read has ended without a result: {error}"));
+        piece.map_err(ended)?.map(Some)
+    }
+
+    fn request_ahead(&mut self) {
+        while self.ahead.len() < AHEAD_MAX && !self.rest.is_empty() {
+            let Ok(permit) = self.memory.shared.clone().map(Semaphore::try_acquire_owned).transpose() else {
+                return;
+            };
+            let task = tokio::spawn(self.request(permit));
+            self.ahead.push_back(task);
+        }
+    }
+
+    /// Returns the read of the next piece. Its bytes keep the permit until they are dropped.
+    fn request(
+        &mut self,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> impl Future<Output = Result<Bytes, Error>> + Send + use<R, F> {
+        let (start, length) = (self.rest.start, u64::from(self.memory.piece_bytes));
+        self.rest.start = (start - start % length).saturating_add(length).min(self.rest.end);
+        let reading = (self.read)(start..self.rest.start);
+        reading.map(|piece| match permit {
+            Some(_permit) => Ok(Bytes::from_owner(PermittedPiece { bytes: piece?, _permit })),
+            None => piece,
+        })
+    }
+}
+
+struct PermittedPiece {
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for PermittedPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::atomic::{AtomicUsize, Ordering},
+        time::Duration,
+    };
+
+    use futures::TryStreamExt as _;
+    use tokio::time::{Instant, sleep, timeout};
+
+    use super::*;
+
+    const ROUND_TRIP: Duration = Duration::from_millis(100);
+
+    /// Returns pieces that name their range, and the number of requests so far.
+    fn distant(memory: &PieceMemory, range: Range<u64>) -> (PieceStream, Arc<AtomicUsize>) {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&requests);
+        let read = move |piece: Range<u64>| {
+            count.fetch_add(1, Ordering::Relaxed);
+            sleep(ROUND_TRIP).map(move |()| Ok(format!("{piece:?}").into()))
+        };
+        (memory.read(range, read), requests)
+    }
+
+    /// Catches: pieces that cross the border of a chunk; one round trip for each piece.
+    #[tokio::test(start_paused = true)]
+    async fn pieces_end_at_borders_and_are_requested_together() {
+        let (memory, began) = (PieceMemory { piece_bytes: 10, shared: None }, Instant::now());
+        let pieces: Vec<_> = distant(&memory, 7..35).0.try_collect().await.unwrap();
+        assert_eq!(pieces, ["7..10", "10..20", "20..30", "30..35"]);
+        assert_eq!(began.elapsed(), ROUND_TRIP);
+    }
+
+    /// Catches: a stalled reader that blocks the others, or that takes more than the shared memory.
+    #[tokio::test(start_paused = true)]
+    async fn reader_without_shared_memory_holds_one_piece() {
+        let memory = PieceMemory::limited(10, 30);
+        let (mut stalled, requests) = distant(&memory, 0..1_000);
+        let _kept = stalled.next().await;
+        assert_eq!(requests.load(Ordering::Relaxed), 4);
+        let (mut other, requests) = distant(&memory, 0..1_000);
+        let first = other.next().await;
+        assert!(timeout(10 * ROUND_TRIP, other.next()).await.is_err());
+        assert_eq!(requests.load(Ordering::Relaxed), 1);
+        drop(first);
+        assert_eq!(other.try_fold(1, async |count, _| Ok(count + 1)).await, Ok(100));
+    }
+}

@@ -1,0 +1,157 @@
+//! Context of one request of a client, and the way in which its handler reads from the store.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use kv_api::KvError;
+use kv_api::transport::ReplyMemory;
+use kv_api::users::{User, UserRole};
+use kv_lsm::StoreError;
+
+use super::cold::reads::unless_cold;
+use super::shared::Shared;
+use crate::raft::Healing;
+
+/// Number of repairs for which one read waits: it may meet a damaged table, and then a damaged value.
+const REPAIR_ROUNDS_MAX: u32 = 3;
+
+/// One request: its node, its user, and the memory for its reply. Clones share the memory.
+#[derive(Clone, Debug)]
+pub struct ClientCall {
+    shared: Arc<Shared>,
+    /// `None`: the client has no token, and needs none.
+    user: Option<Arc<User>>,
+    memory: ReplyMemory,
+}
+
+/// Threads on which a read runs, unless it waits for object storage.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Threads {
+    /// The pool for blocking work.
+    Blocking,
+    /// The few threads for work that takes milliseconds of processor time.
+    LongWork,
+}
+
+/// One attempt of a read.
+pub(super) struct Attempt {
+    memory: ReplyMemory,
+    /// Start of an attempt that may wait for object storage. It reserves memory only at its end: otherwise, local
+    /// reads would wait for this memory.
+    cold_since: Option<Instant>,
+    /// Memory that such an attempt needs, in bytes.
+    needed: AtomicU64,
+}
+
+impl Attempt {
+    /// Reserves `bytes` for the whole reply. Returns false if they are not free now.
+    pub(super) fn try_reserve(&self, bytes: u64) -> bool {
+        self.needed.store(bytes, Ordering::Relaxed);
+        self.cold_since.is_some() || self.memory.try_reserve(bytes)
+    }
+
+    /// Returns the start of this attempt, if it may wait for object storage.
+    pub(super) fn cold_since(&self) -> Option<Instant> {
+        self.cold_since
+    }
+
+    /// Returns true if the reply goes to a connection, so that a value can follow it.
+    pub(super) fn can_stream(&self) -> bool {
+        self.memory.sends()
+    }
+}
+
+impl From<Arc<Shared>> for ClientCall {
+    /// Returns the context of the request that this task serves, without a user.
+    fn from(shared: Arc<Shared>) -> Self {
+        Self { memory: ReplyMemory::current(), ..Self::without_request(shared) }
+    }
+}
+
+impl Deref for ClientCall {
+    type Target = Arc<Shared>;
+
+    fn deref(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+}
+
+impl ClientCall {
+    pub(super) fn by(self, user: Option<Arc<User>>) -> Self {
+        Self { user, ..self }
+    }
+
+    /// Returns the context of reads that belong to no reply, or whose memory is counted elsewhere.
+    pub(super) fn without_request(shared: Arc<Shared>) -> Self {
+        Self { shared, user: None, memory: ReplyMemory::default() }
+    }
+
+    /// Returns the name of the user; empty without a token.
+    pub(super) fn user_name(&self) -> &str {
+        self.user.as_ref().map_or("", |user| &user.name)
+    }
+
+    /// Returns true if the caller may see what only administrators may.
+    pub(super) fn is_admin(&self) -> bool {
+        self.user.as_ref().is_none_or(|user| user.role >= UserRole::Admin)
+    }
+
+    pub(super) fn memory(&self) -> &ReplyMemory {
+        &self.memory
+    }
+
+    /// Returns an attempt that does not wait for object storage.
+    pub(super) fn attempt(&self) -> Attempt {
+        Attempt { memory: self.memory.clone(), cold_since: None, needed: AtomicU64::new(0) }
+    }
+
+    /// Runs a read on another thread. Runs it again if it needs object storage, on a thread that may wait; and after
+    /// damage, with copies from other members.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        threads: Threads,
+        read: impl Fn(&Shared, &Attempt) -> Result<T, StoreError> + Send + Sync + 'static,
+    ) -> Result<T, KvError> {
+        let (read, mut rounds, mut healing) = (Arc::new(read), 0, Healing::Done);
+        loop {
+            let (shared, attempt, local) = (self.shared.clone(), self.attempt(), read.clone());
+            let local = move || unless_cold(local(&shared, &attempt));
+            let found = match threads {
+                Threads::Blocking => self.blocking(move |_| local()).await,
+                Threads::LongWork => self.long_reads.run(local).await,
+            };
+            let found = match found.transpose() {
+                Some(found) => found,
+                None => Box::pin(self.read_cold(read.clone())).await,
+            };
+            let Err(KvError::Corrupt(why)) = found else { return found };
+            match healing {
+                Healing::Done if rounds < REPAIR_ROUNDS_MAX => healing = Box::pin(self.raft.heal()).await,
+                // The client asks another node.
+                Healing::Delayed => {
+                    return Err(KvError::Unavailable(format!("a repair waits for a scan: {why}")));
+                }
+                _ => return Err(KvError::Corrupt(format!("no other node has sent a copy: {why}"))),
+            }
+            rounds += 1;
+        }
+    }
+
+    async fn read_cold<T: Send + 'static>(
+        &self,
+        read: Arc<impl Fn(&Shared, &Attempt) -> Result<T, StoreError> + Send + Sync + 'static>,
+    ) -> Result<T, KvError> {
+        let (call, needed) = (self.clone(), self.memory.release().into());
+        let waiting = move || {
+            let attempt = Attempt { cold_since: Some(Instant::now()), needed, ..call.attempt() };
+            Ok((read(&call, &attempt)?, attempt.needed.into_inner()))
+        };
+        let ((found, needed), _slot) = self.cold_reads.run_in_slot(waiting).await?;
+        if needed > 0 {
+            self.memory.reserve(needed).await;
+        }
+        Ok(found)
+    }
+}

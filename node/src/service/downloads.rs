@@ -1,0 +1,82 @@
+//! Answers the requests of a download: finds a version, keeps it, and reads its pieces.
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
+use kv_api::kv::{ByteRange, GetReply};
+use kv_api::limits::FRAME_BYTES_EXTRA;
+use kv_lsm::{HeldValue, StoreError};
+
+use super::call::{ClientCall, Threads};
+use super::kept::DownloadName;
+use super::reading::{find, reply_of};
+use super::shared::Shared;
+use crate::metrics::Metrics;
+
+/// Maximum length of a piece that is read without another thread, if it is in memory. That takes less than 0.1 ms.
+const AT_ONCE_BYTES_MAX: u64 = 256 << 10;
+
+/// Returns the version of a key, with the wanted bytes if they are few. Otherwise keeps the version. The caller has passed
+/// the barrier.
+pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+    let OpenRequest { get, download, whole_bytes_max } = request;
+    let found = match call.store.try_in_memory(|| find(call, &get)) {
+        Some(found) => found,
+        None => {
+            let get = get.clone();
+            Box::pin(call.read(Threads::Blocking, move |shared, _| find(shared, &get))).await?
+        }
+    };
+    let Some(item) = found else { return Ok(None) };
+    let (part, mut reply) = (get.offsets_in(item.slot.value_bytes()), reply_of(call, &item));
+    let bytes = part.end - part.start;
+    if bytes > whole_bytes_max.min(PIECE_BYTES_MAX).into() {
+        call.kept.downloads.open((get.key, download), HeldValue::new(&call.store, item), call.memory());
+    } else if bytes > 0 {
+        let read = move |shared: &Shared| Ok(shared.store.read(&item, Some(part.clone()))?.value);
+        reply.value = read_bytes(call, bytes, read).await?;
+    }
+    Ok(Some(reply))
+}
+
+/// Returns a piece of a download; `None` if the node does not keep its version.
+pub(super) async fn piece(
+    call: &ClientCall,
+    name: DownloadName,
+    range: ByteRange,
+) -> Result<Option<GetReply>, KvError> {
+    if range.length > PIECE_BYTES_MAX.into() {
+        return Err(KvError::Invalid(format!("a piece may have at most {PIECE_BYTES_MAX} bytes")));
+    }
+    let Some(held) = call.kept.downloads.get(&name, call.memory()) else { return Ok(None) };
+    let (revision, value_bytes, expires_at) =
+        (held.revision(), held.value_bytes(), call.raft.expires_at(held.expires()));
+    let part = range.offsets_in(value_bytes);
+    let value = read_bytes(call, part.end - part.start, move |_| Ok(held.read(part.clone())?.value)).await?;
+    Ok(Some(GetReply { value, revision, value_bytes, expires_at }))
+}
+
+/// Reserves memory for so many bytes, and reads them.
+async fn read_bytes(
+    call: &ClientCall,
+    bytes: u64,
+    read: impl Fn(&Shared) -> Result<Bytes, StoreError> + Send + Sync + 'static,
+) -> Result<Bytes, KvError> {
+    call.memory().reserve(bytes + FRAME_BYTES_EXTRA).await;
+    // Passing a read to another thread and back takes longer than such a read does.
+    if let Some(value) =
+        (bytes <= AT_ONCE_BYTES_MAX).then(|| kv_vfs::without_waiting(|| read(call)).ok()).flatten()
+    {
+        return Ok(value);
+    }
+    Box::pin(call.read(Threads::Blocking, move |shared, _| read(shared))).await
+}
+
+/// Adds the metrics of downloads.
+pub(crate) fn download_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
+    metrics.gauge(
+        "kvnode_downloads_open",
+        "Versions that the node keeps for downloads.",
+        shared.kept.downloads.count(),
+    );
+}

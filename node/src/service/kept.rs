@@ -1,0 +1,221 @@
+//! What the node keeps for clients between their requests: snapshots of scans, versions of downloads, files of backups.
+//!
+//! Each keeps files from being deleted. So each has a limit of number and idle time, and gives way on a full disk.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::transport::ReplyMemory;
+use kv_lsm::{FilesExport, HeldValue, Snapshot, Store};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::leases::{LeaseLimits, Leases};
+use crate::disk::{DiskGuard, Keeps};
+
+/// A client reads the last page while it fetches the next one, and may take long for that.
+const SCANS: LeaseLimits =
+    LeaseLimits { count_max: 1_024, idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
+/// A client at 2 KB/s asks for its next piece in time.
+const DOWNLOADS: LeaseLimits =
+    LeaseLimits { count_max: 4_096, idle_max: Duration::from_secs(600), lost_max: Duration::from_secs(10) };
+/// `kvadmin` makes a call at least every 30 s, and repeats a failed one for 60 s. The number is high, so that a further
+/// backup ends an interrupted one, and not a slow one that makes few calls.
+const BACKUPS: LeaseLimits =
+    LeaseLimits { count_max: 16, idle_max: Duration::from_secs(300), lost_max: Duration::from_secs(60) };
+/// Maximum number of parallel reads of backups, so that the disk has time for other requests.
+const BACKUP_READS_MAX: usize = 2;
+
+/// All that the node keeps for clients.
+#[derive(Debug, Default)]
+pub(super) struct KeptForClients {
+    pub(super) scans: OpenScans,
+    pub(super) downloads: OpenDownloads,
+    pub(super) backups: OpenBackups,
+}
+
+impl KeptForClients {
+    /// Ends what belongs to clients that do not return, or keeps disk space that is running out. May delete files.
+    pub(super) fn prune(&self, store: &Store, disk: &DiskGuard) {
+        let (now, written) = (Instant::now(), store.write_stats().user_bytes);
+        self.scans.open.expire(now);
+        self.downloads.0.expire(now);
+        self.backups.open.expire(now);
+        if disk.gives_up(Keeps::Backups) {
+            self.backups.give_way(store);
+        }
+        if disk.gives_up(Keeps::Scans) {
+            self.scans.open.end_if(|(_, before)| disk.ends(Keeps::Scans, written.saturating_sub(*before)));
+            self.downloads.0.end_if(|value| value.obsolete_bytes() > 0);
+        }
+    }
+}
+
+/// Snapshots of open scans.
+#[derive(Debug)]
+pub(super) struct OpenScans {
+    /// Each with the bytes that users had written when the scan began.
+    open: Leases<u64, (Arc<Snapshot>, u64)>,
+    /// Number of the next scan.
+    next: AtomicU64,
+}
+
+impl Default for OpenScans {
+    /// Numbers start at the current time, so that a cursor from before a restart matches no scan.
+    fn default() -> Self {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self { open: Leases::new(SCANS), next: AtomicU64::new(now.as_nanos() as u64) }
+    }
+}
+
+impl OpenScans {
+    /// Opens a scan. Returns its number for the cursor.
+    pub(super) fn open(&self, store: &Store, snapshot: Arc<Snapshot>, request: &ReplyMemory) -> u64 {
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        self.open.insert(number, (snapshot, store.write_stats().user_bytes), request);
+        number
+    }
+
+    /// Returns the snapshot of a scan, for its next page. The scan stays open, so that a page can be read again.
+    pub(super) fn get(&self, number: u64, request: &ReplyMemory) -> Result<Arc<Snapshot>, KvError> {
+        self.open.renew(&number, request).map(|(snapshot, _)| snapshot).ok_or(KvError::SnapshotExpired)
+    }
+
+    /// Closes a scan, if it is still open.
+    pub(super) fn close(&self, number: u64) {
+        self.open.remove(&number);
+    }
+}
+
+/// Key of a download, and the number that its client has chosen. So the right to read the key protects the download.
+pub(super) type DownloadName = (Bytes, u64);
+
+/// Versions that clients read piece by piece.
+#[derive(Debug)]
+pub(super) struct OpenDownloads(Leases<DownloadName, Arc<HeldValue>>);
+
+impl Default for OpenDownloads {
+    fn default() -> Self {
+        Self(Leases::new(DOWNLOADS))
+    }
+}
+
+impl OpenDownloads {
+    pub(super) fn open(&self, name: DownloadName, value: HeldValue, request: &ReplyMemory) {
+        self.0.insert(name, Arc::new(value), request);
+    }
+
+    /// Returns the version of a download, for its next piece.
+    pub(super) fn get(&self, name: &DownloadName, request: &ReplyMemory) -> Option<Arc<HeldValue>> {
+        self.0.renew(name, request)
+    }
+
+    pub(super) fn close(&self, name: &DownloadName) {
+        self.0.remove(name);
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.0.count() as u64
+    }
+}
+
+/// Files of backups in progress.
+#[derive(Debug)]
+pub(super) struct OpenBackups {
+    open: Leases<u64, Arc<FilesExport>>,
+    reads: Arc<Semaphore>,
+}
+
+impl Default for OpenBackups {
+    fn default() -> Self {
+        Self { open: Leases::new(BACKUPS), reads: Semaphore::new(BACKUP_READS_MAX).into() }
+    }
+}
+
+/// `begin` and `end` may delete obsolete files, so they must run on a thread for blocking work.
+impl OpenBackups {
+    /// Keeps the files of a new backup. Returns its number.
+    pub(super) fn begin(&self, files: Arc<FilesExport>, request: &ReplyMemory) -> u64 {
+        let number = rand::random();
+        self.open.insert(number, files, request);
+        number
+    }
+
+    /// Returns the files of a backup.
+    pub(super) fn get(&self, number: u64, request: &ReplyMemory) -> Result<Arc<FilesExport>, KvError> {
+        self.open.renew(&number, request).ok_or_else(|| {
+            KvError::Failed(
+                "the node has released the files of this backup, after a restart or a long pause, because its \
+                 disk is nearly full, or because many other backups began: run the command again, and it \
+                 continues"
+                    .into(),
+            )
+        })
+    }
+
+    /// Waits until a further read of a backup may run.
+    pub(super) async fn read_slot(&self) -> Option<OwnedSemaphorePermit> {
+        // This never fails, because the semaphore is never closed.
+        self.reads.clone().acquire_owned().await.ok()
+    }
+
+    /// Releases the files of a backup.
+    pub(super) fn end(&self, number: u64) {
+        self.open.remove(&number);
+    }
+
+    /// Ends the backups that keep files which the store no longer needs: otherwise not even deletes would free disk space.
+    fn give_way(&self, store: &Store) {
+        self.open.end_if(|files| {
+            let bytes = files.obsolete_bytes(store);
+            if bytes > 0 {
+                tracing::warn!("ended a backup that kept {} MiB on the nearly full disk", bytes >> 20);
+            }
+            bytes > 0
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: closing the snapshot after each page. The client could then not ask again if the reply was lost.
+    #[test]
+    fn page_can_be_read_again_until_the_scan_is_closed() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default()).unwrap();
+        let (scans, request) = (OpenScans::default(), &ReplyMemory::default());
+        let open = || scans.open(db.store(), Arc::new(db.snapshot()), request);
+        let number = open();
+        assert!(scans.get(number, request).is_ok() && scans.get(number, request).is_ok());
+        scans.close(number);
+        assert_eq!(scans.get(number, request).unwrap_err(), KvError::SnapshotExpired);
+
+        // One scan more than the maximum ends the oldest one.
+        let oldest = open();
+        let newest = (0..SCANS.count_max).map(|_| open()).max().unwrap();
+        assert!(scans.get(oldest, request).is_err() && scans.get(newest, request).is_ok());
+    }
+
+    /// Catches: a backup to a slow target that keeps the disk of the node full.
+    #[test]
+    fn a_nearly_full_disk_ends_backups_that_keep_obsolete_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default()).unwrap();
+        let write = |value: &'static str| {
+            db.put(b"key", value).unwrap();
+            db.compact_range(&kv_lsm::ScanRange::default()).unwrap();
+        };
+        write("old");
+        let (backups, request) = (OpenBackups::default(), &ReplyMemory::default());
+        let open = backups.begin(Arc::new(db.store().export_files().unwrap()), request);
+        backups.give_way(db.store());
+        assert!(backups.get(open, request).is_ok(), "it keeps no disk space");
+        write("new");
+        backups.give_way(db.store());
+        assert!(backups.get(open, request).unwrap_err().to_string().contains("nearly full"));
+    }
+}
