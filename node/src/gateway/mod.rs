@@ -81,7 +81,7 @@ impl Gateway {
     /// Answers the requests of one connection until it ends.
     pub(crate) async fn answer(self: Arc<Self>, Connection { io, stop, slot, peer, .. }: Connection) {
         let (bodies, replies) = (self.bodies.account(), self.replies.account());
-        let io = TokioIo::new(PacedIo::new(io, replies.clone()));
+        let io = TokioIo::new(PacedIo::new(io, replies.clone(), slot.clone()));
         let caller = Caller { gateway: self, bodies, replies, slot };
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);

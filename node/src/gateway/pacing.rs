@@ -2,11 +2,13 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use kv_api::transport::budget::{Account, Pace};
-use kv_api::transport::{BoxIo, Permit};
+use kv_api::transport::slots::Activity;
+use kv_api::transport::{BoxIo, ConnectionSlot, Permit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Returns the same bytes, which keep the permit until they are dropped.
@@ -29,11 +31,14 @@ pub(super) fn holding(bytes: impl Into<Bytes>, mut permit: Permit) -> Bytes {
 pub(super) struct PacedIo {
     io: BoxIo,
     pace: Pace,
+    slot: Arc<ConnectionSlot>,
+    /// Set while the other side has to read. So no new connection replaces this one during the last bytes of an answer.
+    waiting: Option<Activity>,
 }
 
 impl PacedIo {
-    pub(super) fn new(io: BoxIo, account: Account) -> Self {
-        Self { io, pace: Pace::patient(account) }
+    pub(super) fn new(io: BoxIo, account: Account, slot: Arc<ConnectionSlot>) -> Self {
+        Self { io, pace: Pace::patient(account).of_writes(), slot, waiting: None }
     }
 
     fn or_too_slow<T>(
@@ -41,7 +46,11 @@ impl PacedIo {
         context: &mut Context<'_>,
         poll: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        if poll.is_pending() { self.pace.poll_too_slow(context).map(Err) } else { poll }
+        if poll.is_ready() {
+            return poll;
+        }
+        self.waiting.get_or_insert_with(|| self.slot.begin_activity());
+        self.pace.poll_too_slow(context).map(Err)
     }
 }
 
@@ -80,11 +89,37 @@ impl AsyncWrite for PacedIo {
         let poll = Pin::new(&mut self.io).poll_flush(context);
         ready!(self.or_too_slow(context, poll))?;
         self.pace.pause();
+        self.waiting = None;
         Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.io).poll_shutdown(context);
         self.or_too_slow(context, poll)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::FutureExt as _;
+    use kv_api::transport::{ByteBudget, ConnectionSlots};
+    use tokio::io::AsyncWriteExt as _;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    /// Catches: a download that counts as idle during its last bytes, and is cut for a new connection.
+    #[tokio::test]
+    async fn connection_keeps_its_slot_while_a_write_waits() {
+        let (slots, stop) = (ConnectionSlots::new(1, Duration::ZERO), CancellationToken::new());
+        let (ours, _theirs) = tokio::io::duplex(1);
+        let slot = Arc::new(slots.enter(&stop).unwrap());
+        let mut io = PacedIo::new(Box::new(ours), ByteBudget::new(100).account(), slot);
+        assert!(io.write_all(b"two").now_or_never().is_none());
+        assert!(slots.enter(&stop).is_none());
+        io.flush().await.unwrap();
+        assert!(slots.enter(&stop).is_some());
     }
 }

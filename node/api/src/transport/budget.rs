@@ -44,9 +44,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PARTS: u64 = 4;
 /// Size of a step, in bytes. A node limits the time of each step of a frame.
 pub const STEP_BYTES: u64 = 256 << 10;
+/// Size of a step of a write, in bytes. The system of a steady reader accepts bytes in bursts of about 100 KiB. With
+/// whole steps, a reader at the minimum speed would be late whenever a step ends just after a burst.
+const WRITE_STEP_BYTES: u64 = STEP_BYTES / 4;
 /// Maximum time for a step on a node. This means at least 16 KiB per second.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(16);
-/// Maximum time between two bytes of a frame on a node.
+/// Maximum time between two bytes of a frame that a node receives.
 pub const STALL_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum time between two bytes of a frame on a client. It is longer than on a node, because a node without
 /// free memory for a frame does not read it.
@@ -444,6 +447,8 @@ pub struct Pace {
     account: Option<Account>,
     /// True if only a long pause is too slow, as long as nobody waits for the memory.
     is_patient: bool,
+    /// True if this side sends the frames.
+    is_writing: bool,
     progress: Option<FrameProgress>,
 }
 
@@ -460,13 +465,21 @@ struct FrameProgress {
 
 impl Pace {
     pub(super) fn new(account: Option<Account>) -> Self {
-        Self { is_patient: account.is_none(), account, progress: None }
+        Self { is_patient: account.is_none(), is_writing: false, account, progress: None }
     }
 
     /// Returns a watch that allows pauses of [`CLIENT_STILL_MAX`], unless others wait for the memory of this account.
     #[must_use]
     pub fn patient(account: Account) -> Self {
-        Self { account: Some(account), is_patient: true, progress: None }
+        Self { account: Some(account), is_patient: true, is_writing: false, progress: None }
+    }
+
+    /// Returns this watch for frames that this side sends. It allows for the bursts in which a reader accepts bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_writes(mut self) -> Self {
+        self.is_writing = true;
+        self
     }
 
     /// Runs `work`, which reads or writes a part of a frame. Fails if the other side is too slow.
@@ -489,7 +502,7 @@ impl Pace {
             }
             FrameProgress::new(account)
         });
-        let why = if progress.poll_late(cx, self.is_patient).is_ready() {
+        let why = if progress.poll_late(cx, self.is_patient, self.is_writing).is_ready() {
             "the other side is too slow"
         } else if progress.ended.as_mut().is_some_and(|ended| ended.as_mut().poll(cx).is_ready()) {
             "the other side is slow, and others wait for the memory that it takes"
@@ -504,7 +517,7 @@ impl Pace {
         let Some(progress) = &mut self.progress else { return };
         progress.last_byte = Instant::now();
         progress.since_step += bytes as u64;
-        if progress.since_step >= STEP_BYTES {
+        if progress.since_step >= if self.is_writing { WRITE_STEP_BYTES } else { STEP_BYTES } {
             progress.last_step = progress.last_byte;
             progress.since_step = 0;
             if let Some(account) = &self.account {
@@ -543,9 +556,12 @@ impl FrameProgress {
     }
 
     /// Ready when the next byte or the next step is late.
-    fn poll_late(&mut self, cx: &mut Context<'_>, is_patient: bool) -> Poll<()> {
+    fn poll_late(&mut self, cx: &mut Context<'_>, is_patient: bool, is_writing: bool) -> Poll<()> {
         let until = if is_patient {
             self.last_byte + CLIENT_STILL_MAX
+        } else if is_writing {
+            // At the minimum speed, the bursts of a reader are more than `STALL_TIME_MAX` apart.
+            self.last_step + STEP_TIME_MAX
         } else {
             (self.last_byte + STALL_TIME_MAX).min(self.last_step + STEP_TIME_MAX)
         };

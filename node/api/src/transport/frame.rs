@@ -212,7 +212,8 @@ impl<W: AsyncWrite + Unpin> FrameSink<W> {
     /// Returns the sink of a node. `account` holds the memory of the replies: the connection ends if the
     /// other side is slow while others wait for this memory.
     pub(super) fn with_account(io: W, account: Option<Account>) -> Self {
-        Self { io, queue: VecDeque::new(), queued_bytes: 0, streamed_values: 0, pace: Pace::new(account) }
+        let pace = Pace::new(account).of_writes();
+        Self { io, queue: VecDeque::new(), queued_bytes: 0, streamed_values: 0, pace }
     }
 
     /// Returns the byte stream. Frames that were not written yet are lost.

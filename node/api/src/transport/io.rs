@@ -9,7 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -18,11 +18,17 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf, copy, sink},
     net::{TcpListener, TcpStream},
-    time::{Instant, timeout_at},
+    time::{Instant, Sleep, sleep, timeout_at},
 };
 
 use super::names;
 use super::tls::TlsContext;
+
+/// Maximum number of connections that the system keeps until a listener accepts them. Linux lowers it to
+/// `net.core.somaxconn`.
+const BACKLOG: i32 = 4096;
+/// Interval at which a waiting write is tried again; see [`TcpIo`].
+const WRITE_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Byte stream of a connection.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -71,7 +77,7 @@ impl Dialer for TcpDialer {
         Box::pin(async move {
             let stream = names::connect(address).await?;
             configure(&stream)?;
-            Ok(Box::new(stream) as BoxIo)
+            Ok(Box::new(TcpIo { stream, retry: None }) as BoxIo)
         })
     }
 }
@@ -81,7 +87,91 @@ impl Acceptor for TcpListener {
         let (stream, peer) = TcpListener::accept(self).await?;
         // If the connection is closed already, the first read reports it.
         let _ = configure(&stream);
-        Ok((Box::new(stream), peer.to_string()))
+        Ok((Box::new(TcpIo { stream, retry: None }), peer.to_string()))
+    }
+}
+
+/// Lets many connections wait for this listener. With the default of 128, further ones take a second or more to open.
+///
+/// # Errors
+/// Those of the system.
+#[doc(hidden)]
+pub fn raise_backlog(listener: &TcpListener) -> io::Result<()> {
+    SockRef::from(listener).listen(BACKLOG)
+}
+
+/// TCP connection whose writes show the progress of a slow reader.
+///
+/// The system wakes a writer only when a third of the send buffer is free, which can be more than 1 MiB. Until then, a
+/// slow reader looks like a dead one. But a write succeeds as soon as any space is free, so a waiting write is
+/// tried again at intervals. A smaller buffer, or `TCP_NOTSENT_LOWAT`, would cost fast connections more wake-ups.
+struct TcpIo {
+    stream: TcpStream,
+    /// Time of the next attempt; `None`: the last write did not wait.
+    retry: Option<Pin<Box<Sleep>>>,
+}
+
+impl TcpIo {
+    /// Returns the result of a write. If it has to wait, calls `send` at intervals.
+    fn or_retry(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<usize>>,
+        send: impl Fn(SockRef<'_>) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        if written.is_ready() {
+            self.retry = None;
+            return written;
+        }
+        let retry = self.retry.get_or_insert_with(|| Box::pin(sleep(WRITE_RETRY_INTERVAL)));
+        loop {
+            ready!(retry.as_mut().poll(cx));
+            match send(SockRef::from(&self.stream)) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    retry.as_mut().reset(Instant::now() + WRITE_RETRY_INTERVAL);
+                }
+                // The timer stays expired, so the next writes fill the rest of the free space at once.
+                sent => return Poll::Ready(sent),
+            }
+        }
+    }
+}
+
+impl AsyncRead for TcpIo {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for TcpIo {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, buf);
+        self.or_retry(cx, written, |socket| socket.send(buf))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
+        self.or_retry(cx, written, |socket| socket.send_vectored(bufs))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use kv_api::{
     kv::*,
     transport::{
-        ListenOptions, ReplyMemory, ServeOptions, Service, StreamedValue, context, message, preamble::greet,
-        serve,
+        Acceptor, Dialer as _, ListenOptions, ReplyMemory, ServeOptions, Service, StreamedValue, TcpDialer,
+        context, message, preamble::greet, serve,
     },
 };
 use tokio::{
-    io::AsyncWriteExt,
-    time::{Instant, sleep},
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpSocket},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::support::*;
@@ -78,8 +79,8 @@ async fn a_client_that_stops_reading_a_long_value_occupies_one_piece() {
     let begun = Instant::now();
     assert_eq!(client.get(minute(), get("9000000")).await.unwrap().unwrap().unwrap().value.len(), 9_000_000);
     assert!(begun.elapsed() < Duration::from_secs(1), "another client must not wait for the stopped ones");
-    // The node closes the connections that read nothing for 5 s.
-    sleep(Duration::from_secs(6)).await;
+    // The node closes the connections that read nothing for 16 s.
+    sleep(Duration::from_secs(17)).await;
     assert_eq!(replies.free_bytes(), u64::from(BUDGET_BYTES));
     drop(readers);
 }
@@ -129,6 +130,55 @@ async fn a_slow_client_is_served_as_long_as_it_sends() {
     let KvResponse::Write(Ok(written)) = reply else { panic!("{reply:?}") };
     // `Echo` answers with the size of the value and of the key, which has one byte.
     assert_eq!(written, WriteReply::Done { revision: MIB as u64 + 1 });
+}
+
+/// Catches: a reader at the minimum speed that is cut, because its system accepts bytes only in bursts.
+#[tokio::test(start_paused = true)]
+async fn a_reader_at_the_minimum_speed_is_served_although_it_reads_in_bursts() {
+    const BURST_BYTES: usize = 112 << 10;
+    // Alone, and while another reply waits for the memory of this one.
+    for (bytes_per_second, budget_bytes, readers) in [(16 << 10, BUDGET_BYTES, 1), (128 << 10, 8, 3)] {
+        let node = streaming_node(ServeOptions::new(1 << 30, budget_bytes));
+        let read = async |_| {
+            let mut io = node.pipe();
+            greet(&mut io, Service::KV).await.unwrap();
+            let request = KvRequest::Get { request: get("1200000") };
+            io.write_all(&request_frame(1, &request).head).await.unwrap();
+            for _ in 0..10 {
+                io.read_exact(&mut vec![0; BURST_BYTES]).await.unwrap();
+                sleep(Duration::from_secs(BURST_BYTES as u64) / bytes_per_second).await;
+            }
+        };
+        futures::future::join_all((0..readers).map(read)).await;
+    }
+}
+
+/// Catches: a write that continues only when a third of the send buffer is free, so that a slow reader looks dead.
+#[tokio::test]
+async fn a_write_over_tcp_continues_when_the_reader_has_read_a_little() {
+    // A receive buffer that grows would empty the send buffer.
+    let socket = || {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(64 << 10).unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        socket
+    };
+    let mut listener = socket().listen(1).unwrap();
+    let address = listener.local_addr().unwrap();
+    let dialled = (
+        TcpDialer.dial(&address.to_string()).await.unwrap(),
+        TcpListener::accept(&listener).await.unwrap().0,
+    );
+    let reader = socket().connect(address).await.unwrap();
+    let accepted = (Acceptor::accept(&mut listener).await.unwrap().0, reader);
+    let piece = vec![0; 64 << 10];
+    for (mut writer, mut reader) in [dialled, accepted] {
+        while let Ok(written) = timeout(Duration::from_millis(600), writer.write(&piece)).await {
+            assert!(written.unwrap() > 0);
+        }
+        reader.read_exact(&mut vec![0; 256 << 10]).await.unwrap();
+        assert!(timeout(Duration::from_secs(30), writer.write(&piece)).await.unwrap().unwrap() > 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]
