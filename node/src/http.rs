@@ -20,8 +20,10 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
 use kv_api::transport::preamble::NEEDS_HTTPS;
+use kv_api::transport::slots::Entrance;
 use kv_api::transport::{BoxIo, ConnectionSlot, ConnectionSlots, TlsContext};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
@@ -71,12 +73,23 @@ pub async fn serve(
 ) {
     let router = router(health);
     let graceful = GracefulShutdown::new();
-    while let Some(stream) = accept(&listener, &shutdown).await {
-        // At a shutdown, `graceful` ends the connections, not this token.
-        let never_cancelled = CancellationToken::new();
-        // No slot: all connections are busy, so the new one is closed. This is rare, because no request
-        // waits for long.
-        let Some(slot) = slots.enter(&never_cancelled) else { continue };
+    let (files_max, mut entrance, mut tasks) =
+        (slots.stats().max, Entrance::new(slots, None), JoinSet::new());
+    loop {
+        while tasks.try_join_next().is_some() {}
+        let accepting = async {
+            // A connection that was replaced keeps its file descriptor until its task has ended.
+            while tasks.len() as u64 > files_max {
+                tasks.join_next().await;
+            }
+            // At a shutdown, `graceful` ends the connections, not this token.
+            let never_cancelled = CancellationToken::new();
+            (accept(&listener).await, entrance.enter(&never_cancelled).await)
+        };
+        let (stream, slot) = tokio::select! {
+            accepted = accepting => accepted,
+            () = shutdown.wait() => break,
+        };
         let slot = Arc::new(slot);
         let service = RouterService { router: router.clone(), slot: slot.clone() };
         let (watcher, tls, shutdown) = (graceful.watcher(), tls.clone(), shutdown.clone());
@@ -87,7 +100,7 @@ pub async fn serve(
                 tracing::debug!("HTTP connection: {error}");
             }
         };
-        tokio::spawn(async move {
+        tasks.spawn(async move {
             // Cancelled when a new connection replaces this one.
             let replaced = slot.end_token();
             tokio::select! {
@@ -103,15 +116,11 @@ pub async fn serve(
     }
 }
 
-/// Returns the next connection; `None` once the shutdown is requested.
-async fn accept(listener: &TcpListener, shutdown: &Shutdown) -> Option<TcpStream> {
+/// Returns the next connection.
+async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            () = shutdown.wait() => return None,
-        };
-        match accepted {
-            Ok((stream, _)) => return Some(stream),
+        match listener.accept().await {
+            Ok((stream, _)) => return stream,
             Err(e) => {
                 tracing::debug!("accepting an HTTP connection: {e}");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -211,6 +220,7 @@ impl hyper::service::Service<hyper::Request<Incoming>> for RouterService {
     type Future = BoxFuture<'static, Result<Response, Infallible>>;
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
+        self.slot.note_answer();
         if !request.body().is_end_stream() {
             let refusal =
                 (StatusCode::PAYLOAD_TOO_LARGE, [(header::CONNECTION, "close")], "no body, please\n");

@@ -143,7 +143,7 @@ impl Metrics<'_> {
             }),
             (
                 "kvnode_connections_refused_total",
-                "Connections refused since start, because all others were busy.",
+                "Connections refused since start, or closed before their first answer, because all others were busy.",
                 "counter",
                 |slots| slots.refused,
             ),

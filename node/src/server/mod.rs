@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kv_api::transport::io::raise_backlog;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
 use kv_manifest::names::LOCK;
@@ -215,6 +216,7 @@ pub async fn bind(
         ExitError::refused(format!("cannot listen on {address}: {e}; choose another address with --{name}"))
     };
     let listener = TcpListener::bind((address.host(), address.port())).await.map_err(cannot)?;
+    raise_backlog(&listener).map_err(cannot)?;
     let bound = listener.local_addr().map_err(cannot)?;
     let is_allowed = settings.insecure_plaintext || settings.tls.is_on();
     if !is_allowed && !bound.ip().to_canonical().is_loopback() {
@@ -265,13 +267,20 @@ impl HealthSource for NodeHealth {
     }
 
     fn metrics(&self, out: &mut String) {
-        let ListenerSlots { clients, operators, peers, .. } = &self.connections;
-        let connections =
-            [("clients", clients), ("admin", operators), ("peers", peers), ("http", &self.http)];
+        let ListenerSlots { clients, operators, peers, strangers } = &self.connections;
+        let (clients, mut pending) = (clients.stats(), strangers.stats());
+        pending.max += clients.max;
+        let connections = [
+            ("clients", clients),
+            ("admin", operators.stats()),
+            ("peers", peers.stats()),
+            ("http", self.http.stats()),
+            ("pending", pending),
+        ];
         let mut metrics = Metrics::new(out);
         metrics.process(self.started_ms);
         metrics.raft(&self.shared.raft);
-        metrics.connections(&connections.map(|(kind, slots)| (kind, slots.stats())));
+        metrics.connections(&connections);
         metrics.requests(&self.shared.requests);
         let help = "Requests of clients without a token, see docs/security.md.";
         metrics.counter("kvnode_requests_without_token_total", help, self.shared.requests_without_token());

@@ -12,6 +12,7 @@ mod bit_rot;
 mod browsers;
 mod clean_stop;
 mod cold;
+mod connections;
 mod crash_loop;
 mod deposed_leader;
 mod descending;

@@ -68,7 +68,7 @@ impl Certificates {
         Tls::ca_file(self.path("ca.crt")).certificate_files(self.path("client.crt"), self.path("client.key"))
     }
 
-    fn dialer(&self) -> TlsDialer {
+    pub(crate) fn dialer(&self) -> TlsDialer {
         TlsDialer::new(Arc::new(TcpDialer), TlsContext::client(self.tls()).unwrap())
     }
 
@@ -386,7 +386,9 @@ fn node_without_tls_is_told_how_to_join() {
 fn endless_handshake_is_closed_and_delays_no_other() {
     let dir = tempfile::tempdir().unwrap();
     let certificates = Certificates::create(dir.path().join("certs"), &[format!("1={HOST}")]);
-    let node = start_tls_node(&certificates, &dir.path().join("data"));
+    // With HTTP, the time limit is 75 s.
+    let launch = Launch::new(&dir.path().join("data")).setting("web.enabled", false);
+    let node = certificates.configure(launch, "node1").listen(&format!("{HOST}:0")).start();
     let mut endless = TcpStream::connect(&node.listen).unwrap();
     // The beginning of a handshake.
     endless.write_all(&[0x16, 3, 1, 1]).unwrap();

@@ -19,7 +19,7 @@ use super::{
         Welcome,
     },
     server::Connection,
-    slots::{ConnectionSlot, ConnectionSlots},
+    slots::{ConnectionSlot, ConnectionSlots, Entrance},
     tls::{AllowedNodes, TlsContext},
 };
 
@@ -27,6 +27,8 @@ use super::{
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection that was active within this time is not closed in favour of a new one.
 const IDLE_MIN: Duration = Duration::from_secs(1);
+/// Time for the TLS handshake and the first bytes on a port with HTTP. Pools open connections long before they use them.
+const HTTP_SILENCE_MAX: Duration = Duration::from_secs(75);
 /// Maximum time for requests of other nodes in progress to finish after the connections of all clients have ended.
 const LAST_DRAIN: Duration = Duration::from_millis(500);
 /// Answer to an HTTP request if the node has too many connections, or stops.
@@ -43,7 +45,8 @@ pub struct ConnectionLimits {
     pub operators: usize,
     /// Slots for other nodes.
     pub peers: usize,
-    /// Slots for pending connections, which have not sent their preamble yet.
+    /// Slots for pending connections, which have not sent their preamble yet. These also use the free slots for
+    /// clients.
     pub strangers: usize,
 }
 
@@ -110,7 +113,7 @@ impl ListenerSlots {
     pub fn new(connections_max: usize) -> Self {
         let ConnectionLimits { clients, operators, peers, strangers } = ConnectionLimits::of(connections_max);
         let slots = |max| ConnectionSlots::new(max, IDLE_MIN);
-        // A connection without a preamble can be replaced at any time: it may never send one.
+        // A connection that was refused can be replaced at any time.
         let strangers = ConnectionSlots::new(strangers, Duration::ZERO);
         Self { clients: slots(clients), operators: slots(operators), peers: slots(peers), strangers }
     }
@@ -157,6 +160,9 @@ pub async fn listen_as<A, W, F, Fut>(
     let drain = options.drain;
     let slots = options.slots.clone().unwrap_or_else(|| ListenerSlots::new(options.connections_max));
     let options = Arc::new(options);
+    let mut entrance = Entrance::new(slots.strangers.clone(), Some(slots.clients.clone()));
+    let kinds = [&slots.clients, &slots.operators, &slots.peers, &slots.strangers];
+    let files_max: u64 = kinds.iter().map(|slots| slots.stats().max).sum();
     let mut tasks = JoinSet::new();
     // Each connection of a client holds a clone of `client` until it has ended. Then `recv` returns.
     let (client, mut clients) = mpsc::channel(1);
@@ -167,11 +173,19 @@ pub async fn listen_as<A, W, F, Fut>(
         timeout(drain, clients.recv()).await.is_ok()
     });
     let all_answered = loop {
+        let accepting = async {
+            // A connection that was replaced keeps its file descriptor until its task has ended.
+            while tasks.len() as u64 > files_max {
+                tasks.join_next().await;
+            }
+            let (io, peer) = acceptor.accept().await?;
+            Ok::<_, std::io::Error>((io, peer, entrance.enter(&stops.others).await))
+        };
         let accepted = tokio::select! {
-            accepted = acceptor.accept() => accepted,
+            accepted = accepting => accepted,
             all_answered = &mut clients_ended => break all_answered,
         };
-        let (io, peer) = match accepted {
+        let (io, peer, slot) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -179,9 +193,6 @@ pub async fn listen_as<A, W, F, Fut>(
                 continue;
             }
         };
-        // There is always a free slot: a connection without a preamble is idle, so one of them can be
-        // replaced.
-        let Some(slot) = slots.strangers.enter(&stops.others) else { continue };
         let pending = PendingConnection { io, tls: acceptor.tls(), peer, slot, welcome: welcome() };
         tasks.spawn(admit(pending, Arc::clone(&options), slots.clone(), stops.clone(), handler.clone()));
         while tasks.try_join_next().is_some() {}
@@ -230,8 +241,8 @@ async fn admit<F, Fut>(
 {
     let PendingConnection { io, tls, peer, slot: pending_slot, welcome } = pending;
     let (mut service_slot, mut client) = (None, None);
+    let has_http = options.services.contains(&Service::HTTP);
     let greeting = async {
-        let has_http = options.services.contains(&Service::HTTP);
         let refusal =
             |first: &[u8]| if has_http && preamble::is_http(first) { NEEDS_HTTPS } else { &NEEDS_TLS };
         let (mut io, nodes) = match tls {
@@ -242,6 +253,7 @@ async fn admit<F, Fut>(
         let first = preamble::first_bytes(&mut io).await?;
         let is_http = has_http && preamble::is_http(&first);
         let mut decide = |service| {
+            pending_slot.note_answer();
             let is_client = service < Service::PEER_FIRST || is_http;
             let stop = if is_client { &stops.clients } else { &stops.others };
             if stop.is_cancelled() {
@@ -265,13 +277,13 @@ async fn admit<F, Fut>(
             io = Box::new(tokio::io::join(std::io::Cursor::new(first).chain(reader), writer));
             Some(Hello { service: Service::HTTP, token: None })
         } else {
-            send_and_close(&mut io, HTTP_UNAVAILABLE).await;
+            let _ = timeout(HELLO_TIMEOUT, send_and_close(&mut io, HTTP_UNAVAILABLE)).await;
             None
         };
         Ok::<_, PreambleError>((hello, io, nodes))
     };
     // One time limit for the handshake and the preamble.
-    let greeting = timeout(HELLO_TIMEOUT, greeting);
+    let greeting = timeout(if has_http { HTTP_SILENCE_MAX } else { HELLO_TIMEOUT }, greeting);
     let replaced = async {
         pending_slot.end_token().cancelled().await;
         if stops.others.is_cancelled() {
@@ -280,6 +292,8 @@ async fn admit<F, Fut>(
         }
     };
     let answered = tokio::select! {
+        // In this order, so that a request that has arrived is answered.
+        biased;
         answered = greeting => answered.unwrap_or(Err(PreambleError::Timeout)),
         () = replaced => return tracing::debug!(peer, "closed a connection that had not sent a preamble"),
     };

@@ -1,18 +1,28 @@
 //! Limit on the number of connections. Each connection needs a slot ([`ConnectionSlot`]). When all slots
-//! are taken, a new connection replaces the one that has been idle longest.
+//! are taken, a new connection replaces the one that has been idle longest. A listener takes the first slot of a
+//! connection from an `Entrance`, which gives new connections time to send their request.
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+
+/// Time for which an [`Entrance`] replaces no connection that has not been answered yet. Also the maximum time for which
+/// the entrance waits for such connections. It is shorter than the 2 s in which clients and nodes expect a welcome.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Time for which an [`Entrance`] replaces no connection at all, so that a request that has arrived is read.
+const REPLACE_AFTER_MIN: Duration = Duration::from_millis(10);
+/// Interval at which a full [`Entrance`] looks for a slot.
+const ENTRANCE_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A bounded number of slots for connections. Clones share them.
 #[derive(Clone, Debug)]
@@ -44,7 +54,7 @@ pub struct SlotStats {
     pub max: u64,
     /// Connections that got a slot so far.
     pub accepted: u64,
-    /// Connections that got no slot so far.
+    /// Connections that got no slot so far, or lost it before their first answer.
     pub refused: u64,
 }
 
@@ -57,8 +67,44 @@ struct SlotHolder {
     requests: AtomicUsize,
     /// Time at which the connection became idle, in milliseconds since `began`.
     idle_since: AtomicU64,
+    /// True if the connection has its slot from an [`Entrance`], and has not been answered yet.
+    is_new: AtomicBool,
     /// Cancelled when the connection must end.
     end_token: CancellationToken,
+}
+
+impl Taken {
+    /// Returns the idle time and the number of the connection that has been idle longest. It must have been idle for
+    /// `idle_min`, or for `new_min` if it is new.
+    fn longest_idle(&self, now: u64, idle_min: Duration, new_min: Duration) -> Option<(Duration, u64)> {
+        let idle = self.by_number.iter().filter_map(|(number, holder)| {
+            let time = Duration::from_millis(now.saturating_sub(holder.idle_since.load(Ordering::Acquire)));
+            let time_min = if holder.is_new.load(Ordering::Relaxed) { new_min } else { idle_min };
+            (holder.activities.load(Ordering::Acquire) <= 0 && time >= time_min).then_some((time, *number))
+        });
+        idle.min_by_key(|(time, _)| std::cmp::Reverse(*time))
+    }
+
+    /// Ends a connection, and frees its slot.
+    fn replace(&mut self, number: u64) {
+        let Some(holder) = self.by_number.remove(&number) else { return };
+        holder.end_token.cancel();
+        if holder.is_new.load(Ordering::Relaxed) {
+            self.count_refusal();
+        }
+    }
+
+    fn count_refusal(&mut self) {
+        self.refused += 1;
+        // Ever more rarely, so that a flood of connections does not flood the log.
+        if self.refused.is_power_of_two() {
+            tracing::warn!(
+                "too many connections of one kind: {} refused since start; see the metric \
+                 kvnode_connections_refused_total and the setting limits.connections_max",
+                self.refused
+            );
+        }
+    }
 }
 
 /// Slot of one connection. Dropping it frees the slot.
@@ -99,35 +145,32 @@ impl ConnectionSlots {
     /// connection was active within `idle_min`.
     #[must_use]
     pub fn enter(&self, stop: &CancellationToken) -> Option<ConnectionSlot> {
-        let now = self.now();
+        let (now, idle_min) = (self.now(), self.0.idle_min);
         let mut taken = self.0.taken.lock();
         if taken.by_number.len() >= self.0.max {
-            let idle =
-                taken.by_number.iter().filter(|(_, holder)| holder.activities.load(Ordering::Acquire) <= 0);
-            let idle_since =
-                idle.map(|(number, holder)| (holder.idle_since.load(Ordering::Acquire), *number));
-            let longest_idle = idle_since.min();
-            let is_long_ago =
-                |since: u64| u128::from(now.saturating_sub(since)) >= self.0.idle_min.as_millis();
-            let Some((_, number)) = longest_idle.filter(|(since, _)| is_long_ago(*since)) else {
-                taken.refused += 1;
+            let Some((_, number)) = taken.longest_idle(now, idle_min, idle_min) else {
+                taken.count_refusal();
                 return None;
             };
-            if let Some(holder) = taken.by_number.remove(&number) {
-                holder.end_token.cancel();
-            }
+            taken.replace(number);
         }
+        let is_new = false;
+        Some(self.insert(&mut taken, stop, is_new))
+    }
+
+    fn insert(&self, taken: &mut Taken, stop: &CancellationToken, is_new: bool) -> ConnectionSlot {
         let end_token = stop.child_token();
         let holder = Arc::new(SlotHolder {
             activities: AtomicIsize::new(0),
             requests: AtomicUsize::new(0),
-            idle_since: AtomicU64::new(now),
+            idle_since: AtomicU64::new(self.now()),
+            is_new: AtomicBool::new(is_new),
             end_token,
         });
         let number = taken.next;
         taken.next += 1;
         taken.by_number.insert(number, Arc::clone(&holder));
-        Some(ConnectionSlot { slots: self.clone(), number, holder })
+        ConnectionSlot { slots: self.clone(), number, holder }
     }
 
     /// Returns how many connections have a slot, and how many got one or were refused so far.
@@ -142,6 +185,11 @@ impl ConnectionSlots {
         }
     }
 
+    /// Returns the idle time and the number of the connection that an [`Entrance`] would replace.
+    fn replaceable(&self, new_min: Duration) -> Option<(Duration, u64)> {
+        self.0.taken.lock().longest_idle(self.now(), self.0.idle_min.max(REPLACE_AFTER_MIN), new_min)
+    }
+
     /// Returns the number of requests that were read and are not answered yet.
     pub(super) fn unanswered(&self) -> usize {
         let taken = self.0.taken.lock();
@@ -153,7 +201,71 @@ impl ConnectionSlots {
     }
 }
 
+/// Gives slots to the connections of a listener, in the order in which it accepts them.
+///
+/// If all slots are taken, the listener waits, and further connections stay in the backlog of the system. So a burst of
+/// connections is answered one after the other, instead of each replacing an earlier one. If slots stay scarce for a second,
+/// new connections are replaced, too. So a flood of silent connections keeps no other connection out.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Entrance {
+    own: ConnectionSlots,
+    /// Slots that most connections move to. New connections may use those that are free or idle.
+    next: Option<ConnectionSlots>,
+    /// First and last time of the latest shortage of slots. A shortage ends after `PATIENCE` with enough slots.
+    shortage: Option<Range<Instant>>,
+}
+
+impl Entrance {
+    /// Returns an entrance to the slots `own`. It exceeds their number by as many as are free in `next`.
+    #[must_use]
+    pub fn new(own: ConnectionSlots, next: Option<ConnectionSlots>) -> Self {
+        Self { own, next, shortage: None }
+    }
+
+    /// Waits for a slot; its token is a child of `stop`. Call [`ConnectionSlot::note_answer`] when the connection is
+    /// answered.
+    pub async fn enter(&mut self, stop: &CancellationToken) -> ConnectionSlot {
+        while !self.has_free_slot() && !self.replace_one() {
+            sleep(ENTRANCE_INTERVAL).await;
+        }
+        let is_new = true;
+        self.own.insert(&mut self.own.0.taken.lock(), stop, is_new)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &ConnectionSlots> {
+        std::iter::once(&self.own).chain(&self.next)
+    }
+
+    fn has_free_slot(&self) -> bool {
+        // `own` is counted first, so a connection that moves meanwhile is never missed.
+        let sum = |(open, max), stats: SlotStats| (open + stats.open, max + stats.max);
+        let (open, max) = self.all().map(ConnectionSlots::stats).fold((0, 0), sum);
+        open < max
+    }
+
+    /// Ends the connection that has been idle longest. Returns false if none may be replaced yet.
+    fn replace_one(&mut self) -> bool {
+        let now = Instant::now();
+        let ongoing = self.shortage.take().filter(|shortage| now - shortage.end < PATIENCE);
+        let since = ongoing.map_or(now, |shortage| shortage.start);
+        self.shortage = Some(since..now);
+        let new_min = if now - since < PATIENCE { PATIENCE } else { REPLACE_AFTER_MIN };
+        let candidates = self.all().filter_map(|slots| Some((slots.replaceable(new_min)?, slots)));
+        let Some(((_, number), slots)) = candidates.max_by_key(|((time, _), _)| *time) else { return false };
+        slots.0.taken.lock().replace(number);
+        true
+    }
+}
+
 impl ConnectionSlot {
+    /// Records that the connection is answered. An [`Entrance`] then no longer waits for it.
+    #[doc(hidden)]
+    pub fn note_answer(&self) {
+        self.holder.idle_since.store(self.slots.now(), Ordering::Release);
+        self.holder.is_new.store(false, Ordering::Relaxed);
+    }
+
     /// Returns the token that is cancelled when the connection must end.
     #[must_use]
     pub fn end_token(&self) -> &CancellationToken {

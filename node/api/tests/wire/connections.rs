@@ -14,14 +14,15 @@ use kv_api::{
     KvError,
     kv::*,
     transport::{
-        ClientTransport, ConnectionRefusal, ListenOptions, PreambleError, ServeOptions, Service,
-        client::too_long, context, frame::read_frame, preamble::greet, run_to_end, serve,
+        ClientTransport, ConnectionRefusal, ListenOptions, ListenerSlots, PreambleError, ServeOptions,
+        Service, client::too_long, context, frame::read_frame, preamble::greet, run_to_end, serve,
     },
 };
 use tarpc::client::RpcError;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::{Notify, mpsc},
+    time::{sleep, timeout},
 };
 
 use crate::support::*;
@@ -158,6 +159,53 @@ async fn a_silent_connection_is_closed_and_frees_its_slot() {
     let mut silent = node.pipe();
     assert_eq!(silent.read(&mut [0]).await.unwrap(), 0, "closed after the time limit for the preamble");
     greet(&mut node.pipe(), Service::KV).await.unwrap();
+}
+
+/// Catches: a connection that a pool has opened in advance, and that is closed before its first use.
+#[tokio::test(start_paused = true)]
+async fn a_port_with_http_waits_long_for_the_first_request() {
+    let options = ListenOptions::new(welcome(), [Service::KV, Service::HTTP]);
+    let node = Node::start(Echo::default(), options, serve_options());
+    let (mut late, mut silent) = (node.pipe(), node.pipe());
+    sleep(Duration::from_secs(74)).await;
+    greet(&mut late, Service::KV).await.unwrap();
+    assert_eq!(timeout(Duration::from_secs(2), silent.read(&mut [0])).await.unwrap().unwrap(), 0);
+}
+
+/// Catches: new connections that replace each other although older ones are idle, or that are closed without an answer.
+#[tokio::test(start_paused = true)]
+async fn a_burst_replaces_idle_clients_and_the_rest_gets_a_refusal() {
+    let options = ListenOptions { connections_max: 64, ..ListenOptions::new(welcome(), [Service::KV]) };
+    let node = Node::start(Echo::default(), options, serve_options());
+    let _idle = join_all((0..64).map(|_| node.client())).await;
+    sleep(Duration::from_secs(2)).await;
+    let mut burst: Vec<_> = (0..200).map(|_| node.pipe()).collect();
+    sleep(Duration::from_millis(200)).await;
+    let answers = join_all(burst.iter_mut().map(|io| greet(io, Service::KV))).await;
+    let busy = answers
+        .iter()
+        .filter(|answer| matches!(answer, Err(PreambleError::Refused(ConnectionRefusal::Busy))));
+    assert_eq!((answers.iter().flatten().count(), busy.count()), (64, 136));
+}
+
+/// Catches: a listener that waits for each silent connection, while other nodes and operators wait behind them;
+/// connections that are closed without a count.
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_silent_connections_is_counted_and_keeps_no_node_out() {
+    let (slots, services) = (ListenerSlots::new(1024), [Service::KV, Service::ADMIN, Service::PEER_FIRST]);
+    let options = ListenOptions { slots: Some(slots.clone()), ..ListenOptions::new(welcome(), services) };
+    let node = Node::start(Echo::default(), options, serve_options());
+    let _before: Vec<_> = (0..3000).map(|_| node.pipe()).collect();
+    let mut wanted = services.map(|service| (node.pipe(), service));
+    let _after: Vec<_> = (0..2000).map(|_| node.pipe()).collect();
+    let greetings = join_all(wanted.iter_mut().map(|(io, service)| greet(io, *service)));
+    assert!(timeout(Duration::from_millis(1500), greetings).await.unwrap().iter().all(Result::is_ok));
+    sleep(Duration::from_secs(1)).await;
+    let pending = slots.strangers.stats();
+    assert_eq!(
+        (pending.open + slots.clients.stats().open, pending.open + pending.refused),
+        (1024 + 128, 5000)
+    );
 }
 
 #[tokio::test]
