@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
@@ -54,6 +54,16 @@ pub trait HealthSource: Send + Sync + Debug {
     fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
         Err("this server has no status page".into())
     }
+    /// Returns true if a browser may use this value of the header `Host`.
+    #[doc(hidden)]
+    fn knows_host(&self, _host: &str) -> bool {
+        true
+    }
+    /// Returns advice for a client that has asked this server for a key.
+    #[doc(hidden)]
+    fn advice_for_keys(&self) -> String {
+        "keys are on the client port".into()
+    }
 }
 
 /// Returns slots for at most this many connections. An idle connection can be replaced at any time.
@@ -71,7 +81,7 @@ pub async fn serve(
     health: Arc<dyn HealthSource>,
     shutdown: Shutdown,
 ) {
-    let router = router(health);
+    let router = router(health.clone());
     let graceful = GracefulShutdown::new();
     let (files_max, mut entrance, mut tasks) =
         (slots.stats().max, Entrance::new(slots, None), JoinSet::new());
@@ -91,7 +101,7 @@ pub async fn serve(
             () = shutdown.wait() => break,
         };
         let slot = Arc::new(slot);
-        let service = RouterService { router: router.clone(), slot: slot.clone() };
+        let service = RouterService { router: router.clone(), health: health.clone(), slot: slot.clone() };
         let (watcher, tls, shutdown) = (graceful.watcher(), tls.clone(), shutdown.clone());
         let connection = async move {
             let Some(io) = secure(stream, tls, &shutdown).await else { return };
@@ -162,7 +172,28 @@ pub fn router(health: Arc<dyn HealthSource>) -> Router {
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
+        .fallback(async |State(health): State<Arc<dyn HealthSource>>| {
+            wrong_port(StatusCode::NOT_FOUND, "no such path", &*health)
+        })
         .with_state(health)
+}
+
+/// Returns the answer to a request that may be meant for the client port.
+fn wrong_port(status: StatusCode, what: &str, health: &dyn HealthSource) -> Response {
+    let paths = "/, /status.json, /livez, /readyz and /metrics";
+    (status, format!("{what}: this is the monitoring port, with {paths}; {}\n", health.advice_for_keys()))
+        .into_response()
+}
+
+/// Returns true if a browser may have sent these headers. Other programs may use any name of the node.
+fn is_from_browser(headers: &HeaderMap) -> bool {
+    let has = |name: &str| headers.contains_key(name);
+    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+    // A page can change `User-Agent`, but can neither remove `Accept-Language` nor add `Sec-Fetch-Mode`. Node.js sends
+    // both; a browser sends the second only with `Sec-Fetch-Site`.
+    agent.is_some_and(|agent| agent.contains("Gecko"))
+        || has("sec-fetch-site")
+        || has("accept-language") && !has("sec-fetch-mode")
 }
 
 async fn page(State(health): State<Arc<dyn HealthSource>>) -> Response {
@@ -211,7 +242,24 @@ async fn metrics(State(health): State<Arc<dyn HealthSource>>) -> Response {
 #[derive(Clone)]
 struct RouterService {
     router: Router,
+    health: Arc<dyn HealthSource>,
     slot: Arc<ConnectionSlot>,
+}
+
+impl RouterService {
+    fn refusal(&self, request: &hyper::Request<Incoming>) -> Option<Response> {
+        let headers = request.headers();
+        let is_probe = matches!(request.uri().path(), "/livez" | "/readyz");
+        let host = headers.get(header::HOST).filter(|_| !is_probe && is_from_browser(headers));
+        // A site can point its own name to this node (DNS rebinding). Its page could then read the answers.
+        if host.is_some_and(|host| !host.to_str().is_ok_and(|host| self.health.knows_host(host))) {
+            let why = "this node does not know the name in the URL: use its IP address, or add the name to \
+                       web.hosts\n";
+            return Some((StatusCode::MISDIRECTED_REQUEST, why).into_response());
+        }
+        let has_body = !request.body().is_end_stream();
+        has_body.then(|| wrong_port(StatusCode::PAYLOAD_TOO_LARGE, "no body, please", &*self.health))
+    }
 }
 
 impl hyper::service::Service<hyper::Request<Incoming>> for RouterService {
@@ -221,10 +269,8 @@ impl hyper::service::Service<hyper::Request<Incoming>> for RouterService {
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
         self.slot.note_answer();
-        if !request.body().is_end_stream() {
-            let refusal =
-                (StatusCode::PAYLOAD_TOO_LARGE, [(header::CONNECTION, "close")], "no body, please\n");
-            return Box::pin(async { Ok(refusal.into_response()) });
+        if let Some(refusal) = self.refusal(&request) {
+            return Box::pin(async { Ok(([(header::CONNECTION, "close")], refusal).into_response()) });
         }
         // While `busy` exists, the connection does not count as idle, so no new connection can replace it.
         let busy = self.slot.begin_activity();

@@ -38,7 +38,8 @@ const PASSIVE_TYPES: [(&str, &str); 14] = [
     ("txt", "text/plain; charset=utf-8"),
 ];
 
-pub(super) struct BrowserRules {
+#[derive(Debug)]
+pub(crate) struct BrowserRules {
     /// With TLS, the browser checks the name of the host.
     has_tls: bool,
     hosts: Vec<String>,
@@ -46,11 +47,20 @@ pub(super) struct BrowserRules {
 }
 
 impl BrowserRules {
-    pub(super) fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         let hosts = settings.web.hosts.iter().flat_map(|hosts| hosts.0.clone());
         let hosts = hosts.chain(["localhost".into(), settings.listen.host().into()]).collect();
         let origins = settings.web.origins.iter().flat_map(|origins| origins.0.clone()).collect();
         Self { has_tls: settings.tls.is_on(), hosts, origins }
+    }
+
+    /// Returns true unless another site may have pointed this host to the node.
+    pub(crate) fn knows(&self, host: &str, member_addresses: impl FnOnce() -> Vec<String>) -> bool {
+        let name = name_of(host);
+        self.has_tls
+            || name.parse::<IpAddr>().is_ok()
+            || self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name))
+            || member_addresses().iter().any(|address| name_of(address).eq_ignore_ascii_case(name))
     }
 
     /// Refuses a request that a page of another site may have sent. A token must be checked later.
@@ -62,10 +72,7 @@ impl BrowserRules {
     ) -> Result<(), HttpError> {
         // Browsers always send the host.
         let host = header(headers, HOST);
-        if let Some(name) =
-            host.map(name_of).filter(|name| !self.has_tls && !has_token && name.parse::<IpAddr>().is_err())
-            && !self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name))
-            && !member_addresses().iter().any(|address| name_of(address).eq_ignore_ascii_case(name))
+        if let Some(name) = host.filter(|host| !has_token && !self.knows(host, member_addresses)).map(name_of)
         {
             let why = format!(
                 "this node does not know the name {name:?}: use its IP address or a token, or add the name to web.hosts"

@@ -32,7 +32,7 @@ use kv_api::transport::budget::Account;
 use kv_api::transport::{ByteBudget, Connection, ConnectionSlot};
 
 use self::body::RequestBody;
-use self::browser::BrowserRules;
+pub(crate) use self::browser::BrowserRules;
 use self::inside::Clients;
 pub(crate) use self::inside::Inside;
 use self::pacing::PacedIo;

@@ -21,6 +21,7 @@ pub use node::{NodeEnvironment, RunningNode};
 
 use crate::config::{Address, Settings, TlsSettings};
 use crate::datadir::{self, DataDirError};
+use crate::gateway::BrowserRules;
 use crate::http::{self, HealthSource};
 use crate::metrics::Metrics;
 use crate::process::{ExitError, Shutdown};
@@ -97,6 +98,9 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
         connections,
         http,
         has_page,
+        rules: BrowserRules::new(&settings),
+        http_address: settings.http.to_string(),
+        keys_port: settings.web.enabled.then_some(address.port()),
         tls: tls.clone(),
         started_ms,
         shutdown: shutdown_of_node,
@@ -244,6 +248,11 @@ struct NodeHealth {
     /// Slots for connections to the HTTP server.
     http: ConnectionSlots,
     has_page: bool,
+    rules: BrowserRules,
+    /// The setting `http`.
+    http_address: String,
+    /// Port with HTTP for keys; `None`: it is off.
+    keys_port: Option<u16>,
     /// Certificates of the node; `None`: it does not use TLS.
     tls: Option<TlsContext>,
     /// Start of the process, in milliseconds since 1970.
@@ -264,6 +273,20 @@ impl HealthSource for NodeHealth {
         let off = "the status page is off, because this node requires tokens, and other machines can reach this \
                    port: use `kvadmin top`, or set public_status_page = true";
         if self.has_page { Ok(Box::pin(self.shared.clone().status_json())) } else { Err(off.into()) }
+    }
+
+    fn knows_host(&self, host: &str) -> bool {
+        self.rules.knows(host, || {
+            let members = self.shared.raft.members().into_iter().map(|member| member.addr);
+            members.chain([self.shared.raft.address(), self.http_address.clone()]).collect()
+        })
+    }
+
+    fn advice_for_keys(&self) -> String {
+        match self.keys_port {
+            Some(port) => format!("keys are on the client port, {port} (setting listen)"),
+            None => "for keys, set web.enabled = true, and use the client port (setting listen)".into(),
+        }
     }
 
     fn metrics(&self, out: &mut String) {

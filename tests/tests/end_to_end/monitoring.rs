@@ -1,10 +1,12 @@
 //! The metrics are right. Alert rules, dashboard and runbook match the programs.
 
 use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use kv_client::Error;
-use kv_tests::{Cluster, Node, programs};
+use kv_tests::{Cluster, Launch, Node, programs};
 
 pub(crate) const RULES: &str = include_str!("../../../deploy/prometheus/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboard.json");
@@ -120,5 +122,50 @@ fn each_alert_links_to_its_heading_in_the_runbook() {
         assert!(RUNBOOK.contains(&format!("\n## {name}\n")), "docs/runbook.md has no heading {name}");
         let link = format!("runbook_url: docs/runbook.md#{}\n", name.to_lowercase());
         assert!(alert.contains(&link), "{name} has no {link}");
+    }
+}
+
+/// Sends a request to the monitoring port, and returns the whole answer. `head` ends with a header.
+fn ask(node: &Node, head: &str) -> String {
+    let mut socket = TcpStream::connect(&node.http).unwrap();
+    socket.write_all(format!("{head}\r\nconnection: close\r\n\r\n").as_bytes()).unwrap();
+    std::io::read_to_string(socket).unwrap()
+}
+
+/// Catches: a web site that points its name to a node, and reads its status; monitoring that needs a known name.
+#[test]
+fn only_browsers_need_a_known_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(dir.path()).setting("web.hosts", "kv.example").start();
+    let statuses = |host: &str, header: &str| {
+        let status =
+            |path| ask(&node, &format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n{header}"))[9..12].to_owned();
+        ["/", "/status.json", "/metrics", "/livez"].map(status)
+    };
+    for browser in
+        ["user-agent: Mozilla/5.0 Gecko/20100101", "accept-language: *", "sec-fetch-site: same-origin"]
+    {
+        assert_eq!(statuses("other.example:7480", browser), ["421", "421", "421", "200"], "{browser}");
+        for host in ["kv.example:7480", "localhost", "10.0.0.1:7480", "[::1]:7480"] {
+            assert_eq!(statuses(host, browser), ["200"; 4], "{host}");
+        }
+    }
+    for program in ["user-agent: Prometheus/3.0", "accept-language: *\r\nsec-fetch-mode: cors"] {
+        assert_eq!(statuses("other.example:7480", program), ["200"; 4], "{program}");
+    }
+}
+
+/// Catches: an answer that lets a missing key look like a mistake in its name, instead of one in the port.
+#[test]
+fn request_for_a_key_is_told_the_client_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let advice = format!("keys are on the client port, {} ", node.listen.rsplit_once(':').unwrap().1);
+    for (head, status) in [
+        ("GET /photos/cat.jpg HTTP/1.1\r\nhost: h", "404"),
+        ("PUT /photos/cat.jpg HTTP/1.1\r\nhost: h\r\ncontent-length: 9\r\nexpect: 100-continue", "413"),
+    ] {
+        let answer = ask(&node, head);
+        assert!(&answer[9..12] == status && answer.contains(&advice), "{answer}");
     }
 }
