@@ -136,7 +136,8 @@ fn an_endpoint_that_is_no_node_is_unreachable() {
 fn bytes_of_another_protocol_do_not_stop_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let node = start_with_small_limits(&dir);
-    for words in [&b"GET / HTTP/1.1\r\nhost: h\r\n\r\n"[..], &[0xff; 4_096], &[0; 4_096]] {
+    for words in [&b"GET / HTTP/1.1\r\nhost: h\r\nconnection: close\r\n\r\n"[..], &[0xff; 4_096], &[0; 4_096]]
+    {
         let mut stranger = TcpStream::connect(&node.listen).unwrap();
         // The node may close the connection before all bytes are written.
         let _ = stranger.write_all(words);
