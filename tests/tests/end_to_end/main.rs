@@ -54,6 +54,7 @@ mod systemd;
 mod three_nodes;
 mod tls;
 mod transactions;
+mod transit;
 mod users;
 mod watch;
 mod weather;
