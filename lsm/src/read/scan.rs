@@ -244,6 +244,12 @@ impl UserKeyCursor {
             }
             let revision = self.merge.seq();
             let is_older_version = self.has_last_key && *self.last_key == *key;
+            // No further key fits into the range. A busy counter has many older versions.
+            if is_older_version
+                && self.range.to.as_ref().is_some_and(|to| to.strip_suffix(b"\0") == Some(key))
+            {
+                return Ok(ScanStep::End);
+            }
             // Pause only between keys, and only after at least one key. Otherwise a scan that continues at
             // the returned key could pause there again, and never make progress.
             if *versions == 0 && !is_older_version {

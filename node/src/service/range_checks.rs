@@ -64,4 +64,17 @@ mod tests {
         assert!(matches!(check_versions(&store, &checks(20), 1_999), Err(StoreError::Invalid(_))));
         store.stop();
     }
+
+    /// Catches: a check that a counter exists, which takes longer with each addition.
+    #[test]
+    fn range_of_one_key_skips_its_older_versions() {
+        let store = new_store();
+        let additions = vec![Op::Add { key: "k".into(), summand: 1 }; 100];
+        let payload = Payload::Ops(additions);
+        store.apply(&Entry { at: Position { term: 1, index: 1 }, time: 0, payload }).unwrap();
+        let checks = |end| vec![Op::CheckRange(RangeCheck::new(b"k", Some(end), u64::MAX, 1).unwrap()); 20];
+        check_versions(&store, &checks(b"k\0"), 100).unwrap();
+        assert!(check_versions(&store, &checks(b"k\x01"), 100).is_err());
+        store.stop();
+    }
 }
