@@ -202,6 +202,18 @@ impl Client {
     pub fn resume(&self, range: Scan, position: WatchPosition) -> Watch {
         Watch::new(ChangeFeed::new(self, range, Some(position)))
     }
+
+    /// Returns the position that the node at the first endpoint has reached. Needs no leader, and asks no other node.
+    ///
+    /// # Errors
+    /// Those of a [`watch`](Client::watch) of this range.
+    #[doc(hidden)]
+    pub async fn nearby_position(&self, range: Scan) -> Result<WatchPosition, Error> {
+        let route = self.inner.all_addresses().into_iter().next().map_or(Route::First, Route::Only);
+        let feed = ChangeFeed::new(&self.stale(), range, None);
+        let (page, cluster) = feed.ask(&route, Duration::ZERO, self.until()).await?;
+        Ok(WatchPosition { revision: page.through, cluster })
+    }
 }
 
 impl Watch {

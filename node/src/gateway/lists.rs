@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
@@ -76,9 +76,10 @@ pub(super) async fn watch(
     // A browser repeats the first URL, and adds this header.
     let last_event = header(headers, "last-event-id").filter(|id| !id.is_empty()).map(str::parse).transpose();
     let last_event = last_event.map_err(|why| HttpError::invalid(format!("Last-Event-ID: {why}")))?;
-    let mut changes = match last_event.or(after) {
-        Some(position) => client.resume(Scan::prefix(prefix), position),
-        None => client.watch(Scan::prefix(prefix), None),
+    let (range, after) = (Scan::prefix(prefix), last_event.or(after));
+    let mut changes = match after {
+        Some(position) => client.resume(range.clone(), position),
+        None => client.watch(range.clone(), None),
     };
     let gone = |why| {
         HttpError::new(StatusCode::GONE, format!("{why}: watch without a position, and list the keys again"))
@@ -87,7 +88,21 @@ pub(super) async fn watch(
         Error::Compacted { .. } => gone("no node that answers has the changes after this position"),
         Error::ForeignCluster { .. } => gone("this position is of another cluster"),
         error => error.into(),
-    })?;
+    });
+    let position = match position {
+        // `EventSource` gives up after each status but 200, and comes back after the end of a stream.
+        Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE && accepts_events(headers) => {
+            let position = match after {
+                Some(position) => position,
+                // The page takes 200 for the start of its watch. From this earlier position on, it misses no change.
+                None => client.nearby_position(range).await?,
+            };
+            return Ok(with_events(
+                format!(": the cluster does not answer; ask again\nid: {position}\n\n").into(),
+            ));
+        }
+        position => position?,
+    };
     let events =
         stream::unfold(
             changes,
@@ -95,11 +110,19 @@ pub(super) async fn watch(
         );
     let events =
         stream::once(ready(format!("id: {position}\n\n"))).chain(events).take_until(stop.cancelled_owned());
-    let mut response = Response::new(Body::from_stream(events.map(Ok::<_, Infallible>)));
+    Ok(with_events(Body::from_stream(events.map(Ok::<_, Infallible>))))
+}
+
+fn accepts_events(headers: &HeaderMap) -> bool {
+    header(headers, ACCEPT).is_some_and(|types| types.contains(EVENTS))
+}
+
+fn with_events(body: Body) -> Response {
+    let mut response = Response::new(body);
     set(&mut response, CONTENT_TYPE, EVENTS);
     // Otherwise nginx would collect the events.
     set(&mut response, HeaderName::from_static("x-accel-buffering"), "no");
-    Ok(response)
+    response
 }
 
 async fn next_events(changes: &mut Watch) -> Option<String> {

@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     closing::QUIET_TIME,
-    io::{Acceptor, BoxIo, send_and_close},
+    event_source,
+    io::{Acceptor, BoxIo},
     preamble::{
         self, ConnectionRefusal, HELLO_TIMEOUT, Hello, NEEDS_HTTPS, NEEDS_TLS, PreambleError, Service,
         Welcome,
@@ -277,7 +278,7 @@ async fn admit<F, Fut>(
             io = Box::new(tokio::io::join(std::io::Cursor::new(first).chain(reader), writer));
             Some(Hello { service: Service::HTTP, token: None })
         } else {
-            let _ = timeout(HELLO_TIMEOUT, send_and_close(&mut io, HTTP_UNAVAILABLE)).await;
+            let _ = timeout(HELLO_TIMEOUT, event_source::refuse(&mut io, HTTP_UNAVAILABLE)).await;
             None
         };
         Ok::<_, PreambleError>((hello, io, nodes))

@@ -21,6 +21,7 @@
 pub mod budget;
 pub mod client;
 mod closing;
+mod event_source;
 pub mod frame;
 pub mod io;
 pub mod listener;
