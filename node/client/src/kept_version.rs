@@ -21,7 +21,10 @@ use kv_api::{
     kv::{ByteRange, Consistency, GetReply, GetRequest, KvRequest, KvResponse, Revision},
 };
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, time::{Instant, timeout_at}};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     Client, Error, Value,
@@ -76,9 +79,15 @@ impl KeptVersion {
     }
 
     /// Reads all that a get asks for into memory.
-    pub(crate) async fn read_all(client: &Client, get: &GetRequest, until: Instant) -> Result<Option<Value>, Error> {
+    pub(crate) async fn read_all(
+        client: &Client,
+        get: &GetRequest,
+        until: Instant,
+    ) -> Result<Option<Value>, Error> {
         let (mut kept, memory) = (Self::new(client, get), PieceMemory::default());
-        let Some(version) = kept.open(get, memory.piece_bytes(), get.range, until).await? else { return Ok(None) };
+        let Some(version) = kept.open(get, memory.piece_bytes(), get.range, until).await? else {
+            return Ok(None);
+        };
         if is_whole(get, &version.bytes, version.value_bytes) {
             return Ok(Some(version));
         }
@@ -89,7 +98,10 @@ impl KeptVersion {
             all.extend_from_slice(&piece);
             std::future::ready(Ok(()))
         });
-        let late = |_| Error::Deadline { may_have_happened: false, last: "the value has not arrived in time".into() };
+        let late = |_| Error::Deadline {
+            may_have_happened: false,
+            last: "the value has not arrived in time".into(),
+        };
         match client.deadline {
             Some(_) => timeout_at(until, reading).await.map_err(late)??,
             None => reading.await?,
@@ -98,7 +110,13 @@ impl KeptVersion {
     }
 
     /// Finds the version. `of_old_node`: the range to get from a node that keeps no versions.
-    pub(crate) async fn open(&mut self, get: &GetRequest, whole_bytes_max: u32, of_old_node: Option<ByteRange>, until: Instant) -> Result<Option<Value>, Error> {
+    pub(crate) async fn open(
+        &mut self,
+        get: &GetRequest,
+        whole_bytes_max: u32,
+        of_old_node: Option<ByteRange>,
+        until: Instant,
+    ) -> Result<Option<Value>, Error> {
         let bytes_max = get.range.map_or(u64::MAX, |range| range.length).min(whole_bytes_max.into());
         let inner = &self.client.inner;
         let attempt = async |endpoint: Arc<Endpoint>| {
@@ -181,7 +199,11 @@ impl KeptVersion {
             let connection = client.inner.connect(&endpoint, Size::Bulk, until).await?;
             let reading = self.read_at(&connection, range, latest);
             let silence_max = until.saturating_duration_since(Instant::now());
-            let mut found = endpoint.progress.wait(silence_max, reading).await.ok_or(AttemptFailure::Late { sent: true })??;
+            let mut found = endpoint
+                .progress
+                .wait(silence_max, reading)
+                .await
+                .ok_or(AttemptFailure::Late { sent: true })??;
             if found.is_none() {
                 found = Box::pin(self.continue_at(&endpoint, &connection, range, until)).await?;
             }
@@ -296,4 +318,3 @@ async fn read_once(
         _ => Err(mismatch(&connection.endpoint)),
     }
 }
-

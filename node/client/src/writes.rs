@@ -38,6 +38,12 @@ impl Batch {
         Self::default()
     }
 
+    /// Creates a batch from its message.
+    #[doc(hidden)]
+    pub fn from_write(write: AtomicWrite) -> Self {
+        Self(write)
+    }
+
     /// Adds a put.
     #[must_use]
     pub fn put<K, V>(mut self, key: impl IntoBytes<K>, value: impl IntoBytes<V>) -> Self {

@@ -54,7 +54,7 @@ pub(super) async fn get(
         return Ok(response);
     }
     let mut range = 0..value_bytes;
-    if let Some(asked) = asked.filter(|_| lists_revision(headers, IF_RANGE, revision) != Some(false)) {
+    if let Some(asked) = asked.filter(|asked| asked.applies(headers, revision, value_bytes)) {
         range = asked.within(value_bytes);
         if range.is_empty() {
             let error = HttpError::new(

@@ -8,10 +8,12 @@ mod body;
 mod browser;
 mod get;
 mod inside;
+mod json;
 mod lists;
 mod pacing;
 mod reply;
 mod request;
+mod touch;
 mod values;
 
 use std::convert::Infallible;
@@ -28,8 +30,9 @@ use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use kv_api::transport::budget::Account;
+use kv_api::transport::budget::{Account, SMALL_BYTES};
 use kv_api::transport::{ByteBudget, Connection, ConnectionSlot};
+use kv_client::Ttl;
 
 use self::body::RequestBody;
 pub(crate) use self::browser::BrowserRules;
@@ -51,6 +54,7 @@ const DRAIN_TIME_MAX: Duration = Duration::from_millis(4_500);
 pub(crate) struct Gateway {
     clients: Clients,
     rules: BrowserRules,
+    requires_tokens: bool,
     /// Memory for the bodies of requests. With the budget of other clients, a request could wait for its own memory.
     bodies: ByteBudget,
     replies: ByteBudget,
@@ -72,6 +76,7 @@ impl Gateway {
         Arc::new(Self {
             clients: Clients::new(inside),
             rules: BrowserRules::new(settings),
+            requires_tokens: settings.require_tokens,
             bodies: budget(),
             replies: budget(),
             downloads: get::download_memory(bytes / 2),
@@ -119,7 +124,8 @@ impl Caller {
     }
 
     async fn route(&self, head: &Parts, body: &mut RequestBody) -> Result<Response, HttpError> {
-        let Gateway { clients, rules, .. } = &*self.gateway;
+        let Gateway { clients, rules, requires_tokens, .. } = &*self.gateway;
+        request::check_host(head.version, &head.headers)?;
         let token = request::token(&head.headers)?;
         rules.check(&head.headers, token.is_some(), || clients.member_addresses())?;
         if head.method == Method::OPTIONS {
@@ -128,9 +134,22 @@ impl Caller {
         let (Resource { key, action }, client) =
             (Resource::parse(&head.method, &head.uri)?, clients.with_token(token)?);
         let headers = &head.headers;
+        // A stranger must not take memory from users. A short put needs no permit, and its write checks the token.
+        let takes_memory = match action {
+            Action::Put { .. } => body.length.is_none_or(|length| length > SMALL_BYTES.into()),
+            Action::Batch | Action::List(_) => true,
+            _ => false,
+        };
+        if takes_memory && (token.is_some() || *requires_tokens) {
+            client.check_token().await?;
+        }
         match action {
             Action::Get => get::get(client, key, head, &self.gateway.downloads).await,
+            Action::Put { ttl: Some(Ttl::Keep) } if request::condition(headers)?.is_none() => {
+                Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
+            }
             Action::Put { ttl } => values::put(&client, key, ttl, headers, body).await,
+            Action::Touch { ttl } => touch::touch(&client, key, ttl, headers, body.length).await,
             Action::Delete => values::delete(&client, key, headers).await,
             Action::List(page) => lists::list(&client, key, page, &self.replies).await,
             Action::Watch { after } => {

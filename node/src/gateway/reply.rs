@@ -1,5 +1,6 @@
 //! Answers in JSON, and the status of each error.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 
 use axum::body::Body;
@@ -11,6 +12,11 @@ use base64::prelude::BASE64_STANDARD;
 use kv_client::{Cause, Error, Limit, Revision};
 use serde_json::{Map, Value, json};
 
+/// Maximum length of the text of an error, in bytes.
+const MESSAGE_BYTES_MAX: usize = 800;
+/// Maximum length of one piece of input in such a text, before it is escaped.
+const QUOTED_BYTES_MAX: usize = 300;
+
 /// Reason why a request has failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct HttpError {
@@ -20,8 +26,14 @@ pub(super) struct HttpError {
 }
 
 impl HttpError {
+    /// Shortens a long message: it may repeat a key or a header, and an answer has no permit for its memory.
     pub(super) fn new(status: StatusCode, message: impl Display) -> Self {
-        Self { status, message: message.to_string(), header: None }
+        Self { status, message: without_middle(&message.to_string(), MESSAGE_BYTES_MAX).into(), header: None }
+    }
+
+    /// Names the part of the request that has caused the error.
+    pub(super) fn at(self, place: impl Display) -> Self {
+        Self { message: format!("{place}: {}", self.message), ..self }
     }
 
     pub(super) fn invalid(message: impl Display) -> Self {
@@ -80,6 +92,21 @@ impl From<Error> for HttpError {
     }
 }
 
+/// Shortens a piece of a body for an error. Call it before `{:?}`, which makes a text up to 6 times as long.
+pub(super) fn shortened(text: &str) -> Cow<'_, str> {
+    without_middle(text, QUOTED_BYTES_MAX)
+}
+
+/// Keeps the start and the end of a long text, which say what has failed, and why.
+fn without_middle(text: &str, bytes_max: usize) -> Cow<'_, str> {
+    if text.len() <= bytes_max {
+        return text.into();
+    }
+    let start = (0..=bytes_max / 2).rev().find_map(|end| text.get(..end));
+    let end = (text.len() - bytes_max / 2..).find_map(|start| text.get(start..));
+    format!("{}…{}", start.unwrap_or_default(), end.unwrap_or_default()).into()
+}
+
 /// Sets a header. All values of this module are valid.
 pub(super) fn set(response: &mut Response, name: HeaderName, value: impl Display) {
     if let Ok(value) = HeaderValue::try_from(value.to_string()) {
@@ -126,6 +153,12 @@ mod tests {
     use kv_api::cause::texts;
 
     use super::*;
+
+    #[test]
+    fn long_text_loses_its_middle_between_letters() {
+        let texts = ["abcdef", "abcdefg", "aaäbbäcc"];
+        assert_eq!(texts.map(|text| without_middle(text, 6)), ["abcdef", "abc…efg", "aa…cc"]);
+    }
 
     /// Catches: a client that repeats a request at once although the disk is full, or takes a full quota for a bug.
     #[test]

@@ -2,19 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
-use axum::http::header::{ALLOW, AUTHORIZATION, CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
-use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
+use axum::http::header::{
+    ALLOW, AUTHORIZATION, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE,
+};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri, Version};
 use bytes::Bytes;
-use kv_client::{Expect, Revision, WatchPosition};
+use kv_client::{Expect, Revision, Ttl, WatchPosition};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
-use super::reply::{HttpError, etag};
+use super::reply::{HttpError, etag, shortened};
 
 /// Number of keys in a list, by default and at most.
 const LISTED: u64 = 1_000;
 const LISTED_MAX: u64 = 10_000;
+/// Maximum length of a time to live as text.
+const TTL_BYTES_MAX: usize = 200;
 /// Bytes that are encoded in a query.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
@@ -29,7 +32,8 @@ pub(super) struct Resource {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Get,
-    Put { ttl: Option<Duration> },
+    Put { ttl: Option<Ttl> },
+    Touch { ttl: Ttl },
     Delete,
     List(ListPage),
     Watch { after: Option<WatchPosition> },
@@ -60,6 +64,14 @@ impl Resource {
             }),
             Method::GET if query.flag("watch")? => Action::Watch { after: query.text("after", str::parse)? },
             Method::GET | Method::HEAD => Action::Get,
+            Method::PUT if query.flag("touch")? => match query.text("ttl", ttl)? {
+                Some(Ttl::Keep) | None => {
+                    return Err(HttpError::invalid(
+                        "a touch needs a time, such as ?touch&ttl=1h, or ttl=never",
+                    ));
+                }
+                Some(ttl) => Action::Touch { ttl },
+            },
             Method::PUT => Action::Put { ttl: query.text("ttl", ttl)? },
             Method::DELETE => Action::Delete,
             Method::POST if key.is_empty() && query.flag("batch")? => Action::Batch,
@@ -74,7 +86,9 @@ impl Resource {
                 "this request has no parameter {name:?} (docs/http.md); a ? in a key is written %3F"
             )));
         }
-        if key.is_empty() && matches!(action, Action::Get | Action::Put { .. } | Action::Delete) {
+        if key.is_empty()
+            && matches!(action, Action::Get | Action::Put { .. } | Action::Touch { .. } | Action::Delete)
+        {
             return Err(HttpError::invalid(
                 "this is kvnode, and the path is the key: try /?list, or PUT /KEY. The status page is on the \
                  monitoring port, by default 7480",
@@ -153,9 +167,29 @@ fn limit(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a time to live. Refuses `M`, which means months: it is probably a mistake.
-pub(super) fn ttl(text: &str) -> Result<Duration, String> {
-    let time = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));
-    time.ok_or_else(|| format!("expected a time with a unit, such as 90s, 15m, 2h or 7d, found {text:?}"))
+pub(super) fn ttl(text: &str) -> Result<Ttl, String> {
+    let ttl = match text {
+        "keep" => Some(Ttl::Keep),
+        "never" => Some(Ttl::Never),
+        // The error of the parser would copy a long text.
+        _ if text.len() > TTL_BYTES_MAX || text.contains('M') => None,
+        _ => humantime::parse_duration(text).ok().map(Ttl::After),
+    };
+    ttl.ok_or_else(|| {
+        let text = shortened(text);
+        format!("expected a time with a unit, such as 90s, 15m, 2h or 7d, or keep, or never; found {text:?}")
+    })
+}
+
+/// Refuses a request whose host is ambiguous, as RFC 9112 demands: a proxy may have checked another one.
+pub(super) fn check_host(version: Version, headers: &HeaderMap) -> Result<(), HttpError> {
+    match headers.get_all(HOST).iter().count() {
+        1 => Ok(()),
+        0 if version < Version::HTTP_11 => Ok(()),
+        count => {
+            Err(HttpError::invalid(format!("a request needs one header Host, and this one has {count}")))
+        }
+    }
 }
 
 /// Returns the first header with this name. Other bytes than text give an empty text.
@@ -188,6 +222,11 @@ pub(super) fn condition(headers: &HeaderMap) -> Result<Option<Expect>, HttpError
         |tag: &str| tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')).unwrap_or(tag).parse().ok();
     let expect = match given {
         [0, 0, 0] => return Ok(None),
+        [1, 0, 0] if header(headers, IF_MATCH).is_some_and(|tag| tag.starts_with("W/")) => {
+            return Err(HttpError::invalid(
+                "If-Match cannot have a weak ETag: remove the W/, which a proxy adds when it compresses an answer",
+            ));
+        }
         [1, 0, 0] => header(headers, IF_MATCH).and_then(revision).map(Expect::Revision),
         [0, 1, 0] => (header(headers, IF_NONE_MATCH) == Some("*")).then_some(Expect::Absent),
         _ => None,
@@ -200,12 +239,13 @@ pub(super) fn condition(headers: &HeaderMap) -> Result<Option<Expect>, HttpError
 /// Returns true if this header lists the revision; `None` if there is no such header.
 pub(super) fn lists_revision(headers: &HeaderMap, name: HeaderName, revision: Revision) -> Option<bool> {
     let (expected, accepts_weak) = (etag(revision), name == IF_NONE_MATCH);
+    let accepts_any = name != IF_RANGE;
     let tags = headers.get_all(&name).iter().flat_map(|list| list.to_str().unwrap_or_default().split(','));
     let mut tags =
         tags.map(str::trim).map(|tag| tag.strip_prefix("W/").filter(|_| accepts_weak).unwrap_or(tag));
     headers
         .contains_key(&name)
-        .then(|| tags.any(|tag| tag == "*" || tag == expected || tag.parse() == Ok(revision)))
+        .then(|| tags.any(|tag| accepts_any && tag == "*" || tag == expected || tag.parse() == Ok(revision)))
 }
 
 /// Part of a value that a request names.
@@ -233,6 +273,12 @@ impl AskedRange {
                 .filter(|(first, last)| first <= last)
                 .map(|(first, last)| Self::Between(first, last)),
         }
+    }
+
+    /// Returns false if the answer is the whole value. The end of an empty value exists, but no `Content-Range` can name it.
+    pub(super) fn applies(self, headers: &HeaderMap, revision: Revision, value_bytes: u64) -> bool {
+        lists_revision(headers, IF_RANGE, revision) != Some(false)
+            && !matches!((self, value_bytes), (Self::Last(1..), 0))
     }
 
     /// Returns the bytes of a value with this length; none if the range is outside of it.
@@ -285,7 +331,9 @@ mod tests {
         for uri in reads.into_iter().chain(["/100%", "/a%zz", "/?watch&after=x", "/a?reverse"]) {
             assert_eq!(parse(Method::GET, uri), Err(StatusCode::BAD_REQUEST), "{uri}");
         }
-        for uri in ["/", "/a?ttl=60", "/a?ttl=1M1s", "/a?list"] {
+        for uri in
+            ["/", "/a?ttl=60", "/a?ttl=1M1s", "/a?list", "/a?touch", "/a?touch&ttl=keep", "/?touch&ttl=1h"]
+        {
             assert_eq!(parse(Method::PUT, uri), Err(StatusCode::BAD_REQUEST), "{uri}");
         }
         assert_eq!(parse(Method::DELETE, "/a/?list"), Err(StatusCode::BAD_REQUEST));

@@ -1,7 +1,6 @@
 //! `PUT` and `DELETE` of one key.
 
 use std::future::ready;
-use std::time::Duration;
 
 use axum::http::header::{CONTENT_LENGTH, ETAG, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, StatusCode};
@@ -9,7 +8,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use kv_api::uploads::PARTS_MAX;
-use kv_client::{Batch, Client, Error, Expect, Limit, PutOptions, Revision};
+use kv_client::{Batch, Client, Error, Expect, Limit, PutOptions, Revision, Ttl};
 
 use super::body::RequestBody;
 use super::reply::{HttpError, etag, set, written};
@@ -20,7 +19,7 @@ const PART_BYTES: u32 = PutOptions::PART_BYTES as u32;
 pub(super) async fn put(
     client: &Client,
     key: Bytes,
-    ttl: Option<Duration>,
+    ttl: Option<Ttl>,
     headers: &HeaderMap,
     body: &mut RequestBody,
 ) -> Result<Response, HttpError> {
@@ -50,8 +49,11 @@ pub(super) async fn put(
     let revision = match (expect, ttl) {
         _ if !is_whole => put_parts(client, key, first, body, expect, ttl).await?,
         (None, None) => client.put(key, first).await?,
-        (_, None) => client.commit(checking(&key, expect).put(key, first)).await?,
-        (_, Some(ttl)) => client.commit(checking(&key, expect).put_with_ttl(key, first, ttl)).await?,
+        (_, Some(Ttl::Keep)) => client.commit(checking(&key, expect).put_keep_ttl(key, first)).await?,
+        (_, None | Some(Ttl::Never)) => client.commit(checking(&key, expect).put(key, first)).await?,
+        (_, Some(Ttl::After(ttl))) => {
+            client.commit(checking(&key, expect).put_with_ttl(key, first, ttl)).await?
+        }
     };
     let mut response = written(revision);
     set(&mut response, ETAG, etag(revision));
@@ -64,7 +66,7 @@ async fn put_parts(
     first: Bytes,
     body: &mut RequestBody,
     expect: Option<Expect>,
-    ttl: Option<Duration>,
+    ttl: Option<Ttl>,
 ) -> Result<Revision, Error> {
     let options = expect.into_iter().fold(PutOptions::new().discard_on_error(), PutOptions::expect);
     let options =

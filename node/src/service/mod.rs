@@ -48,6 +48,7 @@ pub use kv::KvService;
 pub use scrub::scrub_in_background;
 pub use shared::Shared;
 pub use upload_limits::UploadLimits;
+pub(crate) use writing::check_write;
 
 use self::access::Guard;
 use crate::metrics::requests::{Call, ServiceRequests};

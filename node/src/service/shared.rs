@@ -261,8 +261,9 @@ pub(super) fn check_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Resul
             return Err(KvError::Invalid("a key must not be empty".into()));
         }
         if let Some(what) = hidden(key) {
-            let key = key.escape_ascii();
-            return Err(KvError::Invalid(format!("{key} is {what}")));
+            // The key may fill a whole frame.
+            let (start, more) = key.get(..200).map_or((&key[..], ""), |start| (start, "..."));
+            return Err(KvError::Invalid(format!("{}{more} is {what}", start.escape_ascii())));
         }
     }
     Ok(())

@@ -40,7 +40,7 @@ const EARLY_SESSIONS_MAX: usize = 16_384;
 /// Maximum number of additions in a write of such a session. With more, it would count twice in the table.
 const EARLY_SUMS_MAX: usize = 5;
 
-pub(super) fn check_write(limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
+pub(crate) fn check_write(limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
     if write.changes.is_empty() {
         return Err(KvError::Invalid("a write must hold at least one put or delete".into()));
     }

@@ -40,7 +40,7 @@ for number, path in enumerate(paths):
     key, size = f"/py/{number}", os.path.getsize(path)
     tag = call("PUT", key, open(path, "rb"), Content_Length=size, If_None_Match="*").headers["ETag"]
     assert hashlib.file_digest(call("GET", key), "md5").digest() == hashlib.file_digest(open(path, "rb"), "md5").digest()
-    assert call("GET", key, Range="bytes=-5").status == (206 if size else 416)
+    assert call("GET", key, Range="bytes=-5").status == (206 if size else 200)
     assert call("PUT", key, bytes(9_000_000), If_None_Match="*").status == 412
     assert [(item["key"], item["value_bytes"]) for item in json.load(call("GET", "/py/?list"))["items"]] == [(key[1:], size)]
     assert call("DELETE", key, If_Match=tag).status == 200
@@ -474,7 +474,7 @@ async fn requests_that_need_no_cold_byte_work_without_the_storage() {
 fn request(node: &Node, head: &str) -> TcpStream {
     let mut socket = TcpStream::connect(&node.listen).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(50))).unwrap();
-    write!(socket, "{head}\r\nconnection: close\r\n\r\n").unwrap();
+    write!(socket, "{head}\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
     socket
 }
 

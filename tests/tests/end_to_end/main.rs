@@ -23,6 +23,7 @@ mod features;
 mod few_files;
 mod health;
 mod http;
+mod http_requests;
 mod identity;
 mod image;
 mod import_export;

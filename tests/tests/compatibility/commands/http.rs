@@ -68,6 +68,10 @@ const REQUESTS: &[&str] = &[
     "GET /a/cat.jpg | Authorization: Bearer {token}",
     "GET /b | Authorization: Bearer {token}",
     "GET /b | Authorization: Bearer wrong",
+    "PUT /b?touch&ttl=2h",
+    "PUT /b?ttl=keep | If-Match: {etag} | =new",
+    r#"POST /?batch | Content-Type: application/json | ={"ops":[{"add":"hits","by":"3","ttl":"1h"}]}"#,
+    "GET /hits",
 ];
 
 /// Requests to the monitoring port.
