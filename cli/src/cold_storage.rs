@@ -62,7 +62,7 @@ pub fn record_home(dir: &Path, home: u64) -> Result<usize, Failure> {
 
 /// Names the usual cause if objects are among the damage: a wrong URL.
 pub fn advise_if_objects_are_missing(problems: &[Problem]) {
-    if problems.iter().any(|problem| problem.why.contains("object") && problem.why.contains("is missing")) {
+    if problems.iter().any(Problem::is_missing_object) {
         message("if all objects are missing, compare --cold with `cold.url` of the node");
     }
 }

@@ -1,4 +1,7 @@
 //! Errors of tables and of the engine. There is one variant for each way in which a caller can react.
+//!
+//! The public types cannot get new variants or fields, so a few causes are only in texts. This file has these texts, and
+//! no other file searches a text for them.
 
 use std::fmt::Display;
 use std::io;
@@ -81,11 +84,38 @@ pub enum StoreError {
     ReadOnly,
 }
 
+/// Text between a directory and the process that has opened it.
+const IN_USE_BY: &str = " is in use by ";
+/// Text after the name of an object that the object store does not have.
+pub(crate) const IS_MISSING: &str = "is missing";
+/// Text between the description of a [`Problem`](crate::offline::Problem) and the key whose value is damaged.
+pub const OF_KEY: &str = "; it is the value of the key ";
+
+/// Returns the description of damage without the key whose value it concerns.
+pub(crate) fn without_key(why: &str) -> &str {
+    why.split_once(OF_KEY).map_or(why, |(damage, _)| damage)
+}
+
+/// Returns true if the description of damage has the key whose value it concerns.
+pub(crate) fn names_key(why: &str) -> bool {
+    why.contains(OF_KEY)
+}
+
+/// Returns true if the description of damage says that an object is missing.
+pub(crate) fn names_missing_object(why: &str) -> bool {
+    without_key(why).split_once(" object ").is_some_and(|(_, rest)| rest.contains(IS_MISSING))
+}
+
 impl StoreError {
+    /// Returns the error for a directory that `holder` has opened.
+    pub(crate) fn in_use(dir: &Path, holder: impl Display) -> Self {
+        StoreError::Invalid(format!("{}{IN_USE_BY}{holder}", dir.display()))
+    }
+
     /// Returns true if the directory is open already, in another process or in this one.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
-        matches!(self, StoreError::Invalid(why) if why.contains(" is in use by "))
+        matches!(self, StoreError::Invalid(why) if why.contains(IN_USE_BY))
     }
 
     /// Returns true if data on the disk is damaged, so that another attempt does not help.
@@ -239,5 +269,18 @@ impl TableError {
 
     pub(crate) fn corruption(file: &Path, offset: u64, why: impl Into<String>) -> Self {
         Self::Corruption { file: file.to_path_buf(), offset, why: why.into() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a key or a path whose name passes for a cause.
+    #[test]
+    fn only_the_damage_itself_names_a_missing_object() {
+        assert!(names_missing_object(&format!("7.seg, offset 0: its object 1/2 {IS_MISSING}{OF_KEY}k")));
+        assert!(!names_missing_object(&format!("checksum does not match{OF_KEY}my object {IS_MISSING}")));
+        assert!(!names_missing_object("/objects/CURRENT: it names MANIFEST-7, which is missing"));
     }
 }

@@ -68,7 +68,7 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     let identity = &directory.dump.identity;
     let problem = |found: &kv_lsm::offline::Problem| {
         // The report has no keys: it may be sent to others.
-        let message = found.to_string().split(kv_lsm::offline::OF_KEY).next().unwrap_or_default().to_owned();
+        let message = found.without_key().to_string();
         Problem { node: Some(identity.node_id), kind: "damaged".into(), message, command: None }
     };
     let problems: Vec<Problem> = checked.problems.iter().map(problem).collect();

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::access::{self, FailureSlot, ObjectAccess, if_found};
 use super::cache::WarmCache;
 use super::stub::{CHUNK_BYTES, Stub, keep_verified};
-use crate::error::StoreError;
+use crate::error::{IS_MISSING, StoreError};
 use crate::gc::repairs::is_lost;
 use crate::options::Options;
 
@@ -378,7 +378,7 @@ impl ColdFiles {
             let answer = if_found(self.access.get(name, range, self.patience()?));
             self.read_failure.set(answer.as_ref().err(), self.clock.unix_ms());
             let bytes =
-                Bytes::from(answer?.ok_or_else(|| data_lost(format!("the object {name} is missing")))?);
+                Bytes::from(answer?.ok_or_else(|| data_lost(format!("the object {name} {IS_MISSING}")))?);
             let [_, read_ahead] = &self.last_answers;
             *read_ahead.lock() = (file.number, chunks.start, bytes.clone());
             Ok(bytes)
@@ -433,7 +433,7 @@ impl ColdFiles {
     ) -> io::Result<Bytes> {
         let patience = self.patience()?;
         if access::was_missing(file.object) {
-            return Err(self.lost(file, stub, start, "is missing"));
+            return Err(self.lost(file, stub, start, IS_MISSING));
         }
         let is_for_client = patience == Patience::Client;
         let key = RequestKey { file: file.number, start, end, is_for_records, is_for_client };
@@ -448,7 +448,7 @@ impl ColdFiles {
             match answer.clone().inspect_err(access::end_waiting)? {
                 None => {
                     access::note_missing(file.object);
-                    return Err(self.lost(file, stub, start, "is missing"));
+                    return Err(self.lost(file, stub, start, IS_MISSING));
                 }
                 Some(bytes) if bytes.is_empty() => {}
                 Some(bytes) => return Ok(bytes),

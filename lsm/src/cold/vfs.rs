@@ -17,7 +17,7 @@ use kv_vfs::{
 use super::files::{ColdFile, ColdFiles};
 use super::homes::find_object;
 use super::stub::Stub;
-use crate::error::StoreError;
+use crate::error::{IS_MISSING, StoreError};
 
 /// Returns a file system on which the cold files of a directory that is not open can be read as segment files. Reads
 /// wait for the object store, and write no cache. After a request has failed, all later reads of objects fail.
@@ -86,9 +86,8 @@ impl ColdFiles {
                 Some(found) => self.insert_salvaged(number, error.to_string(), found),
                 // The file may have been dropped later.
                 None if !is_current && !self.is_cold(number) => continue,
-                None => {
-                    damages.push((number, StoreError::Damaged("its object is missing, or unknown".into())))
-                }
+                None => damages
+                    .push((number, StoreError::Damaged(format!("its object {IS_MISSING}, or unknown")))),
             }
             damages.push((number, error));
         }

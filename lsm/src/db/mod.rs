@@ -340,12 +340,11 @@ fn holder() -> String {
 
 fn in_use(dir: &Path, error: LockError) -> StoreError {
     match error {
-        LockError::Held { holder: found } if found == holder() => StoreError::Invalid(format!(
-            "{} is in use by {found}, the number of this process: drop all handles, key spaces, snapshots and iterators \
-             of the earlier open first",
-            dir.display()
-        )),
-        LockError::Held { holder } => StoreError::Invalid(format!("{} is in use by {holder}", dir.display())),
+        LockError::Held { holder: found } if found == holder() => {
+            let advice = "drop all handles, key spaces, snapshots and iterators of the earlier open first";
+            StoreError::in_use(dir, format!("{found}, the number of this process: {advice}"))
+        }
+        LockError::Held { holder } => StoreError::in_use(dir, holder),
         LockError::Io(error) => error.into(),
     }
 }

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::files::missing_change_sets;
 use super::{DirectoryCheck, OF_KEY, Problem, problem_of};
-use crate::error::StoreError;
+use crate::error::{StoreError, names_key};
 use crate::gc::parts::CountedParts;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, pointer};
 use crate::key_space;
@@ -213,7 +213,7 @@ impl DirectoryCheck<'_> {
                                 .zip(found.offset)
                                 .and_then(|(at, group)| at.checked_sub(group));
                             let is_near = distance.is_some_and(|bytes| bytes <= group_bytes_max);
-                            found.file == problem.file && is_near && !found.why.contains(OF_KEY)
+                            found.file == problem.file && is_near && !names_key(&found.why)
                         };
                         self.report.problems.retain(|found| !is_same(found));
                         problem.why = format!("{}{OF_KEY}{}", problem.why, escaped(&key));

@@ -31,7 +31,8 @@ pub(crate) use contents::ContentHash;
 pub use contents::{UnflushedKey, disk_map, unflushed_key};
 pub use files::table_identity;
 
-use crate::error::StoreError;
+pub use crate::error::OF_KEY;
+use crate::error::{StoreError, names_missing_object, without_key};
 use crate::gc::parts::CountedParts;
 use crate::gc::usage::file_usage_with;
 use crate::gc::worker::GcReport;
@@ -244,9 +245,6 @@ fn total_bytes(state: &ManifestState) -> u64 {
 /// Maximum number of problems in a report. Further ones are only counted.
 const PROBLEMS_MAX: usize = 10_000;
 
-/// Text between the description of a [`Problem`] and the key whose value is damaged.
-pub const OF_KEY: &str = "; it is the value of the key ";
-
 /// Damage in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
@@ -256,6 +254,22 @@ pub struct Problem {
     pub offset: Option<u64>,
     /// Description.
     pub why: String,
+}
+
+impl Problem {
+    /// Returns the same problem without the key whose value is damaged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_key(&self) -> Self {
+        Self { why: without_key(&self.why).into(), ..self.clone() }
+    }
+
+    /// Returns true if the object store does not have the object of a cold file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_missing_object(&self) -> bool {
+        names_missing_object(&self.why)
+    }
 }
 
 impl std::fmt::Display for Problem {

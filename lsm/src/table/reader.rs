@@ -515,6 +515,5 @@ impl BadSectors {
 
 /// Returns the error's text without the path, because the enclosing error names the path, too.
 fn source(error: &io::Error) -> String {
-    let text = error.to_string();
-    text.rsplit_once(": ").map_or(text.clone(), |(_, source)| source.to_string())
+    std::error::Error::source(error).unwrap_or(error).to_string()
 }
