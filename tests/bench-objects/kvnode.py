@@ -1,0 +1,95 @@
+"""kvnode, over HTTP and with its own client."""
+
+import json
+import os
+import time
+from collections.abc import Callable
+
+from system import HOST, MIB, Failure, Requests, Row, System, program, until, unwatched
+
+
+class Kvnode(System):
+    notes = {1: "HTTP; default settings", 3: "HTTP; three copies, of which two are synced before the answer"}
+    prefix = "/"
+    marker: str | None = '"key":'
+    writes_direct = True
+
+    def start(self) -> None:
+        self.ports = [self.port() for _ in range(self.nodes)]
+        members = ",".join(f"{number}={HOST}:{port}" for number, port in enumerate(self.ports, 1))
+        settings = {name: value for name, value in os.environ.items() if name.startswith("KVNODE_")}
+        kvnode = program("kvnode", self.folders.programs)
+        for number, port in enumerate(self.ports, 1):
+            node = ("--node-id", number, "--data-dir", self.path(number), "--initial-cluster", members)
+            self.spawn(kvnode, *node, "--listen", f"{HOST}:{port}", "--http", f"{HOST}:{self.port()}", **settings)
+        until("election", self.call, *self.kvadmin("--timeout", 2, "put", "ready", "yes"))
+        status = json.loads(until("status", self.call, *self.kvadmin("cluster", "status")))
+        # The leader comes last.
+        self.ports.append(self.ports.pop(int(status["leader_id"]) - 1))
+
+    def kvadmin(self, *arguments: object, output: str = "json") -> list[object]:
+        """Returns a command line of kvadmin."""
+        endpoints = ",".join(f"{HOST}:{port}" for port in reversed(self.ports))
+        return [program("kvadmin", self.folders.programs), "--endpoints", endpoints, "-o", output, *arguments]
+
+    def list_request(self, name: str) -> tuple[str, str]:
+        return f"/{name}/", "list"
+
+
+class KvnodeNative(Kvnode):
+    notes = dict.fromkeys(
+        (1, 3),
+        "kvadmin bench, put --file and get. This client copies all bytes, combines short calls, and talks to the "
+        "leader. Each load has a new cluster. No list",
+    )
+    marker = None
+    is_used = False
+    # A fill writes its keys in shuffled order. So those that exist are spread over this many times as many numbers.
+    spread = 1.0
+
+    def first_put(self, port: int) -> None:
+        """The start has written a key already."""
+
+    def prepare(self, name: str, size: int) -> None:
+        # All runs of `bench` use the same keys. Overwrites or deletions would start garbage collection.
+        if self.is_used:
+            self.close()
+            self.open()
+        self.is_used = True
+        if name == "stream":
+            block = os.urandom(32 * MIB)
+            with self.path(name).open("wb") as file:
+                for at in range(0, size, len(block)):
+                    file.write(block[: size - at])
+
+    def generate(self, requests: Requests, watch: Callable[[], None] = unwatched) -> Row:
+        before = os.times()
+        result = self.stream(requests, watch) if requests.name == "stream" else self.bench(requests, watch)
+        after = os.times()
+        used = after.children_user + after.children_system - before.children_user - before.children_system
+        return result | {"client_cpu_s": round(used, 2)}
+
+    def stream(self, requests: Requests, watch: Callable[[], None]) -> Row:
+        name, start = requests.name, time.monotonic()
+        arguments = ("put", name, "--file", self.path(name)) if requests.op == "put" else ("get", name)
+        self.call(*self.kvadmin(*arguments, output="table"), watch=watch, keeps_output=False)
+        took = time.monotonic() - start
+        return {"ops": 1, "seconds": round(took, 4), "p50_ms": round(took * 1e3), "p99_ms": round(took * 1e3)}
+
+    def bench(self, requests: Requests, watch: Callable[[], None]) -> Row:
+        is_put, ops_max = requests.op == "put", requests.ops_max
+        keys = round(requests.keys * self.spread)
+        workload = ("fill", "--value-size", requests.size) if is_put else ("read", "--keys", keys)
+        # `bench` takes only one of --ops and --seconds. After SIGINT, it ends its calls, and reports.
+        length = ("--ops", ops_max) if ops_max else ("--seconds", f"{round(requests.seconds * 1000)}ms")
+        command = self.kvadmin("bench", "--workload", *workload, "--clients", requests.clients, *length)
+        report = json.loads(self.call(*command, watch=watch, interrupt_after=requests.seconds if ops_max else None))
+        if report["errors"] or not report["ops"]:
+            raise Failure(f"kvadmin bench: {report}")
+        if is_put and ops_max:
+            self.spread = ops_max / report["ops"]
+        latencies = {f"{name}_ms": report["latency_us"][name] / 1e3 for name in ("p50", "p99")}
+        return {"ops": report["ops"], "seconds": round(report["seconds"], 4), **latencies}
+
+    def warm(self, name: str, size: int, keys: int) -> None:
+        self.generate(Requests("get", name, size, 16, ops_max=3 * keys, keys=keys))

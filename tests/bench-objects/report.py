@@ -1,0 +1,160 @@
+"""Prints results as tables in Markdown. All figures are medians of the rounds."""
+
+import statistics
+from collections.abc import Callable
+from typing import NamedTuple
+
+from loads import LOADS
+from system import GIB, LIST_KEYS, MIB, Row
+
+PEERS = ("minio", "garage", "seaweedfs")
+NODES = {1: "one node", 3: "three nodes"}
+# Share of a core that other programs may use without a warning.
+OTHER_CPU_MAX = 0.4
+
+Figure = Callable[[Row], float]
+
+
+class Work(NamedTuple):
+    """One row of the tables."""
+
+    load: str
+    op: str
+    size: int
+    clients: int
+
+    def title(self) -> str:
+        if self.op == "list":
+            return f"list of {LIST_KEYS:,} keys, 1 client"
+        shift, unit = next(pair for pair in ((30, "GiB"), (20, "MiB"), (10, "KiB")) if self.size % (1 << pair[0]) == 0)
+        return f"{self.op.upper()} {self.size >> shift} {unit}" + (", 1 client" if self.clients == 1 else "")
+
+    def unit(self) -> str:
+        return "MB/s" if self.size >= MIB else "/s"
+
+
+# The rounds of each work, by number of nodes and system.
+Results = dict[Work, dict[tuple[int, str], list[Row]]]
+
+
+def rate(row: Row) -> float:
+    return float(row["ops"] / row["seconds"] * (row["size"] / 1e6 if row["size"] >= MIB else 1))
+
+
+def cost(row: Row, name: str = "cpu_s") -> float:
+    """Returns seconds for each GiB of long values, or milliseconds for each call."""
+    return float(row[name] / row["ops"] * (GIB / row["size"] if row["size"] >= MIB else 1e3))
+
+
+def per_byte(name: str) -> Figure:
+    return lambda row: row[name] / row["ops"] / row["size"]
+
+
+def median(runs: list[Row], figure: Figure) -> float | None:
+    return statistics.median(map(figure, runs)) if runs else None
+
+
+def ratio(ours: float | None, other: float | None) -> float | None:
+    return ours / other if ours is not None and other else None
+
+
+def text(number: float | None) -> str:
+    """Returns three significant digits."""
+    if number is None:
+        return ""
+    return f"{float(f'{number:.3g}'):,.0f}" if number >= 99.95 else f"{number:.3g}"
+
+
+def print_table(title: str, lines: list[list[str]]) -> None:
+    """Prints the head in `lines[0]` and the other lines, if there are any."""
+    if len(lines) < 2:
+        return
+    widths = [max(3, *map(len, column)) for column in zip(*lines, strict=True)]
+    rule = ["-" * widths[0], *("-" * (width - 1) + ":" for width in widths[1:])]
+    print(f"\n{title}\n")
+    for first, *cells in [lines[0], rule, *lines[1:]]:
+        print("|", " | ".join([first.ljust(widths[0]), *map(str.rjust, cells, widths[1:])]), "|")
+
+
+def first_read(runs: list[Row]) -> float | None:
+    return median([row for row in runs if "first_read_s" in row], lambda row: row["size"] / 1e6 / row["first_read_s"])
+
+
+def details(work: Work, runs: list[Row]) -> list[str]:
+    rates, remarks = sorted(map(rate, runs)), []
+    if (median(runs, lambda row: row["other_cpu_s"] / (row["seconds"] + row["settle_s"])) or 0) > OTHER_CPU_MAX:
+        remarks.append("busy machine")
+    if work.op == "get" and (median(runs, per_byte("disk_read_bytes")) or 0) > 0.05:
+        remarks.append("read from disk")
+    if first := first_read(runs):
+        remarks.append(f"first read {text(first)} MB/s")
+    figures = [
+        *(statistics.median(row[name] for row in runs) for name in ("p50_ms", "p99_ms")),
+        median(runs, cost),
+        median(runs, lambda row: cost(row, "client_cpu_s")),
+        median(runs, per_byte("disk_write_bytes")) if work.op == "put" else None,
+        *(statistics.median(row[name] for row in runs) for name in ("rss_mib", "anon_mib", "ops")),
+    ]
+    return [text(median(runs, rate)), f"{text(rates[0])}-{text(rates[-1])}", *map(text, figures), ", ".join(remarks)]
+
+
+def print_details(results: Results) -> None:
+    for work, systems in results.items():
+        cpu = "CPU s/GiB" if work.size >= MIB else "CPU ms/op"
+        head = ["system", "nodes", work.unit(), "range", "p50 ms", "p99 ms", cpu, "client CPU", "disk B/B"]
+        lines = [[name, str(nodes), *details(work, runs)] for (nodes, name), runs in sorted(systems.items())]
+        print_table(work.title(), [[*head, "RSS MiB", "anon MiB", "ops", ""], *lines])
+
+
+def print_ratios(results: Results) -> None:
+    def cells(systems: dict[tuple[int, str], list[Row]], figure: Callable[[list[Row]], float | None]) -> list[str]:
+        line = []
+        for nodes in NODES:
+            ours = figure(systems.get((nodes, "kvnode"), []))
+            best = max(filter(None, (figure(systems.get((nodes, peer), [])) for peer in PEERS)), default=None)
+            line += [text(ours), text(best), text(ratio(ours, best))]
+        return line
+
+    lines = [["load", *(cell for name in NODES.values() for cell in (name, "best peer", "ratio"))]]
+    for work, systems in results.items():
+        lines.append([f"{work.title()}, {work.unit()}", *cells(systems, lambda runs: median(runs, rate))])
+        if any(first := cells(systems, first_read)):
+            lines.append(["the same, first read from the disk", *first])
+    print_table(f"kvnode over HTTP / the best of {', '.join(PEERS)}:", lines)
+
+
+def print_multiples(results: Results) -> None:
+    lines = [["load", *(cell for name in NODES.values() for cell in (f"HTTP, {name}", "native", "multiple"))]]
+    for work, systems in results.items():
+        line = []
+        for nodes in NODES:
+            http, native = (median(systems.get((nodes, name), []), cost) for name in ("kvnode", "kvnode-native"))
+            line += [text(http), text(native), text(ratio(http, native))]
+        if work.size >= MIB and any(line[2::3]):
+            lines.append([work.title(), *line])
+    print_table("Processor time of all nodes of kvnode, in seconds for each GiB:", lines)
+
+
+def print_notes(rows: list[Row]) -> None:
+    notes = set()
+    for row in rows:
+        subject = f"{row['system']}, {NODES[row['nodes']]}" if "system" in row else "all systems"
+        if "note" in row:
+            notes.add(f"- {subject}: {row['note']}")
+        if "error" in row:
+            notes.add(f"- {subject}: FAILED {row.get('load', 'start')}: {row['error']}")
+        if "calls" in row:
+            notes.add(f"- {subject}: syncs for each PUT {row['load']}: {row['by_process']} by process, {row['calls']}")
+    print("", *sorted(notes), sep="\n")
+
+
+def show(rows: list[Row]) -> None:
+    results: Results = {}
+    measured = [row for row in rows if "ops" in row]
+    for row in sorted(measured, key=lambda row: (list(LOADS).index(row["load"]), row["op"] != "put")):
+        work = Work(row["load"], row["op"], row["size"], row["clients"])
+        results.setdefault(work, {}).setdefault((row["nodes"], row["system"]), []).append(row)
+    print_details(results)
+    print_notes(rows)
+    print_ratios(results)
+    print_multiples(results)
