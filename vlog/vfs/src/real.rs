@@ -389,16 +389,23 @@ fn lock_file(
         };
         write().map_err(|e| in_context("write", path, e))?;
     }
-    Ok(Box::new(RealLock { _file: file }))
+    Ok(Box::new(RealLock { file }))
 }
 
 /// Lock on a file. The kernel releases the lock when the file is closed, however the process ends.
 #[derive(Debug)]
 struct RealLock {
-    _file: fs::File,
+    file: fs::File,
 }
 
 impl DirLock for RealLock {}
+
+impl Drop for RealLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that another thread is starting has the file open until its `exec`.
+        let _ = rustix::fs::flock(&self.file, FlockOperation::Unlock);
+    }
+}
 
 impl RealFile {
     fn context(&self, op: &str) -> impl Fn(io::Error) -> io::Error + '_ {

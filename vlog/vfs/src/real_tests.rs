@@ -136,6 +136,17 @@ fn vectored_writes_pass_the_limit_of_slices() {
     assert_eq!(file.len().unwrap(), expected.len() as u64);
 }
 
+/// Catches: a directory that cannot be opened again, because another thread is starting a child process.
+#[test]
+fn a_lock_ends_although_its_descriptor_was_inherited() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("LOCK");
+    let file = fs::File::create(&path).unwrap();
+    let _inherited = file.try_clone().unwrap();
+    drop(lock_file(file, &path, FlockOperation::NonBlockingLockExclusive, None).unwrap());
+    RealVfs.lock(&path, "pid 2").unwrap();
+}
+
 #[test]
 fn a_lock_names_its_holder_and_ends_with_it() {
     let dir = tempfile::tempdir().unwrap();
