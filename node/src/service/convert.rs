@@ -224,6 +224,27 @@ pub fn gc_totals(done: GcStats) -> GcTotals {
 mod tests {
     use super::*;
 
+    /// Catches: disk space that downloads keep, and that `stats` and `vlog gc explain` attribute to "a read".
+    #[test]
+    fn reports_name_the_downloads_that_keep_a_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default()).unwrap();
+        db.gc_pause();
+        db.put("key", vec![1; 5_000]).unwrap();
+        let store = db.store();
+        let _held = [(); 2].map(|()| HeldValue::new(store, store.find(&"key".into()).unwrap().unwrap()));
+        for _ in 0..2 {
+            store.log().end_segment().unwrap();
+            db.delete("key").unwrap();
+        }
+        db.compact_range(&kv_lsm::ScanRange::default()).unwrap();
+        store.purge(store.flushed().unwrap()).unwrap();
+        let pins = [GcPin { by: "downloads".into(), count: 2 }];
+        let file = gc_status(store, false).unwrap().held.into_iter().find(|file| file.pins.ends_with(&pins));
+        let kept = KeptData { kept_for: "downloads".into(), count: 2, bytes: Some(file.unwrap().bytes) };
+        assert_eq!(kept_data(store).unwrap().last(), Some(&kept));
+    }
+
     #[test]
     fn waits_that_did_not_occur_are_left_out() {
         let mut found = kv_lsm::StallStats::default();
