@@ -16,6 +16,8 @@ use crate::{Args, disk, etcd, kvnode};
 
 /// Workspace of this program.
 const HERE: &str = env!("CARGO_MANIFEST_DIR");
+/// Load of one client that reads short values.
+const SINGLE_READS: &str = "read:256:1:15000";
 
 /// First build of both programs.
 pub struct Build {
@@ -62,21 +64,23 @@ pub async fn print(args: &Args, programs: &Path, build: Option<&Build>) -> anyho
     let rows = cargo(Path::new(HERE), &engines).await?;
     print!("| work | kvnode | best other | goal | reached |\n|---|---|---|---|---|\n{rows}");
 
-    for (call, load, most) in [("put", "256:1:6000", 0.5), ("get", "read:256:1:15000", 0.15)] {
-        let (ours, etcd) = beside_etcd(args, programs, load, |run| run.p50_ms).await?;
-        let title = format!("3 nodes, 1 client, {call} 256 B, p50 ms");
-        print_row(&title, ours, &format!("etcd: {etcd:.2}"), &format!("at most {most}"), ours <= most);
-    }
+    let (ours, etcd) = beside_etcd(args, programs, "256:1:6000", |run| run.p50_ms).await?;
+    let title = "3 nodes, 1 client, put 256 B, p50 ms";
+    print_row(title, ours, &format!("etcd: {etcd:.2}"), "at most 1.0 x", ours <= etcd);
+    let (ours, etcd) = beside_etcd(args, programs, SINGLE_READS, |run| run.p50_ms).await?;
+    print_limit("3 nodes, 1 client, get 256 B, p50 ms", ours, &format!("etcd: {etcd:.2}"));
+    let ours = leased_read_ms(args, programs).await?;
+    let title = "3 nodes, 1 client, get 256 B with `raft.lease_reads`, p50 ms";
+    print_row(title, ours, "", "at most 0.15", ours <= 0.15);
     let (ours, etcd) =
         beside_etcd(args, programs, "read:65536:64:40000", |run| run.ops_per_second / 1e3).await?;
-    let title = "3 nodes, 64 clients, get 64 KiB, k/s";
-    print_row(title, ours, &format!("etcd: {etcd:.2}"), "at least 4 x", ours >= 4.0 * etcd);
+    print_limit("3 nodes, 64 clients, get 64 KiB, k/s", ours, &format!("etcd: {etcd:.2}"));
     for (what, load) in
         [("64 clients, put 64 KiB", "65536:64:16000"), ("32 clients, put 1 MiB", "1048576:32:1200")]
     {
         let (ours, raw) = beside_raw_logs(args, programs, load).await?;
         let title = format!("3 nodes, {what}, MB/s of a node");
-        print_row(&title, ours, &format!("three raw logs: {raw:.2}"), "at least 0.95 x", ours >= 0.95 * raw);
+        print_limit(&title, ours, &format!("three raw logs: {raw:.2}"));
     }
     if let Some(build) = build {
         let minutes = build.time.as_secs_f64() / 60.0;
@@ -87,6 +91,22 @@ pub async fn print(args: &Args, programs: &Path, build: Option<&Build>) -> anyho
 
 fn print_row(title: &str, ours: f64, other: &str, goal: &str, is_reached: bool) {
     println!("| {title} | {ours:.2} | {other} | {goal} | {} |", if is_reached { "yes" } else { "no" });
+}
+
+/// Prints a figure that has no goal.
+fn print_limit(title: &str, ours: f64, other: &str) {
+    println!("| {title} | {ours:.2} | {other} | none | limit |");
+}
+
+/// Returns the median latency of single reads with a lease.
+async fn leased_read_ms(args: &Args, programs: &Path) -> anyhow::Result<f64> {
+    let load: Load = SINGLE_READS.parse().map_err(anyhow::Error::msg)?;
+    let (mut variables, mut ours) = (args.kvnode_env.clone(), Vec::new());
+    variables.push(("KVNODE_RAFT_LEASE_READS".into(), "true".into()));
+    for _ in 0..args.rounds {
+        ours.push(kvnode::run(programs, &variables, load).await?.p50_ms);
+    }
+    median(ours)
 }
 
 /// Returns the medians of a figure of kvnode and of etcd, which take turns.

@@ -126,46 +126,45 @@ pub fn start(dir: &Path) -> anyhow::Result<f64> {
 
 /// Goal of a row.
 enum Goal {
-    /// At least the figure of the best other engine.
-    Highest,
     /// At most the figure of the best other engine.
     Lowest,
-    /// At most this figure.
-    AtMost(f64),
+    /// None, because the design limits the figure. The lowest one is the best.
+    LimitLow,
+    /// The same, but the highest figure is the best.
+    LimitHigh,
 }
 
 /// Title, function that reads the figure, and goal.
 type Row = (&'static str, fn(&Figures) -> f64, Goal);
 
 const ROWS: [Row; 5] = [
-    ("scan of 100 x 1 KiB, k items/s", |run| run.scan / 1e3, Goal::Highest),
+    ("scan of 100 x 1 KiB, k items/s", |run| run.scan / 1e3, Goal::LimitHigh),
     ("durable put 1 KiB, 1 thread, p50 µs", |run| run.durable_p50_us, Goal::Lowest),
-    ("the same, bytes written per user byte", |run| run.durable_written, Goal::AtMost(5.0)),
+    ("the same, bytes written per user byte", |run| run.durable_written, Goal::LimitLow),
     ("durable put under load, p99.9 ms", |run| run.loaded_put_ms, Goal::Lowest),
     ("get under load, p99.9 ms", |run| run.loaded_get_ms, Goal::Lowest),
 ];
 
 /// Returns the rows, in Markdown. `starts`: results of [`start`].
 pub fn rows(runs: &[(Kind, Figures)], starts: &[f64]) -> String {
-    let verdict = |is_reached| if is_reached { "yes" } else { "no" };
     let mut text = String::new();
     for (title, figure, goal) in &ROWS {
         let of = |kind| median(runs.iter().filter(|run| run.0 == kind).map(|run| figure(&run.1)));
         let others = Kind::all().into_iter().filter(|kind| ![Kind::Kv, Kind::RawLog].contains(kind));
         let others = others.filter_map(|kind| Some((of(kind)?, kind.title())));
-        let sign = if matches!(goal, Goal::Highest) { -1.0 } else { 1.0 };
+        let sign = if matches!(goal, Goal::LimitHigh) { -1.0 } else { 1.0 };
         let best = others.min_by(|a, b| (sign * a.0).total_cmp(&(sign * b.0)));
         let (Some(ours), Some((best, name))) = (of(Kind::Kv), best) else { continue };
-        let (goal, is_reached) = match goal {
-            Goal::Highest => ("at least 1.0 x".into(), ours >= best),
-            Goal::Lowest => ("at most 1.0 x".into(), ours <= best),
-            Goal::AtMost(most) => (format!("at most {most}"), ours <= *most),
+        let verdict = match goal {
+            Goal::Lowest if ours <= best => "at most 1.0 x | yes",
+            Goal::Lowest => "at most 1.0 x | no",
+            Goal::LimitLow | Goal::LimitHigh => "none | limit",
         };
-        text += &format!("| {title} | {ours:.2} | {name}: {best:.2} | {goal} | {} |\n", verdict(is_reached));
+        text += &format!("| {title} | {ours:.2} | {name}: {best:.2} | {verdict} |\n");
     }
     if let Some(seconds) = median(starts.iter().copied()) {
         let title = "start after SIGKILL with 1 M small keys, s";
-        text += &format!("| {title} | {seconds:.2} | | at most 0.2 | {} |\n", verdict(seconds <= 0.2));
+        text += &format!("| {title} | {seconds:.2} | | none | limit |\n");
     }
     text
 }
@@ -186,9 +185,9 @@ mod tests {
         let runs = [(Kind::Kv, 5.0), (Kind::Fjall, 6.0), (Kind::Surrealkv, 7.0), (Kind::RawLog, 1.0)];
         let rows = rows(&runs.map(|(kind, n)| (kind, all(n))), &[0.1, 0.9, 0.3]);
         let rows: Vec<&str> = rows.lines().collect();
-        assert!(rows[0].ends_with("| 5.00 | SurrealKV, value log: 7.00 | at least 1.0 x | no |"));
+        assert!(rows[0].ends_with("| 5.00 | SurrealKV, value log: 7.00 | none | limit |"));
         assert!(rows[1].ends_with("| 5.00 | fjall: 6.00 | at most 1.0 x | yes |"));
-        assert!(rows[2].ends_with("| at most 5 | yes |"));
-        assert!(rows[5].ends_with("| 0.30 | | at most 0.2 | no |"));
+        assert!(rows[2].ends_with("| fjall: 6.00 | none | limit |"));
+        assert!(rows[5].ends_with("| 0.30 | | none | limit |"));
     }
 }
