@@ -13,12 +13,13 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use futures::stream::{self, BoxStream, StreamExt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use super::{
     budget::{Account, ByteBudget, MIDDLE_BYTES, Pace, Permit},
+    buffers::PooledBuffer,
     closing::LastRequest,
     reply::{Pieces, StreamedValue},
     slots::ConnectionSlot,
@@ -31,9 +32,9 @@ pub const LENGTH_BYTES: usize = 4;
 pub(super) const READ_BYTES: usize = 16 << 10;
 /// Maximum number of pieces in one vectored write.
 const SLICES: usize = 32;
-/// Bytes that one connection reads or writes before other tasks run. Copying them takes about ten
-/// microseconds.
-const TURN_BYTES: usize = 128 << 10;
+/// Bytes that one connection reads or writes before other tasks run. Copying them takes about fifty
+/// microseconds. Each turn costs a system call, and a poll of all sockets.
+const TURN_BYTES: usize = 512 << 10;
 /// Bytes that a bulk frame (one of more than [`MIDDLE_BYTES`]) reserves at a time while it arrives.
 const GROWTH_BYTES: usize = 1 << 20;
 /// Maximum of queued bytes. When it is reached, the sink writes them before it accepts another frame.
@@ -80,7 +81,7 @@ pub async fn read_frame<R: AsyncRead + Unpin>(
 ) -> io::Result<Option<Frame>> {
     let receiving = Receiving { account: budget.map(ByteBudget::account), slot: None };
     let Some(first) = first_byte(io).await? else { return Ok(None) };
-    receive(io, first, bytes_max, &receiving, &mut BytesMut::new()).await.map(Some)
+    receive(io, first, bytes_max, &receiving, &mut PooledBuffer::default()).await.map(Some)
 }
 
 /// Accounting of received frames on a node. A client uses the default, which counts nothing.
@@ -111,7 +112,7 @@ async fn receive<R: AsyncRead + Unpin>(
     first: u8,
     bytes_max: u32,
     receiving: &Receiving,
-    body: &mut BytesMut,
+    body: &mut PooledBuffer,
 ) -> io::Result<Frame> {
     let activity = receiving.slot.as_ref().map(|slot| slot.begin_activity());
     let mut pace = Pace::new(receiving.account.clone());
@@ -142,9 +143,14 @@ async fn read_body<R: AsyncRead + Unpin>(
     pace: &mut Pace,
     bulk_account: Option<&Account>,
     permit: &mut Permit,
-    body: &mut BytesMut,
+    body: &mut PooledBuffer,
 ) -> io::Result<()> {
-    *body = BytesMut::with_capacity(length);
+    // A used buffer would occupy its whole length before the permit of a bulk frame covers it.
+    *body = if bulk_account.is_some() {
+        PooledBuffer::untouched(length)
+    } else {
+        PooledBuffer::with_capacity(length)
+    };
     while body.len() < length {
         // The permit must cover the next read.
         if let Some(account) = bulk_account
@@ -159,7 +165,7 @@ async fn read_body<R: AsyncRead + Unpin>(
             }
         }
         let left = (length - body.len()).min(TURN_BYTES) as u64;
-        let read = pace.fail_if_slow((&mut *io).take(left).read_buf(body)).await?;
+        let read = pace.fail_if_slow((&mut *io).take(left).read_buf(&mut **body)).await?;
         if read == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -373,7 +379,7 @@ pub(super) fn frames<'a, R: AsyncRead + Send + Unpin + 'a>(
             first = first_byte(&mut io) => first.transpose()?,
             () = last_request.quiet() => return None,
         };
-        let mut body = BytesMut::new();
+        let mut body = PooledBuffer::default();
         let frame = match first {
             Ok(first) => tokio::select! {
                 biased;

@@ -11,6 +11,7 @@
 //! - [`tls`]: encryption and certificates
 //! - [`preamble`]: first bytes of a connection, with version and service
 //! - [`frame`]: length and body
+//! - `buffers`: reused memory for long frames
 //! - [`message`]: requests, cancellations and replies
 //! - [`budget`]: memory and time that frames may take
 //! - [`slots`]: limit on the number of connections
@@ -19,6 +20,8 @@
 //! - `closing`: the end of a connection
 
 pub mod budget;
+#[doc(hidden)]
+pub mod buffers;
 pub mod client;
 mod closing;
 mod event_source;
