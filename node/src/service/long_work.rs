@@ -1,11 +1,9 @@
 //! Threads that read or compress long values.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use kv_api::KvError;
 use kv_lsm::StoreError;
-use mimalloc as _;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -40,7 +38,6 @@ impl LongWork {
         let _slot = self.slots.acquire().await.ok();
         let work = move || {
             yield_processor();
-            return_free_memory();
             work()
         };
         let idle = self.idle.lock().pop();
@@ -50,26 +47,6 @@ impl LongWork {
         let ended = thread.run(work).await;
         self.idle.lock().push(thread);
         convert::read_result(ended)
-    }
-}
-
-/// Minimum time between two calls that return memory.
-const RETURN_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Returns freed memory to the system. By itself, the allocator does so after a second. That is faster for ordinary
-/// values, but the pieces of one long value would leave some tens of MiB behind.
-fn return_free_memory() {
-    // SAFETY: this is the declaration in `mimalloc.h`. Any thread may call the function at any time.
-    #[expect(unsafe_code, reason = "the crate mimalloc has no function for this")]
-    unsafe extern "C" {
-        safe fn mi_collect(force: bool);
-    }
-    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
-    if let Some(mut last) =
-        LAST.try_lock().filter(|last| last.is_none_or(|at| at.elapsed() >= RETURN_INTERVAL))
-    {
-        mi_collect(true);
-        *last = Some(Instant::now());
     }
 }
 
