@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kv_api::uploads::is_leased;
 use kv_client::{Error, Expect, PutOptions, Scan, Ttl};
 use serde::Serialize;
 
@@ -66,7 +67,7 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
             .with_deadline(HINT_TIME_MAX)
             .uploads(Scan::range(key.to_vec()..[&key[..], b"\0"].concat()))
             .await
-        && let Some(last) = uploads.last().filter(|last| last.parts > 0)
+        && let Some(last) = uploads.iter().rfind(|upload| upload.parts > 0 && !is_leased(upload.name.number))
     {
         message(&format!(
             "an unfinished upload has {} bytes: it is continued once it has been idle for 10 s",

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_client::{Cause, Client, Error, PutOptions};
+use kv_client::{Client, Error, PutOptions};
 
 use super::{Budget, STREAM_BYTES};
 use crate::exit::Failure;
@@ -64,11 +64,11 @@ impl Uploader {
 
 /// Explains why content of this length was not stored.
 pub fn upload_failure(error: Error, length: Option<u64>) -> Failure {
-    let says_enough = matches!(error, Error::Denied(_) | Error::Invalid(_) | Error::TooLarge { .. })
-        || matches!(
-            error.cause(),
-            Some(Cause::TooManyUploads | Cause::TooManyUploadBytes | Cause::UploadEnded)
-        );
+    // The client has ended the upload after these errors.
+    let says_enough = matches!(
+        error,
+        Error::Denied(_) | Error::Invalid(_) | Error::TooLarge { .. } | Error::Failed(_) | Error::Corrupt(_)
+    );
     let failure = if let Error::Content(why) = error { Failure::error(why) } else { error.into() };
     if says_enough || length.is_some_and(|length| length < PutOptions::PART_BYTES) {
         return failure;

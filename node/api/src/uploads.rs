@@ -6,6 +6,11 @@
 //! Join           makes the parts the value of the key, in any write, and ends the upload
 //! ```
 //! All three are [changes](crate::once::KeyChange) of a write, so each takes effect once.
+//!
+//! A *leased* upload is one that no other writer would continue. Its number says so. The leader ends it after 15 s without
+//! a new part. A writer that has none to send renews the lease with an empty part of the last number.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -19,6 +24,29 @@ pub const PARTS_MAX: u32 = 1 << 17;
 pub const UPLOADS_MAX: usize = 1_000;
 /// Maximum number of items in a reply that lists uploads or parts.
 pub const LISTED_MAX: usize = 1_000;
+
+/// Number of the empty part that renews a lease. So a leased upload has at most this many other parts.
+#[doc(hidden)]
+pub const LEASE_PART: u32 = PARTS_MAX - 1;
+/// Time without a new part after which the leader ends a leased upload.
+#[doc(hidden)]
+pub const LEASE_TIME: Duration = Duration::from_secs(15);
+/// Upper half of the number of a leased upload.
+const LEASE_MARK: u64 = 0x4c45_4153;
+
+/// Returns the number of a leased upload, with the lower half of `random`.
+#[doc(hidden)]
+#[must_use]
+pub fn leased_number(random: u64) -> u64 {
+    (LEASE_MARK << 32) | (random & u64::from(u32::MAX))
+}
+
+/// Returns true if this is the number of a leased upload.
+#[doc(hidden)]
+#[must_use]
+pub fn is_leased(number: u64) -> bool {
+    number >> 32 == LEASE_MARK
+}
 
 /// Name of an upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

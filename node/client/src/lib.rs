@@ -43,6 +43,7 @@ mod admin;
 pub mod blocking;
 mod client;
 mod connection;
+mod content;
 mod download;
 mod endpoints;
 mod error;
@@ -72,6 +73,8 @@ pub use admin::Admin;
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
 #[doc(hidden)]
+pub use content::{PartReader, ValuePart};
+#[doc(hidden)]
 pub use download::Download;
 pub use download::ValueStream;
 pub use error::Error;
@@ -97,6 +100,8 @@ pub use own_node::{OwnNode, RequestHandler};
 pub use pieces::PieceMemory;
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
+#[doc(hidden)]
+pub use upload::PartWindow;
 pub use upload::{PutOptions, Upload};
 pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, ScanBounds, Ttl, Value};
 pub use watch::Watch;

@@ -1,35 +1,44 @@
 //! Writes values of any length: part by part, and then with one write that joins the parts.
 
-use std::{fmt::Display, pin::pin, sync::Arc, time::Duration};
+use std::{
+    fmt::Display,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
     KvError,
-    kv::{Expect, KvRequest, KvResponse, Revision},
+    kv::{Expect, KvRequest, KvResponse, Revision, WriteReply},
     once::KeyChange,
     uploads::{
-        PARTS_MAX, PartSummary, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, UploadsRequest,
+        LEASE_PART, PARTS_MAX, PartSummary, UnfinishedUpload, UploadName, UploadTicket, UploadsReply,
+        UploadsRequest, is_leased, leased_number,
     },
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
-    time::{Instant, sleep},
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep, timeout_at},
 };
 
 use crate::{
     Batch, Client, Error, IntoBytes, Scan, Ttl,
+    content::{IN_FLIGHT_MAX, PART_BYTES, PartReader, StreamParts, ValuePart, ValueParts},
     endpoints::{Endpoint, Route, Size},
     error::mismatch,
     retry::Repeat,
     shared::in_background,
-    writes::put,
+    writes::{put, upload_is_gone},
 };
 
-/// Number of parts from which on they get longer, if the length of the content is known.
-const PARTS_USUAL: u64 = 32_768;
-/// Maximum number of parts in flight. One more part is being filled meanwhile.
-pub(crate) const IN_FLIGHT_MAX: usize = 3;
+/// Time without a stored part after which a writer renews its lease, at the latest after twice this time.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 /// Time without a new part after which another writer continues an upload.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The same for a writer that does not expect an earlier attempt. It does not wait, and leaves slow writers alone.
@@ -48,13 +57,13 @@ pub struct PutOptions {
     ttl: Option<Ttl>,
     expect: Option<Expect>,
     length: Option<u64>,
-    /// True if an error of the content ends the upload, because nobody would continue it.
+    /// True if each error ends the upload, because nobody would continue it.
     pub(crate) is_last_try: bool,
 }
 
 impl PutOptions {
     /// Usual length of a part in bytes. Shorter content is stored with one request.
-    pub const PART_BYTES: u64 = 4 << 20;
+    pub const PART_BYTES: u64 = PART_BYTES;
 
     /// Returns the default settings.
     pub fn new() -> Self {
@@ -71,7 +80,8 @@ impl PutOptions {
         Self { expect: Some(expect), ..self }
     }
 
-    /// Deletes the parts if the content ends with an error. By default they stay, so that another call can continue.
+    /// Deletes the parts after any error. By default they stay after an error of the content or a missed deadline, so that
+    /// another call can continue.
     /// With this setting, the call itself continues only an upload that has been idle for 10 minutes.
     pub fn discard_on_error(self) -> Self {
         Self { is_last_try: true, ..self }
@@ -103,7 +113,7 @@ enum Content {
 struct StoredParts {
     ticket: UploadTicket,
     count: u32,
-    /// True if an earlier, longer content has left further parts.
+    /// True if there may be further parts: of an earlier, longer content, or of a lease.
     has_surplus: bool,
 }
 
@@ -121,11 +131,38 @@ impl Batch {
     }
 }
 
+/// Limit for the parts that several uploads send at a time. A short write waits behind all bytes that are on their way
+/// to the log, so further parts wait here.
+#[derive(Clone, Debug)]
+pub struct PartWindow {
+    free: Arc<Semaphore>,
+    bytes: u32,
+}
+
+impl PartWindow {
+    /// Returns a window of this many bytes. A longer part is sent alone.
+    #[must_use]
+    pub fn new(bytes: u32) -> Self {
+        let bytes = bytes.clamp(1, 1 << 28);
+        Self { free: Arc::new(Semaphore::new(bytes as usize)), bytes }
+    }
+
+    async fn enter(self, part_bytes: usize, until: Instant) -> Result<OwnedSemaphorePermit, Error> {
+        let entering = self.free.acquire_many_owned(part_bytes.min(self.bytes as usize) as u32);
+        timeout_at(until, entering).await.ok().and_then(Result::ok).ok_or_else(|| Error::Deadline {
+            may_have_happened: false,
+            last: "the parts of other uploads are still being stored".into(),
+        })
+    }
+}
+
 /// Result of the first step of an upload.
-enum Started<S> {
-    Stored(Upload),
-    /// The cluster cannot join parts, for this reason. Has all parts, and their length.
-    Unsupported(String, S, u32),
+enum Started<R> {
+    /// The content is shorter than a part.
+    Short(ValuePart),
+    Stored(StoredParts),
+    /// The cluster cannot join parts, for this reason.
+    Unsupported(String, ValueParts<R>),
 }
 
 impl Client {
@@ -194,8 +231,35 @@ impl Client {
         content: impl Stream<Item = Result<Bytes, E>> + Send,
         options: PutOptions,
     ) -> Result<Revision, Error> {
-        let PutOptions { ttl, expect, length, .. } = options;
-        let (key, mut batch) = (key.into_bytes(), Batch::new());
+        self.put_parts(key.into_bytes(), StreamParts::new(content), options, None).await
+    }
+
+    /// [`put_stream_with`](Client::put_stream_with) for a server that passes on the content of its own client. The upload is
+    /// [leased](kv_api::uploads), so it ends even if this process dies. Its parts may differ in length. Like
+    /// [`put`](Client::put), short content does not delete the parts of an object.
+    ///
+    /// # Errors
+    /// See [`Client::put_stream_with`].
+    #[doc(hidden)]
+    pub async fn put_leased(
+        &self,
+        key: Bytes,
+        reader: impl PartReader,
+        options: PutOptions,
+        window: &PartWindow,
+    ) -> Result<Revision, Error> {
+        self.put_parts(key, reader, options.discard_on_error(), Some(window)).await
+    }
+
+    /// Writes a value of any length. Only a leased upload has a `window`.
+    async fn put_parts(
+        &self,
+        key: Bytes,
+        reader: impl PartReader,
+        options: PutOptions,
+        window: Option<&PartWindow>,
+    ) -> Result<Revision, Error> {
+        let (PutOptions { ttl, expect, length, is_last_try }, mut batch) = (options, Batch::new());
         // A wrong time to live must not cost a whole upload.
         let ttl = ttl.unwrap_or(Ttl::Never);
         kv_api::limits::check_ttl(kv_api::once::PutTtl::from(ttl).ms()).map_err(|error| match error {
@@ -212,30 +276,36 @@ impl Client {
             }
             None => {}
         }
-        let upload = match self.start(&key, content, options).await? {
-            Started::Stored(upload) => upload,
-            Started::Unsupported(why, parts, part_bytes) => {
-                let bytes_max = self.limits().await?.value_bytes_max.into();
+        let (content, _reservation) = match self.start(&key, reader, options, window).await? {
+            Started::Short(part) if window.is_some() => {
+                return self.commit(batch.with(put(key, part.bytes, ttl))).await;
+            }
+            Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
+            Started::Stored(parts) => (Content::Parts(parts), None),
+            Started::Unsupported(why, parts) => {
+                let (bytes_max, part_bytes) =
+                    (self.limits().await?.value_bytes_max.into(), parts.part_bytes());
                 if (ttl, expect) == (Ttl::Never, None) && length.is_none_or(|length| length > bytes_max) {
-                    return Box::pin(self.put_object(&key, parts, part_bytes)).await;
+                    return Box::pin(self.put_object(&key, parts.into_stream(), part_bytes)).await;
                 }
-                let Some(value) = one_value(parts, bytes_max).await? else {
+                let Some(value) = Box::pin(one_value(parts.into_stream(), bytes_max)).await? else {
                     return Err(Error::Failed(format!(
                         "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
                     )));
                 };
-                Upload { key: key.clone(), content: Content::Short(value) }
+                (Content::Short(value), None)
             }
         };
-        let old_parts = Box::pin(self.own_parts(&key)).await?;
-        let written = self.commit(batch.put_upload(upload.clone(), ttl)).await;
-        if let Content::Parts(StoredParts { ticket, has_surplus, .. }) = upload.content
-            && (matches!(written, Err(Error::Refused { .. })) || written.is_ok() && has_surplus)
-        {
-            self.end_if_possible(ticket.name).await;
-        }
-        if let Ok(revision) = written {
-            self.delete_old_parts(&key, Expect::Revision(revision), old_parts).await;
+        let batch = batch.put_upload(Upload { key: key.clone(), content: content.clone() }, ttl);
+        let written = Box::pin(self.commit_over_object(&key, batch, Expect::Revision)).await;
+        if let Content::Parts(StoredParts { ticket, has_surplus, .. }) = content {
+            match &written {
+                Ok(_) if !has_surplus => {}
+                // Another writer may have continued the upload.
+                Err(Error::Failed(_)) if window.is_none() => {}
+                Ok(_) => Box::pin(self.end_if_possible(ticket.name)).await,
+                Err(error) => Box::pin(self.end_after(error, ticket.name, is_last_try)).await,
+            }
         }
         written
     }
@@ -259,27 +329,39 @@ impl Client {
         key: impl IntoBytes<F>,
         content: impl Stream<Item = Result<Bytes, E>> + Send,
     ) -> Result<Upload, Error> {
-        match self.start(&key.into_bytes(), content, PutOptions::new()).await? {
-            Started::Stored(upload) => Ok(upload),
-            Started::Unsupported(why, ..) => Err(Error::Failed(why)),
+        let key = key.into_bytes();
+        let content = match self.start(&key, StreamParts::new(content), PutOptions::new(), None).await? {
+            Started::Short(part) => Content::Short(part.bytes),
+            Started::Stored(parts) => Content::Parts(parts),
+            Started::Unsupported(why, _) => return Err(Error::Failed(why)),
+        };
+        Ok(Upload { key, content })
+    }
+
+    async fn start<R: PartReader>(
+        &self,
+        key: &Bytes,
+        reader: R,
+        options: PutOptions,
+        window: Option<&PartWindow>,
+    ) -> Result<Started<R>, Error> {
+        let bytes_max = self.limits().await?.value_bytes_max;
+        let mut parts = ValueParts::begin(reader, options.length, bytes_max, window.is_none()).await?;
+        match parts.take_short() {
+            Some(whole) => Ok(Started::Short(whole)),
+            // In a box, because each short value would copy its state.
+            None => Box::pin(self.start_long(key, parts, options, window)).await,
         }
     }
 
-    async fn start<E: Display, C: Stream<Item = Result<Bytes, E>> + Send>(
+    /// Begins or continues an upload, and sends the parts that it lacks.
+    async fn start_long<R: PartReader>(
         &self,
         key: &Bytes,
-        content: C,
-        PutOptions { length, expect, is_last_try, .. }: PutOptions,
-    ) -> Result<Started<impl Stream<Item = Result<Bytes, Error>> + Send + use<E, C>>, Error> {
-        let limits = self.limits().await?;
-        let wanted = PutOptions::PART_BYTES.max(length.unwrap_or_default() / PARTS_USUAL);
-        let part_bytes = wanted.min(limits.value_bytes_max.into()) as u32;
-        let mut rest = Box::pin(cut(content, part_bytes as usize).fuse());
-        let first = rest.try_next().await?.unwrap_or_default();
-        let stored = |content| Ok(Started::Stored(Upload { key: key.clone(), content }));
-        if first.len() < part_bytes as usize {
-            return stored(Content::Short(first));
-        }
+        mut parts: ValueParts<R>,
+        PutOptions { expect, is_last_try, .. }: PutOptions,
+        window: Option<&PartWindow>,
+    ) -> Result<Started<R>, Error> {
         // A condition that is false now must not cost a whole upload.
         if let Some(expect) = expect {
             let current = self.linearizable().revision_of(key).await?;
@@ -287,12 +369,49 @@ impl Client {
                 return Err(Error::Refused { key: key.clone(), current });
             }
         }
-        let parts = stream::once(std::future::ready(Ok(first))).chain(rest);
-        if let Some(why) = self.why_no_joins(key).await? {
-            return Ok(Started::Unsupported(why, parts, part_bytes));
+        let idle = if window.is_none() { self.idle_upload(key, is_last_try).await? } else { None };
+        let number = match (&idle, window) {
+            (Some(idle), _) => idle.name.number,
+            (None, Some(_)) => leased_number(self.inner.random()),
+            (None, None) => self.inner.random(),
+        };
+        let name = UploadName { key: key.clone(), number };
+        let ticket = match self.commit(Batch::new().with(KeyChange::BeginUpload { name: name.clone() })).await
+        {
+            Ok(token) => UploadTicket { name, token },
+            // Nodes of older versions refuse the write, or cannot decode it.
+            Err(error @ (Error::Failed(_) | Error::Protocol { .. } | Error::Unknown(_))) => {
+                let Ok(Some(why)) = self.why_no_joins(key).await else { return Err(error) };
+                parts.make_even().await?;
+                return Ok(match parts.take_short() {
+                    Some(whole) => Started::Short(whole),
+                    None => Started::Unsupported(why, parts),
+                });
+            }
+            Err(error) => return Err(error),
+        };
+        let known = if idle.is_some() { self.stored_parts(&ticket.name).await? } else { Vec::new() };
+        let sender = PartSender::new(self.clone(), ticket, window.cloned());
+        match sender.send_all(parts.into_stream(), &known).await {
+            Ok(stored) => Ok(Started::Stored(stored)),
+            // The upload may belong to another writer now.
+            Err(PartFailure::Gone) => Err(upload_is_gone()),
+            Err(PartFailure::Other(error)) => {
+                self.end_after(&error, sender.ticket.name.clone(), is_last_try).await;
+                Err(error)
+            }
         }
-        let idle = self.idle_upload(key, is_last_try).await?;
-        stored(Content::Parts(self.store_parts(key, idle, parts, is_last_try).await?))
+    }
+
+    /// Ends an upload that has failed with this error, unless another call may continue it.
+    async fn end_after(&self, error: &Error, name: UploadName, is_last_try: bool) {
+        let is_final = error.may_concern_one_call() || matches!(error, Error::Refused { .. });
+        // Without an answer from the cluster, the caller would wait for a second deadline. The lease ends the upload.
+        let is_left_to_lease =
+            is_leased(name.number) && (error.is_unreachable() || matches!(error, Error::Deadline { .. }));
+        if (is_final || is_last_try) && !is_left_to_lease {
+            self.end_if_possible(name).await;
+        }
     }
 
     /// Returns the newest upload of a key that has parts, if nobody writes it.
@@ -310,8 +429,10 @@ impl Client {
                 }
                 Err(error) => return Err(error),
             };
-            let newest =
-                uploads.into_iter().filter(|upload| upload.parts > 0).max_by_key(|upload| upload.revision);
+            let newest = uploads
+                .into_iter()
+                .filter(|upload| upload.parts > 0 && !is_leased(upload.name.number))
+                .max_by_key(|upload| upload.revision);
             let Some(newest) = newest.filter(|now| now.revision == *first_seen.get_or_insert(now.revision))
             else {
                 return Ok(None);
@@ -324,57 +445,6 @@ impl Client {
             }
             sleep(IDLE_CHECK_INTERVAL).await;
         }
-    }
-
-    /// Begins or continues an upload, and sends the parts that it lacks.
-    async fn store_parts(
-        &self,
-        key: &Bytes,
-        idle: Option<UnfinishedUpload>,
-        parts: impl Stream<Item = Result<Bytes, Error>>,
-        is_last_try: bool,
-    ) -> Result<StoredParts, Error> {
-        let is_continued = idle.is_some();
-        let name = idle
-            .map_or_else(|| UploadName { key: key.clone(), number: self.inner.random() }, |idle| idle.name);
-        let token = self.commit(Batch::new().with(KeyChange::BeginUpload { name: name.clone() })).await?;
-        let ticket = UploadTicket { name, token };
-        let known = if is_continued { self.stored_parts(&ticket.name).await? } else { Vec::new() };
-        let store = async |number: usize, value: Result<Bytes, Error>| {
-            let (value, Some(number)) =
-                (value?, u32::try_from(number).ok().filter(|number| *number < PARTS_MAX))
-            else {
-                return Err(Error::Invalid(format!(
-                    "the content has more than {PARTS_MAX} parts of this length: see `PutOptions::length`"
-                )));
-            };
-            let known =
-                known.binary_search_by_key(&number, |part| part.number).ok().and_then(|at| known.get(at));
-            if !known.is_some_and(|known| is_same(known, &value)) {
-                let (client, part) =
-                    (self.clone(), KeyChange::PutPart { ticket: ticket.clone(), number, value });
-                in_background(async move { client.commit(Batch::new().with(part)).await }).await?;
-            }
-            Ok(())
-        };
-        let stored =
-            parts.enumerate().map(|(number, value)| store(number, value)).buffer_unordered(IN_FLIGHT_MAX);
-        let (mut stored, mut count) = (pin!(stored), 0);
-        while let Some(result) = stored.next().await {
-            let is_useless = match result {
-                Err(Error::Content(_)) => is_last_try,
-                // Nobody continues an upload without parts.
-                Err(Error::Failed(_)) => count == 0 && !is_continued,
-                _ => false,
-            };
-            if is_useless {
-                self.end_if_possible(ticket.name.clone()).await;
-            }
-            result?;
-            count += 1;
-        }
-        let has_surplus = known.last().is_some_and(|last| last.number >= count);
-        Ok(StoredParts { ticket: ticket.clone(), count, has_surplus })
     }
 
     async fn stored_parts(&self, name: &UploadName) -> Result<Vec<PartSummary>, Error> {
@@ -468,6 +538,115 @@ impl Client {
     }
 }
 
+/// Reason why a part was not stored.
+enum PartFailure {
+    /// The upload has ended, or has another writer.
+    Gone,
+    Other(Error),
+}
+
+impl From<Error> for PartFailure {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+/// Sends the parts of one upload.
+struct PartSender {
+    client: Client,
+    ticket: UploadTicket,
+    /// Only a leased upload has one.
+    window: Option<PartWindow>,
+    /// True if a part was stored since the lease was last checked.
+    has_progress: AtomicBool,
+    has_renewed: AtomicBool,
+}
+
+impl PartSender {
+    fn new(client: Client, ticket: UploadTicket, window: Option<PartWindow>) -> Arc<Self> {
+        Arc::new(Self { client, ticket, window, has_progress: false.into(), has_renewed: false.into() })
+    }
+
+    /// Stores the parts that are not `known`. Receives the next part while the last ones are replicated.
+    async fn send_all(
+        self: &Arc<Self>,
+        parts: impl Stream<Item = Result<ValuePart, Error>>,
+        known: &[PartSummary],
+    ) -> Result<StoredParts, PartFailure> {
+        let sending = parts.enumerate().map(|(number, part)| self.clone().send_missing(number, part, known));
+        let counting = sending
+            .buffer_unordered(IN_FLIGHT_MAX)
+            .try_fold(0, |count, ()| std::future::ready(Ok(count + 1)));
+        let count = tokio::select! {
+            // In a fixed order, so that a simulation is reproducible.
+            biased;
+            count = counting => count?,
+            failure = self.keep_lease(), if self.window.is_some() => return Err(failure),
+        };
+        let has_surplus =
+            self.has_renewed.load(Ordering::Relaxed) || known.last().is_some_and(|last| last.number >= count);
+        Ok(StoredParts { ticket: self.ticket.clone(), count, has_surplus })
+    }
+
+    async fn send_missing(
+        self: Arc<Self>,
+        number: usize,
+        part: Result<ValuePart, Error>,
+        known: &[PartSummary],
+    ) -> Result<(), PartFailure> {
+        let ValuePart { bytes, reservation, .. } = part?;
+        let parts_max = if self.window.is_some() { LEASE_PART } else { PARTS_MAX };
+        let Some(number) = u32::try_from(number).ok().filter(|number| *number < parts_max) else {
+            let why = format!(
+                "the content has more than {parts_max} parts of this length: see `PutOptions::length`"
+            );
+            return Err(Error::Invalid(why).into());
+        };
+        let known = known.binary_search_by_key(&number, |part| part.number).ok().and_then(|at| known.get(at));
+        if known.is_some_and(|known| is_same(known, &bytes)) {
+            return Ok(());
+        }
+        let sending = async move {
+            let (_reservation, until) = (reservation, self.client.until_for(bytes.len() as u64));
+            let _turn = match self.window.clone() {
+                Some(window) => Some(window.enter(bytes.len(), until).await?),
+                None => None,
+            };
+            let sent = self.send(number, bytes).await;
+            self.has_progress.store(true, Ordering::Relaxed);
+            Ok(sent)
+        };
+        in_background(sending).await?
+    }
+
+    async fn send(&self, number: u32, value: Bytes) -> Result<(), PartFailure> {
+        let Batch(write) =
+            Batch::new().with(KeyChange::PutPart { ticket: self.ticket.clone(), number, value });
+        match self.client.inner.write(&write, None, self.client.until_for(write.payload_bytes())).await?.reply
+        {
+            WriteReply::Done { .. } => Ok(()),
+            WriteReply::Refused { .. } => Err(PartFailure::Gone),
+        }
+    }
+
+    /// Renews the lease while no part is stored. Returns only if the upload cannot succeed any more.
+    async fn keep_lease(&self) -> PartFailure {
+        loop {
+            sleep(RENEWAL_INTERVAL).await;
+            if self.has_progress.swap(false, Ordering::Relaxed) {
+                continue;
+            }
+            self.has_renewed.store(true, Ordering::Relaxed);
+            match self.send(LEASE_PART, Bytes::new()).await {
+                Ok(()) => {}
+                // A new leader gives the lease its full time.
+                Err(PartFailure::Other(error)) if !error.may_concern_one_call() => {}
+                Err(failure) => return failure,
+            }
+        }
+    }
+}
+
 fn uploads_of(key: &Bytes) -> UploadsRequest {
     UploadsRequest { from: key.clone(), to: Some([key, &b"\0"[..]].concat().into()), after: None }
 }
@@ -478,71 +657,15 @@ fn is_same(known: &PartSummary, value: &[u8]) -> bool {
 
 /// Returns all parts as one value; `None` if they have more than `bytes_max` bytes.
 async fn one_value(
-    parts: impl Stream<Item = Result<Bytes, Error>>,
+    parts: impl Stream<Item = Result<ValuePart, Error>>,
     bytes_max: u64,
 ) -> Result<Option<Bytes>, Error> {
     let (mut parts, mut value) = (pin!(parts), BytesMut::new());
     while let Some(part) = parts.try_next().await? {
-        if (value.len() + part.len()) as u64 > bytes_max {
+        if (value.len() + part.bytes.len()) as u64 > bytes_max {
             return Ok(None);
         }
-        value.extend_from_slice(&part);
+        value.extend_from_slice(&part.bytes);
     }
     Ok(Some(value.freeze()))
-}
-
-/// Divides a content into parts of this length. The last part may be shorter.
-fn cut<E: Display>(
-    content: impl Stream<Item = Result<Bytes, E>> + Send,
-    part_bytes: usize,
-) -> impl Stream<Item = Result<Bytes, Error>> + Send {
-    let state = (Box::pin(content.fuse()), Bytes::new());
-    stream::try_unfold(state, move |(mut content, mut rest)| async move {
-        let mut part = BytesMut::new();
-        loop {
-            // A piece with the length of a part needs no copy.
-            if part.is_empty() && rest.len() == part_bytes {
-                return Ok(Some((rest, (content, Bytes::new()))));
-            }
-            if !rest.is_empty() {
-                part.reserve(part_bytes - part.len());
-                part.extend_from_slice(&rest.split_to(rest.len().min(part_bytes - part.len())));
-            }
-            if part.len() == part_bytes {
-                break;
-            }
-            // An empty slice would keep the memory of its piece.
-            drop(std::mem::take(&mut rest));
-            match content.next().await {
-                Some(Ok(piece)) => rest = piece,
-                Some(Err(error)) => return Err(Error::Content(error.to_string())),
-                None => break,
-            }
-        }
-        Ok((!part.is_empty()).then(|| (part.freeze(), (content, rest))))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_content_is_cut_into_parts_of_equal_length() {
-        let part_bytes = 3;
-        for (pieces, expected) in [
-            (vec![], vec![]),
-            (vec!["", "ab"], vec!["ab"]),
-            (vec!["ab", "c"], vec!["abc"]),
-            (vec!["abcd", "", "efgh", "i"], vec!["abc", "def", "ghi"]),
-            (vec!["abcdefgh"], vec!["abc", "def", "gh"]),
-        ] {
-            let content = stream::iter(pieces).map(|piece| Ok::<_, String>(Bytes::from(piece)));
-            let parts: Vec<Bytes> = cut(content, part_bytes).try_collect().await.unwrap();
-            assert_eq!(parts, expected);
-        }
-        let broken = stream::iter([Ok(Bytes::from("abcd")), Err("disk on fire")]);
-        let parts: Vec<_> = cut(broken, part_bytes).collect().await;
-        assert_eq!(parts, [Ok("abc".into()), Err(Error::Content("disk on fire".into()))]);
-    }
 }

@@ -142,6 +142,10 @@ pub(crate) fn put<K, V>(key: impl IntoBytes<K>, value: impl IntoBytes<V>, ttl: T
     KeyChange::Put { key: key.into_bytes(), value: value.into_bytes(), ttl: ttl.into() }
 }
 
+pub(crate) fn upload_is_gone() -> Error {
+    Error::Failed(UPLOAD_ENDED.into())
+}
+
 impl fmt::Debug for Batch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let conditions = self.0.conditions.iter().map(|condition| match condition {
@@ -287,9 +291,7 @@ impl Client {
                 "cannot add {summand} to {:?}: its value is no whole number, or the sum needs more than 64 bits",
                 Shortened(key)
             ))),
-            Some(_) if write.changes.iter().any(KeyChange::has_parts) => {
-                Err(Error::Failed(UPLOAD_ENDED.into()))
-            }
+            Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(upload_is_gone()),
             Some(_) => {
                 Err(Error::Unknown("a node refused a write for a condition that it does not have".into()))
             }

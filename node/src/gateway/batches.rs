@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use base64::Engine as _;
@@ -95,13 +95,7 @@ pub(super) async fn commit(
         return Err(too_long());
     }
     // Its permit covers the parsed batch, too, so it stays until the end.
-    let text = body.read(BATCH_BYTES_MAX + 1).await.map_err(|error| Error::Content(error.to_string()))?;
-    if let Some(coding) = header(headers, CONTENT_ENCODING).filter(|coding| is_encoded(coding, &text)) {
-        let why = format!("a batch cannot have `Content-Encoding: {coding}`: send plain JSON");
-        return Err(
-            HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why).with_header(ACCEPT_ENCODING, "identity")
-        );
-    }
+    let text = body.read(BATCH_BYTES_MAX + 1).await?;
     let batch = match text.len() {
         0..=RUNTIME_THREAD_BYTES_MAX => ParsedBatch::parse(&text),
         length if length > BATCH_BYTES_MAX as usize => return Err(too_long()),
@@ -118,11 +112,6 @@ pub(super) async fn commit(
             &json!({ "revision": revision.to_string(), "sums": sums.iter().map(i64::to_string).collect::<Vec<_>>() }),
         ),
     })
-}
-
-/// Returns true if a body has this coding. Some clients name one, such as `utf-8`, and send plain JSON.
-fn is_encoded(coding: &str, body: &[u8]) -> bool {
-    !coding.eq_ignore_ascii_case("identity") && !matches!(body.trim_ascii_start().first(), Some(b'{' | b'['))
 }
 
 /// A batch whose text is valid.

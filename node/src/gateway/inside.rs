@@ -22,7 +22,7 @@ const CLIENTS_MAX: usize = 64;
 /// Connections of the gateway to the nodes.
 #[derive(Clone)]
 pub(crate) struct Inside {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     /// Address under which the clients know this node.
     address: String,
     dialer: Arc<dyn Dialer>,

@@ -6,6 +6,7 @@
 mod batches;
 mod body;
 mod browser;
+mod coding;
 mod get;
 mod inside;
 mod json;
@@ -14,6 +15,7 @@ mod pacing;
 mod reply;
 mod request;
 mod touch;
+mod upload;
 mod values;
 
 use std::convert::Infallible;
@@ -34,13 +36,14 @@ use kv_api::transport::budget::{Account, SMALL_BYTES};
 use kv_api::transport::{ByteBudget, Connection, ConnectionSlot};
 use kv_client::Ttl;
 
-use self::body::RequestBody;
+use self::body::{BodyMemory, RequestBody};
 pub(crate) use self::browser::BrowserRules;
 use self::inside::Clients;
 pub(crate) use self::inside::Inside;
 use self::pacing::PacedIo;
 use self::reply::HttpError;
 use self::request::{Action, Resource};
+use self::upload::BodyWriter;
 use crate::config::Settings;
 
 /// Maximum size of request line and headers together, in bytes.
@@ -56,15 +59,15 @@ pub(crate) struct Gateway {
     rules: BrowserRules,
     requires_tokens: bool,
     /// Memory for the bodies of requests. With the budget of other clients, a request could wait for its own memory.
-    bodies: ByteBudget,
+    bodies: BodyMemory,
     replies: ByteBudget,
     downloads: kv_client::PieceMemory,
+    writer: BodyWriter,
 }
 
 /// One connection.
 struct Caller {
     gateway: Arc<Gateway>,
-    bodies: Account,
     replies: Account,
     slot: Arc<ConnectionSlot>,
 }
@@ -74,10 +77,11 @@ impl Gateway {
         let bytes = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
         let budget = || ByteBudget::new(bytes);
         Arc::new(Self {
+            writer: BodyWriter::new(settings, inside.shared.clone()),
             clients: Clients::new(inside),
             rules: BrowserRules::new(settings),
             requires_tokens: settings.require_tokens,
-            bodies: budget(),
+            bodies: BodyMemory::new(budget()),
             replies: budget(),
             downloads: get::download_memory(bytes / 2),
         })
@@ -85,9 +89,9 @@ impl Gateway {
 
     /// Answers the requests of one connection until it ends.
     pub(crate) async fn answer(self: Arc<Self>, Connection { io, stop, slot, peer, .. }: Connection) {
-        let (bodies, replies) = (self.bodies.account(), self.replies.account());
+        let replies = self.replies.account();
         let io = TokioIo::new(PacedIo::new(io, replies.clone(), slot.clone()));
-        let caller = Caller { gateway: self, bodies, replies, slot };
+        let caller = Caller { gateway: self, replies, slot };
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
         // So a request runs to its end, even if the other side has left: an interrupted upload must delete its parts.
@@ -112,9 +116,9 @@ impl Caller {
     async fn respond(&self, request: Request<Incoming>) -> Response {
         let busy = self.slot.begin_activity();
         let (head, body) = request.into_parts();
-        let mut body = RequestBody::new(&head.headers, body, self.bodies.clone());
+        let mut body = RequestBody::new(&head.headers, body, self.gateway.bodies.clone());
         let mut response = self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response);
-        body.skip_rest().await;
+        body.skip_rest();
         self.gateway.rules.add_headers(&head.headers, response.headers_mut());
         // Events only wait, so their connection may be replaced by a new one.
         if response.body().size_hint().exact().is_some() || lists::has_events(&response) {
@@ -148,7 +152,7 @@ impl Caller {
             Action::Put { ttl: Some(Ttl::Keep) } if request::condition(headers)?.is_none() => {
                 Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
             }
-            Action::Put { ttl } => values::put(&client, key, ttl, headers, body).await,
+            Action::Put { ttl } => values::put(&client, key, ttl, headers, body, &self.gateway.writer).await,
             Action::Touch { ttl } => touch::touch(&client, key, ttl, headers, body.length).await,
             Action::Delete => values::delete(&client, key, headers).await,
             Action::List(page) => lists::list(&client, key, page, &self.replies).await,

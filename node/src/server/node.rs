@@ -80,7 +80,7 @@ pub struct RunningNode {
     stop: CancellationToken,
     serving: JoinHandle<()>,
     /// Housekeeping, the verification of files, and the task that wakes watchers.
-    background: [JoinHandle<()>; 3],
+    background: [JoinHandle<()>; 4],
     /// File system whose writes use the reserve when the disk is full.
     files: Arc<dyn Vfs>,
     dir: Arc<DataDir>,
@@ -186,6 +186,7 @@ impl RunningNode {
             tokio::spawn(shared.clone().housekeeping()),
             tokio::spawn(scrubbing),
             tokio::spawn(shared.clone().wake_watchers()),
+            tokio::spawn(service::end_abandoned_uploads(shared.clone())),
         ];
         Ok(Self { shared, connections, stop, serving, background, files, dir: Arc::new(dir) })
     }

@@ -23,6 +23,7 @@ mod scrub;
 mod shared;
 mod stopping;
 mod turns;
+mod upload_leases;
 mod upload_limits;
 mod uploads;
 mod watch;
@@ -47,7 +48,9 @@ pub(crate) use downloads::download_metrics;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;
 pub use shared::Shared;
+pub(crate) use upload_leases::end_abandoned_uploads;
 pub use upload_limits::UploadLimits;
+pub(crate) use uploads::UploadSpace;
 pub(crate) use writing::check_write;
 
 use self::access::Guard;

@@ -53,6 +53,30 @@ pub(super) fn record_key(name: &UploadName) -> Bytes {
     part_key(name, RECORD)
 }
 
+/// Returns the number in the name of an upload.
+pub(super) fn number_of(id: UploadId) -> u64 {
+    id.0.last_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+/// Space that one upload can have on this node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UploadSpace {
+    /// The setting `limits.upload_bytes_max`.
+    pub bytes_max: Option<u64>,
+    /// Disk space that is free for puts, in bytes.
+    pub free_bytes: u64,
+}
+
+impl UploadSpace {
+    pub(crate) fn of(shared: &Shared) -> Self {
+        let (free_bytes, put_free_min) = shared.disk.bytes();
+        Self {
+            bytes_max: shared.uploads.limits.bytes_max,
+            free_bytes: free_bytes.saturating_sub(put_free_min),
+        }
+    }
+}
+
 /// Returns the value of an upload's record.
 pub(super) fn record_value(name: &UploadName, user: &str, ttl: Duration) -> Result<Bytes, KvError> {
     let record = postcard::to_stdvec(&UploadRecord::V1 {
@@ -152,7 +176,8 @@ fn each_upload(
         }
         newest = newest.max((item.revision, item.slot.expires().stored()));
         if number != RECORD {
-            parts += 1;
+            // An empty part only renews a lease.
+            parts += u32::from(item.slot.value_bytes() > 0);
             bytes += item.slot.value_bytes();
             stored_bytes += stored_length(&item);
             continue;
@@ -163,7 +188,7 @@ fn each_upload(
         };
         // A newer version has written a record that cannot be decoded.
         let Ok(UploadRecord::V1 { user, key, ttl_seconds }) = postcard::from_bytes(&record) else { continue };
-        let name = UploadName { key, number: id.0.last_chunk().copied().map_or(0, u64::from_be_bytes) };
+        let name = UploadName { key, number: number_of(id) };
         let upload = UnfinishedUpload { name, user, parts, bytes, revision: newest.0, idle_seconds: 0 };
         if !each(FoundUpload {
             upload,
@@ -262,8 +287,13 @@ pub(super) async fn parts(
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.
 pub(super) async fn end(shared: &Arc<Shared>, name: UploadName) -> Result<(), KvError> {
     check_keys([&name.key])?;
+    delete_keys(shared, UploadId(name.id())).await
+}
+
+/// [`end`] for an upload whose name may be unknown.
+pub(super) async fn delete_keys(shared: &Arc<Shared>, id: UploadId) -> Result<(), KvError> {
     shared.raft.log_time().await?;
-    let range = ScanRange::of_upload(UploadId(name.id()));
+    let range = ScanRange::of_upload(id);
     let delete_some = async || {
         let range = range.clone();
         let read = move |store: &Arc<Store>| {

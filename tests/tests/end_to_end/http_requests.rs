@@ -140,8 +140,13 @@ fn error_of_a_batch_names_its_operation() {
         let checks = json!([{"key": "a", "revision": null}, {"key": key, "revision": revision}]);
         assert_named(json!({"checks": checks, "ops": [{"delete": "a"}]}), status, "checks[1]: ");
     }
-    let encoded = |body: &[u8]| exchange(&node.listen, &format!("{BATCH}\r\ncontent-encoding: gzip"), body).0;
-    assert_eq!([encoded(b"\x1f\x8b\x08"), encoded(br#"{"ops": []}"#)], [415, 200]);
+    let encoded = |coding: &str, body: &[u8]| {
+        exchange(&node.listen, &format!("{BATCH}\r\ncontent-encoding: {coding}"), body).0
+    };
+    assert_eq!(
+        [encoded("br", b"\x0b\x01"), encoded("gzip", b"\x1f\x8b"), encoded("utf-8", br#"{"ops": []}"#)],
+        [415, 400, 200]
+    );
 }
 
 /// Catches: a request with an ambiguous host, or a range of another version, that is answered.

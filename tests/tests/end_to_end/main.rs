@@ -56,6 +56,7 @@ mod three_nodes;
 mod tls;
 mod transactions;
 mod transit;
+mod uploads;
 mod users;
 mod watch;
 mod weather;

@@ -229,9 +229,11 @@ impl Account {
         }
     }
 
-    /// Returns the permit for a new bulk frame. It grows while the frame arrives: [`Permit::grow_bulk`],
+    /// Returns the permit for a new bulk frame. It grows while the frame arrives: `Permit::grow_bulk`,
     /// [`Account::take_more`].
-    pub(super) fn begin_bulk_frame(&self) -> Permit {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn begin_bulk_frame(&self) -> Permit {
         // One byte, even if nothing is free: `end_slow` finds only connections that hold bytes.
         self.budget.0.bulk.lock().give(&self.holder, 1);
         Permit::new(self.clone(), Size::Bulk, 1)
@@ -240,7 +242,8 @@ impl Account {
     /// Waits until a permit of [`Account::begin_bulk_frame`] covers `to` bytes. If the budget is used up, one
     /// frame at a time continues beyond it. Otherwise, frames that have arrived in part would wait for each
     /// other forever.
-    pub(super) async fn take_more(&self, permit: &mut Permit, to: u64) {
+    #[doc(hidden)]
+    pub async fn take_more(&self, permit: &mut Permit, to: u64) {
         let mut turn = pin!(Arc::clone(&self.budget.0.beyond).acquire_owned());
         while !permit.grow_bulk(to) {
             match timeout(CHECK_INTERVAL, &mut turn).await {

@@ -15,8 +15,8 @@ use super::parts::{
 use crate::{
     Batch, Client, Error, IntoBytes, Scan,
     client::NEWEST,
+    content::{IN_FLIGHT_MAX, ValuePart},
     keys::{DELETES_MAX, has_room},
-    upload::IN_FLIGHT_MAX,
 };
 
 /// Pause after an unknown outcome.
@@ -33,7 +33,7 @@ impl Client {
     pub(crate) async fn put_object(
         &self,
         key: &Bytes,
-        parts: impl Stream<Item = Result<Bytes, Error>>,
+        parts: impl Stream<Item = Result<ValuePart, Error>>,
         part_bytes: u32,
     ) -> Result<Revision, Error> {
         let (limits, upload) = (self.limits().await?, rand::random());
@@ -61,16 +61,39 @@ impl Client {
     /// # Errors
     /// See [`Client::delete`].
     pub async fn delete_object<F>(&self, key: impl IntoBytes<F>) -> Result<Revision, Error> {
-        let key = key.into_bytes();
-        let parts = self.own_parts(&key).await?;
-        let revision = self.delete(key.clone()).await?;
-        self.delete_old_parts(&key, Expect::Absent, parts).await;
+        self.delete_value(key.into_bytes(), None).await
+    }
+
+    /// [`delete_object`](Client::delete_object) with a condition.
+    ///
+    /// # Errors
+    /// See [`Client::commit`].
+    #[doc(hidden)]
+    pub async fn delete_value(&self, key: Bytes, expect: Option<Expect>) -> Result<Revision, Error> {
+        let batch = expect.into_iter().fold(Batch::new(), |batch, expect| batch.check(key.clone(), expect));
+        self.commit_over_object(&key, batch.delete(key.clone()), |_| Expect::Absent).await
+    }
+
+    /// Commits a batch that puts or deletes `key`. If its value was an object, then deletes the parts. `version` returns
+    /// the version that the key has after a batch with this revision.
+    pub(crate) async fn commit_over_object(
+        &self,
+        key: &Bytes,
+        batch: Batch,
+        version: fn(Revision) -> Expect,
+    ) -> Result<Revision, Error> {
+        let parts = Box::pin(self.own_parts(key)).await?;
+        let revision = self.commit(batch).await?;
+        // The write has happened, so a failure is no error.
+        if let Err(error) = self.delete_listed_parts(key, version(revision), parts).await {
+            tracing::warn!(%error, "parts of an old value remain: {REMEDY}");
+        }
         Ok(revision)
     }
 
     /// Returns the parts of the object of a key; none for any other value. Call this before the write that replaces the
     /// value, because only the header tells its parts from other keys. Fails only if the cluster does not answer.
-    pub(crate) async fn own_parts(&self, key: &Bytes) -> Result<Vec<Item>, Error> {
+    async fn own_parts(&self, key: &Bytes) -> Result<Vec<Item>, Error> {
         let (client, limits) = (&self.linearizable(), &self.limits().await?);
         let mut parts = match (ObjectKey { client, limits, key }).parts(|_| true).await {
             Err(error) if error.may_concern_one_call() => Vec::new(),
@@ -81,13 +104,6 @@ impl Client {
             parts.retain(|part| object.as_ref().is_some_and(|object| object.has_part(&part.key)));
         }
         Ok(parts)
-    }
-
-    /// Deletes the parts that a key had before it got the version `now`. That write has happened, so a failure is no error.
-    pub(crate) async fn delete_old_parts(&self, key: &Bytes, now: Expect, parts: Vec<Item>) {
-        if let Err(error) = self.delete_listed_parts(key, now, parts).await {
-            tracing::warn!(%error, "parts of an old value remain: {REMEDY}");
-        }
     }
 
     /// Deletes parts while their key has this version. Without this condition, an object that another writer has just
@@ -159,9 +175,10 @@ impl ObjectKey<'_> {
         &self,
         upload: u64,
         number: usize,
-        content: Result<Bytes, Error>,
+        content: Result<ValuePart, Error>,
     ) -> Result<StoredPart, Error> {
-        let (content, parts_max) = (content?, self.parts_max());
+        let (ValuePart { bytes: content, reservation: _reservation, .. }, parts_max) =
+            (content?, self.parts_max());
         let Some(number) = u32::try_from(number).ok().filter(|number| *number < parts_max) else {
             return Err(Error::Failed(format!(
                 "the content has more than {parts_max} parts, the maximum for this key: use a shorter key"

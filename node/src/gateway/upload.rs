@@ -1,0 +1,103 @@
+//! Stores the body of a request as a value. Knows no header and no status.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_api::uploads::LEASE_PART;
+use kv_client::{Client, Error, Expect, Limit, PartReader, PartWindow, PutOptions, Revision, Ttl, ValuePart};
+
+use super::body::{BodyError, RequestBody};
+use crate::config::Settings;
+use crate::service::{Shared, UploadSpace};
+
+/// Reason why a body was not stored.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StoreBodyError {
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    #[error(transparent)]
+    Call(#[from] Error),
+    #[error("the value has {length} bytes, and `limits.upload_bytes_max` allows {max}")]
+    AboveLimit { length: u64, max: u64 },
+    #[error(
+        "the value has {length} bytes, and the disk has {free} bytes free for puts: free disk space, or delete keys"
+    )]
+    NoSpace { length: u64, free: u64 },
+}
+
+/// Writer of the bodies of all requests.
+pub(super) struct BodyWriter {
+    shared: Arc<Shared>,
+    window: PartWindow,
+}
+
+impl BodyWriter {
+    pub(super) fn new(settings: &Settings, shared: Arc<Shared>) -> Self {
+        // So the parts from three gateways fit into the budget of the leader, and short writes find memory there.
+        let bytes = u32::try_from(settings.limits.in_flight_bytes_max / 4).unwrap_or(u32::MAX);
+        Self { shared, window: PartWindow::new(bytes) }
+    }
+
+    /// Makes the body the value of the key. After an error, no part of it remains.
+    pub(super) async fn store(
+        &self,
+        client: &Client,
+        key: Bytes,
+        expect: Option<Expect>,
+        ttl: Ttl,
+        body: &mut RequestBody,
+    ) -> Result<Revision, StoreBodyError> {
+        let mut options = expect.into_iter().fold(PutOptions::new().ttl(ttl), PutOptions::expect);
+        if let Some(length) = body.length {
+            self.check_length(client, &key, length).await?;
+            options = options.length(length);
+        }
+        if body.is_held_back {
+            // A wrong token or a false condition need not cost the upload.
+            let current = client.raw().get_range(&key, 0, 0).await?.map(|found| found.revision);
+            if expect.is_some_and(|expect| expect != current.map_or(Expect::Absent, Expect::Revision)) {
+                return Err(Error::Refused { key, current }.into());
+            }
+        }
+        let mut failure = None;
+        let stored =
+            client.put_leased(key, BodyParts { body, failure: &mut failure }, options, &self.window).await;
+        stored.map_err(|error| failure.map_or(error.into(), StoreBodyError::Body))
+    }
+
+    /// Refuses a value that cannot be stored without compression.
+    async fn check_length(&self, client: &Client, key: &Bytes, length: u64) -> Result<(), StoreBodyError> {
+        let max = u64::from(self.shared.limits.value_bytes_max) * u64::from(LEASE_PART);
+        if length > max {
+            return Err(Error::TooLarge { limit: Limit::Value, max, actual: length }.into());
+        }
+        // The limits of uploads let the part pass that exceeds them.
+        let exceeds = |bytes: u64| length.saturating_sub(PutOptions::PART_BYTES) > bytes;
+        let refusal = match UploadSpace::of(&self.shared) {
+            UploadSpace { bytes_max: Some(max), .. } if exceeds(max) => {
+                StoreBodyError::AboveLimit { length, max }
+            }
+            // With a limit, an upload may be larger than the disk, because its files can move to object storage.
+            UploadSpace { bytes_max: None, free_bytes: free } if exceeds(free) => {
+                StoreBodyError::NoSpace { length, free }
+            }
+            _ => return Ok(()),
+        };
+        // Only a user with the right to write learns the figures. The limits do not hold for objects.
+        if client.can_join_parts(key).await? { Err(refusal) } else { Ok(()) }
+    }
+}
+
+/// Body that keeps the kind of its error, of which the client passes on only the text.
+struct BodyParts<'a> {
+    body: &'a mut RequestBody,
+    failure: &'a mut Option<BodyError>,
+}
+
+impl PartReader for BodyParts<'_> {
+    async fn read_part(&mut self, bytes: RangeInclusive<usize>) -> Result<ValuePart, Error> {
+        let part = self.body.read_part(bytes).await;
+        part.map_err(|error| Error::Content(self.failure.insert(error).to_string()))
+    }
+}
