@@ -136,9 +136,6 @@ impl Guard {
             }
         };
         let call = ClientCall::from(self.shared.clone()).by(user.clone());
-        if let Some(user) = user.as_ref().filter(|_| request.needed().has_parts()) {
-            return Box::pin(super::uploads::USER.scope(user.name.clone(), handle(call, request))).await;
-        }
         if request.role() < UserRole::Admin || NOT_LOGGED.contains(&request.name()) {
             return handle(call, request).await;
         }
@@ -266,13 +263,6 @@ const SHOWN_MAX: usize = 5;
 pub(super) struct Needed<'a> {
     pub(super) role: UserRole,
     keys: Keys<'a>,
-}
-
-impl Needed<'_> {
-    /// Returns true for a write that concerns an upload.
-    fn has_parts(&self) -> bool {
-        matches!(self.keys, Keys::Atomic(write) if write.changes.iter().any(KeyChange::has_parts))
-    }
 }
 
 /// Keys that a request reads or changes.
@@ -549,9 +539,9 @@ fn key_of(name: &str) -> Bytes {
 }
 
 /// Adds a user.
-pub(super) async fn add_user(shared: Arc<Shared>, user: User, token: TokenHash) -> Result<(), KvError> {
+pub(super) async fn add_user(call: ClientCall, user: User, token: TokenHash) -> Result<(), KvError> {
     user.validate()?;
-    if current_users(&shared).await?.users.len() >= USERS_MAX {
+    if current_users(&call).await?.users.len() >= USERS_MAX {
         return Err(KvError::Invalid(format!(
             "there are {USERS_MAX} users, which is the maximum: remove some"
         )));
@@ -563,11 +553,11 @@ pub(super) async fn add_user(shared: Arc<Shared>, user: User, token: TokenHash) 
         checks: vec![Check { key: key_of(&name), expect: Expect::Absent }],
         ops: vec![WriteOp::Put { key: key_of(&name), value, ttl_ms: None }],
     };
-    if let WriteReply::Done { .. } = write(shared.clone(), request).await? {
+    if let WriteReply::Done { .. } = write(call.clone(), request).await? {
         return Ok(());
     }
     // An earlier attempt of this call may have added the user, and its answer was lost.
-    match current_users(&shared).await?.with_token(&token) {
+    match current_users(&call).await?.with_token(&token) {
         Some(found) if *found == user => Ok(()),
         _ => Err(KvError::Invalid(format!(
             "there is already a user {name}: remove it, or choose another name"
@@ -582,12 +572,12 @@ pub(super) async fn list_users(shared: Arc<Shared>) -> Result<Vec<User>, KvError
 }
 
 /// Removes a user. Returns false if there is none with this name.
-pub(super) async fn remove_user(shared: Arc<Shared>, name: &str) -> Result<bool, KvError> {
-    if !list_users(shared.clone()).await?.iter().any(|user| user.name == name) {
+pub(super) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
+    if !list_users(Arc::clone(&call)).await?.iter().any(|user| user.name == name) {
         return Ok(false);
     }
     let ops = vec![WriteOp::Delete { key: key_of(name) }];
-    write(shared, WriteRequest { checks: vec![], ops }).await.map(|_| true)
+    write(call, WriteRequest { checks: vec![], ops }).await.map(|_| true)
 }
 
 #[cfg(test)]

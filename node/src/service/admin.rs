@@ -187,7 +187,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
-        access::add_user(self.node(), user, token).await
+        access::add_user(self.call(), user, token).await
     }
 
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {
@@ -195,7 +195,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn remove_user(self, _: Context, name: String) -> Result<bool, KvError> {
-        access::remove_user(self.node(), &name).await
+        access::remove_user(self.call(), &name).await
     }
 
     async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {

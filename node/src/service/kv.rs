@@ -38,12 +38,12 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         let call = self.0.into();
         let write = request.into();
         writing::check_write(&call.limits, &write)?;
-        writing::write(Arc::clone(&call), write).await
+        writing::write(call, write).await
     }
 
     async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
         let call = self.0.into();
-        writing::write_once(Arc::clone(&call), request).await
+        writing::write_once(call, request).await
     }
 
     async fn find_write(self, _: Context, id: WriteId) -> Result<Option<OnceReply>, KvError> {

@@ -2,7 +2,6 @@
 
 mod access;
 mod admin;
-mod attempts;
 mod call;
 mod cold;
 mod convert;

@@ -13,6 +13,7 @@ use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{PART_PREFIX, UploadId};
 use tokio::time::{Instant, sleep};
 
+use super::call::ClientCall;
 use super::shared::Shared;
 use super::uploads;
 use crate::raft::features::PARTS;
@@ -42,7 +43,7 @@ pub(crate) async fn end_abandoned_uploads(shared: Arc<Shared>) {
                 before.get(&id).filter(|(old, _)| *old == revision).map_or_else(Instant::now, |(_, at)| *at);
             seen.insert(id, (revision, since));
             if now.saturating_duration_since(since) >= LEASE_TIME {
-                match uploads::delete_keys(&shared, id).await {
+                match uploads::delete_keys(&ClientCall::without_request(shared.clone()), id).await {
                     Ok(()) => tracing::info!("ended an upload whose writer is gone"),
                     Err(error) => tracing::debug!(%error, "cannot end an upload whose writer is gone"),
                 }

@@ -17,8 +17,7 @@ use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::attempts::read_healing;
-use super::call::{ClientCall, Threads};
+use super::call::{Attempt, ClientCall, Threads};
 use super::shared::{Shared, check_keys};
 use super::upload_limits::{CountedWrite, UploadSums};
 use crate::raft::features::PARTS;
@@ -33,11 +32,6 @@ const LISTED_PART_BYTES_MAX: u64 = 64 << 20;
 const LISTED_KEY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of keys that one log entry deletes.
 const DELETES_MAX: usize = 4096;
-
-tokio::task_local! {
-    /// Name of the user whose request changes an upload; empty without a token.
-    pub(super) static USER: String;
-}
 
 /// Value of an upload's record. Each variant is a version of the format.
 #[derive(Serialize, Deserialize)]
@@ -87,25 +81,19 @@ pub(super) fn record_value(name: &UploadName, user: &str, ttl: Duration) -> Resu
     record.map(Bytes::from).map_err(|error| KvError::Failed(error.to_string()))
 }
 
-/// Returns the user of the request that this task serves.
-pub(super) fn user() -> String {
-    USER.try_with(String::clone).unwrap_or_default()
-}
-
 /// Counts the new uploads and parts of a write for its user. Returns `None` if it has none.
 ///
 /// # Errors
 /// The user has reached a limit.
-pub(super) async fn admit(
-    shared: &Arc<Shared>,
-    write: &AtomicWrite,
-) -> Result<Option<CountedWrite>, KvError> {
+pub(super) async fn admit(call: &ClientCall, write: &AtomicWrite) -> Result<Option<CountedWrite>, KvError> {
     let mut added = UploadSums::default();
     for change in &write.changes {
         match change {
             KeyChange::BeginUpload { name } => {
                 let key = record_key(name);
-                let is_new = read_healing(shared, move |store| Ok(store.find(&key)?.is_none())).await?;
+                let is_new = call
+                    .read(Threads::Blocking, move |Shared { store, .. }, _| Ok(store.find(&key)?.is_none()))
+                    .await?;
                 added.uploads += usize::from(is_new);
             }
             KeyChange::PutPart { value, .. } => added.stored_bytes += value.len() as u64,
@@ -115,9 +103,9 @@ pub(super) async fn admit(
     if (added.uploads, added.stored_bytes) == (0, 0) {
         return Ok(None);
     }
-    let (user, mut known) = (user(), shared.uploads.sums.lock().await);
+    let (user, mut known) = (call.user_name().to_owned(), call.uploads.sums.lock().await);
     let check = |sums: &BTreeMap<String, UploadSums>| {
-        shared.uploads.limits.check(&shared.disk, sums.get(&user).copied().unwrap_or_default(), added)
+        call.uploads.limits.check(&call.disk, sums.get(&user).copied().unwrap_or_default(), added)
     };
     // Only new sums refuse a write: uploads may have ended, and parts are shorter after compression.
     let (_, sums) = match known.take().filter(|(at, sums)| at.elapsed() < SUMS_AGE_MAX && check(sums).is_ok())
@@ -125,15 +113,18 @@ pub(super) async fn admit(
         Some(recent) => known.insert(recent),
         None => {
             // The new sums would lack the writes that were admitted, but are not applied yet.
-            drop(shared.uploads.counted.write().await);
-            known.insert((Instant::now(), read_healing(shared, sums_by_user).await?))
+            drop(call.uploads.counted.write().await);
+            known.insert((
+                Instant::now(),
+                call.read(Threads::Blocking, |shared, _| sums_by_user(&shared.store)).await?,
+            ))
         }
     };
     check(sums)?;
     let sums = sums.entry(user).or_default();
     sums.uploads += added.uploads;
     sums.stored_bytes += added.stored_bytes;
-    Ok(Some(shared.uploads.counted.clone().read_owned().await))
+    Ok(Some(call.uploads.counted.clone().read_owned().await))
 }
 
 /// Leaves out the uploads whose records are in object storage: a write must not wait for it.
@@ -207,9 +198,9 @@ fn stored_length(item: &ScanItem) -> u64 {
 }
 
 /// Returns the next uploads of a range of keys. Only the leader answers, because it decides whether there can be any.
-pub(super) async fn list(shared: &Arc<Shared>, request: UploadsRequest) -> Result<UploadsReply, KvError> {
-    let now = shared.raft.log_time().await?;
-    if let Err(why) = shared.raft.can_switch_on(PARTS).await? {
+pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<UploadsReply, KvError> {
+    let now = call.raft.log_time().await?;
+    if let Err(why) = call.raft.can_switch_on(PARTS).await? {
         return Ok(UploadsReply::Off(why));
     }
     let UploadsRequest { from, to, after } = request;
@@ -225,8 +216,8 @@ pub(super) async fn list(shared: &Arc<Shared>, request: UploadsRequest) -> Resul
     hidden.from = hidden
         .from
         .max(after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default());
-    let ttl = shared.uploads.limits.ttl.as_secs();
-    let read = move |store: &Arc<Store>| {
+    let ttl = call.uploads.limits.ttl.as_secs();
+    let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
         let (mut listed, mut key_bytes) = (Vec::new(), 0);
         each_upload(
             store,
@@ -247,19 +238,19 @@ pub(super) async fn list(shared: &Arc<Shared>, request: UploadsRequest) -> Resul
         )?;
         Ok(listed)
     };
-    read_healing(shared, read).await.map(UploadsReply::Listed)
+    call.read(Threads::Blocking, read).await.map(UploadsReply::Listed)
 }
 
 /// Returns the next parts of an upload, from the number `first` on; none at the end.
 pub(super) async fn parts(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     name: UploadName,
     first: u32,
 ) -> Result<Vec<PartSummary>, KvError> {
     check_keys([&name.key])?;
-    shared.raft.read_barrier().await?;
+    call.raft.read_barrier().await?;
     let range = ScanRange { from: part_key(&name, first), to: Some(record_key(&name)) };
-    let read = move |store: &Arc<Store>| {
+    let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
         let (mut listed, mut bytes) = (Vec::new(), 0);
         for item in store.scan(range.clone())? {
             let item = item?;
@@ -281,32 +272,32 @@ pub(super) async fn parts(
         }
         Ok(listed)
     };
-    ClientCall::from(shared.clone()).read(Threads::LongWork, move |shared, _| read(&shared.store)).await
+    call.read(Threads::LongWork, read).await
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.
-pub(super) async fn end(shared: &Arc<Shared>, name: UploadName) -> Result<(), KvError> {
+pub(super) async fn end(call: &ClientCall, name: UploadName) -> Result<(), KvError> {
     check_keys([&name.key])?;
-    delete_keys(shared, UploadId(name.id())).await
+    delete_keys(call, UploadId(name.id())).await
 }
 
 /// [`end`] for an upload whose name may be unknown.
-pub(super) async fn delete_keys(shared: &Arc<Shared>, id: UploadId) -> Result<(), KvError> {
-    shared.raft.log_time().await?;
+pub(super) async fn delete_keys(call: &ClientCall, id: UploadId) -> Result<(), KvError> {
+    call.raft.log_time().await?;
     let range = ScanRange::of_upload(id);
     let delete_some = async || {
         let range = range.clone();
-        let read = move |store: &Arc<Store>| {
+        let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
             let deletes =
                 store.scan(range.clone())?.take(DELETES_MAX).map(|item| Ok(Op::Delete { key: item?.key }));
             deletes.collect::<Result<Vec<_>, StoreError>>()
         };
-        let deletes = read_healing(shared, read).await?;
+        let deletes = call.read(Threads::Blocking, read).await?;
         if deletes.is_empty() {
             return Ok(false);
         }
-        shared.disk.admit_write(&shared.store, kv_vlog::Entry::log_bytes_of(&deletes)).await?;
-        shared.raft.write(deletes).await.map(|_| true)
+        call.disk.admit_write(&call.store, kv_vlog::Entry::log_bytes_of(&deletes)).await?;
+        call.raft.write(deletes).await.map(|_| true)
     };
     // The record is the last key. So a part that is stored meanwhile is found in the next round, or refused.
     let mut has_deleted = delete_some().await?;

@@ -22,7 +22,7 @@ use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 
-use super::attempts::read_healing;
+use super::call::{Attempt, ClientCall, Threads};
 use super::operations::{WriteContext, list_of, to_checks, to_ops};
 use super::range_checks::check_cost;
 use super::shared::{Shared, check_keys};
@@ -66,9 +66,9 @@ fn key_checks(write: &AtomicWrite) -> impl Iterator<Item = &Check> {
 }
 
 /// Replicates a write without a session, whose keys and sizes were checked.
-pub(super) async fn write(shared: Arc<Shared>, write: impl Into<AtomicWrite>) -> Result<WriteReply, KvError> {
+pub(super) async fn write(call: ClientCall, write: impl Into<AtomicWrite>) -> Result<WriteReply, KvError> {
     let session = None;
-    write_reply(propose(shared, write.into(), session).await?.outcome())
+    write_reply(propose(call, write.into(), session).await?.outcome())
 }
 
 fn write_reply(outcome: WriteOutcome) -> Result<WriteReply, KvError> {
@@ -80,32 +80,32 @@ fn write_reply(outcome: WriteOutcome) -> Result<WriteReply, KvError> {
 }
 
 /// Replicates a write, unless an earlier attempt of it was applied.
-pub(super) async fn write_once(shared: Arc<Shared>, request: OnceRequest) -> Result<OnceReply, KvError> {
+pub(super) async fn write_once(call: ClientCall, request: OnceRequest) -> Result<OnceReply, KvError> {
     let OnceRequest { id, is_repeated, write, turn } = request;
-    check_write(&shared.limits, &write)?;
+    check_write(&call.limits, &write)?;
     // The session is an operation of the entry, too.
     if write.ops_count() >= u64::from(BATCH_OPS_MAX) {
         let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
         return Err(KvError::TooLarge { limit: Limit::BatchOps, max, actual });
     }
-    if let Err(why) = shared.raft.require(SESSIONS).await? {
+    if let Err(why) = call.raft.require(SESSIONS).await? {
         return Ok(OnceReply::Off(why));
     }
     // Before the checks of disk space: a write that has happened must not be refused.
-    if let Some(effect) = shared.raft.find_write(&id).filter(|_| shared.raft.is_leader()) {
-        return once_reply(&shared, effect);
+    if let Some(effect) = call.raft.find_write(&id).filter(|_| call.raft.is_leader()) {
+        return once_reply(&call, effect);
     }
-    if takes_space_of_later_sessions(&shared, &id, &write).await? {
-        return once_reply(&shared, EntryEffect::Dead);
+    if takes_space_of_later_sessions(&call, &id, &write).await? {
+        return once_reply(&call, EntryEffect::Dead);
     }
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
-    let reservation = shared.turns.wait(turn, &keys).await;
+    let reservation = call.turns.wait(turn, &keys).await;
     let session = Op::Session { id: Bytes::copy_from_slice(&id.session), number: id.number, is_repeated };
-    let reply = once_reply(&shared, propose(shared.clone(), write, Some(session)).await?)?;
+    let reply = once_reply(&call, propose(call.clone(), write, Some(session)).await?)?;
     if let (Some(turn), OnceReply::Refused { op, .. }) = (turn, &reply)
         && let Some(key) = keys.get(*op as usize)
     {
-        shared.turns.reserve(turn, key, reservation);
+        call.turns.reserve(turn, key, reservation);
     }
     Ok(reply)
 }
@@ -132,16 +132,17 @@ pub(super) async fn find_write(shared: &Shared, id: &WriteId) -> Result<Option<O
 }
 
 /// Compares the conditions of a write with the newest state.
-pub(super) async fn verify(shared: &Arc<Shared>, write: AtomicWrite) -> Result<WriteReply, KvError> {
+pub(super) async fn verify(call: &ClientCall, write: AtomicWrite) -> Result<WriteReply, KvError> {
     if !write.changes.is_empty() {
         return Err(KvError::Invalid("a verification must hold only conditions".into()));
     }
-    check_conditions(&shared.limits, &write)?;
+    check_conditions(&call.limits, &write)?;
     let checks = to_checks(&write.conditions)?;
-    shared.raft.read_barrier().await?;
-    let evaluate =
-        move |store: &Arc<Store>| check_cost(store, &checks).and_then(|()| store.evaluate(&checks));
-    Ok(match read_healing(shared, evaluate).await? {
+    call.raft.read_barrier().await?;
+    let evaluate = move |Shared { store, .. }: &Shared, _: &Attempt| {
+        check_cost(store, &checks).and_then(|()| store.evaluate(&checks))
+    };
+    Ok(match call.read(Threads::Blocking, evaluate).await? {
         (_, WriteOutcome::Refused { check, current }) => WriteReply::Refused { check, current },
         (revision, _) => WriteReply::Done { revision },
     })
@@ -169,7 +170,7 @@ fn applied_before() -> KvError {
 
 /// Appends the entry of a write, and waits until it is applied.
 async fn propose(
-    shared: Arc<Shared>,
+    call: ClientCall,
     mut write: AtomicWrite,
     session: Option<Op>,
 ) -> Result<EntryEffect, KvError> {
@@ -178,24 +179,24 @@ async fn propose(
     let has_parts = write.changes.iter().any(KeyChange::has_parts);
     let (mut context, mut counted) = (WriteContext::default(), None);
     if has_parts {
-        (context, counted) = Box::pin(prepare_parts(&shared, &write)).await?;
+        (context, counted) = Box::pin(prepare_parts(&call, &write)).await?;
     }
     if has_sums || keeps_ttl {
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
-        shared.raft.log_time().await?;
+        call.raft.log_time().await?;
     }
     // Otherwise the write fails below, and names the leader.
-    if has_sums || keeps_ttl || shared.raft.is_leader() {
+    if has_sums || keeps_ttl || call.raft.is_leader() {
         if has_sums || keeps_ttl || !write.conditions.is_empty() {
-            context.kept = Box::pin(read_ahead(&shared, &mut write)).await?;
+            context.kept = Box::pin(read_ahead(&call, &mut write)).await?;
         }
-        admit(&shared, &write).await?;
+        admit(&call, &write).await?;
     }
     // Run to the end even if the caller stops waiting: a write must not be abandoned halfway.
     run_to_end(async move {
-        let (_counted, compression) = (counted, shared.store.options().compression);
+        let (_counted, compression) = (counted, call.store.options().compression);
         if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
-            context.now = shared.raft.log_time().await?;
+            context.now = call.raft.log_time().await?;
         }
         let changes = write.changes.len();
         let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
@@ -204,24 +205,24 @@ async fn propose(
             (false, _) => convert(),
             (true, false) => crate::tasks::run_blocking(convert).await.map_err(not_started)?,
             (true, true) => {
-                Box::pin(shared.part_compression.run(|| Ok(convert()))).await.map_err(not_started)?
+                Box::pin(call.part_compression.run(|| Ok(convert()))).await.map_err(not_started)?
             }
         };
-        shared.raft.write(ops?).await.inspect(|_| shared.requests.count_writes(changes))
+        call.raft.write(ops?).await.inspect(|_| call.requests.count_writes(changes))
     })
     .await
 }
 
 /// Admits a write that concerns uploads or joined values, and reads the names of the parts that it joins.
 async fn prepare_parts(
-    shared: &Arc<Shared>,
+    call: &ClientCall,
     write: &AtomicWrite,
 ) -> Result<(WriteContext, Option<CountedWrite>), KvError> {
-    shared.raft.require(PARTS).await?.map_err(KvError::Failed)?;
+    call.raft.require(PARTS).await?.map_err(KvError::Failed)?;
     // Waits for the entries of earlier leaders, which may have stored parts.
-    shared.raft.log_time().await?;
-    let counted = uploads::admit(shared, write).await?;
-    let (user, upload_ttl) = (uploads::user(), shared.uploads.limits.ttl);
+    call.raft.log_time().await?;
+    let counted = uploads::admit(call, write).await?;
+    let (user, upload_ttl) = (call.user_name().to_owned(), call.uploads.limits.ttl);
     let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
     for (number, change) in write.changes.iter().enumerate() {
         match change {
@@ -232,13 +233,16 @@ async fn prepare_parts(
                     )));
                 }
                 let change = change.clone();
-                let list = read_healing(shared, move |store| list_of(store, &change)).await?;
+                let list = call
+                    .read(Threads::Blocking, move |Shared { store, .. }, _| list_of(store, &change))
+                    .await?;
                 context.lists.extend(list.map(|list| (number, list)));
             }
             // As for a condition: no node could apply an entry that none can evaluate.
             KeyChange::PutPart { ticket, .. } => {
                 let record = uploads::record_key(&ticket.name);
-                read_healing(shared, move |store| store.can_read([&*record])).await?;
+                call.read(Threads::Blocking, move |Shared { store, .. }, _| store.can_read([&*record]))
+                    .await?;
             }
             _ => {}
         }
@@ -267,10 +271,7 @@ async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {
 
 /// Reads all keys that the entry of a write will read: no node could apply an entry that none can evaluate. Returns the
 /// expiries of the keys whose time to live is kept.
-async fn read_ahead(
-    shared: &Arc<Shared>,
-    write: &mut AtomicWrite,
-) -> Result<BTreeMap<Bytes, Expiry>, KvError> {
+async fn read_ahead(call: &ClientCall, write: &mut AtomicWrite) -> Result<BTreeMap<Bytes, Expiry>, KvError> {
     let (mut counters, mut keeping) = (BTreeSet::new(), BTreeSet::new());
     for change in &write.changes {
         match change {
@@ -289,20 +290,20 @@ async fn read_ahead(
         ));
     }
     // A follower may have shown the client a revision that this node has not applied yet.
-    let applied = shared.store.applied().map_or(0, |at| kv_vlog::seq_of(at.index, u16::MAX));
+    let applied = call.store.applied().map_or(0, |at| kv_vlog::seq_of(at.index, u16::MAX));
     if named.values().any(|expect| matches!(expect, Expect::Revision(revision) if *revision > applied)) {
-        shared.raft.read_barrier().await?;
+        call.raft.read_barrier().await?;
     }
     let checks = to_checks(&write.conditions)?;
-    let read = move |store: &Arc<Store>| {
+    let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
         check_cost(store, &checks)?;
         checks.chunks(1).try_for_each(|check| store.evaluate(check).map(drop))?;
         Ok((kept_expiries(store, &named)?, counters_in_segments(store, &counters)?))
     };
-    let (kept, rewrites) = read_healing(shared, read).await?;
+    let (kept, rewrites) = call.read(Threads::Blocking, read).await?;
     for ops in rewrites {
-        shared.disk.check_put()?;
-        shared.raft.write(ops).await.map_err(not_started)?;
+        call.disk.check_put()?;
+        call.raft.write(ops).await.map_err(not_started)?;
     }
     // The revision in such a condition is not the newest one. If it does not exist yet, it must not become true, because
     // its expiry is unknown here.
