@@ -211,6 +211,7 @@ impl Builder {
     }
 
     /// Sets the time limit of a call with all its attempts. For a scan, the limit applies to each page.
+    /// For a stream, it applies to each piece, and does not end one while bytes arrive from its node.
     /// Default 10 s, and one more second for each MiB of a value, so that long values pass slow links.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);

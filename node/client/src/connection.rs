@@ -53,10 +53,12 @@ pub(crate) trait Rpc: 'static {
     const SERVICE: Service;
 
     /// Returns what replaces a connection, if the endpoint is the node within which the client runs.
-    fn enter(_: &DialOptions) -> Option<(Welcome, RequestHandler<Self::Request, Self::Response>)> {
+    fn enter(_: &DialOptions) -> Option<(Welcome, HandlerOf<Self>)> {
         None
     }
 }
+
+type HandlerOf<R> = RequestHandler<<R as Rpc>::Request, <R as Rpc>::Response>;
 
 pub(crate) struct KvRpc;
 
@@ -173,11 +175,11 @@ enum Link<R: Rpc> {
         channel: tarpc::client::Channel<TrackedRequest<R::Request>, R::Response>,
         /// Task that sends the requests and receives the responses. It ends when the connection is lost.
         dispatch: JoinHandle<()>,
-        /// What the node has said about the end of the connection.
+        /// Messages of the node about the end of the connection.
         end: ConnectionEnd,
     },
     OwnNode {
-        handler: RequestHandler<R::Request, R::Response>,
+        handler: HandlerOf<R>,
         progress: TransferProgress,
     },
 }

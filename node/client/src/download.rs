@@ -18,10 +18,15 @@ use kv_api::{
 use crate::{
     Client, Error, IntoBytes, Value,
     client::NEWEST,
-    kept_version::{KeptVersion, is_whole},
-    object::{self, Identity, Object},
+    object::{self, Object, StoredForm},
+    open_version::{OpenVersion, is_whole},
     pieces::{PieceMemory, PieceStream},
 };
+
+/// Maximum number of bytes that come with the first answer of a stream. Unlike a piece, it gets no more time on a slow link.
+const FIRST_BYTES_MAX: u32 = 256 << 10;
+/// The same for a node that keeps no versions. An overwrite ends the download of a longer value there.
+const OLD_NODE_BYTES: u64 = 4 << 20;
 
 /// A value that arrives in pieces, in order. The stream ends after the first error.
 pub struct ValueStream {
@@ -70,8 +75,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Client::get`]. The stream ends with [`Error::Failed`] if the key has changed, and no node keeps the version:
-    /// the node has stopped, its disk is nearly full, or the value is an [object](crate::object). It ends with
+    /// See [`Client::get`]. The stream ends with [`Error::Failed`] if the key has changed, and no node keeps the version.
+    /// The node may have stopped, or have a nearly full disk; no node keeps an [object](crate::object). The stream ends with
     /// [`Error::Corrupt`] if the content does not match its checksum.
     pub async fn get_stream<F>(&self, key: impl IntoBytes<F>) -> Result<Option<ValueStream>, Error> {
         self.get_stream_range(key, ..).await
@@ -109,10 +114,14 @@ impl Client {
         at: Option<Revision>,
         range: Range<u64>,
     ) -> Result<Option<ValueStream>, Error> {
+        let Some(download) = Download::open(self, key, at, range.clone(), FIRST_BYTES_MAX).await? else {
+            return Ok(None);
+        };
         let memory = PieceMemory::default();
-        match Download::open(self, key, at, range.clone(), memory.piece_bytes()).await? {
-            Some(download) => download.read(range, &memory).await.map(Some),
-            None => Ok(None),
+        // Callers expect the error for a missing part of an object from the stream.
+        match download.source {
+            Source::Object(_) => download.into_stream(range, &memory).map(Some),
+            _ => download.read(range, &memory).await.map(Some),
         }
     }
 }
@@ -127,7 +136,7 @@ pub struct Download {
 enum Source {
     /// `version` has the bytes from this offset on.
     Received(u64),
-    Kept(KeptVersion),
+    Kept(OpenVersion),
     Object(Object),
 }
 
@@ -154,23 +163,25 @@ impl Download {
         let wanted = Some(ByteRange { offset: range.start, length });
         let mut get = GetRequest { key, consistency: client.consistency, range: wanted, at_revision: at };
         for _ in 0..object::ATTEMPTS {
-            let mut kept = KeptVersion::new(client, &get);
-            let first = ByteRange { offset: range.start, length: length.min(whole_bytes_max.into()) };
-            let opening = kept.open(&get, whole_bytes_max, Some(first), client.until_for(first.length));
+            let mut kept = OpenVersion::new(client, &get);
+            let old_bytes_max = if whole_bytes_max > 0 { OLD_NODE_BYTES } else { 0 };
+            let of_old_node = ByteRange { offset: range.start, length: length.min(old_bytes_max) };
+            let opening =
+                kept.open(&get, whole_bytes_max, Some(of_old_node), client.until_for(of_old_node.length));
             let Some(version) = opening.await? else { return Ok(None) };
-            let (version, source) = match Identity::of(client, &get.key, at, &version).await? {
-                Identity::Plain if is_whole(&get, &version.bytes, version.value_bytes) => {
+            let (version, source) = match StoredForm::of(client, &get.key, at, &version).await? {
+                StoredForm::Plain if is_whole(&get, &version.bytes, version.value_bytes) => {
                     (version, Source::Received(range.start))
                 }
-                Identity::Plain => {
+                StoredForm::Plain => {
                     kept.move_nearby().await;
                     (version, Source::Kept(kept))
                 }
-                Identity::LikeHeader(whole) => (whole, Source::Received(0)),
-                Identity::Object(header, object) => {
+                StoredForm::LikeHeader(whole) => (whole, Source::Received(0)),
+                StoredForm::Object(header, object) => {
                     (Value { value_bytes: object.bytes(), ..header }, Source::Object(object))
                 }
-                Identity::Replaced => {
+                StoredForm::Replaced => {
                     get.consistency = Consistency::Linearizable;
                     continue;
                 }
@@ -197,23 +208,24 @@ impl Download {
     /// # Errors
     /// See [`Client::get_stream`].
     pub async fn read(self, range: Range<u64>, memory: &PieceMemory) -> Result<ValueStream, Error> {
+        let mut value = self.into_stream(range, memory)?;
+        let first = value.pieces.try_next().await?.unwrap_or_default();
+        Ok(ValueStream { pieces: one_piece(first).chain(value.pieces).boxed(), ..value })
+    }
+
+    fn into_stream(self, range: Range<u64>, memory: &PieceMemory) -> Result<ValueStream, Error> {
         let Value { bytes, revision, value_bytes, expires_at } = self.version;
         let range = range.start.min(value_bytes)..range.end.min(value_bytes);
-        let mut pieces = match self.source {
+        let pieces = match self.source {
             _ if range.is_empty() => stream::empty().boxed(),
             Source::Received(offset) if offset <= range.start && range.end - offset <= bytes.len() as u64 => {
-                let part = bytes.slice((range.start - offset) as usize..(range.end - offset) as usize);
-                return Ok(ValueStream { revision, value_bytes, expires_at, pieces: one_piece(part) });
+                one_piece(bytes.slice((range.start - offset) as usize..(range.end - offset) as usize))
             }
             Source::Received(_) => {
                 return Err(Error::Invalid("a download can read only the range that it has opened".into()));
             }
             Source::Kept(kept) => kept.pieces(range, memory),
             Source::Object(object) => object.read_in(range, memory),
-        };
-        let pieces = match pieces.try_next().await? {
-            Some(first) => one_piece(first).chain(pieces).boxed(),
-            None => one_piece(Bytes::new()),
         };
         Ok(ValueStream { revision, value_bytes, expires_at, pieces })
     }

@@ -15,8 +15,8 @@ use crate::{
     client::{NEWEST, NO_BYTES, WHOLE},
     endpoints::{Endpoint, Size},
     error::mismatch,
-    kept_version::KeptVersion,
     object::Header,
+    open_version::OpenVersion,
     retry::Repeat,
     short_calls::SMALL_BYTES,
 };
@@ -229,7 +229,7 @@ impl Client {
 
     async fn fetch(&self, request: &GetRequest, size: Size, until: Instant) -> Result<Option<Value>, Error> {
         if size == Size::Bulk {
-            match Box::pin(KeptVersion::read_all(self, request, until)).await {
+            match Box::pin(OpenVersion::read_all(self, request, until)).await {
                 // The node has lost the version. One request gets the present one.
                 Err(error) if error.cause() == Some(Cause::Replaced) => {}
                 read => {

@@ -388,7 +388,7 @@ impl Client {
                     None => Started::Unsupported(why, parts),
                 });
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(before_join(error)),
         };
         let known = if idle.is_some() { self.stored_parts(&ticket.name).await? } else { Vec::new() };
         let sender = PartSender::new(self.clone(), ticket, window.cloned());
@@ -398,7 +398,7 @@ impl Client {
             Err(PartFailure::Gone) => Err(upload_is_gone()),
             Err(PartFailure::Other(error)) => {
                 self.end_after(&error, sender.ticket.name.clone(), is_last_try).await;
-                Err(error)
+                Err(before_join(error))
             }
         }
     }
@@ -644,6 +644,16 @@ impl PartSender {
                 Err(failure) => return failure,
             }
         }
+    }
+}
+
+/// Returns the error of an upload whose join was not sent. A part may have been stored, but the key is unchanged.
+fn before_join(error: Error) -> Error {
+    match error {
+        Error::Deadline { last, .. } | Error::Unknown(last) => {
+            Error::Deadline { may_have_happened: false, last }
+        }
+        other => other,
     }
 }
 

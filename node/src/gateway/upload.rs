@@ -11,6 +11,9 @@ use super::body::{BodyError, RequestBody};
 use crate::config::Settings;
 use crate::service::{Shared, UploadSpace};
 
+/// Bound for the factor by which a value shrinks: a chunk of 256 KiB takes at least 32 bytes. Limits count stored bytes.
+const COMPRESSION_RATIO_MAX: u64 = 8_192;
+
 /// Reason why a body was not stored.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreBodyError {
@@ -66,14 +69,15 @@ impl BodyWriter {
         stored.map_err(|error| failure.map_or(error.into(), StoreBodyError::Body))
     }
 
-    /// Refuses a value that cannot be stored without compression.
+    /// Refuses a value that cannot be stored, whatever its content is.
     async fn check_length(&self, client: &Client, key: &Bytes, length: u64) -> Result<(), StoreBodyError> {
         let max = u64::from(self.shared.limits.value_bytes_max) * u64::from(LEASE_PART);
         if length > max {
             return Err(Error::TooLarge { limit: Limit::Value, max, actual: length }.into());
         }
         // The limits of uploads let the part pass that exceeds them.
-        let exceeds = |bytes: u64| length.saturating_sub(PutOptions::PART_BYTES) > bytes;
+        let ratio = self.shared.store.options().compression.level.map_or(1, |_| COMPRESSION_RATIO_MAX);
+        let exceeds = |bytes: u64| length.saturating_sub(PutOptions::PART_BYTES) / ratio > bytes;
         let refusal = match UploadSpace::of(&self.shared) {
             UploadSpace { bytes_max: Some(max), .. } if exceeds(max) => {
                 StoreBodyError::AboveLimit { length, max }

@@ -132,6 +132,10 @@ impl Guard {
             Ok(user) => user,
             Err(error) => {
                 self.log_refusal(request.name(), &error);
+                // A user who has lost the right could not close it. Only its client knows the number of a download.
+                if let Some(name) = request.download().filter(|_| error.denied_reason().is_some()) {
+                    self.shared.kept.downloads.close(&name);
+                }
                 return Ok(request.refuse(error));
             }
         };

@@ -1,4 +1,4 @@
-//! What the node keeps for clients between their requests: snapshots of scans, versions of downloads, files of backups.
+//! State that the node keeps for clients between their requests: snapshots of scans, versions of downloads, files of backups.
 //!
 //! Each keeps files from being deleted. So each has a limit of number and idle time, and gives way on a full disk.
 

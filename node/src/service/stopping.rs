@@ -17,6 +17,8 @@ use kv_api::users::UserRole;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::kept::DownloadName;
+
 /// Time for requests that only read. Short, because another node can answer them.
 const READ_TIME_MAX: Duration = Duration::from_millis(200);
 /// Time for all other requests. Shorter than the time that the listener waits for them.
@@ -26,6 +28,11 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(super) trait Continues {
     /// Returns the error for a request that continues a scan or a backup.
     fn end(&self) -> Option<KvError>;
+
+    /// Returns the download that a request continues or ends.
+    fn download(&self) -> Option<DownloadName> {
+        None
+    }
 
     /// Returns true for a request that waits for a change.
     fn waits(&self) -> bool {
@@ -42,6 +49,15 @@ impl Continues for KvRequest {
             _ => false,
         };
         continues.then_some(KvError::SnapshotExpired)
+    }
+
+    fn download(&self) -> Option<DownloadName> {
+        match self {
+            Self::Piece { key, download, .. } | Self::Close { key, download } => {
+                Some((key.clone(), *download))
+            }
+            _ => None,
+        }
     }
 
     fn waits(&self) -> bool {

@@ -124,6 +124,20 @@ async fn download_continues_on_another_node_only_with_its_revision() {
     assert_eq!(all_of(changed).await.map(drop).unwrap_err().cause(), Some(Cause::Replaced));
 }
 
+/// Catches: a download that goes on without the right; a version that stays, because its client may not close it.
+#[tokio::test(flavor = "multi_thread")]
+async fn download_ends_with_its_user() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    store(&node.client(), "key", &noise(4, VALUE_BYTES)).await;
+    let token = node.kvadmin(["user", "add", "reader", "--role", "read"]).expect_code(0);
+    let reader = Client::builder().endpoints(&node.listen).token(token.trim()).build().unwrap();
+    let value = reader.get_stream("key").await.unwrap().unwrap();
+    node.kvadmin(["user", "remove", "reader"]).expect_code(0);
+    assert_eq!(all_of(value).await.map(drop).unwrap_err().cause(), Some(Cause::UnknownToken));
+    wait_for_downloads(&node, 0, || {});
+}
+
 /// Catches: a stalled download that keeps a disk full; the end of downloads that keep no disk space.
 #[tokio::test(flavor = "multi_thread")]
 async fn download_of_a_deleted_value_gives_way_on_a_full_disk() {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::stream;
 use kv_client::{Bytes, Client, Scan, UnfinishedUpload};
-use kv_tests::{Cluster, Launch, Node, next_node, programs};
+use kv_tests::{Cluster, Launch, next_node, programs};
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 
@@ -106,7 +106,7 @@ async fn stalled_uploads_neither_hold_up_others_nor_are_cut() {
 }
 
 /// Catches: parts of a refused upload that fill the quota; a refusal that comes only after the body, or closes the
-/// connection before the client reads it.
+/// connection before the client reads it. Also the refusal of a value that fits after compression.
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_upload_leaves_nothing_and_its_status_can_be_read() {
     let dir = tempfile::tempdir().unwrap();
@@ -117,14 +117,16 @@ async fn refused_upload_leaves_nothing_and_its_status_can_be_read() {
     assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
     client.put_stream("a", stream::iter([Ok::<_, &str>(Bytes::from(long.clone()))])).await.unwrap_err();
     assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
-    assert_eq!(caller.put("a", "", &long), 413);
+    assert_eq!(caller.put("a", "", &long), 507);
+    assert_eq!(caller.put("compressible", "", &vec![0; 20 * MIB]), 200);
+    let asks = "Expect: 100-continue\r\n";
+    assert_eq!(Caller::new(&node.listen).begin_put("a", asks, 1 << 40).status(), 413);
     assert_eq!(caller.put("a", "", &long[..5 * MIB]), 200);
     // The answer does not wait for the rest of the body, and the connection outlasts it.
     assert_eq!(caller.begin_put("a", "If-None-Match: *\r\n", 5 * MIB).send(&long[..4 * MIB]).status(), 412);
     assert_eq!(caller.send(&long[..MIB]).put("b", "", b"next"), 200);
 
-    let node = Node::start(&dir.path().join("disk"));
-    let asks = "Expect: 100-continue\r\n";
+    let node = Launch::new(&dir.path().join("disk")).setting("engine.compression", false).start();
     assert_eq!(Caller::new(&node.listen).begin_put("a", asks, 8_700_000_000_000).status(), 507);
 }
 
@@ -198,4 +200,23 @@ async fn headers_of_a_body_are_honoured_or_refused() {
     assert_eq!(caller.put("content", "Content-Encoding: gzip\r\n", &HELLO_GZIP.repeat(2_000)), 200);
     assert!(value(&client, "content").await.unwrap() == b"hello".repeat(2_000));
     assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
+}
+
+/// Catches: "may have happened" for a value whose join was never sent.
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_that_fails_at_a_part_has_not_happened() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
+    let (leader, patient) = (cluster.leader().await, cluster.client().with_deadline(Duration::from_secs(60)));
+    patient.put_stream("first", stream::iter([Ok::<_, String>(content(5, 5 * MIB).into())])).await.unwrap();
+    let (client, part) =
+        (cluster.client().with_deadline(Duration::from_secs(3)), Bytes::from(content(6, 4 * MIB)));
+    let content = stream::iter((0..6).map(|number| {
+        if number == 5 {
+            kv_tests::IDS.filter(|id| *id != leader).for_each(|id| cluster.kill(id));
+        }
+        Ok::<_, String>(part.clone())
+    }));
+    let error = client.put_stream("key", content).await.unwrap_err();
+    assert!(!error.may_have_happened(), "{error}");
 }

@@ -32,7 +32,7 @@ pub use parts::{
     BadHeader, ContentCrc, HEADER_BYTES, Header, PART_KEY_EXTRA_BYTES, Plan, needs_parts, object_of_part,
     part_key, part_prefix, upload_of_part, upload_prefix,
 };
-pub(crate) use read::{ATTEMPTS, Identity};
+pub(crate) use read::{ATTEMPTS, StoredForm};
 pub use read::{Object, REPLACED};
 pub use write::{ObjectKey, StoredPart};
 

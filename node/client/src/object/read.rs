@@ -145,8 +145,8 @@ impl Client {
     }
 }
 
-/// What is stored at a key.
-pub(crate) enum Identity {
+/// Form of a stored version.
+pub(crate) enum StoredForm {
     /// An ordinary value.
     Plain,
     /// An ordinary value with the length of a header, and all its bytes.
@@ -157,7 +157,7 @@ pub(crate) enum Identity {
     Replaced,
 }
 
-impl Identity {
+impl StoredForm {
     /// Finds out what a version is. `found` may have any of its bytes. Makes calls only if it has the length of a header.
     pub(crate) async fn of(
         client: &Client,

@@ -35,7 +35,7 @@ use crate::{
     retry::Repeat,
 };
 
-/// Time by which a piece may exceed the default deadline while bytes arrive from its node. The pieces that are requested
+/// Time by which a piece may exceed its deadline while bytes arrive from its node. The pieces that are requested
 /// ahead share the link.
 const SLOW_LINK_TIME: Duration = Duration::from_secs(600);
 /// Deadline for telling a node that a download has ended. Without that, the node ends it after a time.
@@ -52,7 +52,7 @@ pub(crate) fn is_whole(get: &GetRequest, bytes: &[u8], value_bytes: u64) -> bool
 }
 
 /// A version that nodes keep until this is dropped.
-pub(crate) struct KeptVersion {
+pub(crate) struct OpenVersion {
     client: Client,
     key: Bytes,
     number: u64,
@@ -65,7 +65,7 @@ pub(crate) struct KeptVersion {
     runtime: Handle,
 }
 
-impl KeptVersion {
+impl OpenVersion {
     pub(crate) fn new(client: &Client, get: &GetRequest) -> Self {
         Self {
             client: client.clone(),
@@ -193,7 +193,7 @@ impl KeptVersion {
         let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
         let (client, misses) = (&self.client, AtomicU32::new(0));
         let until = client.until_for(range.length);
-        let latest = if client.deadline.is_none() { until + SLOW_LINK_TIME } else { until };
+        let latest = until + SLOW_LINK_TIME;
         let keeper = self.nodes.lock().last().map(|node| node.address.clone());
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = client.inner.connect(&endpoint, Size::Bulk, until).await?;
@@ -269,7 +269,7 @@ impl KeptVersion {
     }
 }
 
-impl Drop for KeptVersion {
+impl Drop for OpenVersion {
     fn drop(&mut self) {
         for node in self.nodes.get_mut().drain(..) {
             let inner = Arc::clone(&self.client.inner);
