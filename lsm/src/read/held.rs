@@ -18,6 +18,7 @@ use crate::error::StoreError;
 use crate::gc::repairs::{ValueName, is_lost};
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::parts::StoredVersion;
+use crate::store::view::Pin;
 use crate::store::{Store, StoreInner};
 use crate::table::CacheUse;
 
@@ -38,6 +39,8 @@ struct VersionHold {
     store: Arc<StoreInner>,
     version: StoredVersion,
     files: HeldFiles,
+    /// Keeps all files, until each segment of the value has one.
+    pin: Option<Pin>,
 }
 
 /// Held values of a store, for reports.
@@ -63,10 +66,7 @@ impl HeldValue {
     #[must_use]
     pub fn new(store: &Store, item: ScanItem) -> Self {
         let (key, version, pin) = item.into_version();
-        let hold = VersionHold::new(&store.shared, version);
-        if let Some(deletions) = pin.and_then(|pin| pin.release()) {
-            store.shared.deletion_pacer.drop_later(deletions);
-        }
+        let hold = VersionHold::new(&store.shared, version, pin);
         let _counted = store.shared.gc_state.held_values.clone();
         Self { values: store.values.clone(), key, hold: Mutex::new(hold), _counted }
     }
@@ -119,8 +119,13 @@ impl HeldValue {
         }
     }
 
+    /// Returns the hold. If it still has a pin, tries to replace that by the files of the value.
     fn hold(&self) -> Arc<VersionHold> {
-        self.hold.lock().clone()
+        let mut hold = self.hold.lock();
+        if hold.pin.is_some() {
+            *hold = VersionHold::new(&hold.store, hold.version.clone(), hold.pin.clone());
+        }
+        hold.clone()
     }
 
     /// Holds the present files of the version, if the store still has it. A repair may have written them anew.
@@ -131,7 +136,7 @@ impl HeldValue {
             Ok(Some(version))
                 if version.seq == old.version.seq && version.value != InternalValue::Tombstone =>
             {
-                *self.hold.lock() = VersionHold::new(&old.store, version);
+                *self.hold.lock() = VersionHold::new(&old.store, version, Some(view.pin.clone()));
             }
             Err(error) if !is_lost(&error) => return Err(error),
             _ => {}
@@ -244,15 +249,18 @@ impl std::fmt::Debug for HeldValue {
 }
 
 impl VersionHold {
-    /// The caller keeps a pin of the view in which it has found the version.
-    fn new(store: &Arc<StoreInner>, version: StoredVersion) -> Arc<Self> {
+    /// `pin` is that of the view in which the caller has found the version.
+    fn new(store: &Arc<StoreInner>, version: StoredVersion, mut pin: Option<Pin>) -> Arc<Self> {
         let files = match (&version.parts, &version.value) {
             // The record that lists the parts is never read.
             (Some(parts), _) => HeldFiles::new(&store.log, parts.iter().map(|part| pointer(&part.pointer))),
             (None, InternalValue::Pointer(at, _)) => HeldFiles::new(&store.log, [pointer(at)]),
             (None, _) => HeldFiles::default(),
         };
-        Arc::new(Self { store: store.clone(), version, files })
+        if let Some(deletions) = pin.take_if(|_| files.is_complete()).and_then(Pin::release) {
+            store.deletion_pacer.drop_later(deletions);
+        }
+        Arc::new(Self { store: store.clone(), version, files, pin })
     }
 }
 
@@ -260,6 +268,9 @@ impl Drop for VersionHold {
     fn drop(&mut self) {
         if let Some(unused) = std::mem::take(&mut self.files).release() {
             self.store.deletion_pacer.drop_later(unused);
+        }
+        if let Some(deletions) = self.pin.take().and_then(Pin::release) {
+            self.store.deletion_pacer.drop_later(deletions);
         }
     }
 }

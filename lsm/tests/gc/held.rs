@@ -183,3 +183,31 @@ fn a_held_value_is_healed() {
     world.run_background_work();
     assert!(!file_exists(&disk, damaged) && node.store.lost_values().is_empty());
 }
+
+/// Catches: damage that is reported, or a file that is not kept, because a follower has applied an entry before its log
+/// has begun the segment of this entry.
+#[test]
+fn a_value_is_held_before_its_segment_has_a_file() {
+    let (_disk, world) = memory();
+    let node = world.open_with(uncached()).unwrap();
+    node.write(&[(key(100), Some(value(2, 60_000)))]).unwrap();
+    let (at, expected) = (term_index(1, node.last() + 1), value(4, 600_000));
+    let payload = ops(&[(key(101), Some(expected.clone()))]);
+    node.store.log().append(vec![kv_vlog::Entry { at, time: 0, payload }], Box::new(|_| {})).unwrap();
+    node.apply(at.index).unwrap();
+    let hold = || HeldValue::new(&node.store, node.store.find(&key(101)).unwrap().unwrap());
+    let (early, late) = (hold(), hold());
+    assert!(early.read(0..600_000).unwrap().value == expected);
+
+    node.write(&[(key(101), None)]).unwrap();
+    node.write_entries_to(30);
+    node.store.flush().unwrap();
+    node.store.compact_range(&ScanRange::default()).unwrap();
+    flush_and_purge(&node).unwrap();
+    collect_all(&node.store).unwrap();
+    world.run_background_work();
+    for held in [early, late] {
+        assert!(held.read(0..600_000).unwrap().value == expected && held.obsolete_bytes() > 0);
+    }
+    assert!(node.store.lost_values().is_empty());
+}

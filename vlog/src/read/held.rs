@@ -71,15 +71,23 @@ impl HeldFiles {
         held
     }
 
+    /// Returns false if a segment had no file yet. A follower can apply an entry before its log has begun that file.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.segments.values().all(|locations| !locations.is_empty())
+    }
+
     /// Returns the numbers of the files, ascending.
     pub fn numbers(&self) -> impl Iterator<Item = u64> {
         self.files.keys().copied()
     }
 
-    /// Finds one of the values, and may wait for the disk. `None` if it is only in memory so far: `log` then has it.
+    /// Finds one of the values, and may wait for the disk. `None` if no held file has it yet: `log` then has it.
     pub fn locate(&self, log: &Vlog, pointer: Pointer) -> Result<Option<LocatedValue>, VlogError> {
-        let location = |n| self.segments.get(&pointer.segment)?.get(n).cloned();
-        let (file, at) = log.shared.files.locate_in(pointer, location)?;
+        let Some(locations) = self.segments.get(&pointer.segment).filter(|held| !held.is_empty()) else {
+            return Ok(None);
+        };
+        let (file, at) = log.shared.files.locate_in(pointer, |n| locations.get(n).cloned())?;
         Ok((record_range(at).end <= file.written()).then(|| LocatedValue::new(file, at)))
     }
 
