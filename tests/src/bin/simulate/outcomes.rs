@@ -209,12 +209,26 @@ pub async fn compare_with_effects(seed: u64) {
     let false_claims: Vec<_> =
         cases.iter().zip(&claims).filter(is_false).map(|it| format!("{it:?}")).collect();
     assert!(false_claims.is_empty(), "callers were told what is not true:\n{}", false_claims.join("\n"));
+    leases_end(patient).await;
     check::converge(cluster.running()).await;
     watching.abort();
     check::assert_same_contents(cluster.stop().await);
     let [done, unknown] =
         [Claim::Done, Claim::Unknown].map(|of| claims.iter().filter(|it| **it == of).count());
     println!("done={done} nothing={} unknown={unknown}", claims.len() - done - unknown);
+}
+
+/// Waits until the leader has ended the uploads that gateways have left. Otherwise it would write while the nodes stop.
+#[expect(clippy::expect_used, reason = "all nodes run at the end")]
+async fn leases_end(client: &Client) {
+    for seconds in 0.. {
+        let uploads = client.uploads(Scan::all()).await.expect("a list of uploads");
+        if !uploads.iter().any(|upload| kv_api::uploads::is_leased(upload.name.number)) {
+            return;
+        }
+        assert!(seconds < 60, "the parts of an upload over HTTP are left");
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Injects the faults of a round during the burst of calls. Without a round, no node reaches another one for long.
