@@ -258,7 +258,9 @@ impl RouterService {
             return Some((StatusCode::MISDIRECTED_REQUEST, why).into_response());
         }
         let has_body = !request.body().is_end_stream();
-        has_body.then(|| wrong_port(StatusCode::PAYLOAD_TOO_LARGE, "no body, please", &*self.health))
+        has_body.then(|| {
+            wrong_port(StatusCode::PAYLOAD_TOO_LARGE, "a request here must have no body", &*self.health)
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use kv_api::{
     Limits,
-    kv::{ByteRange, Consistency, Revision},
+    kv::{ByteRange, Consistency, KvRequest, KvResponse, Revision},
     transport::{Dialer, TcpDialer, Tls, TlsContext, TlsDialer},
     users::Token,
 };
@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use crate::{
     Error, IntoEndpoints,
     endpoints::{Endpoint, Endpoints, Route, Size},
-    own_node::{OptionalNode, OwnNode},
+    error::mismatch,
+    own_node::OwnNode,
     retry::Repeat,
     shared::ClientInner,
 };
@@ -130,6 +131,24 @@ impl Client {
         self.inner.run(&Route::Any, Repeat::Read, until, attempt).await
     }
 
+    /// Returns once a node has accepted the token, or its absence. Needs no leader for a token that the node knows.
+    ///
+    /// # Errors
+    /// [`Error::Denied`]; otherwise see [`Client::get`].
+    #[doc(hidden)]
+    pub async fn check_token(&self) -> Result<(), Error> {
+        let until = self.until();
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = self.inner.connect(&endpoint, Size::Small, until).await?;
+            // Each user may make this call, and it reads no key.
+            match connection.call(KvRequest::Nodes {}, until).await? {
+                KvResponse::Nodes(nodes) => Ok(nodes.map(drop)?),
+                _ => Err(mismatch(&connection.endpoint)),
+            }
+        };
+        self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await
+    }
+
     /// Returns the deadline of a call that begins now, without the time for a long value.
     pub(crate) fn until(&self) -> Instant {
         // Limited, because `Instant` overflows if a very long time is added to it.
@@ -175,7 +194,7 @@ pub struct Builder {
     retry_unknown_writes: bool,
     seed: Option<u64>,
     dialer: Arc<dyn Dialer>,
-    own_node: OptionalNode,
+    own_node: Option<Arc<dyn OwnNode>>,
     tls: Option<Tls>,
     token: Option<String>,
 }
@@ -211,8 +230,9 @@ impl Builder {
     }
 
     /// Sets the time limit of a call with all its attempts. For a scan, the limit applies to each page.
-    /// For a stream, it applies to each piece, and does not end one while bytes arrive from its node.
-    /// Default 10 s, and one more second for each MiB of a value, so that long values pass slow links.
+    /// For a stream that is read, it applies to each piece, and does not end one while bytes arrive from its node.
+    /// Default 10 s, and one more second for each MiB of a value, so that long values pass slow links. By default, a get
+    /// of more than 1 MiB is limited like a stream.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
         self

@@ -38,7 +38,7 @@ use tokio::{
 use crate::{
     Error,
     error::{AttemptFailure, ConnectFailure},
-    own_node::{OptionalNode, RequestHandler},
+    own_node::{OwnNode, RequestHandler},
     sessions::SessionPool,
 };
 
@@ -356,7 +356,7 @@ impl<R: Rpc> Default for SharedConnection<R> {
 /// Settings for opening a connection.
 pub(crate) struct DialOptions {
     pub(crate) dialer: Arc<dyn Dialer>,
-    pub(crate) own_node: OptionalNode,
+    pub(crate) own_node: Option<Arc<dyn OwnNode>>,
     pub(crate) token: Option<Token>,
     pub(crate) endpoint: String,
     pub(crate) timeout: Duration,

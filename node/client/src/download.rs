@@ -165,9 +165,13 @@ impl Download {
         for _ in 0..object::ATTEMPTS {
             let mut kept = OpenVersion::new(client, &get);
             let old_bytes_max = if whole_bytes_max > 0 { OLD_NODE_BYTES } else { 0 };
-            let of_old_node = ByteRange { offset: range.start, length: length.min(old_bytes_max) };
-            let opening =
-                kept.open(&get, whole_bytes_max, Some(of_old_node), client.until_for(of_old_node.length));
+            let old_node_range = ByteRange { offset: range.start, length: length.min(old_bytes_max) };
+            let opening = kept.open(
+                &get,
+                whole_bytes_max,
+                Some(old_node_range),
+                client.until_for(old_node_range.length),
+            );
             let Some(version) = opening.await? else { return Ok(None) };
             let (version, source) = match StoredForm::of(client, &get.key, at, &version).await? {
                 StoredForm::Plain if is_whole(&get, &version.bytes, version.value_bytes) => {

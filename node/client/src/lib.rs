@@ -62,7 +62,6 @@ mod scan;
 mod sessions;
 mod shared;
 mod short_calls;
-mod token;
 mod transaction;
 mod upload;
 mod values;

@@ -42,7 +42,8 @@ const SLOW_LINK_TIME: Duration = Duration::from_secs(600);
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time for moving a download to the nearby node.
 const MOVE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Number of nodes without the version after which a piece fails. In between, the node that had it is asked again.
+/// Number of answers of other nodes without the version after which a piece fails. Between them, the node that has kept
+/// it is asked again.
 const MISSES_MAX: u32 = 3;
 
 /// Returns true if `bytes` are all that a request has asked for.
@@ -109,12 +110,12 @@ impl OpenVersion {
         Ok(Some(Value { bytes: all.freeze(), ..version }))
     }
 
-    /// Finds the version. `of_old_node`: the range to get from a node that keeps no versions.
+    /// Finds the version. `old_node_range`: the range to get from a node that keeps no versions.
     pub(crate) async fn open(
         &mut self,
         get: &GetRequest,
         whole_bytes_max: u32,
-        of_old_node: Option<ByteRange>,
+        old_node_range: Option<ByteRange>,
         until: Instant,
     ) -> Result<Option<Value>, Error> {
         let bytes_max = get.range.map_or(u64::MAX, |range| range.length).min(whole_bytes_max.into());
@@ -124,7 +125,7 @@ impl OpenVersion {
             connection.limits.check_stored_key(&get.key)?;
             match self.open_at(&endpoint, &connection, get.clone(), whole_bytes_max, until).await {
                 Err(failure) if is_unknown_call(&failure) => {
-                    read_once(&connection, GetRequest { range: of_old_node, ..get.clone() }, until).await
+                    read_once(&connection, GetRequest { range: old_node_range, ..get.clone() }, until).await
                 }
                 opened => opened,
             }
@@ -215,7 +216,7 @@ impl OpenVersion {
                 Some(piece) if piece.len() as u64 == range.length => Ok(piece),
                 Some(_) => Err(mismatch(&connection.endpoint)),
                 None if is_last() => Err(AttemptFailure::Final(Error::Failed(REPLACED.into()))),
-                None => Err(AttemptFailure::Again("another node has kept the version")),
+                None => Err(AttemptFailure::Again("this node does not have the version")),
             }
         };
         let route = keeper.clone().map_or_else(|| client.read_route(), Route::Preferring);

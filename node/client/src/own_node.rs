@@ -1,7 +1,5 @@
 //! Calls of a client that runs within a node, to this node. They pass messages, so no value is copied.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use kv_api::{
     kv::{KvRequest, KvResponse},
@@ -21,5 +19,3 @@ pub trait OwnNode: Send + Sync + 'static {
     /// Returns what replaces a connection to this address; `None` for the address of another node.
     fn enter(&self, address: &str, token: Option<&Token>) -> Option<(Welcome, RequestHandler)>;
 }
-
-pub(crate) type OptionalNode = Option<Arc<dyn OwnNode>>;

@@ -17,7 +17,7 @@ use crate::{
     },
     endpoints::{Endpoint, Endpoints, Nodes, Route, Size},
     error::AttemptFailure,
-    own_node::OptionalNode,
+    own_node::OwnNode,
     retry::{self, Jitter, Repeat, SILENCE_MAX},
     short_calls::{ShortWrites, ValueSizePredictor},
 };
@@ -35,7 +35,7 @@ pub(crate) const SHORT_WAITS_MAX: usize = 128;
 pub(crate) struct ClientInner {
     endpoints: Endpoints,
     dialer: Arc<dyn Dialer>,
-    own_node: OptionalNode,
+    own_node: Option<Arc<dyn OwnNode>>,
     token: Option<Token>,
     connect_timeout: Duration,
     pub(crate) retry_unknown_writes: bool,
@@ -55,7 +55,7 @@ impl ClientInner {
     pub(crate) fn new(
         endpoints: Endpoints,
         dialer: Arc<dyn Dialer>,
-        own_node: OptionalNode,
+        own_node: Option<Arc<dyn OwnNode>>,
         token: Option<Token>,
         connect_timeout: Duration,
         retry_unknown_writes: bool,

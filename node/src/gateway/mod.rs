@@ -14,7 +14,6 @@ mod lists;
 mod pacing;
 mod reply;
 mod request;
-mod touch;
 mod upload;
 mod values;
 
@@ -153,7 +152,7 @@ impl Caller {
                 Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
             }
             Action::Put { ttl } => values::put(&client, key, ttl, headers, body, &self.gateway.writer).await,
-            Action::Touch { ttl } => touch::touch(&client, key, ttl, headers, body.length).await,
+            Action::Touch { ttl } => values::touch(&client, key, ttl, headers, body.length).await,
             Action::Delete => values::delete(&client, key, headers).await,
             Action::List(page) => lists::list(&client, key, page, &self.replies).await,
             Action::Watch { after } => {

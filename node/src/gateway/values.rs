@@ -1,4 +1,4 @@
-//! `PUT` and `DELETE` of one key.
+//! Writes of one key: put, touch and delete.
 
 use axum::http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, ETAG, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, StatusCode};
@@ -29,6 +29,26 @@ pub(super) async fn put(
         ));
     }
     let revision = writer.store(client, key, expect, ttl.unwrap_or(Ttl::Never), body).await?;
+    let mut response = written(revision);
+    set(&mut response, ETAG, etag(revision));
+    Ok(response)
+}
+
+/// Gives a key another time to live. `body_bytes`: length of the request's body, if it is known.
+pub(super) async fn touch(
+    client: &Client,
+    key: Bytes,
+    ttl: Ttl,
+    headers: &HeaderMap,
+    body_bytes: Option<u64>,
+) -> Result<Response, HttpError> {
+    if condition(headers)?.is_some() || body_bytes != Some(0) {
+        return Err(HttpError::invalid(
+            "a touch has neither a body nor a condition: for these, PUT the value with ?ttl= alone",
+        ));
+    }
+    let revision = client.touch(key, ttl).await?;
+    let revision = revision.ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, "no such key"))?;
     let mut response = written(revision);
     set(&mut response, ETAG, etag(revision));
     Ok(response)

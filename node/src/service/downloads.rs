@@ -46,7 +46,9 @@ pub(super) async fn piece(
     range: ByteRange,
 ) -> Result<Option<GetReply>, KvError> {
     if range.length > PIECE_BYTES_MAX.into() {
-        return Err(KvError::Invalid(format!("a piece may have at most {PIECE_BYTES_MAX} bytes")));
+        return Err(KvError::Invalid(format!(
+            "a piece may have at most {PIECE_BYTES_MAX} bytes: ask for a shorter range"
+        )));
     }
     let Some(held) = call.kept.downloads.get(&name, call.memory()) else { return Ok(None) };
     let (revision, value_bytes, expires_at) =

@@ -201,22 +201,3 @@ async fn headers_of_a_body_are_honoured_or_refused() {
     assert!(value(&client, "content").await.unwrap() == b"hello".repeat(2_000));
     assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
 }
-
-/// Catches: "may have happened" for a value whose join was never sent.
-#[tokio::test(flavor = "multi_thread")]
-async fn upload_that_fails_at_a_part_has_not_happened() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
-    let (leader, patient) = (cluster.leader().await, cluster.client().with_deadline(Duration::from_secs(60)));
-    patient.put_stream("first", stream::iter([Ok::<_, String>(content(5, 5 * MIB).into())])).await.unwrap();
-    let (client, part) =
-        (cluster.client().with_deadline(Duration::from_secs(3)), Bytes::from(content(6, 4 * MIB)));
-    let content = stream::iter((0..6).map(|number| {
-        if number == 5 {
-            kv_tests::IDS.filter(|id| *id != leader).for_each(|id| cluster.kill(id));
-        }
-        Ok::<_, String>(part.clone())
-    }));
-    let error = client.put_stream("key", content).await.unwrap_err();
-    assert!(!error.may_have_happened(), "{error}");
-}

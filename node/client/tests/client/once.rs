@@ -97,6 +97,18 @@ async fn overtaken_write_has_an_unknown_outcome() {
     assert!(node.client().put("k", "v").await.unwrap_err().may_have_happened());
 }
 
+/// Catches: "may have happened" for a value whose join was never sent.
+#[tokio::test]
+async fn upload_may_have_happened_only_once_its_join_is_sent() {
+    // The writes of the upload are its begin, one part, and the join.
+    for (answered, may_have_happened) in [(1, false), (2, true)] {
+        let node = node((0..answered).map(done).chain([Ok(Some(OnceReply::Overtaken))])).await;
+        let content = futures::stream::iter([Ok::<_, String>(vec![7; 4 << 20].into())]);
+        let error = node.client().put_stream("k", content).await.unwrap_err();
+        assert_eq!(error.may_have_happened(), may_have_happened, "{error}");
+    }
+}
+
 /// Catches: "nothing happened" for a write whose first attempt took effect; "not known" taken for "will not happen".
 #[tokio::test]
 async fn error_after_a_lost_answer_asks_for_that_answer() {

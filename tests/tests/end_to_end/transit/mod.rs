@@ -13,7 +13,7 @@ mod content;
 mod records;
 mod ways;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -191,16 +191,10 @@ async fn lasting(find: impl AsyncFn() -> Vec<String>) -> Vec<String> {
     }
 }
 
-/// Returns a fault for each pin, and for the parts of each upload whose node was not killed.
-async fn remains(cluster: &Cluster, client: &Client, log: &TransitLog) -> Vec<String> {
+/// Returns a fault for each unfinished upload, and for each node that keeps a version for a download.
+async fn remains(cluster: &Cluster, client: &Client) -> Vec<String> {
     let uploads = client.uploads(Scan::all()).await.unwrap();
-    let mut faults = Vec::new();
-    for key in uploads.iter().map(|upload| &upload.name.key).collect::<BTreeSet<_>>() {
-        let left: Vec<_> = uploads.iter().filter(|upload| upload.name.key == key).collect();
-        if left.len() > log.orphans(str::from_utf8(key).unwrap().parse().unwrap()) {
-            faults.push(format!("unfinished uploads are left: {left:?}"));
-        }
-    }
+    let mut faults: Vec<_> = uploads.iter().map(|upload| format!("an upload is left: {upload:?}")).collect();
     for (id, node) in &cluster.nodes {
         let open = gauge(node, "kvnode_downloads_open").filter(|open| *open > 0);
         faults.extend(open.map(|open| format!("node {id} has {open} open downloads")));
@@ -270,7 +264,7 @@ async fn transfers_stay_whole_and_fair_while_keys_change_and_leaders_die() {
     assert!(timeout(2 * PATIENCE, movers.join_all()).await.is_ok(), "a request hangs");
 
     let log = std::mem::take(&mut *traffic.log.lock());
-    let mut faults = lasting(async || remains(&cluster, &client, &log).await).await;
+    let mut faults = lasting(async || remains(&cluster, &client).await).await;
     peaks.measure(&cluster);
     let probes = log.probe_times();
     let [p50, p99, longest] = [50, 99, 100].map(|percent| probes[(probes.len() * percent).div_ceil(100) - 1]);
@@ -281,7 +275,6 @@ async fn transfers_stay_whole_and_fair_while_keys_change_and_leaders_die() {
         "{} puts of 100 KB outside of elections: p50 {p50:.1?}, p99 {p99:.1?}, longest {longest:.1?}",
         probes.len()
     );
-    println!("unfinished uploads at the end: {}", client.uploads(Scan::all()).await.unwrap().len());
     println!("live or pinned: at most {} MiB", held_bytes >> 20);
     for id in IDS {
         let (memory, disk) = peaks.0[&id];

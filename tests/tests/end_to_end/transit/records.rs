@@ -78,23 +78,6 @@ impl TransitLog {
         })
     }
 
-    /// Returns how many HTTP uploads of a key have lost their node. Only their parts may stay until they expire.
-    pub fn orphans(&self, key: u64) -> usize {
-        let is_orphan = |upload: &&Transit| {
-            let is_lost = match upload.ending {
-                Ending::Failed(_) => self.was_on_killed_node(upload),
-                // The node may not have read all that was sent.
-                Ending::Abandoned => self.kills.iter().any(|kill| {
-                    let time = upload.time.start..upload.time.end + Duration::from_secs(10);
-                    upload.node == Some(kill.node) && overlap(&kill.death, &time)
-                }),
-                _ => false,
-            };
-            upload.key == key && upload.node.is_some() && is_lost
-        };
-        self.of(Errand::Upload).filter(is_orphan).count()
-    }
-
     /// Returns the number of whole downloads during which their key was overwritten or deleted.
     pub fn outlasted_writes(&self) -> usize {
         let is_whole = |transit: &&Transit| matches!(transit.ending, Ending::Whole(_));
