@@ -26,3 +26,8 @@ pub use process::{Process, Signal};
 pub use programs::{Programs, cargo, example, programs};
 pub use proxy::{Distance, Link, PassedBytes, Proxy};
 pub use seed::{number_from_env, seed};
+
+/// Compiles the examples of `docs/client.md`.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/client.md")]
+struct ClientManual;
