@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv_client::Client;
 
@@ -21,6 +21,8 @@ pub fn next_node(id: u64) -> u64 {
 
 /// Deadline for a node's answer to a status request.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
+/// Time in which three new nodes must form a cluster.
+const BOOTSTRAP_DEADLINE: Duration = Duration::from_secs(90);
 
 /// Three nodes. Dropping the cluster kills them.
 #[derive(Debug)]
@@ -101,10 +103,25 @@ impl Cluster {
         self
     }
 
-    /// Starts all nodes and waits until they are ready.
+    /// Starts all nodes, and waits until each has its vote. A node that is slow or killed during the bootstrap loses its
+    /// vote until it has caught up, and the cluster would not survive the loss of another one.
     #[must_use]
     pub fn start(mut self) -> Self {
         self.launch_all(IDS);
+        let deadline = Instant::now() + BOOTSTRAP_DEADLINE;
+        for node in self.nodes.values() {
+            loop {
+                let metrics = node.http_get("/metrics").1;
+                if !["{kind=\"joining\"", "\nkvnode_raft_leader_id 0\n"]
+                    .iter()
+                    .any(|line| metrics.contains(line))
+                {
+                    break;
+                }
+                assert!(Instant::now() < deadline, "no bootstrap: {}", node.process.stderr());
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        }
         self
     }
 
