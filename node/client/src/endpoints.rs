@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::{
     connection::{AdminRpc, InUse, KvRpc, SharedConnection},
+    error::AttemptFailure,
     short_calls::{SMALL_BYTES, ShortReads},
 };
 
@@ -35,6 +36,8 @@ const PATIENCE_WITH_UNKNOWN: Duration = Duration::from_millis(250);
 /// If this many consecutive connections close without an answer, the server is not a kvnode. Fewer may be a
 /// kvnode that is stopping.
 pub(crate) const CLOSED_MAX: u32 = 3;
+/// Time by which a piece or a part of a long value may exceed its deadline while bytes move. Several share the link.
+const SLOW_LINK_TIME: Duration = Duration::from_secs(600);
 /// Number of waiting calls on a connection at which another one is opened.
 const WAITING_CALLS_MAX: usize = 128;
 /// Time for which [`Route::First`] avoids the first endpoint after a failure.
@@ -156,6 +159,18 @@ impl Endpoint {
     /// Returns the time until which a call waits for a connection. `until`: its deadline.
     pub(crate) fn connect_until(&self, until: Instant) -> Instant {
         if self.is_known() { until } else { until.min(Instant::now() + PATIENCE_WITH_UNKNOWN) }
+    }
+
+    /// Makes a call that may end up to [`SLOW_LINK_TIME`] after `until`, unless the node is silent for as long as is left
+    /// until then. `call` gets the later deadline.
+    pub(crate) async fn while_bytes_move<T, F: Future<Output = Result<T, AttemptFailure>>>(
+        &self,
+        until: Instant,
+        call: impl FnOnce(Instant) -> F,
+    ) -> Result<T, AttemptFailure> {
+        let silence_max = until.saturating_duration_since(Instant::now());
+        let answer = self.progress.wait(silence_max, call(until + SLOW_LINK_TIME)).await;
+        answer.unwrap_or(Err(AttemptFailure::Late { sent: true }))
     }
 
     /// Returns the connection for a call. Bulk calls get the least used one. If several are used equally, they

@@ -14,7 +14,7 @@ use kv_api::{
     KvError, Limit,
     kv::{KvRequest, KvResponse, Revision, WriteReply, WriteRequest},
     limits::BATCH_OPS_MAX,
-    once::{AtomicWrite, OnceReply, OnceRequest, WriteId},
+    once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId},
 };
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -181,7 +181,7 @@ impl OnceCall<'_> {
         }
         let done = |reply, sums| Ok(Ending::Answered(Answered { reply, sums, had_session: true }));
         let id = self.id_if(|_, _| true);
-        match self.ask(&connection).await? {
+        match self.ask(&endpoint, &connection).await? {
             OnceReply::Done { revision, sums } => done(WriteReply::Done { revision }, sums),
             OnceReply::Refused { op, current } => {
                 done(WriteReply::Refused { check: op, current }, Vec::new())
@@ -210,7 +210,11 @@ impl OnceCall<'_> {
     }
 
     /// Returns the answer to an earlier attempt, or makes another one.
-    async fn ask(&self, connection: &NodeConnection<KvRpc>) -> Result<OnceReply, AttemptFailure> {
+    async fn ask(
+        &self,
+        endpoint: &Endpoint,
+        connection: &NodeConnection<KvRpc>,
+    ) -> Result<OnceReply, AttemptFailure> {
         // A long value should not be sent in vain. A write whose answer is lost could not leave a dead session.
         let is_long = self.size == Size::Bulk;
         if let Some(id) = self.id_if(|open, session| if open > 0 { is_long } else { session.is_stale })
@@ -218,7 +222,7 @@ impl OnceCall<'_> {
         {
             return Ok(reply);
         }
-        let sent = self.send(connection).await;
+        let sent = self.send(endpoint, connection).await;
         if matches!(&sent, Err(failure) if failure.may_concern_one_call())
             && let Some(id) = self.id_if(|open, _| open > 0)
             && let Ok(Some(reply)) = self.find(connection, id).await
@@ -245,14 +249,24 @@ impl OnceCall<'_> {
         }
     }
 
-    async fn send(&self, connection: &NodeConnection<KvRpc>) -> Result<OnceReply, AttemptFailure> {
+    async fn send(
+        &self,
+        endpoint: &Endpoint,
+        connection: &NodeConnection<KvRpc>,
+    ) -> Result<OnceReply, AttemptFailure> {
         let request = {
             let mut state = self.state.lock();
             let id = state.session.as_ref().ok_or_else(expired)?.id;
             state.open += 1;
             OnceRequest { id, is_repeated: state.open > 1, write: self.write.clone(), turn: self.turn }
         };
-        let answer = match connection.call(KvRequest::WriteOnce { request }, self.until).await {
+        let call = |until| connection.call(KvRequest::WriteOnce { request }, until);
+        let answer = match self.write.changes[..] {
+            // In a box, because each short write would copy its state.
+            [KeyChange::PutPart { .. }] => Box::pin(endpoint.while_bytes_move(self.until, call)).await,
+            _ => call(self.until).await,
+        };
+        let answer = match answer {
             Ok(KvResponse::WriteOnce(reply)) => reply.map_err(AttemptFailure::from),
             Ok(_) => Err(mismatch(&connection.endpoint)),
             Err(failure) => Err(failure),

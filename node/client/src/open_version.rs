@@ -35,9 +35,6 @@ use crate::{
     retry::Repeat,
 };
 
-/// Time by which a piece may exceed its deadline while bytes arrive from its node. The pieces that are requested
-/// ahead share the link.
-const SLOW_LINK_TIME: Duration = Duration::from_secs(600);
 /// Deadline for telling a node that a download has ended. Without that, the node ends it after a time.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time for moving a download to the nearby node.
@@ -194,17 +191,11 @@ impl OpenVersion {
         let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
         let (client, misses) = (&self.client, AtomicU32::new(0));
         let until = client.until_for(range.length);
-        let latest = until + SLOW_LINK_TIME;
         let keeper = self.nodes.lock().last().map(|node| node.address.clone());
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = client.inner.connect(&endpoint, Size::Bulk, until).await?;
-            let reading = self.read_at(&connection, range, latest);
-            let silence_max = until.saturating_duration_since(Instant::now());
-            let mut found = endpoint
-                .progress
-                .wait(silence_max, reading)
-                .await
-                .ok_or(AttemptFailure::Late { sent: true })??;
+            let reading = |latest| self.read_at(&connection, range, latest);
+            let mut found = endpoint.while_bytes_move(until, reading).await?;
             if found.is_none() {
                 found = Box::pin(self.continue_at(&endpoint, &connection, range, until)).await?;
             }

@@ -71,6 +71,7 @@ impl From<Error> for HttpError {
             (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
                 StatusCode::INSUFFICIENT_STORAGE
             }
+            (_, Some(Cause::UploadEnded)) => StatusCode::CONFLICT,
             (Error::Refused { key, current }, _) => {
                 let now =
                     current.map_or("does not exist".into(), |current| format!("has revision {current}"));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::stream;
 use kv_client::{Bytes, Client, Scan, UnfinishedUpload};
-use kv_tests::{Cluster, Launch, next_node, programs};
+use kv_tests::{Cluster, Distance, Launch, Node, Proxy, next_node, programs};
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 
@@ -153,6 +153,34 @@ async fn upload_through_a_killed_node_ends_and_a_slow_one_goes_on() {
     assert!(value(&client, "slow").await == Some(content));
     let uploads = client.uploads(Scan::all()).await.unwrap();
     assert_eq!(uploads.iter().map(|upload| &upload.name.key).collect::<Vec<_>>(), ["kept"]);
+}
+
+/// Catches: parts that share a slow link, and all miss their deadline, so that an upload never makes progress.
+#[tokio::test(flavor = "multi_thread")]
+async fn parts_outlast_their_deadline_while_bytes_move() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, proxy) = (Node::start(dir.path()), Proxy::default());
+    let link = proxy.link(&node.listen);
+    // Three parts at a time need 15 s. The buffers of the sockets hide the last 5 s of them.
+    link.set_distance(Distance { delay: Duration::ZERO, bytes_per_second: 840_000 });
+    let client =
+        Client::builder().endpoints([&link.address]).deadline(Duration::from_secs(12)).build().unwrap();
+    let long = content(1, 12 * MIB);
+    client.put_stream("a", stream::iter([Ok::<_, &str>(Bytes::from(long.clone()))])).await.unwrap();
+    assert!(value(&node.client().with_deadline(WAIT_MAX), "a").await == Some(long));
+}
+
+/// Catches: status 500, which blames the node, for an upload that an operator has ended.
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_that_an_operator_ends_is_a_conflict() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(dir.path()).setting("limits.value_bytes_max", "4KiB").start();
+    let (client, mut caller) = (node.client().with_deadline(WAIT_MAX), Caller::new(&node.listen));
+    caller.begin_put("a", "", 20_000).send(&[7; 10_000]);
+    wait_for_uploads(&client, |uploads| uploads.iter().any(|upload| upload.parts > 0)).await;
+    client.end_upload(client.uploads(Scan::all()).await.unwrap().remove(0).name).await.unwrap();
+    assert_eq!(caller.send(&[7; 10_000]).status(), 409);
+    assert_eq!(value(&client, "a").await, None);
 }
 
 /// Catches: a body that is stored although a header gives it another meaning, or says that it is damaged.
