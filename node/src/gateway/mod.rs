@@ -74,14 +74,13 @@ struct Caller {
 impl Gateway {
     pub(crate) fn new(settings: &Settings, inside: Inside) -> Arc<Self> {
         let bytes = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
-        let budget = || ByteBudget::new(bytes);
         Arc::new(Self {
             writer: BodyWriter::new(settings, inside.shared.clone()),
             clients: Clients::new(inside),
             rules: BrowserRules::new(settings),
             requires_tokens: settings.require_tokens,
-            bodies: BodyMemory::new(budget()),
-            replies: budget(),
+            bodies: BodyMemory::new(ByteBudget::new(bytes / 2)),
+            replies: ByteBudget::new(bytes),
             downloads: get::download_memory(bytes / 2),
         })
     }

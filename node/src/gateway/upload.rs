@@ -37,8 +37,9 @@ pub(super) struct BodyWriter {
 
 impl BodyWriter {
     pub(super) fn new(settings: &Settings, shared: Arc<Shared>) -> Self {
-        // So the parts from three gateways fit into the budget of the leader, and short writes find memory there.
-        let bytes = u32::try_from(settings.limits.in_flight_bytes_max / 4).unwrap_or(u32::MAX);
+        // So the parts from three gateways leave short writes memory on the leader, and fit into its cache of log entries.
+        // With twice as much, the leader reads them from its disk for the slower follower.
+        let bytes = u32::try_from(settings.limits.in_flight_bytes_max / 8).unwrap_or(u32::MAX);
         Self { shared, window: PartWindow::new(bytes) }
     }
 
