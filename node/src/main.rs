@@ -1,6 +1,7 @@
 //! The program `kvnode`: runs a node, or checks or prints the configuration. The library does the work.
 
 use std::backtrace::Backtrace;
+use std::ffi::{c_int, c_long};
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::thread;
@@ -16,11 +17,27 @@ use tracing_subscriber::EnvFilter;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Makes the allocator return freed memory to the system after 0.1 s instead of 1 s, unless `MIMALLOC_PURGE_DELAY` is set.
+/// The long buffers that many transfers free within a second take about 100 MiB.
+fn return_memory_sooner() {
+    #[expect(unsafe_code, reason = "the crate of mimalloc has no safe access to its options")]
+    // SAFETY: these are the signatures of mimalloc.h. Both functions check the number of the option.
+    unsafe extern "C" {
+        safe fn mi_option_get(option: c_int) -> c_long;
+        safe fn mi_option_set(option: c_int, value: c_long);
+    }
+    const PURGE_DELAY_MS: c_int = 15;
+    if mi_option_get(PURGE_DELAY_MS) == 1_000 {
+        mi_option_set(PURGE_DELAY_MS, 100);
+    }
+}
+
 /// Minimum number of runtime threads. With a single thread, a signal would wait while a request handler
 /// computes.
 const WORKER_THREADS_MIN: usize = 2;
 
 fn main() -> ExitCode {
+    return_memory_sooner();
     let args = Args::parse(std::env::args_os()).unwrap_or_else(|e| e.exit());
     match start(&args) {
         Ok(()) => {
