@@ -143,6 +143,11 @@ impl Collector {
         let is_urgent = decision.priority == Priority::Emergency;
         match GcJob::begin(&shared, &files) {
             Ok(job) => self.running = Some(RunningJob { job, files, is_urgent }),
+            // Since the report, a compaction has dropped a file whose last value it has freed.
+            Err(_)
+                if shared
+                    .manifest
+                    .with_state(|state| files.iter().any(|file| state.owner_of(*file).is_none())) => {}
             Err(error) => return Ok(self.handle_job_failure(&files, &error)),
         }
         Ok(Step::More)
