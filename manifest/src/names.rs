@@ -40,6 +40,7 @@ const STUB_SUFFIX: &str = ".cold";
 /// Suffix of the cache of a cold file.
 const WARM_SUFFIX: &str = ".warm";
 const MANIFEST_PREFIX: &str = "MANIFEST-";
+const SPARE_PREFIX: &str = "RESERVE-INODE-";
 
 /// Meaning of a file name in a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +63,7 @@ pub enum FileName {
     Place,
     /// [`CLOCK`].
     Clock,
-    /// [`RESERVE`].
+    /// [`RESERVE`], or an empty file that keeps an inode ([`spare_name`]).
     Reserve,
     /// Any of the names above, except [`LOCK`], followed by [`TEMPORARY_SUFFIX`].
     Temporary,
@@ -145,10 +146,16 @@ pub fn temporary_name(name: &str) -> String {
     format!("{name}{TEMPORARY_SUFFIX}")
 }
 
-/// Returns the name of an empty file that keeps an inode, for a file system without free ones. Earlier versions take the
-/// name for that of a temporary file, and delete the file.
+/// Name of an empty file that keeps an inode for a file system without free ones: `RESERVE-INODE-07`.
 #[must_use]
 pub fn spare_name(number: u64) -> String {
+    format!("{SPARE_PREFIX}{number:02}")
+}
+
+/// Name that earlier versions gave to the file of [`spare_name`]. A node renames such files at its start.
+#[doc(hidden)]
+#[must_use]
+pub fn former_spare_name(number: u64) -> String {
     temporary_name(&obsolete_name(u64::MAX - number))
 }
 
@@ -190,6 +197,8 @@ pub fn parse(name: &str) -> Option<FileName> {
     } else if let Some(digits) = name.strip_suffix(WARM_SUFFIX) {
         let number = decimal(digits)?;
         (FileName::Warm(number), warm_name(number))
+    } else if let Some(digits) = name.strip_prefix(SPARE_PREFIX) {
+        (FileName::Reserve, spare_name(decimal(digits).filter(|number| *number < SPARE_FILES)?))
     } else {
         let number = decimal(name.strip_prefix(MANIFEST_PREFIX)?)?;
         (FileName::Manifest(number), manifest_name(number))
@@ -227,9 +236,13 @@ mod tests {
         assert_eq!(parse("PLACE"), Some(FileName::Place));
         assert_eq!(parse("CLOCK"), Some(FileName::Clock));
         assert_eq!(parse("RESERVE"), Some(FileName::Reserve));
-        assert_eq!(parse(&spare_name(0)), Some(FileName::Reserve));
-        assert_eq!(parse(&spare_name(SPARE_FILES - 1)), Some(FileName::Reserve));
-        assert_eq!(parse(&spare_name(SPARE_FILES)), Some(FileName::Temporary));
+        assert_eq!(spare_name(7), "RESERVE-INODE-07");
+        assert_eq!(former_spare_name(15), "18446744073709551600.gone.tmp");
+        for name in [spare_name, former_spare_name] {
+            assert_eq!(parse(&name(0)), Some(FileName::Reserve));
+            assert_eq!(parse(&name(SPARE_FILES - 1)), Some(FileName::Reserve));
+        }
+        assert_eq!(parse(&former_spare_name(SPARE_FILES)), Some(FileName::Temporary));
         assert_eq!(parse("PLACE.tmp"), Some(FileName::Temporary));
     }
 
@@ -247,6 +260,8 @@ mod tests {
             "0000001a.seg",
             "12.free",
             "12.gone",
+            "RESERVE-INODE-7",
+            "RESERVE-INODE-16",
             "MANIFEST-",
             "MANIFEST-12",
             "MANIFEST-0000012",

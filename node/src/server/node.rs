@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,6 +113,7 @@ impl RunningNode {
         address: &str,
         acceptor: impl Acceptor,
     ) -> Result<Self, ExitError> {
+        rename_spare_files(&*world.environment.vfs, dir.path());
         let (files, reserve_file) = with_reserve(&world.environment.vfs, dir.path(), settings);
         let environment = Environment { vfs: files.clone(), ..world.environment };
         let world = NodeEnvironment { environment, ..world };
@@ -325,6 +326,22 @@ fn serve<A: Acceptor>(
     }
 }
 
+/// Returns the former and the present path of each empty file that keeps an inode.
+fn spare_paths(dir: &Path) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+    (0..names::SPARE_FILES)
+        .map(|number| (dir.join(names::former_spare_name(number)), dir.join(names::spare_name(number))))
+}
+
+/// Gives the empty files of an earlier version their present names. The caller has locked the directory. Needs no sync:
+/// the files work under both names.
+fn rename_spare_files(vfs: &dyn Vfs, dir: &Path) {
+    for (former, path) in spare_paths(dir).filter(|(former, _)| vfs.exists(former).unwrap_or(false)) {
+        if let Err(error) = vfs.rename(&former, &path) {
+            tracing::debug!(%error, "{} keeps its name until the next start", former.display());
+        }
+    }
+}
+
 /// Returns two things: a file system whose writes use the reserve file in `dir` when the disk is full; and
 /// this reserve file.
 pub(super) fn with_reserve(
@@ -332,7 +349,9 @@ pub(super) fn with_reserve(
     dir: &Path,
     settings: &Settings,
 ) -> (Arc<dyn Vfs>, Arc<Reserve>) {
-    let spare_files = (0..names::SPARE_FILES).map(|number| dir.join(names::spare_name(number)));
+    // Without free inodes, the first start after an upgrade needs the files under their former names.
+    let spare_files = spare_paths(dir)
+        .map(|(former, path)| if vfs.exists(&former).unwrap_or(false) { former } else { path });
     let reserve_file = Reserve::open_with_files(
         vfs.clone(),
         dir.join(names::RESERVE),

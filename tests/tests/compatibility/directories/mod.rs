@@ -127,6 +127,20 @@ async fn directory_of_a_killed_node_still_works() {
     one_node("of_2bea7820/killed", include_str!("of_2bea7820/killed.txt")).await;
 }
 
+/// Catches: empty files of the reserve that keep their former names, or that exist under both names.
+#[test]
+fn reserved_inodes_get_their_present_names() {
+    let (dir, _) = unpack("of_2bea7820/killed", include_str!("of_2bea7820/killed.txt"));
+    let data = dir.path().join("data");
+    let count = |part: &str| files::names(&data).iter().filter(|name| name.contains(part)).count();
+    assert_eq!((count(".gone.tmp"), count("RESERVE-INODE-")), (16, 0));
+    // As after a return to the earlier version, which leaves files with unknown names alone.
+    files::write(&data.join("RESERVE-INODE-03"), b"");
+    Launch::new(&data).start().terminate().expect_code(0);
+    assert_eq!((count(".gone.tmp"), count("RESERVE-INODE-")), (0, 16));
+    check(&data);
+}
+
 /// Catches: a membership, a vote or an entry of the earlier version that nodes do not understand.
 #[tokio::test(flavor = "multi_thread")]
 async fn directories_of_a_cluster_still_work() {
