@@ -19,9 +19,9 @@ use crate::read::versions::{KeptVersion, VersionUse};
 /// Use of some bytes on the disk. The first one that fits counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskPart {
-    /// Flushed values in segments that are the newest ones of their keys.
+    /// Values in segments that are the newest ones of their keys.
     Live,
-    /// Flushed values in segments that are kept for past revisions.
+    /// Values in segments that are kept for past revisions.
     Past,
     /// Values to which tables point, and which the last [`Census`] has not seen in this file.
     Used,
@@ -104,30 +104,31 @@ struct Counted {
     past: u64,
     /// Bytes of all pointers in tables, as the manifest counts them.
     referenced: u64,
+    /// Bytes of `live` and `past` that were written after the last flush. The manifest does not count them yet.
+    unflushed: u64,
 }
 
 impl Census {
     pub(crate) fn add(&mut self, version: &KeptVersion<'_>) {
         let InternalValue::Pointer(pointer, _) = &version.value else { return };
         let is_in_table = version.revision <= version.flushed;
-        let mut count = |at: &ValuePointer, usage| {
+        let mut count = |at: &ValuePointer, revision: Seq, usage| {
             let (counted, bytes) = (self.segments.entry(at.segment).or_default(), u64::from(at.length));
             counted.referenced += if is_in_table { bytes } else { 0 };
             match usage {
                 VersionUse::Live => counted.live += bytes,
                 VersionUse::Past => counted.past += bytes,
-                VersionUse::Dead => {}
+                VersionUse::Dead => return,
             }
+            counted.unflushed += if revision > version.flushed { bytes } else { 0 };
         };
-        if is_in_table {
-            // A part whose key is deleted counts with its joined value.
-            let is_joined = version.usage == VersionUse::Past && UploadId::of_key(version.key).is_some();
-            count(pointer, if is_joined { VersionUse::Dead } else { version.usage });
-        }
+        // A part whose key is deleted counts with its joined value.
+        let is_joined = version.usage == VersionUse::Past && UploadId::of_key(version.key).is_some();
+        count(pointer, version.revision, if is_joined { VersionUse::Dead } else { version.usage });
         let Some(parts) = version.parts else { return };
         let first = parts.iter().next().map(|part| part.seq);
         let usage = if self.last_parts == first { VersionUse::Dead } else { version.usage };
-        parts.iter().filter(|part| part.seq <= version.flushed).for_each(|part| count(&part.pointer, usage));
+        parts.iter().for_each(|part| count(&part.pointer, part.seq, usage));
         if usage != VersionUse::Dead {
             self.last_parts = first;
         }
@@ -251,11 +252,13 @@ impl DiskMap {
         let counted = usage.segments.iter().filter_map(|segment| census.segments.get(segment));
         let sum = |of: fn(&Counted) -> u64| counted.clone().map(of).sum::<u64>();
         // Since the census, compactions may have removed values, and flushes added some.
-        let live = sum(|counted| counted.live).min(usage.live_bytes);
-        let past = sum(|counted| counted.past).min(usage.live_bytes - live);
+        let unflushed = sum(|counted| counted.unflushed);
+        let needed_max = usage.live_bytes + if rest == DiskPart::New { unflushed } else { 0 };
+        let live = sum(|counted| counted.live).min(needed_max);
+        let past = sum(|counted| counted.past).min(needed_max - live);
         let referenced: u64 = usage.segments.iter().map(|segment| state.references_to(*segment).bytes).sum();
-        let unseen =
-            referenced.saturating_sub(sum(|counted| counted.referenced)).min(usage.live_bytes - live - past);
+        let seen = sum(|counted| counted.referenced) + unflushed;
+        let unseen = referenced.saturating_sub(seen).min(needed_max - live - past);
         let (mut parts, all) = (DiskParts::default(), bytes.min(disk_bytes));
         let mut left = all;
         for (part, bytes) in

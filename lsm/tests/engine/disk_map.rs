@@ -39,8 +39,8 @@ fn random_step(world: &World, db: &Db, rng: &mut StdRng) {
     }
 }
 
-/// Returns the revision and the stored length of each flushed record that a scan of the snapshot points to.
-fn records(snapshot: &Snapshot, flushed: u64) -> BTreeSet<(u64, u64)> {
+/// Returns the revision and the stored length of each record that a scan of the snapshot points to.
+fn records(snapshot: &Snapshot) -> BTreeSet<(u64, u64)> {
     let mut records = BTreeSet::new();
     for item in snapshot.scan(ScanRange::default()).unwrap().map(Result::unwrap) {
         if let InternalValue::Pointer(at, _) = &item.slot {
@@ -49,7 +49,6 @@ fn records(snapshot: &Snapshot, flushed: u64) -> BTreeSet<(u64, u64)> {
         let parts = item.parts().into_iter().flat_map(|parts| parts.iter());
         records.extend(parts.map(|part| (part.seq, part.pointer.length.into())));
     }
-    records.retain(|(revision, _)| revision >> 16 <= flushed);
     records
 }
 
@@ -80,15 +79,13 @@ fn parts_add_up_and_equal_what_scans_see() {
             census = store.census().unwrap();
             let map = store.disk_map(&census).unwrap();
             assert_adds_up(&world, &map);
-            let flushed = store.flushed().map_or(0, |at| at.index);
-            let live = records(&store.snapshot(), flushed);
+            let live = records(&store.snapshot());
             let kept = store
                 .oldest_revision()
                 .into_iter()
                 .flat_map(|oldest| oldest >> 16..store.applied().map_or(0, |at| at.index));
-            let past = kept.flat_map(|index| {
-                records(&store.snapshot_at(index << 16).unwrap().without_uploads(), flushed)
-            });
+            let past =
+                kept.flat_map(|index| records(&store.snapshot_at(index << 16).unwrap().without_uploads()));
             let past: BTreeSet<_> = past.filter(|record| !live.contains(record)).collect();
             let sums = [live, past].map(|records| records.iter().map(|(_, bytes)| bytes).sum::<u64>());
             let found = [DiskPart::Live, DiskPart::Past, DiskPart::Used].map(|part| map.parts.get(part));
@@ -104,6 +101,24 @@ fn parts_add_up_and_equal_what_scans_see() {
         assert_eq!(stopped.parts.get(DiskPart::Live), live, "seed {seed}");
     }
     assert!(largest.iter().all(|bytes| *bytes > 50_000), "{largest:?}");
+}
+
+/// Catches: values that are not live before their flush, or that count twice after it.
+#[test]
+fn flush_does_not_change_the_live_bytes() {
+    let (db, mut rng) = (World::new().open(options(0)), StdRng::seed_from_u64(1));
+    for key in 0..40 {
+        db.put([key % 30], noise(&mut rng, 5_000..5_001)).unwrap();
+    }
+    let (store, census) = (db.store(), db.store().census().unwrap());
+    let figures = |census: &Census| {
+        let parts = store.disk_map(census).unwrap().parts;
+        [DiskPart::Live, DiskPart::Used].map(|part| parts.get(part))
+    };
+    let before = figures(&census);
+    assert!((150_000..153_000).contains(&before[0]), "{before:?}");
+    store.flush().unwrap();
+    assert_eq!([figures(&census), figures(&store.census().unwrap())], [before; 2]);
 }
 
 /// Catches: a key that is skipped or seen twice where a pass takes the newest tables.

@@ -272,7 +272,12 @@ impl Members {
             Some(Problem { node: Some(*id), kind: kind.into(), message, command })
         };
         if let Err(why) = report {
-            return problem("down", &State::Unreachable(why.clone()), None);
+            // Names no command that replaces the member: it may be healthy, and only its address wrong.
+            let message = format!(
+                "node {id} at {addr} {}; start it, or check its address and the network (docs/runbook.md)",
+                State::Unreachable(why.clone())
+            );
+            return Some(Problem { node: Some(*id), kind: "down".into(), message, command: None });
         }
         let (state, round_trip) = {
             let seen = self.seen.lock();
@@ -472,6 +477,8 @@ mod tests {
         let members = Members::new(ELECTION_TIMEOUT_MAX, ROUND_TRIP_MAX);
         let answers = [answer(1, 5, 4), refused(2)];
         assert_eq!(problems(&members, &answers), [(2, "down".into(), None)]);
+        let message = members.problem(&answers[1], &answers, Some(&1)).unwrap().message;
+        assert!(message.contains("start it, or check"), "{message}");
     }
 
     /// Catches: round trips that are too long for the election timeouts. No leader lasts, and no message

@@ -95,7 +95,8 @@ pub fn short_size(bytes: u64) -> String {
     format!("{} {}", scale.number(scale.steps(bytes).round() as u64), scale.unit)
 }
 
-/// Names the live bytes, the two largest other parts, and the rest. The numbers add up to the total.
+/// Names the live bytes, the two largest other parts, and the rest. Each named part is rounded on its own, as it is in
+/// the list of all parts. The rest takes up the errors of rounding, as far as it can.
 fn summary(parts: &PartBytes, bytes: u64) -> String {
     if bytes == 0 {
         return "Nothing on disk yet".into();
@@ -103,18 +104,16 @@ fn summary(parts: &PartBytes, bytes: u64) -> String {
     let mut named: Vec<(&str, u64)> = parts.iter().map(|(part, bytes)| (part_title(part), *bytes)).collect();
     named.sort_by_key(|(title, bytes)| (*title != "live", Reverse(*bytes)));
     named.truncate(2 + usize::from(parts.contains_key("live")));
-    named.push(("other", bytes - named.iter().map(|(_, bytes)| bytes).sum::<u64>()));
-    // Rounds all down, and then those up that have lost most.
+    let has_rest = named.len() < parts.len();
     let scale = Scale::of(bytes);
-    let mut shown: Vec<(&str, f64)> =
-        named.iter().map(|(title, bytes)| (*title, scale.steps(*bytes))).collect();
-    let missing = scale.steps(bytes).round() - shown.iter().map(|(_, steps)| steps.floor()).sum::<f64>();
-    let mut by_loss: Vec<&mut f64> = shown.iter_mut().map(|(_, steps)| steps).collect();
-    by_loss.sort_by(|a, b| b.fract().total_cmp(&a.fract()));
-    by_loss.into_iter().take(missing as usize).for_each(|steps| *steps += 1.0);
-    let shown = shown.into_iter().filter(|(_, steps)| *steps >= 1.0);
-    let shown: Vec<_> =
-        shown.map(|(title, steps)| format!("{} {title}", scale.number(steps as u64))).collect();
+    let rounded = |bytes| scale.steps(bytes).round() as u64;
+    let mut shown: Vec<(&str, u64)> =
+        named.into_iter().map(|(title, bytes)| (title, rounded(bytes))).collect();
+    if has_rest {
+        shown.push(("other", rounded(bytes).saturating_sub(shown.iter().map(|(_, steps)| steps).sum())));
+    }
+    let shown = shown.into_iter().filter(|(_, steps)| *steps > 0);
+    let shown: Vec<_> = shown.map(|(title, steps)| format!("{} {title}", scale.number(steps))).collect();
     format!("{} on disk: {}", short_size(bytes), shown.join(", "))
 }
 
@@ -184,6 +183,16 @@ mod tests {
         assert_eq!(sentence(&[], None), "Nothing on disk yet");
     }
 
+    /// Catches: a sentence with 60 MiB of live data above a list with 59 MiB.
+    #[test]
+    fn sentence_rounds_a_part_as_the_list_does() {
+        let tenths = [("live", 594), ("new", 663), ("reserved", 322)];
+        let parts = tenths.map(|(part, tenths)| (part.to_owned(), tenths * MIB / 10));
+        assert_eq!(short_size(parts[0].1), "59 MiB");
+        let summary = DiskOverview::new(parts.into(), None).summary;
+        assert_eq!(summary, "158 MiB on disk: 59 live, 66 not in tables yet, 32 reserved");
+    }
+
     #[test]
     fn other_files_are_named_if_they_fill_the_disk() {
         let of = |own, free: u64| sentence(&[("live", own)], Some((free * MIB, 900 * MIB)));
@@ -212,12 +221,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_of_the_sentence_add_up(bytes in prop::array::uniform5(1..1u64 << 42), shift in 0..40u32) {
+        fn numbers_of_the_sentence_add_up_but_for_rounding(bytes in prop::array::uniform5(1..1u64 << 42), shift in 0..40u32) {
             let names = ["live", "past", "new", "garbage", "tables"].map(str::to_owned);
             let parts = names.into_iter().zip(bytes.map(|bytes| 1 + (bytes >> shift))).collect();
             let text = DiskOverview::new(parts, None).summary.replace('.', "");
             let numbers: Vec<u64> = text.split(' ').filter_map(|word| word.parse().ok()).collect();
-            prop_assert_eq!(numbers[0], numbers[1..].iter().sum::<u64>(), "{}", text);
+            prop_assert!((numbers[0]..=numbers[0] + 1).contains(&numbers[1..].iter().sum::<u64>()), "{}", text);
         }
     }
 }

@@ -150,7 +150,7 @@ impl Drop for Browser {
 }
 
 /// Catches: a page that scrolls sideways, needs a pointer, loads from elsewhere, fails on a missing figure, or looks
-/// healthy while its node is dead.
+/// healthy while its node is dead; a legend without colours; a lost node without a next step.
 #[tokio::test(flavor = "multi_thread")]
 async fn page_and_report_can_be_read_on_any_screen() {
     if Command::new("chromium").arg("--version").output().is_err() {
@@ -172,9 +172,14 @@ async fn page_and_report_can_be_read_on_any_screen() {
     status_when(&cluster.nodes[&viewed], |now| now.load.reads_per_s.len() > 2);
     let url = format!("http://{}/", cluster.nodes[&viewed].http);
     browser.inspect("healthy", &url, "Nothing is wrong.", "time");
+    browser.wait_for("3 of 3 voters answer. The cluster keeps working if one fails.");
+    let lines = "['#segments', '#marks'].map(id => getComputedStyle(document.querySelector(`${id} .open`)).borderBottom)";
+    let lines = browser.value_of(lines);
+    assert!(lines[0].is_string() && lines[0] == lines[1], "the legend lacks the colour: {lines}");
     cluster.kill(leader);
     browser.wait_for("Dashed lines: node");
     browser.inspect("lost", &url, "If one more fails, writes stop.", "time");
+    browser.wait_for("start it, or check");
     let (data, report) = (cluster.data_dir(viewed), dir.path().join("report.html"));
     let write_report = || {
         kvadmin(
