@@ -478,11 +478,17 @@ pub(super) fn check(user: &User, needed: &Needed<'_>) -> Result<(), KvError> {
     if prefixes.len() > SHOWN_MAX {
         shown.push("...".into());
     }
-    let shown = shown.join(", ");
-    Err(KvError::denied(format!(
-        "user {name} has the role {role} only for keys with these prefixes: {shown}; this request needs \
-         others"
-    )))
+    let shown = shown.join(" or ");
+    let keys = match prefixes.iter().all(|prefix| prefix.ends_with(b"/")) {
+        true => format!("keys below {shown}"),
+        false => format!("keys that begin with {shown}"),
+    };
+    let remedy = match needed.keys {
+        Keys::Range(_) => "limit the request to such a prefix",
+        Keys::All => "this request needs a user without prefixes",
+        _ => "this request needs others",
+    };
+    Err(KvError::denied(format!("user {name} may use only {keys}; {remedy}")))
 }
 
 /// Maximum number of users.

@@ -67,6 +67,23 @@ fn each_role_includes_the_ones_before_it() {
     assert_eq!(denied.denied_reason(), Some("user ann has the role read, this request needs write"));
 }
 
+/// Catches: a refusal that seems to blame the role, or does not name the keys that are allowed.
+#[test]
+fn refusal_names_the_keys_that_a_user_may_use() {
+    let reason = |prefixes: &[&'static str], keys| {
+        let denied = check(&user(UserRole::Write, prefixes), &Needed { role: UserRole::Read, keys });
+        denied.unwrap_err().denied_reason().unwrap().to_owned()
+    };
+    assert_eq!(
+        reason(&["shop/"], Keys::Range(ScanRange::default())),
+        "user ann may use only keys below shop/; limit the request to such a prefix"
+    );
+    assert_eq!(
+        reason(&["shop/", "tmp"], Keys::All),
+        "user ann may use only keys that begin with shop/ or tmp; this request needs a user without prefixes"
+    );
+}
+
 /// Catches: a part of a request whose key is not compared with the prefixes, such as a condition.
 #[test]
 fn keys_of_a_batch_all_need_a_prefix() {

@@ -105,8 +105,11 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
     let app = client(address, &app_token);
     app.put("app/1", "x").await.unwrap();
     app.commit(Batch::new().check("app/2", Expect::Absent).put("tmp/1", "x").delete("app/3")).await.unwrap();
-    assert_denied(app.get("other").await, "app/, tmp/");
-    assert_denied(app.write(Batch::new().put("app/4", "x").delete("other")).await, "app/, tmp/");
+    assert_denied(app.get("other").await, "only keys below app/ or tmp/");
+    assert_denied(
+        app.write(Batch::new().put("app/4", "x").delete("other")).await,
+        "only keys below app/ or tmp/",
+    );
     assert_denied(app.write(Batch::new().check("other", Expect::Absent).put("app/4", "x")).await, "app/");
     // Content that begins like this is always stored in parts.
     let content = || stream::iter([Ok::<Bytes, std::io::Error>(vec![7; 5 << 20].into())]);
@@ -124,7 +127,7 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
     backwards.reverse();
     assert!(forwards.len() == 2 && forwards == backwards, "{forwards:?} {backwards:?}");
     for range in [Scan::all(), Scan::all().reverse(), Scan::range("app/".."tmp/9"), Scan::prefix("ap")] {
-        assert_denied(keys(range).await, "app/, tmp/");
+        assert_denied(keys(range).await, "only keys below app/ or tmp/");
     }
 
     // The node stores users below a reserved prefix, but requests for keys cannot reach them.
