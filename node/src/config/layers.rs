@@ -77,6 +77,9 @@ impl ConfigFile {
             let what = format!("setting {key:?}: it is a section, to be written as [{key}]");
             return Err(ConfigError::Unknown { at: origin, what, hint: String::new() });
         }
+        if let Some(hint) = misplaced(key) {
+            return Err(ConfigError::Unknown { at: origin, what: format!("setting {key:?}"), hint });
+        }
         // A key with a dot is inside a known section. So it is an unknown setting, even if it is a table.
         if value.is_table() && !key.contains('.') {
             let hint = hint(key, sections());
@@ -124,6 +127,23 @@ fn sections() -> impl Iterator<Item = &'static str> {
 
 fn is_section(key: &str) -> bool {
     sections().any(|section| section == key)
+}
+
+/// Returns the hint for a setting with a right name below the heading of a wrong section. A line that is added at the
+/// end of a file belongs to its last section.
+fn misplaced(key: &str) -> Option<String> {
+    let (section, name) = key.split_once('.').filter(|(section, _)| is_section(section))?;
+    let right_section = match all().map(Spec::section_and_name).find(|(_, known)| *known == name) {
+        Some((right_section, _)) => right_section,
+        // A full name, such as `engine.compression`, is valid only outside of all sections.
+        None if is_section(name) => "",
+        None => return None,
+    };
+    let place = match right_section {
+        "" => "above the first section".into(),
+        _ => format!("below [{right_section}]"),
+    };
+    Some(format!("; the line is in the section [{section}]: move it {place}"))
 }
 
 fn raw(value: &DeValue<'_>) -> Raw {

@@ -136,12 +136,11 @@ section! {
     http: Address = Address::local(7480), SettingKind::Address, flag "http";
     /// Number of this node in its cluster.
     node_id: u64 = 1, SettingKind::count(1, i64::MAX as u64), flag "node-id";
-    /// Members of a new cluster. Start every node with the same list. Not set: the node forms a single-node
-    /// cluster. If the data directory already has data, the node uses only the addresses in the list, and
-    /// does not change the members.
+    /// Members of a new cluster. Start every node with the same list. Not set: a single node. Once the node has data,
+    /// the list only supplies addresses, and does not change the members.
     initial_cluster: Option<Cluster> = None, SettingKind::Members, flag "initial-cluster";
-    /// Addresses of running nodes of the cluster to join. For its first start, the node needs an empty data
-    /// directory and an unused number. On later starts, the addresses only help to find the other nodes.
+    /// Addresses of running nodes of the cluster to join. The first start needs an empty data directory and an unused
+    /// `node_id`. Later, the addresses only help to find the other nodes.
     join: Option<Addresses> = None, SettingKind::Addresses, flag "join";
     /// Join without a vote: the node keeps a copy of all data, but does not count for majorities.
     learner: bool = false, SettingKind::Switch, flag "learner";
@@ -153,8 +152,7 @@ section! {
     /// Serve the status page although `require_tokens` is set and other machines can reach `http`. The page needs no
     /// token. It shows addresses, sizes and problems, but no keys and no values.
     public_status_page: bool = false, SettingKind::Switch;
-    /// Amount of logging on standard error: off, error, warn, info, debug or trace. The environment variable
-    /// RUST_LOG overrides it.
+    /// Logging on standard error: off, error, warn, info, debug or trace. The variable RUST_LOG overrides it.
     log_level: LogLevel = LogLevel::Info, SettingKind::Level;
 
     sections {
@@ -178,9 +176,8 @@ section! {
     /// together.
     TlsSettings at "tls.", |settings| &settings.tls, |settings| &mut settings.tls;
 
-    /// Certificate of this node in PEM format, which turns on TLS for clients, other nodes and HTTP. It must
-    /// contain the name `kvnode-ID` with the number of the node: `kvadmin certs create` makes such files. The
-    /// node reads changed files again while it runs.
+    /// Certificate of this node in PEM format, as from `kvadmin certs create`. Turns on TLS for clients, other nodes and
+    /// HTTP. It must contain the name `kvnode-ID`, with the node's number. Changed files need no restart.
     cert: Option<PathBuf> = None, SettingKind::File, flag "tls-cert";
     /// Private key of the certificate in `tls.cert`, in PEM format.
     key: Option<PathBuf> = None, SettingKind::File, flag "tls-key";
@@ -204,8 +201,7 @@ section! {
     page_bytes_max: u32 = 4 << 20, SettingKind::bytes(1, 512 * MIB);
     /// Time after which the parts of an unfinished upload expire. No upload can take longer.
     upload_ttl_ms: u64 = 7 * 86_400_000, SettingKind::millis(1_000, 30 * 86_400_000);
-    /// Size of a user's unfinished uploads, as stored, from which on further parts are refused. 0: half of the disk
-    /// space that is free for puts.
+    /// Maximum stored size of a user's unfinished uploads. 0: half of the disk space that is free for puts.
     upload_bytes_max: u64 = 0, SettingKind::bytes(0, 1 << 50);
     /// Maximum number of client connections. A further client replaces the connection that has been idle
     /// longest. Connections of `kvadmin` and of other nodes are counted separately.
@@ -233,23 +229,21 @@ section! {
     /// The storage engine.
     EngineSettings at "engine.", |settings| &settings.engine, |settings| &mut settings.engine;
 
-    /// Values of at least this size stay in the value log, and the LSM tree stores a pointer. Smaller values
-    /// are stored in the LSM tree, and so are all below 32 bytes, which may be counters.
+    /// Values of at least this size stay in the value log. The LSM tree stores smaller values, and all below 32 bytes,
+    /// which may be counters.
     separate_values_from_bytes: u64 = KIB, SettingKind::bytes(1, MIB);
-    /// Size of a memtable at which its flush starts.
+    /// Size at which a memtable is flushed.
     memtable_flush_bytes: u64 = 64 * MIB, SettingKind::bytes(4 * KIB, 16 * GIB);
-    /// Number of entries in a memtable at which its flush starts.
+    /// Number of entries at which a memtable is flushed.
     memtable_flush_entries: u64 = 1_000_000, SettingKind::count(1, 1_000_000_000);
-    /// A flush starts when this much log was written since the last flush. Limits how much log a restart
-    /// reads.
+    /// Amount of new log that starts a flush. Limits how much log a restart reads.
     log_flush_bytes: u64 = 128 * MIB, SettingKind::bytes(4 * KIB, TIB);
     /// Minimum size of a segment file. The size grows with the live data, up to `segment_bytes_max`.
     segment_bytes_min: u64 = 8 * MIB, SettingKind::bytes(64 * KIB, 2 * GIB);
     /// Maximum size of a segment file. A single larger entry gets a larger file.
     segment_bytes_max: u64 = 128 * MIB, SettingKind::bytes(64 * KIB, 2 * GIB);
-    /// Limit for the total size of recycled segment files. It is higher if 1/16 of the stored data is more, or
-    /// if a few clients write small values one by one. Recycled files make log writes faster. They are deleted
-    /// when disk space is low. 0: no recycling.
+    /// Total size of recycled segment files, which make log writes faster. The limit rises to 1/16 of the stored data,
+    /// and while a few clients write small values one by one. They are deleted when disk space is low. 0: no recycling.
     recycled_bytes_max: u64 = 32 * MIB, SettingKind::bytes(0, TIB);
     /// Disk space reserved in the data directory, at most 1/32 of the disk. On a full disk, the node uses it
     /// to start, to delete keys and to collect garbage.
@@ -273,16 +267,13 @@ section! {
     open_segments_max: u64 = 512, SettingKind::count(1, 1 << 20);
     /// Maximum number of parallel compactions, each on its own thread.
     compactions_max: u64 = 2, SettingKind::count(1, 64);
-    /// Target size, values included, of the first non-empty level after level 0. If this level grows larger,
-    /// compaction inserts a smaller one between level 0 and this level. A new data directory stores this
-    /// setting; to change it later, see `engine.accept_level_options`.
+    /// Target size, values included, of the first non-empty level after level 0. Beyond it, compaction inserts a smaller
+    /// level. To change it later, see `engine.accept_level_options`.
     base_bytes: u64 = 256 * MIB, SettingKind::bytes(1, TIB);
-    /// Size ratio of a level to the next smaller one. A new data directory stores this setting, like
-    /// `engine.base_bytes`.
+    /// Size ratio of a level to the next smaller one. To change it later, see `engine.accept_level_options`.
     level_multiplier: u64 = 10, SettingKind::count(2, 1_000);
-    /// Accept values of `engine.base_bytes` and `engine.level_multiplier` that differ from those stored in
-    /// the data directory, and store the new ones. Compaction then rewrites tables to fit. Without this
-    /// setting, a node with different values refuses to start.
+    /// Allow a start with another `engine.base_bytes` or `engine.level_multiplier` than the data directory has stored.
+    /// The node stores the new values, and compaction rewrites tables to fit.
     accept_level_options: bool = false, SettingKind::Switch;
     /// Number of newest log entries whose revisions stay readable, for the whole store and not per key.
     /// Overwritten and deleted values stay on the disk for as long. 0: none, unless `engine.keep_age_ms` is
@@ -316,17 +307,14 @@ section! {
 
     /// Time between two heartbeats of the leader.
     heartbeat_ms: u64 = 100, SettingKind::millis(10, 60_000);
-    /// Minimum of the random part of the election timeout. Without a heartbeat, a follower waits for
-    /// `raft.election_timeout_ms_max`, and then for a random time from `raft.election_timeout_ms_min` to
-    /// `raft.election_timeout_ms_max`, before it starts an election: 1.5 to 2 s by default.
+    /// Without a heartbeat, a follower starts an election after `raft.election_timeout_ms_max`, plus a random time
+    /// between this minimum and that maximum: 1.5 to 2 s by default.
     election_timeout_ms_min: u64 = 500, SettingKind::millis(20, 600_000);
-    /// Duration of the leader lease, and maximum of the random part of the election timeout: see
-    /// `raft.election_timeout_ms_min`.
+    /// Duration of the leader lease, and maximum of the random part of the election timeout.
     election_timeout_ms_max: u64 = 1_000, SettingKind::millis(20, 600_000);
-    /// Answer linearizable reads without asking the followers, as long as a majority has confirmed the leader
-    /// within the last 0.9 × `raft.election_timeout_ms_max`. Reads are faster, but may be outdated if the clock
-    /// of a machine stops or slows down by more than 10 %, for instance while it is suspended or migrated. Set
-    /// `raft.election_timeout_ms_max` to the same value on all nodes.
+    /// Answer linearizable reads without asking the followers, if a majority has confirmed the leader within 0.9 ×
+    /// `raft.election_timeout_ms_max`, which must be equal on all nodes. Reads are faster, but may be stale if a clock
+    /// stops or slows by more than 10 %, as in a suspended or migrated machine.
     lease_reads: bool = false, SettingKind::Switch;
     /// Maximum size of the log kept for slow or offline followers. A follower that needs older entries
     /// receives a snapshot. If all followers are up to date, only `max(32 MiB, live data / 20)` of the log is

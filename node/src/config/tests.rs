@@ -196,6 +196,30 @@ fn an_unknown_name_in_the_file_is_an_error_that_suggests_another() {
     );
 }
 
+/// Catches: "did you mean require_tokens?" for a line that says `require_tokens`.
+#[test]
+fn a_setting_in_a_wrong_section_is_an_error_that_names_its_place() {
+    for (line, key, place) in [
+        ("require_tokens = true", "tls.require_tokens", "above the first section"),
+        ("gc = false", "tls.gc", "below [engine]"),
+        ("engine.gc = false", "tls.engine", "above the first section"),
+    ] {
+        assert_eq!(
+            file_error(&format!("[tls]\n{line}")),
+            format!(
+                "kvnode.toml:2: unknown setting {key:?}; the line is in the section [tls]: move it {place}"
+            )
+        );
+    }
+}
+
+/// Catches: a number or a switch that is refused because a template has put it in quotes.
+#[test]
+fn numbers_and_switches_may_be_in_quotes() {
+    let quoted = "node_id = '2'\nlearner = 'true'\n[engine]\nkeep_age_ms = '60000'\ngc = 'false'";
+    assert_eq!(loaded(quoted, &[], &[]).settings, loaded(&quoted.replace('\'', ""), &[], &[]).settings);
+}
+
 #[test]
 fn a_malformed_file_is_an_error_with_its_line() {
     assert!(file_error("node_id = 1\nlisten = \n").starts_with("kvnode.toml:2: "));
@@ -208,7 +232,7 @@ fn a_malformed_file_is_an_error_with_its_line() {
 fn a_wrong_type_in_the_file_is_an_error_that_names_line_and_key() {
     for (text, why) in [
         ("node_id = 'x'", r#"node_id: expected a whole number, found the string "x""#),
-        ("node_id = '1'", r#"node_id: expected a whole number, found the string "1""#),
+        ("node_id = '-1'", r#"node_id: expected a whole number, found the string "-1""#),
         ("node_id = -1", "node_id: expected a whole number, found the integer -1"),
         ("node_id = 1.5", "node_id: expected a whole number, found the number 1.5"),
         ("node_id = true", "node_id: expected a whole number, found the boolean true"),
@@ -236,8 +260,8 @@ fn a_wrong_type_in_the_file_is_an_error_that_names_line_and_key() {
         ("initial_cluster = 1", "initial_cluster: expected ID=HOST:PORT,..., found the integer 1"),
         ("initial_cluster = ['1']", r#"initial_cluster: expected a list of ID=HOST:PORT, found "1""#),
         (
-            "raft.heartbeat_ms = '5'",
-            r#"raft.heartbeat_ms: expected a whole number of milliseconds, or a time such as "5s", found the string "5""#,
+            "raft.heartbeat_ms = '0.5'",
+            r#"raft.heartbeat_ms: expected a whole number of milliseconds, or a time such as "5s", found the string "0.5""#,
         ),
         (
             "engine.log_flush_bytes = false",
@@ -453,5 +477,6 @@ fn committed_reference_is_up_to_date() {
         std::fs::write(path, reference()).unwrap();
     }
     let written = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(written == reference(), "docs/config.md is out of date; its first lines say how to renew it");
+    let renew = "KV_BLESS=1 cargo test -p kvnode --lib reference";
+    assert!(written == reference(), "docs/config.md is out of date: run {renew}");
 }

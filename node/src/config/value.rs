@@ -193,7 +193,9 @@ impl SettingValue for u64 {
             {
                 parse_millis(text).ok_or_else(|| unexpected(kind.expected(), &raw))?
             }
-            (_, Raw::Word(text)) if text.bytes().all(|b| b.is_ascii_digit()) && !text.is_empty() => {
+            (_, Raw::Word(text) | Raw::Text(text))
+                if text.bytes().all(|b| b.is_ascii_digit()) && !text.is_empty() =>
+            {
                 text.parse().map_err(|_| format!("{text:?} is too large"))?
             }
             (_, &Raw::Integer(number)) if number >= 0 => number.unsigned_abs(),
@@ -242,8 +244,8 @@ impl SettingValue for bool {
     fn set(&mut self, kind: SettingKind, raw: Raw) -> Result<(), String> {
         *self = match &raw {
             Raw::Bool(on) => *on,
-            Raw::Word(word) if word == "true" || word == "1" => true,
-            Raw::Word(word) if word == "false" || word == "0" => false,
+            Raw::Word(word) | Raw::Text(word) if word == "true" || word == "1" => true,
+            Raw::Word(word) | Raw::Text(word) if word == "false" || word == "0" => false,
             _ => return Err(unexpected(kind.expected(), &raw)),
         };
         Ok(())
