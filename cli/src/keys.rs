@@ -29,6 +29,15 @@ pub fn format(bytes: &[u8]) -> String {
     symbols(bytes).collect()
 }
 
+/// Returns a hint for a prefix that ends with `*`, to be appended to a message; otherwise an empty text.
+pub fn wildcard_hint(prefix: &[u8]) -> String {
+    match format(prefix).strip_suffix('*').map(|rest| rest.trim_end_matches('*')) {
+        None => String::new(),
+        Some("") => "; '*' is no wildcard: the empty prefix stands for all keys".into(),
+        Some(rest) => format!("; '*' is no wildcard: write the prefix alone, as in '{rest}'"),
+    }
+}
+
 /// Returns a text form that a command reads as this key: it has no blanks, and does not look like an option.
 pub fn as_argument(key: &[u8]) -> String {
     let text = format(key).replace(' ', r"\x20");

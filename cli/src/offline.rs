@@ -14,6 +14,7 @@ use kv_vfs::{
     resolved,
 };
 
+use crate::args::{NumberOrFile, OptionalDataDir};
 use crate::exit::{Exit, Failure};
 use crate::local;
 use crate::progress::message;
@@ -198,6 +199,22 @@ pub fn new_directory(path: &Path) -> Result<PathBuf, Failure> {
         require_outside(parent).map_err(|failure| failure.of(path.display()))?;
     }
     Ok(new)
+}
+
+/// Returns the data directory of a segment or table. The name of a file alone means the working directory.
+///
+/// # Errors
+/// The user has given a number, and no directory.
+pub fn directory_of<'a>(named: &'a NumberOrFile, at: &'a OptionalDataDir) -> Result<&'a Path, Failure> {
+    match (named.directory(at), named) {
+        (Some(directory), _) => Ok(directory),
+        (None, NumberOrFile::File { .. })
+            if matches!(RealVfs.exists(Path::new(names::CURRENT)), Ok(true)) =>
+        {
+            Ok(Path::new("."))
+        }
+        (None, _) => Err(Failure::new(Exit::Usage, "the data directory is missing: add --data-dir DIR")),
+    }
 }
 
 /// Returns the failure for a segment or table that the manifest does not name.

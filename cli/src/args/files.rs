@@ -1,13 +1,102 @@
 //! Arguments of commands on the files of a node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, value_parser};
+use kv_manifest::names::{self, FileName};
 use kv_objects::StorageUrl;
 
 use super::cluster::Nodes;
 use super::cold::ColdUrl;
-use super::keys::{DataDir, Key, key};
+use super::keys::{Key, key};
+
+/// Data directory of an offline command, with or without `--data-dir`.
+#[derive(Debug, Args)]
+pub struct DataDir {
+    /// The data directory.
+    #[arg(value_name = "DIR", required_unless_present = "data_dir")]
+    directory: Option<PathBuf>,
+    /// The same as DIR.
+    #[arg(long, value_name = "DIR", conflicts_with = "directory")]
+    data_dir: Option<PathBuf>,
+}
+
+impl DataDir {
+    /// Returns the path.
+    pub fn path(&self) -> &Path {
+        // Clap demands one of the two.
+        self.directory.as_deref().or(self.data_dir.as_deref()).unwrap_or(Path::new(""))
+    }
+}
+
+impl From<&Path> for DataDir {
+    fn from(path: &Path) -> Self {
+        Self { directory: Some(path.into()), data_dir: None }
+    }
+}
+
+/// Data directory of a command that can do without one.
+#[derive(Debug, Args)]
+pub struct OptionalDataDir {
+    /// The data directory.
+    #[arg(value_name = "DIR")]
+    directory: Option<PathBuf>,
+    /// The same as DIR.
+    #[arg(long, value_name = "DIR", conflicts_with = "directory")]
+    data_dir: Option<PathBuf>,
+}
+
+impl OptionalDataDir {
+    /// Returns the path, if the user has given one.
+    pub fn path(&self) -> Option<&Path> {
+        self.directory.as_deref().or(self.data_dir.as_deref())
+    }
+}
+
+/// A segment or a table, as the user names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NumberOrFile {
+    /// Its number.
+    Number(u64),
+    /// Its file. The number of a segment's file differs from that of the segment after garbage collection.
+    File {
+        /// Number in the name of the file.
+        number: u64,
+        /// Directory in the path of the file, if the path has one.
+        directory: Option<PathBuf>,
+    },
+}
+
+impl NumberOrFile {
+    /// Returns the directory in the path of the file, or else the one in `at`.
+    pub fn directory<'a>(&'a self, at: &'a OptionalDataDir) -> Option<&'a Path> {
+        match self {
+            Self::File { directory: Some(directory), .. } => Some(directory),
+            _ => at.path(),
+        }
+    }
+
+    /// `is_wanted`: returns true for the right kind of file. `example`: the name of such a file.
+    fn parse(text: &str, is_wanted: fn(FileName) -> bool, example: &str) -> Result<Self, String> {
+        if let Ok(number) = text.parse() {
+            return Ok(Self::Number(number));
+        }
+        let path = Path::new(text);
+        let name = path.file_name().and_then(|name| names::parse(name.to_str()?));
+        let number = name.filter(|name| is_wanted(*name)).and_then(FileName::number);
+        let number = number.ok_or_else(|| format!("it is not a number, or a file such as {example}"))?;
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).map(Path::to_owned);
+        Ok(Self::File { number, directory })
+    }
+}
+
+fn segment(text: &str) -> Result<NumberOrFile, String> {
+    NumberOrFile::parse(text, |name| matches!(name, FileName::Segment(_) | FileName::Stub(_)), "00000002.seg")
+}
+
+fn table(text: &str) -> Result<NumberOrFile, String> {
+    NumberOrFile::parse(text, |name| matches!(name, FileName::Table(_)), "00000004.sst")
+}
 
 /// Commands for the manifest. They work while the node runs.
 #[derive(Debug, Subcommand)]
@@ -70,29 +159,30 @@ pub struct HistoryFilter {
 pub enum Vlog {
     /// List the segments of a running node, or of a data directory.
     List {
-        /// Read this data directory instead of asking a node.
-        #[arg(long, value_name = "DIR")]
-        data_dir: Option<PathBuf>,
+        /// Directory.
+        #[command(flatten)]
+        at: OptionalDataDir,
     },
-    /// Verify the checksums of all segments: on a running node, or offline with --data-dir. Exit 6 on damage.
+    /// Verify the checksums of all segments of a running node, or of a data directory. Exit 6 on damage.
     Verify {
-        /// Read this data directory instead of asking a node.
-        #[arg(long, value_name = "DIR")]
-        data_dir: Option<PathBuf>,
-        /// Also read all cold files from object storage. With --data-dir, give the setting `cold.url` of the node.
+        /// Directory.
+        #[command(flatten)]
+        at: OptionalDataDir,
+        /// Also read all cold files from object storage. With a data directory, give the setting `cold.url` of the node.
         #[arg(long, value_name = "URL")]
         cold: Option<Option<StorageUrl>>,
     },
     /// Show header, groups and records of a segment. Works while the node runs.
     Inspect {
-        /// Number of the segment, as `vlog list` shows it.
-        segment: u64,
+        /// Number of the segment, as `vlog list` shows it, or the path of its file.
+        #[arg(value_parser = segment)]
+        segment: NumberOrFile,
         /// Directory.
         #[command(flatten)]
-        at: DataDir,
+        at: OptionalDataDir,
         /// Selection of records.
         #[command(flatten)]
-        shown: InspectFilter,
+        shown: Box<InspectFilter>,
         /// Object storage.
         #[command(flatten)]
         cold: ColdUrl,
@@ -143,21 +233,26 @@ pub struct InspectFilter {
 #[derive(Debug, Subcommand)]
 pub enum Gc {
     /// Show which files are collected next, the cost and gain, and why the other files are not eligible.
+    ///
+    /// Asks a node, or reads a data directory. For a directory, the plan uses default settings.
     Plan {
-        /// Read this data directory instead of asking a node. The plan then uses default settings.
-        #[arg(long, value_name = "DIR")]
-        data_dir: Option<PathBuf>,
+        /// Directory.
+        #[command(flatten)]
+        at: OptionalDataDir,
         /// Treat all garbage as eligible, regardless of amount and age.
         #[arg(long)]
         any_garbage: bool,
     },
     /// Show why a segment is, or is not, eligible.
+    ///
+    /// Asks a node, or reads a data directory.
     Explain {
-        /// Number of the segment, as `vlog list` and `vlog gc plan` show it.
-        segment: u64,
-        /// Read this data directory instead of asking a node.
-        #[arg(long, value_name = "DIR")]
-        data_dir: Option<PathBuf>,
+        /// Number of the segment, as `vlog list` and `vlog gc plan` show it, or the name of its file.
+        #[arg(value_parser = segment)]
+        segment: NumberOrFile,
+        /// Directory.
+        #[command(flatten)]
+        at: OptionalDataDir,
     },
     /// Collect all files of a node with at least 2 % garbage now.
     Run(Nodes),
@@ -185,11 +280,12 @@ pub enum Sst {
     List(DataDir),
     /// Show the properties of a table, and the segments it points to.
     Inspect {
-        /// Number of the table, as `sst list` shows it.
-        id: u64,
+        /// Number of the table, as `sst list` shows it, or the path of its file.
+        #[arg(value_parser = table)]
+        id: NumberOrFile,
         /// Directory.
         #[command(flatten)]
-        at: DataDir,
+        at: OptionalDataDir,
         /// Also list the versions in it.
         #[arg(long)]
         keys: bool,
@@ -225,7 +321,8 @@ pub struct Check {
 #[derive(Debug, Args)]
 pub struct Repair {
     /// The damaged directory. It is not changed.
-    pub directory: PathBuf,
+    #[command(flatten)]
+    pub at: DataDir,
     /// The new directory; must not exist.
     #[arg(long, value_name = "NEWDIR")]
     pub into: PathBuf,

@@ -13,14 +13,6 @@ use crate::keys::{self, BadEscape};
 use crate::workload::CoreWorkload;
 use crate::workload::values::ValueSize;
 
-/// Data directory for an offline command.
-#[derive(Debug, Args)]
-pub struct DataDir {
-    /// The data directory.
-    #[arg(long, value_name = "DIR")]
-    pub data_dir: PathBuf,
-}
-
 /// A key, or a part of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key(pub Vec<u8>);

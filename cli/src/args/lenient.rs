@@ -29,7 +29,12 @@ impl Cli {
                 return Err(parse_again(&line, &options, hide).unwrap_or(error));
             }
             // Clap would show these options as required if their environment variables are set.
-            Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::MissingRequiredArgument | ErrorKind::ArgumentConflict
+                ) =>
+            {
                 let without_variable = |argument: Arg| argument.env(None);
                 let options = ["endpoints", "tls_ca", "tls_cert", "tls_key", "token_file"];
                 return Err(parse_again(&line, &options, without_variable).unwrap_or(error));
@@ -79,7 +84,7 @@ fn typed_command(line: &[OsString]) -> Option<String> {
 }
 
 /// Commands that users expect, and what does their job.
-const EXPECTED: [(&str, &str); 8] = [
+const EXPECTED: [(&str, &str); 18] = [
     ("health", "cluster health"),
     ("version", "--version"),
     ("members", "cluster status"),
@@ -88,6 +93,16 @@ const EXPECTED: [(&str, &str); 8] = [
     ("gc", "vlog gc"),
     ("df", "stats"),
     ("count", "scan --count"),
+    ("backup restore", "restore"),
+    ("backup delete", "backup prune"),
+    ("backup check", "backup verify"),
+    ("cluster list", "cluster status"),
+    ("cluster members", "cluster status"),
+    ("cluster recover", "recover"),
+    ("user create", "user add"),
+    ("user delete", "user remove"),
+    ("manifest verify", "manifest check"),
+    ("vlog check", "vlog verify"),
 ];
 
 /// Replaces errors whose text does not help.
@@ -96,9 +111,14 @@ fn with_slip_named(line: &[OsString], error: clap::Error) -> clap::Error {
     let (argument, value) = (context(ContextKind::InvalidArg), context(ContextKind::InvalidValue));
     let cause = std::error::Error::source(&error).and_then(|cause| cause.downcast_ref::<ParseIntError>());
     let unknown = context(ContextKind::InvalidSubcommand);
-    let expected = EXPECTED
-        .iter()
-        .find(|(typed, _)| *typed == unknown && typed_command(line).as_ref() == Some(&unknown));
+    let is_typed = |typed: &str| match (typed.split_once(' '), typed_command(line)) {
+        (Some((group, name)), Some(first)) => {
+            name == unknown && first == group && line.windows(2).any(|pair| pair == [group, name])
+        }
+        (None, Some(first)) => typed == unknown && first == unknown,
+        (_, None) => false,
+    };
+    let expected = EXPECTED.iter().find(|(typed, _)| is_typed(typed));
     let why = match (cause.map(ParseIntError::kind), expected) {
         (Some(_), _) if argument.starts_with('<') && endpoint(&value).is_ok() => {
             format!("the number of the node is missing before '{value}'")

@@ -53,7 +53,7 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
         ("NODE", Align::Right),
         ("REVISION", Align::Right),
         ("FILES", Align::Right),
-        ("BYTES", Align::Right),
+        ("SIZE", Align::Right),
     ];
     let mut table = TextTable::new(&columns);
     let (mut exit, mut listed) = (Exit::Ok, Vec::new());
@@ -84,9 +84,11 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
             }));
         } else {
             let texts = [found.backup.clone(), found.short_cluster(), views::seconds(found.log_time)];
-            let numbers =
-                [found.node_id, found.revision, files as u64, bytes].map(|number| number.to_string());
-            table.row(&mut context.out, texts.into_iter().chain(numbers).collect())?;
+            let numbers = [found.node_id, found.revision, files as u64].map(|number| number.to_string());
+            table.row(
+                &mut context.out,
+                texts.into_iter().chain(numbers).chain([short_size(bytes)]).collect(),
+            )?;
         }
         listed.push(Catalogue { files: Vec::new(), ..found });
     }

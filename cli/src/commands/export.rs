@@ -51,7 +51,8 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     // Only checks the right to read, before the directory is created. The result does not matter.
     keys::none_with_prefix(&client, &args.prefix.0).await?;
     prepare(&root, args.yes).await?;
-    if args.prefix.0.last().is_some_and(|last| *last != b'/') {
+    let hint = keys::wildcard_hint(&args.prefix.0);
+    if hint.is_empty() && args.prefix.0.last().is_some_and(|last| *last != b'/') {
         let prefix = keys::format(&args.prefix.0);
         message(&format!(
             "file names are the keys without '{prefix}'; for a directory, write --prefix '{prefix}/'"
@@ -88,7 +89,7 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     summary.mb_per_second = mb_per_second(summary.bytes, summary.seconds);
     let Skipped { unsafe_keys, below_files } = summary.skipped;
     if summary.files + summary.damaged + summary.failed + unsafe_keys + below_files == 0 {
-        message("no file to export under this prefix");
+        message(&format!("no file to export under this prefix{hint}"));
     }
     print(&summary, context)?;
     Ok(summary.exit())

@@ -33,7 +33,7 @@ use crate::{keys, views};
 /// # Errors
 /// There is no such key, or the directory cannot be read.
 pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
-    let (key, directory) = (&args.key.0[..], OfflineDirectory::open(&args.at.data_dir)?);
+    let (key, directory) = (&args.key.0[..], OfflineDirectory::open(args.at.path())?);
     let tables = Tables::open(&directory)?;
     let unflushed =
         unflushed_key(&directory.vfs, &directory.path, directory.state(), key).map_err(failure)?;

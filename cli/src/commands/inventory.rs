@@ -7,6 +7,7 @@ use super::node::failure_of_new_call;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, TextTable};
+use crate::progress::message;
 use crate::views::{self, count};
 use crate::{args, keys};
 
@@ -22,6 +23,10 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
     keys::none_with_prefix(&context.client()?, prefix).await?;
     let usage = context.long_request(async |admin| admin.prefix_usage(prefix, args.limit).await).await?;
     let PrefixUsage { groups, other_groups, total, largest } = usage.map_err(failure_of_new_call)?;
+    let hint = keys::wildcard_hint(prefix);
+    if total.keys == 0 && !hint.is_empty() {
+        message(&format!("no keys found{hint}"));
+    }
     if context.out.is_json() {
         let group = |KeyGroup { prefix, keys, live_bytes, past_bytes }: &KeyGroup| json!({ "prefix": Base64(prefix), "keys": keys, "live_bytes": live_bytes, "past_bytes": past_bytes });
         let largest = largest.iter().map(|(key, bytes)| json!({ "key": Base64(key), "value_bytes": bytes }));
@@ -67,9 +72,9 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
     let history = history.map_err(failure_of_new_call)?;
     let KeyHistory { revisions, count: all, value_bytes, keep } = &history;
     if revisions.is_empty() {
-        let why = keep.as_ref().map_or(NOT_KEPT.into(), |keep| format!("{keep} has kept none"));
+        let why = if keep.is_some() { "no past revision of it is kept" } else { NOT_KEPT };
         let key = keys::format(&args.key.0);
-        return Err(Failure::new(Exit::NotFound, format!("the key {key} has no revisions; {why}")));
+        return Err(Failure::new(Exit::NotFound, format!("no such key: {key}; {why}")));
     }
     if context.out.is_json() {
         context.out.json(&history)?;

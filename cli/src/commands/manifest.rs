@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use kv_api::overview::short_size;
 use kv_manifest::{CrossCheck, Edit, LoggedChangeSet, ManifestDump, ManifestState, SegmentMeta, cross_check};
 use kv_vfs::{RealVfs, SystemClock, Vfs};
 use serde_json::{Value, json};
@@ -25,11 +26,11 @@ const ATTEMPTS: u32 = 16;
 /// The directory holds no data, or the manifest cannot be read.
 pub fn run(command: &Manifest, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Manifest::Inspect { at, changes } => inspect(&at.data_dir, *changes, context),
-        Manifest::Check(at) => check(&at.data_dir, context),
-        Manifest::History { at, filter } => history(&at.data_dir, filter, context),
-        Manifest::At { number, at } => past(&at.data_dir, *number, context),
-        Manifest::Rewrite(at) => rewrite(&at.data_dir, context),
+        Manifest::Inspect { at, changes } => inspect(at.path(), *changes, context),
+        Manifest::Check(at) => check(at.path(), context),
+        Manifest::History { at, filter } => history(at.path(), filter, context),
+        Manifest::At { number, at } => past(at.path(), *number, context),
+        Manifest::Rewrite(at) => rewrite(at.path(), context),
     }
 }
 
@@ -198,7 +199,7 @@ fn segments(state: &ManifestState, out: &mut Output) -> Result<(), Failure> {
     let right = |name| (name, Align::Right);
     let mut columns = ["SEGMENT", "FILE", "GENERATION", "EPOCH", "END"].map(right).to_vec();
     columns.push(("STATE", Align::Left));
-    columns.extend(["FIRST", "LAST", "VALUES", "VALUE BYTES"].map(right));
+    columns.extend(["FIRST", "LAST", "VALUES", "VALUE SIZE"].map(right));
     let mut table = TextTable::new(&columns);
     for segment in state.segments.values() {
         table.row(out, segment_row(segment))?;
@@ -222,7 +223,7 @@ fn segment_row(meta: &SegmentMeta) -> Vec<String> {
     row.push(views::or_dash(info.and_then(|info| info.first_index)));
     row.push(views::or_dash(info.and_then(|info| info.last_index)));
     row.push(views::or_dash(info.map(|info| info.values)));
-    row.push(views::or_dash(info.map(|info| info.value_bytes)));
+    row.push(info.map_or("-".into(), |info| short_size(info.value_bytes)));
     row
 }
 

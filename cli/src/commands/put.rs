@@ -41,11 +41,14 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
     // The value `-` and the file `-` stand for standard input.
     let (content, length) = match args.value.filter(|value| value != "-") {
         Some(value) => {
-            // Other programs, such as curl, read a file for the value `@FILE`.
-            if let Some(path) = value.to_str().and_then(|value| value.strip_prefix('@'))
-                && local::is_file(Path::new(path))
+            // Other programs read a file for the value `FILE`, or, like curl, for `@FILE`.
+            if let Some(text) = value.to_str()
+                && let Some(path) = [text.strip_prefix('@'), Some(text)]
+                    .into_iter()
+                    .flatten()
+                    .find(|path| local::is_file(Path::new(path)))
             {
-                message(&format!("this stores the text '@{path}'; to store the file, use --file '{path}'"));
+                message(&format!("this stores the text '{text}'; to store the file, use --file '{path}'"));
             }
             whole(args::literal(value))
         }
@@ -195,8 +198,9 @@ async fn delete_prefix(prefix: &[u8], yes: bool, context: &mut Context) -> Resul
     let keys = client.walk(Scan::prefix(prefix).keys_only()).map_ok(|item| item.key);
     if !yes {
         let total = keys.try_fold(0_u64, |count, _| std::future::ready(Ok(count + 1))).await?;
-        let prefix = keys::format(prefix);
+        let (hint, prefix) = (keys::wildcard_hint(prefix), keys::format(prefix));
         let why = match total {
+            0 if !hint.is_empty() => format!("no key begins with '{prefix}'{hint}"),
             _ if prefix.is_empty() => {
                 format!("the store has {}; add --yes to delete all", count(total, "key"))
             }
@@ -209,6 +213,10 @@ async fn delete_prefix(prefix: &[u8], yes: bool, context: &mut Context) -> Resul
         true => failure_with_advice(error, "repeat the command to delete the remaining keys"),
         false => error.into(),
     })?;
+    let hint = keys::wildcard_hint(prefix);
+    if deleted == 0 && !hint.is_empty() {
+        message(&format!("no keys found{hint}"));
+    }
     context.out.result(
         &Deleted { revision: None, deleted: Some(deleted) },
         &format!("deleted {}", count(deleted, "key")),

@@ -64,7 +64,7 @@ impl Survey {
 pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
     match command {
         Recover::Collect(at) => {
-            let survey = survey(&at.data_dir)?;
+            let survey = survey(at.path())?;
             let text = serde_json::to_string(&survey).map_err(|error| Failure::error(error.to_string()))?;
             context.out.line(&text)?;
             Ok(Exit::Ok)
@@ -75,7 +75,7 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
             plan(surveys, context)
         }
         Recover::Apply { at, into, node_id, cold } => {
-            let (directory, into) = (at.data_dir.clone(), into.clone());
+            let (directory, into) = (at.path().to_owned(), into.clone());
             let recorded_id =
                 || OfflineDirectory::open(&directory).ok().map(|found| found.state().identity.node_id);
             // An embedded store has the number 0.
@@ -88,7 +88,8 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
             // committed.
             let message_if_complete =
                 "all of this directory is restored; writes that were only on the lost disks are lost";
-            let options = Repair { directory, into, node_id, whole_log: true, cold: cold.clone() };
+            let options =
+                Repair { at: directory.as_path().into(), into, node_id, whole_log: true, cold: cold.clone() };
             repair::create_repaired(&options, message_if_complete, context)
         }
     }

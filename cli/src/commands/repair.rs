@@ -31,7 +31,7 @@ pub fn create_repaired(
     context: &mut Context,
 ) -> Result<Exit, Failure> {
     new_directory(&args.into)?;
-    let _lock = lock_to_read(&RealVfs, &args.directory, "kvadmin repair")?;
+    let _lock = lock_to_read(&RealVfs, args.at.path(), "kvadmin repair")?;
     let cold = cold_storage::for_new_directory(args.cold.url.as_ref())?;
     let home = cold.home;
     let options = RepairOptions {
@@ -44,7 +44,7 @@ pub fn create_repaired(
         let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
         let advance =
             |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
-        repair(&environment(), &args.directory, &args.into, options, &advance).map_err(failure)?
+        repair(&environment(), args.at.path(), &args.into, options, &advance).map_err(failure)?
     };
     cold_storage::record_home(&args.into, home)?;
     context.out.result(&report_json(&report), &report_lines(&report, message_if_complete).join("\n"))?;

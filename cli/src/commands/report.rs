@@ -42,7 +42,7 @@ struct PastState {
 /// # Errors
 /// A node uses the directory; its manifest cannot be read; the file exists, or cannot be written.
 pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> {
-    let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(RealVfs), &args.at.data_dir);
+    let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(RealVfs), args.at.path());
     let of_file = |error: std::io::Error| Failure::from(error).of(args.out.display());
     if args.out.as_os_str() == "-" {
         return Err(Failure::new(Exit::Usage, "--out needs the name of a file"));

@@ -12,10 +12,10 @@ use kv_manifest::TableMeta;
 use kv_vfs::{RealVfs, Vfs as _};
 use serde_json::{Value, json};
 
-use crate::args::Sst;
+use crate::args::{NumberOrFile, Sst};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{OfflineDirectory, failure, not_found};
+use crate::offline::{OfflineDirectory, directory_of, failure, not_found};
 use crate::output::{Align, Base64, Output, TextTable};
 use crate::{keys, views};
 
@@ -25,9 +25,11 @@ use crate::{keys, views};
 /// The directory has no data or no such table, or the table cannot be read.
 pub fn run(command: &Sst, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Sst::List(at) => list(&at.data_dir, context),
+        Sst::List(at) => list(at.path(), context),
         Sst::Inspect { id, at, keys, limit } => {
-            let reader = open(&at.data_dir, *id)?;
+            let dir = directory_of(id, at)?;
+            let (NumberOrFile::Number(id) | NumberOrFile::File { number: id, .. }) = id;
+            let reader = open(dir, *id)?;
             let versions_max = keys.then(|| limit.unwrap_or(u64::MAX));
             inspect(&reader, *id, versions_max, &mut context.out)
         }
@@ -64,7 +66,7 @@ fn list(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
 pub fn table<'a>(tables: impl Iterator<Item = &'a TableMeta>, out: &mut Output) -> Result<(), Failure> {
     let right = |name| (name, Align::Right);
     let mut columns =
-        ["TABLE", "LEVEL", "BYTES", "VERSIONS", "TOMBSTONES", "SEGMENTS", "VALUE BYTES"].map(right).to_vec();
+        ["TABLE", "LEVEL", "SIZE", "VERSIONS", "TOMBSTONES", "SEGMENTS", "VALUE SIZE"].map(right).to_vec();
     columns.extend(["SMALLEST", "LARGEST"].map(|name| (name, Align::Left)));
     let mut table = TextTable::new(&columns);
     for meta in tables {
@@ -76,9 +78,11 @@ pub fn table<'a>(tables: impl Iterator<Item = &'a TableMeta>, out: &mut Output) 
 fn row(meta: &TableMeta) -> Vec<String> {
     let TableMeta { id, level, bytes, entries, tombstones, refs, .. } = meta;
     let referenced = refs.iter().map(|refs| refs.bytes).fold(0, u64::saturating_add);
-    let numbers = [*id, u64::from(*level), *bytes, *entries, *tombstones, refs.len() as u64, referenced];
-    let keys = [&meta.smallest, &meta.largest].map(|key| views::preview(key));
-    numbers.map(|number| number.to_string()).into_iter().chain(keys).collect()
+    let mut cells = vec![id.to_string(), level.to_string(), short_size(*bytes)];
+    cells.extend([*entries, *tombstones, refs.len() as u64].map(|number| number.to_string()));
+    cells.push(short_size(referenced));
+    cells.extend([&meta.smallest, &meta.largest].map(|key| views::preview(key)));
+    cells
 }
 
 fn open(dir: &Path, id: u64) -> Result<Arc<TableReader>, Failure> {
@@ -187,9 +191,9 @@ fn property_lines(reader: &TableReader) -> Vec<String> {
 }
 
 fn refs_table(refs: &[SegmentOffsets], out: &mut Output) -> Result<(), Failure> {
-    let mut table = TextTable::new(&["SEGMENT", "VALUES", "BYTES"].map(|name| (name, Align::Right)));
+    let mut table = TextTable::new(&["SEGMENT", "VALUES", "SIZE"].map(|name| (name, Align::Right)));
     for refs in refs {
-        table.row(out, [refs.segment, refs.count, refs.bytes].map(|number| number.to_string()).to_vec())?;
+        table.row(out, vec![refs.segment.to_string(), refs.count.to_string(), short_size(refs.bytes)])?;
     }
     table.end(out)
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kv_client::object::Conversion;
-use kv_client::{Error, Scan, UnfinishedUpload};
+use kv_api::overview::short_size;
+use kv_client::{Conversion, Error, Scan, UnfinishedUpload};
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -38,14 +38,14 @@ pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Fa
         message(none);
     } else {
         let (left, right) = (Align::Left, Align::Right);
-        let columns = [("KEY", left), ("USER", left), ("PARTS", right), ("BYTES", right), ("IDLE", right)];
+        let columns = [("KEY", left), ("USER", left), ("PARTS", right), ("SIZE", right), ("IDLE", right)];
         let mut table = TextTable::new(&columns);
         for UnfinishedUpload { name, user, parts, bytes, idle_seconds, .. } in &uploads {
             let user = if user.is_empty() { "-".into() } else { keys::format(user.as_bytes()) };
             let idle = humantime::format_duration(Duration::from_secs(*idle_seconds)).to_string();
             table.row(
                 &mut context.out,
-                vec![keys::format(&name.key), user, parts.to_string(), bytes.to_string(), idle],
+                vec![keys::format(&name.key), user, parts.to_string(), short_size(*bytes), idle],
             )?;
         }
         table.end(&mut context.out)?;

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use kv_api::admin::{GcHeld, GcPin, GcStatus, SegmentStatus, VerifyReport};
+use kv_api::overview::short_size;
 use kv_lsm::offline::segment_input;
 use kv_lsm::{SegmentInfo, StoreError, list_segments};
 use kv_manifest::names;
@@ -17,7 +18,7 @@ use crate::args::Vlog;
 use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{OfflineDirectory, failure};
+use crate::offline::{OfflineDirectory, directory_of, failure};
 use crate::output::{Align, TextTable};
 use crate::progress::{ProgressLine, Unit};
 use crate::views;
@@ -103,25 +104,26 @@ impl SegmentRow {
 /// No node answers, or the data directory cannot be read.
 pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Vlog::List { data_dir } => {
+        Vlog::List { at } => {
+            let data_dir = at.path();
             let segments = match data_dir {
                 Some(dir) => segments_in(dir)?,
                 None => context.client()?.admin().segments().await?,
             };
             let as_if_disk_space_were_low = false;
-            let gc = vlog_gc::status(data_dir.as_deref(), as_if_disk_space_were_low, context).await?;
+            let gc = vlog_gc::status(data_dir, as_if_disk_space_were_low, context).await?;
             let from_node = data_dir.is_none();
             let mut rows: Vec<SegmentRow> =
                 segments.into_iter().map(|segment| SegmentRow::of(segment, &gc, from_node)).collect();
-            let files = cold::files_of(data_dir.as_deref(), &context.client()?.admin()).await?;
+            let files = cold::files_of(data_dir, &context.client()?.admin()).await?;
             for row in rows.iter_mut().filter(|row| !row.segment.free) {
                 row.object = files.get(&row.segment.file).and_then(|file| file.object.clone());
             }
             rows.extend(gc.held.iter().map(SegmentRow::held));
             list(rows, context)
         }
-        Vlog::Verify { data_dir, cold } => {
-            let report = match (data_dir, cold) {
+        Vlog::Verify { at, cold } => {
+            let report = match (at.path(), cold) {
                 (Some(_), Some(None)) => {
                     return Err(Failure::new(Exit::Usage, "with --data-dir, --cold needs a URL"));
                 }
@@ -138,7 +140,7 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
         }
         Vlog::Gc(command) => vlog_gc::run(command, context).await,
         Vlog::Inspect { segment, at, shown, cold } => {
-            inspect::run(*segment, &at.data_dir, shown, cold, context)
+            inspect::run(segment, directory_of(segment, at)?, shown, cold, context)
         }
     }
 }
@@ -150,7 +152,7 @@ fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<Exit, Failur
     }
     let right = |name| (name, Align::Right);
     let mut columns =
-        ["SEGMENT", "FILE", "BYTES", "LIVE", "GARBAGE", "GARBAGE %", "MIN AGE S"].map(right).to_vec();
+        ["SEGMENT", "FILE", "SIZE", "LIVE", "GARBAGE", "GARBAGE %", "MIN AGE S"].map(right).to_vec();
     columns.push(("STATE", Align::Left));
     columns.extend(["FIRST", "LAST"].map(right));
     columns.extend(["PINS", "GC"].map(|name| (name, Align::Left)));
@@ -167,11 +169,11 @@ fn row(segment: &SegmentRow) -> Vec<String> {
     let SegmentStatus { segment, file, bytes, live_bytes, free, moved, first_index, last_index, .. } =
         segment;
     let mut cells = vec![if *free { "-".to_owned() } else { segment.to_string() }];
-    cells.extend([file, bytes, live_bytes].map(u64::to_string));
+    cells.extend([file.to_string(), short_size(*bytes), short_size(*live_bytes)]);
     let percent = u128::from(*garbage_bytes) * 100 / u128::from(*bytes).max(1);
     cells.extend(match *moved || gc.as_deref().is_some_and(vlog_gc::is_in_log) {
         true => ["-".to_owned(), "-".to_owned()],
-        false => [garbage_bytes.to_string(), percent.to_string()],
+        false => [short_size(*garbage_bytes), percent.to_string()],
     });
     cells.extend([views::or_dash(age_ms.map(|age| age / 1000)), state_text(state)]);
     cells.extend([views::or_dash(*first_index), views::or_dash(*last_index)]);
@@ -196,7 +198,7 @@ fn verified(report: &VerifyReport, context: &mut Context) -> Result<Exit, Failur
     lines.push(format!(
         "{node}{}, {}: {} intact, {} damaged",
         views::count(*segments, "segment"),
-        kv_api::overview::short_size(*bytes),
+        short_size(*bytes),
         views::count(*records, "record"),
         damages.len()
     ));

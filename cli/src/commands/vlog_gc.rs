@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::cold;
 use super::node::on_nodes;
-use crate::args::Gc;
+use crate::args::{Gc, NumberOrFile};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure};
@@ -27,15 +27,16 @@ use crate::views;
 /// No node answers, or the data directory cannot be read.
 pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Gc::Plan { data_dir, any_garbage } => {
-            let status = status(data_dir.as_deref(), *any_garbage, context).await?;
+        Gc::Plan { at, any_garbage } => {
+            let status = status(at.path(), *any_garbage, context).await?;
             show_plan(&status, context)
         }
-        Gc::Explain { segment, data_dir } => {
+        Gc::Explain { segment, at } => {
+            let data_dir = segment.directory(at);
             let as_if_disk_space_were_low = false;
-            let status = status(data_dir.as_deref(), as_if_disk_space_were_low, context).await?;
-            let files = cold::files_of(data_dir.as_deref(), &context.client()?.admin()).await?;
-            explain(*segment, &status, &files, context)
+            let status = status(data_dir, as_if_disk_space_were_low, context).await?;
+            let files = cold::files_of(data_dir, &context.client()?.admin()).await?;
+            explain(segment_number(segment, &status)?, &status, &files, context)
         }
         Gc::Run(nodes) => on_nodes(*nodes, context, collect).await,
         Gc::Pause(nodes) | Gc::Resume(nodes) => {
@@ -211,6 +212,19 @@ fn row(file: &GcFile) -> Vec<String> {
             format!("{}; also has the values of {moved}", file.why)
         },
     ]
+}
+
+/// Returns the number of a segment. For a file, this is the segment for which the file was created.
+fn segment_number(named: &NumberOrFile, status: &GcStatus) -> Result<u64, Failure> {
+    let number = match *named {
+        NumberOrFile::Number(segment) => return Ok(segment),
+        NumberOrFile::File { number, .. } => number,
+    };
+    let owner = status.files.iter().find(|file| file.file == number).map(|file| file.owner);
+    let held = || status.held.iter().find(|held| held.file == number)?.segments.first().copied();
+    owner.or_else(held).ok_or_else(|| {
+        Failure::new(Exit::NotFound, format!("no segment is in file {number}: see `kvadmin vlog list`"))
+    })
 }
 
 fn explain(

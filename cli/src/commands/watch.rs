@@ -36,6 +36,10 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
     context.out.finish()?;
     let mut position = changes.position().await.map_err(|error| failure(error, None))?;
     message(&format!("watching after {position}"));
+    let hint = keys::wildcard_hint(&prefix);
+    if !hint.is_empty() {
+        message(&format!("only keys that begin with '{}' are watched{hint}", keys::format(&prefix)));
+    }
     while !context.out.is_closed() {
         let next = changes.try_next().await;
         position = changes.position().await?;

@@ -53,6 +53,28 @@ fn collected() -> tempfile::TempDir {
     dir
 }
 
+/// Catches: the name of a file that is refused, or whose number is taken for that of a segment.
+#[test]
+fn segment_can_be_named_by_its_file() {
+    let dir = collected();
+    let dir = dir.path();
+    let list = json_at(dir, "vlog list");
+    let segments = list["segments"].as_array().unwrap();
+    let moved = segments.iter().find(|segment| segment["moved"] == true).unwrap();
+    let owner = segments.iter().find(|s| s["file"] == moved["file"] && s["moved"] == false).unwrap();
+    assert_ne!(owner["file"], owner["segment"]);
+    let name = format!("{:08}.seg", owner["file"].as_u64().unwrap());
+    for command in ["vlog inspect", "vlog gc explain"] {
+        let by_number = run_at(dir, &format!("{command} {}", owner["segment"])).stdout(0);
+        assert_eq!(run_at(dir, &format!("{command} {name}")).stdout(0), by_number);
+        let path = dir.join(&name);
+        assert_eq!(without_node(command.split(' ').chain(path.to_str())).stdout(0), by_number);
+    }
+    let mut inside = std::process::Command::new(env!("CARGO_BIN_EXE_kvadmin"));
+    inside.current_dir(dir).args(["-o", "json", "vlog", "inspect", &name]);
+    assert_eq!(crate::run::finish(&mut inside, b"").json(0)["header"]["segment"], owner["segment"]);
+}
+
 #[test]
 fn a_collected_directory_is_shown_and_explained() {
     let dir = collected();

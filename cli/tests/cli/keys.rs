@@ -14,6 +14,21 @@ use serde_json::json;
 use crate::node::{Node, small_limits};
 use crate::run::{command, kvadmin, with_stdin, without_node};
 
+/// Catches: a prefix with `*` that silently matches nothing; a hint although keys match.
+#[test]
+fn star_in_a_prefix_gets_a_hint_unless_keys_have_it() {
+    let (node, dir) = (Node::start(small_limits()), tempfile::tempdir().unwrap());
+    let hint = "'*' is no wildcard: write the prefix alone, as in 'shop/'";
+    kvadmin(&node, ["put", "shop/a", "v"]).stdout(0);
+    let export = ["export", dir.path().to_str().unwrap(), "--prefix", "shop/*"];
+    for line in [&["ls", "shop/*"][..], &export] {
+        let run = kvadmin(&node, line);
+        assert!(run.code == 0 && run.stderr.contains(hint), "{line:?}: {run:?}");
+    }
+    kvadmin(&node, ["put", "shop/*", "v"]).stdout(0);
+    assert_eq!(kvadmin(&node, ["ls", "shop/*"]).stderr, "");
+}
+
 #[test]
 fn a_value_comes_back_as_it_was() {
     let node = Node::start(small_limits());
@@ -273,7 +288,7 @@ fn the_state_of_the_cluster_decides_the_exit_code() {
     let json = kvadmin(&node, ["vlog", "list", "-o", "json"]).json(0);
     assert_eq!(json["segments"][0]["segment"], json!(17));
     let text = kvadmin(&node, ["vlog", "list"]).stdout(0);
-    assert!(text.contains("2  sealed") && text.contains("750") && text.contains("below ratio"), "{text}");
+    assert!(text.contains("2  sealed") && text.contains("750 B") && text.contains("below ratio"), "{text}");
     assert_eq!(kvadmin(&node, ["vlog", "verify", "-o", "json"]).json(0)["records"], json!(30));
     node.state().damages = vec!["000017.seg offset 4096: checksum".into()];
     assert!(kvadmin(&node, ["vlog", "verify"]).stdout(6).contains("damaged: 000017.seg offset 4096"));

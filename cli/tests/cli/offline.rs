@@ -75,6 +75,28 @@ fn checking_and_repairing_a_backup_adds_no_files_to_it() {
     assert_eq!(file_count(), before);
 }
 
+/// Catches: a command that takes its directory only with `--data-dir`, or only without it.
+#[test]
+fn directory_needs_no_flag() {
+    let dir = filled_directory();
+    let path = dir.path().to_str().unwrap();
+    let id = json_at(dir.path(), "sst list", 0)["tables"][0]["id"].as_u64().unwrap();
+    let of_manifest = ["manifest inspect", "manifest check", "manifest history", "manifest at 2"];
+    let of_log = ["vlog list", "vlog verify", "vlog inspect 1", "vlog gc plan", "vlog gc explain 1"];
+    let others = ["check", "find key01", "recover collect", "sst list", &format!("sst inspect {id}")];
+    for line in [&of_manifest[..], &of_log, &others].concat() {
+        assert_eq!(
+            without_node(line.split(' ').chain([path])).bytes(0),
+            bytes_at(dir.path(), line),
+            "{line}"
+        );
+    }
+    let table = without_node(["sst", "inspect", &format!("{path}/{id:08}.sst")]).bytes(0);
+    assert_eq!(table, bytes_at(dir.path(), &format!("sst inspect {id}")));
+    let home = tempfile::tempdir().unwrap();
+    run_at(dir.path(), &format!("repair --into {}/new", home.path().display())).bytes(0);
+}
+
 #[test]
 fn an_intact_directory_passes_all_checks_and_is_shown() {
     let dir = filled_directory();

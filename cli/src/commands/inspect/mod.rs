@@ -4,6 +4,7 @@ mod rows;
 
 use std::path::Path;
 
+use kv_lsm::gc::file_usage;
 use kv_lsm::offline::segment_input;
 use kv_manifest::names;
 use kv_vlog::{
@@ -16,7 +17,7 @@ use self::rows::{
     columns, group_json, group_row, header_json, op_kind, payload_kind, record_rows, vote_text,
 };
 use super::find::value_at;
-use crate::args::{ColdUrl, InspectFilter};
+use crate::args::{ColdUrl, InspectFilter, NumberOrFile};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::AtomicFile;
@@ -32,7 +33,7 @@ type Placed = (u32, u32, Record);
 /// # Errors
 /// The directory has no data or no such segment, or the segment cannot be read.
 pub fn run(
-    segment: u64,
+    segment: &NumberOrFile,
     dir: &Path,
     options: &InspectFilter,
     cold: &ColdUrl,
@@ -40,6 +41,13 @@ pub fn run(
 ) -> Result<Exit, Failure> {
     let directory =
         OfflineDirectory::open(dir)?.with_cold_files(crate::cold_storage::open(cold.url.as_ref())?)?;
+    let segment = match *segment {
+        NumberOrFile::Number(segment) => segment,
+        NumberOrFile::File { number, .. } => {
+            let usage = file_usage(directory.state()).into_iter().find(|usage| usage.file == number);
+            usage.ok_or_else(|| not_found("segment file", number, &directory))?.owner
+        }
+    };
     let meta = directory.state().segments.get(&segment);
     let meta = meta.ok_or_else(|| not_found("segment", segment, &directory))?;
     let input = segment_input(dir, directory.state(), meta);

@@ -160,7 +160,8 @@ async fn stats_du_and_history_say_where_the_space_went() {
     // Both versions have the same parts.
     node.kvadmin(["touch", "movie", "--ttl", "1h"]).expect_code(0);
     assert_eq!(rows(&["du", "movie"])[0], "9.0 MiB 1 0 B movie");
-    node.kvadmin(["history", "none"]).fails_with_code(4, &["has no revisions"]);
+    node.kvadmin(["history", "none"]).fails_with_code(4, &["no such key: none; no past revision"]);
+    assert!(node.kvadmin(["du", "photos/*"]).stderr.contains("'*' is no wildcard"));
     node.terminate().expect_code(0);
 }
 
