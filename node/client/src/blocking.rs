@@ -262,6 +262,14 @@ impl BlockingTransaction<'_> {
         self.client.wait(self.run.get(key))
     }
 
+    /// See [`Transaction::add`].
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn add(&self, key: impl AsRef<[u8]>, summand: i64) -> Result<i64, Error> {
+        self.client.wait(self.run.add(key, summand))
+    }
+
     /// See [`Transaction::scan`].
     ///
     /// # Errors

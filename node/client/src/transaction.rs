@@ -16,7 +16,7 @@ use crate::{
     Client, Error, IntoBytes, Scan, Ttl, Value,
     client::{NEWEST, NO_BYTES},
     object::{Header, object_of_part},
-    writes::put,
+    writes::{cannot_add, put},
 };
 
 /// Number of refusals after which a transaction asks for its turn.
@@ -27,6 +27,8 @@ const PAUSE_BASE: Duration = Duration::from_millis(1);
 const DOUBLINGS_MAX: u32 = 6;
 /// Start of the keys of the system, which conditions on ranges do not count.
 const RESERVED_PREFIX: &[u8] = b"\0kv/";
+/// Length from which a node takes no value for a counter.
+const COUNTER_BYTES_END: usize = 32;
 
 /// Refusals of a call that reads, and then writes on condition of what it has read.
 pub(crate) struct Conflicts<'a> {
@@ -180,7 +182,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), if it is of a past
-    /// revision, or if it meets an [object](crate::object). Otherwise see [`Client::scan`].
+    /// revision, or if it meets an [object](crate#objects). Otherwise see [`Client::scan`].
     pub async fn scan(&self, mut scan: Scan) -> Result<Vec<Item>, Error> {
         if scan.is_past() {
             return Err(Error::Invalid("a transaction cannot read a past revision".into()));
@@ -262,6 +264,28 @@ impl Transaction {
         writes.insert(key, Some((value.into_bytes(), ttl)));
     }
 
+    /// Adds to a counter, and returns the sum: see [`Client::add`]. This reads the key, so the transaction runs again if
+    /// another write changes it.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the value is not an integer, or the sum overflows. Otherwise see [`Client::get`].
+    pub async fn add(&self, key: impl AsRef<[u8]>, summand: i64) -> Result<i64, Error> {
+        let key = Bytes::copy_from_slice(key.as_ref());
+        let read = self.get(&key).await?.map(|found| found.bytes);
+        // A clone may have written the key during the read.
+        let writes = &mut self.log.lock().writes;
+        let (value, ttl) = match writes.get(&key).cloned() {
+            Some(Some((value, ttl))) => (Some(value), ttl),
+            Some(None) => (None, Ttl::Never),
+            None => (read, Ttl::Keep),
+        };
+        let sum =
+            value.map_or(Some(0), |value| counter(&value)).and_then(|number| number.checked_add(summand));
+        let sum = sum.ok_or_else(|| cannot_add(&key, summand))?;
+        writes.insert(key, Some((sum.to_string().into(), ttl)));
+        Ok(sum)
+    }
+
     /// Deletes a key.
     pub fn delete(&self, key: impl AsRef<[u8]>) {
         self.log.lock().writes.insert(Bytes::copy_from_slice(key.as_ref()), None);
@@ -306,6 +330,11 @@ impl Accesses {
         let from_start = self.writes.range::<Bytes, _>((Bound::Included(&scan.from), Bound::Unbounded));
         from_start.take_while(|(key, _)| scan.to.as_ref().is_none_or(|to| *key < to))
     }
+}
+
+/// Returns the number in a value, by the rule that nodes have for [`Client::add`].
+fn counter(value: &[u8]) -> Option<i64> {
+    str::from_utf8(value.trim_ascii()).ok()?.parse().ok().filter(|_| value.len() < COUNTER_BYTES_END)
 }
 
 /// Returns a key that the transaction has written, as the scan would return it.

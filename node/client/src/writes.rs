@@ -221,7 +221,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the value is no such number, or the sum is none. [`Error::Failed`] while a node runs an older
+    /// [`Error::Invalid`] if the value is not an integer, or the sum overflows. [`Error::Failed`] while a node runs an older
     /// version. Otherwise see [`Client::put`].
     pub async fn add(&self, key: impl AsRef<[u8]>, summand: i64) -> Result<i64, Error> {
         let (_, sums) = self.commit_with_sums(Batch::new().add(key, summand)).await?;
@@ -287,10 +287,7 @@ impl Client {
         let WriteReply::Refused { check, .. } = answered.reply else { return Ok(answered) };
         match (check as usize).checked_sub(write.conditions.len()).map(|change| write.changes.get(change)) {
             None => Ok(answered),
-            Some(Some(KeyChange::Add { key, summand })) => Err(Error::Invalid(format!(
-                "cannot add {summand} to {:?}: its value is no whole number, or the sum needs more than 64 bits",
-                Shortened(key)
-            ))),
+            Some(Some(KeyChange::Add { key, summand })) => Err(cannot_add(key, *summand)),
             Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(upload_is_gone()),
             Some(_) => {
                 Err(Error::Unknown("a node refused a write for a condition that it does not have".into()))
@@ -341,4 +338,12 @@ impl Client {
         let key = key.into_bytes();
         Ok(self.write(Batch::new().check(key.clone(), expect).delete(key)).await?.into())
     }
+}
+
+/// Returns the error of an addition that is impossible.
+pub(crate) fn cannot_add(key: &Bytes, summand: i64) -> Error {
+    Error::Invalid(format!(
+        "cannot add {summand} to {:?}: its value is no whole number, or the sum needs more than 64 bits",
+        Shortened(key)
+    ))
 }

@@ -53,6 +53,44 @@ async fn counters_are_decimal_numbers_of_64_bits() {
     assert_eq!(node.client().add("a", 0).await, Ok(10));
 }
 
+/// Catches: an addition in a transaction that has other rules than a plain one, ignores the writes of its transaction,
+/// removes a time to live, or is lost beside another one.
+#[tokio::test(flavor = "multi_thread")]
+async fn transaction_adds_as_the_client_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let client = node.client();
+    let (longest, too_long, largest) = (format!("{:31}", 7), format!("{:32}", 7), i64::MAX.to_string());
+    for value in ["-3", "+3", "41\n", "", "1.5", &longest, &too_long, &largest] {
+        client.put("n", value.to_owned()).await.unwrap();
+        let plain = client.add("n", 1).await;
+        client.put("n", value.to_owned()).await.unwrap();
+        assert_eq!(client.transaction(async |t| t.add("n", 1).await).await, plain, "{value:?}");
+    }
+    for key in ["kept", "deleted"] {
+        client.put_with_ttl(key, "10", HOUR).await.unwrap();
+    }
+    let expires = expiry(&client, "kept").await;
+    let sums = client.transaction(async |t| {
+        t.delete("deleted");
+        t.put_with_ttl("put", "20", HOUR);
+        let sums = join_all(["kept", "kept", "deleted", "put", "missing"].map(|key| t.add(key, 1))).await;
+        sums.into_iter().sum::<Result<i64, Error>>()
+    });
+    assert_eq!(sums.await, Ok(11 + 12 + 1 + 21 + 1));
+    assert_eq!(number(client.get("kept").await.unwrap().as_ref()), 12);
+    assert_eq!(expiry(&client, "kept").await, expires);
+    assert!(expiry(&client, "put").await.is_some());
+    assert_eq!([expiry(&client, "deleted").await, expiry(&client, "missing").await], [None, None]);
+    let sums = join_all((0..5).map(|_| client.transaction(async |t| t.add("shared", 1).await))).await;
+    assert_eq!(sums.into_iter().sum::<Result<i64, Error>>(), Ok(1 + 2 + 3 + 4 + 5));
+    let add_blocking = || {
+        let blocking = kv_client::blocking::Client::connect(&node.listen).unwrap();
+        blocking.transaction(|t| t.add("shared", -5))
+    };
+    assert_eq!(std::thread::scope(|scope| scope.spawn(add_blocking).join().unwrap()), Ok(0));
+}
+
 /// Catches: an addition that cannot read a number which an earlier version has stored in a segment.
 #[tokio::test(flavor = "multi_thread")]
 async fn counter_from_before_the_sessions_can_be_in_a_segment() {
