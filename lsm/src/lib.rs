@@ -1,10 +1,27 @@
-//! The embedded storage engine. Memtables and tables hold keys, small values, and pointers to large values.
-//! The segments of the log hold the large values.
+//! An embedded key-value store for large values, with ordered keys, transactions, key spaces, snapshots and times to live.
+//! It is also the storage engine of kvnode. Start with [`Db`].
 //!
-//! [`Db`] is the embedded database for programs. [`Store`] is the same engine for use below a consensus
-//! library, which decides which entries are committed. Lower layers: [`memtable`], [`table`], [`merge`] and
-//! [`compaction`]. [`offline`], [`repair`] and [`restore`] work on directories that no process has open.
-//! [`cold`] moves segment files to an object store.
+//! ```
+//! use kv_lsm::{Db, Options};
+//!
+//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! #   let dir = tempfile::tempdir()?;
+//! #   std::env::set_current_dir(&dir)?;
+//!     let db = Db::open("data", Options::default())?;
+//!     db.put("user/ann", "ann@example.org")?;
+//!     db.put("photo/ann", vec![7; 1 << 20])?;
+//!     assert_eq!(db.get("user/ann")?.unwrap().value, "ann@example.org");
+//!
+//!     for entry in db.prefix("photo/") {
+//!         let (key, found) = entry?;
+//!         println!("{key:?} has {} bytes", found.value.len());
+//!     }
+//!     Ok(db.close()?)
+//! }
+//! ```
+//!
+//! A large value is written once, to the log, and stays there until garbage collection moves it. The LSM tree holds keys,
+//! small values, and pointers to the large ones.
 //!
 //! # Opening
 //!
@@ -174,33 +191,44 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+// The documentation shows `Db` and what its signatures need. All else is for kvnode and kvadmin, and is hidden; so is
+// each new item that only they need.
 pub mod cold;
+#[doc(hidden)]
 pub mod compaction;
+#[doc(hidden)]
 pub mod cursor;
 mod db;
 mod error;
 mod fork;
 pub mod gc;
 mod input;
+#[doc(hidden)]
 pub mod key;
 mod key_space;
 mod log_clock;
+#[doc(hidden)]
 pub mod memtable;
+#[doc(hidden)]
 pub mod offline;
 mod old_names;
 mod options;
 mod parts;
 mod read;
+#[doc(hidden)]
 pub mod repair;
 mod store;
+#[doc(hidden)]
 pub mod table;
 
 /// Merging cursor.
+#[doc(hidden)]
 pub mod merge {
     pub use crate::cursor::MergeCursor;
 }
 
 /// Restore: makes a copied data directory independent of the node and the cluster that it was copied from.
+#[doc(hidden)]
 pub mod restore {
     pub use crate::cold::restore::ColdRestore;
     pub use crate::repair::{Restored, make_independent, open_copy};
@@ -212,42 +240,64 @@ pub type Value = Found;
 pub type Revision = key::Seq;
 
 pub use bytes::Bytes;
-pub use compaction::damage::{TableDamage, TableRepair};
+#[doc(inline)]
 pub use compaction::jobs::CompactionStats;
-pub use compaction::repair::{ListedVersion, VersionList};
 pub use db::{Db, DbBatch as Batch, DbTransaction, Durability, KeySpace, WriteBatch};
-pub use error::StoreError;
-#[doc(hidden)]
-pub use fork::{Fork, ForkReaders};
-pub use gc::job::GcJob;
-pub use gc::repairs::DamagedValue;
-pub use gc::state::{GcStats, PointerRewriter};
+pub use error::{StoreError, TableError};
+pub use gc::state::GcStats;
 pub use gc::worker::{GcReport, GcRun};
 pub use input::{AsDirectory, AsKey, IntoValue, KeyBounds};
-pub use kv_manifest::{KeySpaces, ManifestError, ManifestState, SegmentMeta, SegmentRef, TableMeta};
-pub use kv_vlog::{Compression, Expect, Expiry, LogTime, OnFatal, Position, Verified, VlogError};
-pub use log_clock::{ClockOffsets, LogClock};
+#[doc(inline)]
+pub use key::Seq;
+pub use kv_manifest::{ManifestError, SegmentRef, TableMeta};
+pub use kv_vlog::{Compression, Expect, Expiry, LogTime, OnFatal, VlogError};
 pub use options::Options;
-pub use parts::{PartPointer, PartPointers};
 pub use read::RangeSize;
-#[doc(hidden)]
-pub use read::cold_ahead::ColdReadAhead;
-#[doc(hidden)]
-pub use read::held::{HeldCensus, HeldValue};
 pub use read::iter::{Bookmark, Iter, IterOptions};
 pub use read::scan::{Scan, ScanOrder};
 pub use read::snapshot::{Entries, Snapshot};
 pub use read::value_cache::ValueCacheStats;
 pub use read::values::{Found, ScanItem, ScanRange, ScanStep};
+pub use store::{
+    Environment, LevelStats, PinOwner, PinnedFile, ReadStats, SegmentInfo, StallStats, Stats, Verification,
+    WriteOutcome, WriteStats, parse_counter,
+};
+#[doc(inline)]
+pub use table::CacheStats;
+
+#[doc(hidden)]
+pub use compaction::damage::{TableDamage, TableRepair};
+#[doc(hidden)]
+pub use compaction::repair::{ListedVersion, VersionList};
+#[doc(hidden)]
+pub use fork::{Fork, ForkReaders};
+#[doc(hidden)]
+pub use gc::job::GcJob;
+#[doc(hidden)]
+pub use gc::repairs::DamagedValue;
+#[doc(hidden)]
+pub use gc::state::PointerRewriter;
+#[doc(hidden)]
+pub use kv_manifest::{KeySpaces, ManifestState, SegmentMeta};
+#[doc(hidden)]
+pub use kv_vlog::{Position, Verified};
+#[doc(hidden)]
+pub use log_clock::{ClockOffsets, LogClock};
+#[doc(hidden)]
+pub use parts::{PartPointer, PartPointers};
+#[doc(hidden)]
+pub use read::cold_ahead::ColdReadAhead;
+#[doc(hidden)]
+pub use read::held::{HeldCensus, HeldValue};
+#[doc(hidden)]
 pub use read::versions::{KeptVersion, VersionUse};
+#[doc(hidden)]
 pub use store::{
     COUNTER_BYTES_END, Census, ChangeListStats, DiskMap, DiskPart, DiskParts, DiskSpace, EntryEffect,
-    Environment, Evaluation, ExportPosition, ExportRecord, ExportValue, ExportedFile, FileParts, FilesExport,
-    LevelStats, PinOwner, PinnedFile, RangeHash, ReadStats, SESSION_ID_BYTES, SegmentInfo, StallStats,
-    StateExport, StateImport, Stats, Store, StoreIdentity, StoredChange, Sum, VerifiableFile, Verification,
-    WorkProgress, WriteOutcome, WriteStats, list_segments, parse_counter, verify_segment,
+    Evaluation, ExportPosition, ExportRecord, ExportValue, ExportedFile, FileParts, FilesExport, RangeHash,
+    SESSION_ID_BYTES, StateExport, StateImport, Store, StoreIdentity, StoredChange, Sum, VerifiableFile,
+    WorkProgress, list_segments, verify_segment,
 };
-pub use table::CacheStats;
 
 /// Compiles the example of the README.
 #[cfg(doctest)]

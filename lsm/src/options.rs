@@ -26,7 +26,7 @@ const TIME_MAX: Duration = Duration::from_secs(1 << 32);
 /// Maximum of `block_bytes` and `partition_bytes`. A block with one long entry may still be longer.
 const BLOCK_BYTES_MAX: usize = 16 << 20;
 
-/// Settings of a [`Store`](crate::Store). They do not change existing data, and may be different each time a
+/// Settings of a [`Db`](crate::Db). They do not change existing data, and may be different each time a
 /// directory is opened, except `base_bytes` and `level_multiplier`: the directory records these two.
 ///
 /// The first settings change the behaviour: errors, retention, and what a crash may lose. The settings from
@@ -164,7 +164,7 @@ pub struct Options {
     /// `IterOptions::fill_cache` add the values that they read. Values longer than 1/64 of this size, or than
     /// 1 MiB, are not cached. 0: no cache. Default 64 MiB.
     pub value_cache_bytes: u64,
-    /// Memory in bytes for the newest changes ([`Store::visit_changes`](crate::Store::visit_changes)). A change takes its
+    /// Memory in bytes for the newest changes, which the watchers of a node read. A change takes its
     /// key and 72 bytes. Default 0: none are kept.
     pub change_list_bytes: u64,
     /// Maximum number of open table files. Others are opened when they are read. Default 512.

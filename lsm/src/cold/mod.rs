@@ -1,4 +1,4 @@
-//! Cold files: complete segment files that have moved to an object store, byte for byte. The directory keeps a [`Stub`]
+//! Cold files: complete segment files that have moved to an object store, byte for byte. The directory keeps a stub
 //! of each. Pointers, tables and the log do not change. `docs/format/cold.md` describes the formats.
 //!
 //! ```text
@@ -33,14 +33,24 @@ pub(crate) mod transfer;
 pub(crate) mod vfs;
 pub(crate) mod worker;
 
-pub use access::{ColdFailure, waiting};
+pub use access::waiting;
+pub use options::ColdOptions;
+
+#[doc(hidden)]
+pub use access::ColdFailure;
+#[doc(hidden)]
 pub use decide::{ColdCandidate, ColdDecision, ColdSituation, decide};
+#[doc(hidden)]
 pub use files::ColdCounters;
 #[doc(hidden)]
 pub use full_disk::why_no_file_moves;
+#[doc(hidden)]
 pub use homes::{ColdHold, ColdHome, delete_home, holds, homes, release_claim, release_hold};
-pub use options::ColdOptions;
+#[doc(hidden)]
 pub use recall::ColdRecall;
+#[doc(hidden)]
 pub use report::{ColdStats, ColdVerdict};
+#[doc(hidden)]
 pub use stub::{Stub, home_name};
+#[doc(hidden)]
 pub use vfs::readable;

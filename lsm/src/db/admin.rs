@@ -43,7 +43,10 @@ impl Db {
     }
 
     /// Creates a copy of the database in a new directory, while writes continue. The copy has the state of
-    /// one moment between call and return. See [`Store::checkpoint`](crate::Store::checkpoint).
+    /// one moment between call and return, and is durable on return. After an error or a crash, `dir` holds no database.
+    ///
+    /// Tables and complete segments are hard-linked if `dir` is on the same file system; other files are copied. Of cold
+    /// files, the copy gets the stubs. The call then needs the object store, where it keeps their objects from deletion.
     ///
     /// ```
     /// # let base = tempfile::tempdir()?;

@@ -94,7 +94,7 @@ impl WriteBatch {
         Self::default()
     }
 
-    /// Sets a key. A batch that sets a key with the prefix [`RESERVED_PREFIX`](crate::key::RESERVED_PREFIX) is
+    /// Sets a key. A batch that sets a key with the prefix `\x00kv/` is
     /// refused as a whole.
     pub fn put<K, V>(&mut self, key: impl AsKey<K>, value: impl IntoValue<V>) -> &mut Self {
         self.change(None, key.as_key(), Some((value.into_value(), Lifetime::FOREVER)))

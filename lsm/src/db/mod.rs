@@ -209,6 +209,7 @@ impl Db {
     }
 
     /// Returns the underlying engine.
+    #[doc(hidden)]
     #[must_use]
     pub fn store(&self) -> &Arc<Store> {
         &self.store

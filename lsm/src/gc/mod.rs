@@ -1,11 +1,12 @@
-//! Value GC: collects segment files with much garbage. It copies their live values into a new file, and deletes
-//! the old files. In the order of the steps:
-//! 1. [`file_usage`] reads from the manifest how much of each file is live. `parts.rs` corrects this for long values.
-//! 2. [`decide()`] chooses the files to collect next, and gives a reason for each file that stays.
-//! 3. A job ([`GcJob`](crate::GcJob)) collects the chosen files. It reads only the reference lists of tables, and
-//!    writes no table.
-//!
-//! Steps 1 and 2 are pure functions. The worker of the store (`worker.rs`) repeats all steps.
+//! Settings and reports of value GC. It collects segment files with much garbage: it copies their live values into a new
+//! file, and deletes the old files.
+
+// In the order of the steps:
+// 1. `file_usage` reads from the manifest how much of each file is live. `parts.rs` corrects this for long values.
+// 2. `decide` chooses the files to collect next, and gives a reason for each file that stays.
+// 3. A `GcJob` collects the chosen files. It reads only the reference lists of tables, and writes no table.
+//
+// Steps 1 and 2 are pure functions. The worker of the store (`worker.rs`) repeats all steps.
 
 mod decide;
 mod disk_usage;
@@ -19,12 +20,19 @@ pub(crate) mod usage;
 pub(crate) mod worker;
 
 pub use decide::{
-    Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits, VALUES_MAX,
-    decide, garbage_ratio, priority,
+    Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits,
 };
-pub use disk_usage::{DiskUsage, options_for_urgency, options_when_idle};
+pub use disk_usage::DiskUsage;
+pub use usage::{Eligibility, FileUsage};
+
+#[doc(hidden)]
+pub use decide::{VALUES_MAX, decide, garbage_ratio, priority};
+#[doc(hidden)]
+pub use disk_usage::{options_for_urgency, options_when_idle};
+#[doc(hidden)]
 pub use parts::Live;
-pub use usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, eligibility, file_usage};
+#[doc(hidden)]
+pub use usage::{ScannedUsage, UsageMismatch, audit, eligibility, file_usage};
 
 #[doc(hidden)]
 pub use crate::old_names::gc::*;

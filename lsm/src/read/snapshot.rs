@@ -147,7 +147,7 @@ impl Snapshot {
         Entries::new(self, ScanRange::default()).next_back().transpose()
     }
 
-    /// Returns the version of a key as of the snapshot, without its value: see [`Store::find`].
+    /// Returns the version of a key as of the snapshot, without its value, which [`Db::value`](crate::Db::value) reads.
     ///
     /// # Errors
     /// Damage or a failed read.

@@ -77,7 +77,7 @@ impl RangeBounds<Bytes> for ScanRange {
     }
 }
 
-/// A key that a scan has returned. [`Store::value`](crate::Store::value) reads its value.
+/// A key that a scan has returned. [`Db::value`](crate::Db::value) reads its value.
 ///
 /// The value stays readable while the item or the scan exists, even if the key is overwritten or deleted. Do
 /// not use a copy of `slot` after the item and the scan are dropped.
@@ -88,6 +88,7 @@ pub struct ScanItem {
     /// Revision of the write that stored the value.
     pub revision: Seq,
     /// The value, or its location in a segment.
+    #[doc(hidden)]
     pub slot: InternalValue,
     /// Keeps the segment file of the value from being deleted. `None` if the value is stored with its key.
     _pin: Option<Pin>,
@@ -109,6 +110,7 @@ impl ScanItem {
     }
 
     /// Returns the parts of the value, if it is joined. `slot` then points to their list.
+    #[doc(hidden)]
     #[must_use]
     pub fn parts(&self) -> Option<&PartPointers> {
         self.parts.as_ref()

@@ -177,7 +177,7 @@ pub struct DiskSpace {
     pub reserve_bytes: u64,
 }
 
-/// Result of [`Store::verify`].
+/// Result of [`Db::verify`](crate::Db::verify).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Verification {
     /// Number of checked tables.

@@ -33,7 +33,7 @@ pub enum CacheUse {
 /// Statistics of the caches. Counters start at 0 when the caches are created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheStats {
-    /// Number of blocks and index partitions that reads with [`CacheUse::Fill`] found in the cache.
+    /// Number of blocks and index partitions that were found in the cache, by reads that also fill it.
     pub hits: u64,
     /// Number of blocks and index partitions that these reads did not find in the cache.
     pub misses: u64,

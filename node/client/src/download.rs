@@ -76,7 +76,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::get`]. The stream ends with [`Error::Failed`] if the key has changed, and no node keeps the version.
-    /// The node may have stopped, or have a nearly full disk; no node keeps an [object](crate::object). The stream ends with
+    /// The node may have stopped, or have a nearly full disk; no node keeps an [object](crate#objects). The stream ends with
     /// [`Error::Corrupt`] if the content does not match its checksum.
     pub async fn get_stream<F>(&self, key: impl IntoBytes<F>) -> Result<Option<ValueStream>, Error> {
         self.get_stream_range(key, ..).await

@@ -153,7 +153,7 @@ impl Client {
     /// The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the value is an [object](crate::object). Otherwise see [`Client::compare_and_set`].
+    /// [`Error::Invalid`] if the value is an [object](crate#objects). Otherwise see [`Client::compare_and_set`].
     pub async fn touch(&self, key: impl AsRef<[u8]>, ttl: impl Into<Ttl>) -> Result<Option<Revision>, Error> {
         let (key, ttl, mut conflicts) =
             (Bytes::copy_from_slice(key.as_ref()), ttl.into(), Conflicts::new(self));

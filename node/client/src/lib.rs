@@ -1,23 +1,36 @@
-//! The Rust client of kvnode.
+//! The Rust client of kvnode, a replicated key-value store for large values. Start with [`Client`].
+//!
+//! This program works with a node that was started as `kvnode`, without options. It needs the crates `tokio` and `futures`.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), kv_client::Error> {
-//! use kv_client::{Batch, Client, Expect, Scan};
 //! use futures::TryStreamExt;
+//! use kv_client::{Batch, Client, Error, Scan};
 //!
-//! let client = Client::builder().endpoints(["127.0.0.1:7400"]).build()?;
-//! let revision = client.put("greeting", "hello").await?;
-//! assert_eq!(client.get("greeting").await?.unwrap().bytes, "hello");
+//! #[tokio::main]
+//! async fn main() -> Result<(), Error> {
+//!     let client = Client::builder().endpoints(["127.0.0.1:7400"]).build()?;
+//!     client.put("greeting", "hello").await?;
+//!     assert_eq!(client.get("greeting").await?.unwrap().bytes, "hello");
+//!     client.put_with_ttl("session", "ann", std::time::Duration::from_secs(3600)).await?;
 //!
-//! client.commit(Batch::new().put("a", "1").delete("b")).await?;
-//! client.compare_and_set("greeting", Expect::Revision(revision), "hi").await?;
-//! assert_eq!(client.add("visits", 1).await?, 1);
-//! assert!(client.exists("greeting").await?);
-//! client.put_with_ttl("session", "ann", std::time::Duration::from_secs(3600)).await?;
-//! let names: Vec<_> = client.scan(Scan::prefix("user/").keys_only()).try_collect().await?;
-//! # Ok(())
-//! # }
+//!     // A batch and a transaction each take effect as a whole, or not at all.
+//!     client.commit(Batch::new().put("account/ann", "50").put("account/bob", "0")).await?;
+//!     client
+//!         .transaction(async |t| {
+//!             t.add("account/ann", -30).await?;
+//!             t.add("account/bob", 30).await
+//!         })
+//!         .await?;
+//!
+//!     let accounts: Vec<_> = client.scan(Scan::prefix("account/")).try_collect().await?;
+//!     for account in accounts {
+//!         println!("{:?} has {:?}", account.key, account.value.unwrap_or_default());
+//!     }
+//!     Ok(())
+//! }
 //! ```
+//!
+//! [`recipes`] has locks, elections, queues and caches. The feature `blocking` adds a client for programs without async code.
 //!
 //! # What the client does automatically
 //! - Connects when needed, and reconnects after a lost connection. Follows the leader, and tries all
@@ -37,6 +50,10 @@
 //!
 //! The client needs a tokio runtime with time and I/O. Several runtimes can share a client, if each of them runs until it
 //! is dropped: a connection belongs to the runtime that has opened it.
+//!
+//! # Objects
+//! Some calls mention objects: the form in which earlier versions of kvnode store a long value, as a header and parts under
+//! several keys. A new cluster has none. [`Client::convert_objects`] makes them ordinary values.
 
 mod admin;
 #[cfg(feature = "blocking")]
@@ -49,6 +66,7 @@ mod endpoints;
 mod error;
 mod keys;
 mod mirror;
+#[doc(hidden)]
 pub mod object;
 mod old_names;
 mod once;
@@ -93,6 +111,8 @@ pub use kv_api::{
     watch::{Change, ChangedValue, WatchPosition},
 };
 pub use mirror::Mirrored;
+#[doc(inline)]
+pub use object::Conversion;
 #[doc(hidden)]
 pub use own_node::{OwnNode, RequestHandler};
 #[doc(hidden)]

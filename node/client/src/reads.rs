@@ -27,7 +27,7 @@ const REQUESTS_MAX: usize = 32;
 impl Client {
     /// Reads a value. Returns `None` if the key does not exist.
     ///
-    /// The whole value must fit into memory, and have at most 511 MiB; an [object](crate::object) at most
+    /// The whole value must fit into memory, and have at most 511 MiB; an [object](crate#objects) at most
     /// [`value_bytes_max`](crate::Limits). [`get_stream`](Client::get_stream) reads any value.
     ///
     /// # Errors
