@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use kv_manifest::{Edit, ManifestState, names};
-use kv_vfs::planted_bug;
+use kv_vfs::{Yielder, planted_bug};
 use kv_vlog::{
     Codec, RemapEntry, SegmentCatalog, SegmentIdentity, SegmentSummary, ValueReader, ValueRecord,
     ValueSegmentWriter,
@@ -207,7 +207,9 @@ impl GcJob {
         const HEAD_BYTES: u64 = 512;
         let end = next.saturating_add((bytes / HEAD_BYTES).max(1) as usize).min(self.values.len());
         let key_bytes_max = (KEYS_BYTES_MAX / self.values.len().max(1)).max(KEY_BYTES_MIN);
+        let mut yielder = Yielder::default();
         for value in self.values.get_mut(next..end).unwrap_or_default() {
+            yielder.count(HEAD_BYTES as usize);
             let Some(victim) = self.victims.get_mut(value.location.victim as usize) else { continue };
             let (key, length) = match self.copies.get(&value.location) {
                 Some(copy) => (copy.key.clone(), (copy.key.len() + copy.value.stored_bytes()) as u32),
@@ -236,7 +238,7 @@ impl GcJob {
     }
 
     fn copy(&mut self, next: usize, bytes: u64) -> Result<(), StoreError> {
-        let (mut at, mut copied) = (next, 0u64);
+        let (mut at, mut copied, mut yielder) = (next, 0u64, Yielder::default());
         while copied < bytes
             && let Some(value) = self.values.get(at).copied()
         {
@@ -245,6 +247,7 @@ impl GcJob {
                 value.to = to;
             }
             copied += u64::from(value.length);
+            yielder.count(value.length as usize);
             at += 1;
         }
         self.done.values += (at - next) as u64;

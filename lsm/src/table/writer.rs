@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv_manifest::{SegmentRef, TableMeta, names};
-use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, planted_bug};
+use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, Yielder, planted_bug};
 
 use super::block::BlockBuilder;
 use super::damage::{encode_gap_filter, encode_gap_reference};
@@ -21,6 +21,8 @@ use crate::parts::PartPointers;
 /// Bytes that are collected for one write. The writes bypass the page cache. Otherwise flushes and
 /// compactions would fill it with unwritten pages, and the next sync of the log would wait for them.
 const WRITE_BYTES: usize = 512 << 10;
+/// Work for a byte of a block, which is merged and compressed, as a multiple of the work for a byte that is only copied.
+const COST_OF_A_BYTE: usize = 8;
 
 /// Settings of a new table. Readers do not need them.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,6 +115,7 @@ pub struct TableWriter {
     buffer: AlignedBuf,
     /// Offset in the file at which `buffer` begins.
     offset: u64,
+    yielder: Yielder,
 }
 
 impl TableWriter {
@@ -145,6 +148,7 @@ impl TableWriter {
             gap_keys: None,
             buffer: AlignedBuf::with_capacity(WRITE_BYTES + BLOCK),
             offset: 0,
+            yielder: Yielder::default(),
         })
     }
 
@@ -297,6 +301,7 @@ impl TableWriter {
         let properties = &mut self.properties_builder.properties;
         properties.blocks += 1;
         properties.block_bytes += raw.len() as u64;
+        self.yielder.count(raw.len() * COST_OF_A_BYTE);
         let handle = self.encoder.encode(raw, at, &mut self.buffer)?;
         self.partitions.end_block(&properties.largest, self.last_seq, handle);
         self.block.reset();
