@@ -3,15 +3,15 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p kvnode -p kvadmin \
-    && strip target/release/kvnode target/release/kvadmin
+RUN cargo build --profile dist --locked \
+    && strip target/dist/kvnode target/dist/kvadmin
 
 FROM debian:bookworm-slim
 # Certificates of public authorities: `kvadmin backup` needs them for object storage.
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 RUN useradd --system --uid 740 --user-group --home-dir /var/lib/kvnode --shell /usr/sbin/nologin kvnode \
     && install -d -m 0700 -o kvnode -g kvnode /var/lib/kvnode
-COPY --from=build /src/target/release/kvnode /src/target/release/kvadmin /usr/bin/
+COPY --from=build /src/target/dist/kvnode /src/target/dist/kvadmin /usr/bin/
 # A number: Kubernetes can check that it is not root.
 USER 740:740
 ENV KVNODE_DATA_DIR=/var/lib/kvnode

@@ -11,9 +11,9 @@ expected=tests/instructions.txt
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
-cargo build --release --locked -p kv-lsm --example hot_paths
+cargo build --profile dist --locked -p kv-lsm --example hot_paths
 valgrind --tool=callgrind --toggle-collect='hot_paths::path::*' --callgrind-out-file="$out/calls" \
-    --log-file="$out/log" "${CARGO_TARGET_DIR:-target}/release/examples/hot_paths" >"$out/operations" ||
+    --log-file="$out/log" "${CARGO_TARGET_DIR:-target}/dist/examples/hot_paths" >"$out/operations" ||
     { cat "$out/log" >&2; exit 1; }
 callgrind_annotate --inclusive=yes --threshold=100 "$out/calls" >"$out/functions" 2>"$out/warnings"
 

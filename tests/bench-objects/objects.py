@@ -13,7 +13,7 @@ from loads import LOADS
 from report import show
 from rounds import SYSTEMS, run
 
-RELEASE = Path(__file__).resolve().parents[2] / "target" / "release"
+DIST = Path(__file__).resolve().parents[2] / "target" / "dist"
 
 
 def some_of(names: Iterable[str]) -> Callable[[str], list[str]]:
@@ -30,7 +30,7 @@ def some_of(names: Iterable[str]) -> Callable[[str], list[str]]:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("--programs", type=Path, default=RELEASE, help="folder with kvnode and kvadmin; default: target/release")
+    add("--programs", type=Path, default=DIST, help="folder with kvnode and kvadmin; default: target/dist")
     add("--peers", type=Path, help="folder with minio, garage and weed; default: PATH")
     add("--systems", type=some_of(SYSTEMS), help=f"of {','.join(SYSTEMS)}; default: all but the last two")
     add("--nodes", type=some_of(("1", "3")), default="1,3", help="default: %(default)s")

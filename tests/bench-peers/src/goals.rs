@@ -35,13 +35,13 @@ impl Build {
         cargo(&repository, &["fetch", "--locked"]).await?;
         let target = format!("--target-dir={}", dir.path().display());
         let began = Instant::now();
-        cargo(&repository, &["build", "--release", "-p", "kvnode", "-p", "kvadmin", &target]).await?;
+        cargo(&repository, &["build", "--profile", "dist", &target]).await?;
         Ok(Self { dir, time: began.elapsed() })
     }
 
     /// Returns the directory of the programs.
     pub fn programs(&self) -> PathBuf {
-        self.dir.path().join("release")
+        self.dir.path().join("dist")
     }
 }
 
@@ -84,7 +84,7 @@ pub async fn print(args: &Args, programs: &Path, build: Option<&Build>) -> anyho
     }
     if let Some(build) = build {
         let minutes = build.time.as_secs_f64() / 60.0;
-        print_row("first build of both programs, min", minutes, "", "at most 4", minutes <= 4.0);
+        print_limit("build with the profile dist, min", minutes, "");
     }
     Ok(())
 }

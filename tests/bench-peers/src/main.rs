@@ -27,7 +27,7 @@ use load::Load;
 /// Three nodes of kvnode against three of etcd.
 #[derive(Parser)]
 struct Args {
-    /// Directory with the release builds of kvnode and kvadmin [default: target/release; with --goals, a new build].
+    /// Directory with the builds of kvnode and kvadmin [default: target/dist; with --goals, a new build].
     #[arg(long)]
     programs: Option<PathBuf>,
     /// Print the table of goals, with its rows of the embedded engine and of the build.
@@ -91,8 +91,8 @@ async fn compare(args: Args) -> anyhow::Result<()> {
     let etcd = version(&args.etcd, "install etcd, or pass its path with --etcd").await?;
     let build = if args.goals && args.programs.is_none() { Some(goals::Build::run().await?) } else { None };
     let programs = args.programs.clone().or(build.as_ref().map(goals::Build::programs));
-    let programs = &programs.unwrap_or("target/release".into());
-    let advice = "run `cargo build --release` in the repository, and pass its target/release with --programs";
+    let programs = &programs.unwrap_or("target/dist".into());
+    let advice = "run `cargo build --profile dist` in the repository, and pass its target/dist with --programs";
     let kvnode = version(&programs.join("kvnode"), advice).await?;
     version(&programs.join("kvadmin"), advice).await?;
     println!("{kvnode}; {etcd}\n");
