@@ -20,7 +20,7 @@ pub use cluster::{Cluster, IDS, next_node};
 pub use detour::Detour;
 pub use ended::ProcessResult;
 pub use kvadmin::{NO_NODE, kvadmin, kvadmin_command};
-pub use machine::{Disk, Limit};
+pub use machine::{Disk, Limit, report_skipped};
 pub use node::{Launch, Node};
 pub use process::{Process, Signal};
 pub use programs::{Programs, cargo, example, programs};

@@ -33,7 +33,7 @@ impl Disk {
             && run("mkfs.ext4", &["-q".as_ref(), "-F".as_ref(), "-N".as_ref(), INODES.as_ref(), &path])
             && run("mount", &["-o".as_ref(), MOUNT_OPTIONS.as_ref(), &path, mount_point]);
         if !mounted {
-            eprintln!("skipped: cannot mount a file system");
+            report_skipped("cannot mount a file system");
             return None;
         }
         assert!(run("rmdir", &[&mount_point.join("lost+found")]));
@@ -148,4 +148,11 @@ impl Drop for Limit {
         }
         let _ = fs::remove_dir(&self.0);
     }
+}
+
+/// Says that the running test checks nothing on this machine. `.ci/run` repeats these lines at its end.
+pub fn report_skipped(why: &str) {
+    let line = format!("skipped: {}: {why}\n", std::thread::current().name().unwrap_or_default());
+    // Cargo would hide the text of `eprintln!`, because the test passes.
+    std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
 }

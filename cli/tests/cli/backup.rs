@@ -403,7 +403,11 @@ fn restored_files_belong_to_the_owner_of_the_replaced_directory_or_of_the_one_ab
     if let Err(error) =
         chown(&home, Some(7), Some(7)).and_then(|()| chown(home.join("replaced"), Some(8), Some(8)))
     {
-        eprintln!("skipped: only root can create files of other users: {error}");
+        let line = format!(
+            "skipped: {}: only root can create files of other users: {error}\n",
+            std::thread::current().name().unwrap()
+        );
+        std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
         return;
     }
     backups.restore("home/new").stdout(0);

@@ -76,7 +76,7 @@ async fn visit(start: impl FnOnce(Launch, &str) -> Node) -> (String, u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn page_of_another_site_reaches_nothing_unless_it_is_listed() {
     if Command::new("chromium").arg("--version").output().is_err() {
-        return eprintln!("skipped: chromium is not installed");
+        return kv_tests::report_skipped("chromium is not installed");
     }
     assert_eq!(visit(|launch, _| launch.start()).await, (String::new(), 2));
     let listed = visit(|launch, site| launch.setting("web.origins", site).start()).await;

@@ -55,7 +55,7 @@ fn fiu_run() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|dir| dir.join("fiu-run")).find(|path| path.is_file());
     if found.is_none() {
-        eprintln!("skipped: there is no fiu-run (Debian: fiu-utils)");
+        kv_tests::report_skipped("there is no fiu-run (Debian: fiu-utils)");
     }
     found
 }

@@ -28,7 +28,7 @@ impl Mounts {
         let tried = Command::new("unshare").args(mounts.arguments()).arg("true").output();
         let is_possible = tried.as_ref().is_ok_and(|tried| tried.status.success());
         if !is_possible {
-            eprintln!("skipped: cannot mount a directory: {tried:?}");
+            kv_tests::report_skipped(&format!("cannot mount a directory: {tried:?}"));
         }
         is_possible.then_some(mounts)
     }

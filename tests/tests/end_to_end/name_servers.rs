@@ -45,7 +45,7 @@ async fn cluster_elects_a_leader_while_name_servers_are_silent() {
     let is_allowed = Command::new("unshare").args(["--mount", "true"]).output();
     let Ok(_silent) = UdpSocket::bind((NAME_SERVER, 53)) else { return };
     if !is_allowed.is_ok_and(|ended| ended.status.success()) {
-        eprintln!("skipped: cannot give a process its own /etc/hosts");
+        kv_tests::report_skipped("cannot give a process its own /etc/hosts");
         return;
     }
     let program = wrapper(dir.path(), &programs().kvnode);

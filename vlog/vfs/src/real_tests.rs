@@ -208,7 +208,11 @@ fn errors_name_the_operation_and_the_path() {
 #[test]
 fn new_files_of_root_belong_to_the_owner_of_their_directory() {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: only root can create files of other users");
+        let line = format!(
+            "skipped: {}: only root can create files of other users\n",
+            std::thread::current().name().unwrap()
+        );
+        std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -154,7 +154,7 @@ impl Drop for Browser {
 #[tokio::test(flavor = "multi_thread")]
 async fn page_and_report_can_be_read_on_any_screen() {
     if Command::new("chromium").arg("--version").output().is_err() {
-        return eprintln!("skipped: chromium is not installed");
+        return kv_tests::report_skipped("chromium is not installed");
     }
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(dir.path(), &programs().kvnode).setting("engine.keep_versions", 20);
