@@ -59,7 +59,7 @@ transfer() {
     wait_for is_leader "$1"
 }
 
-# Replaces the programs of NODE, as docs/install.md describes it.
+# Replaces the programs of NODE, as docs/upgrade.md describes it.
 replace() {
     if is_leader "$1"; then transfer $(($1 % 3 + 1)); fi
     kill "${process[$1]}"

@@ -478,7 +478,7 @@ impl Client {
         Ok(all)
     }
 
-    /// Returns false until all nodes can join parts. Long values are [objects](crate::object) until then. The user needs
+    /// Returns false until all nodes can join parts. Long values are [objects](crate#objects) until then. The user needs
     /// the right to write `key`.
     ///
     /// # Errors
