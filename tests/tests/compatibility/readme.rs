@@ -1,4 +1,4 @@
-//! Tests the commands and the client example of README.md.
+//! Tests the commands of README.md, and the first examples of the manual.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -6,23 +6,26 @@ use std::process::Command;
 
 use kv_tests::{Node, ProcessResult, example, files, programs};
 
-const BEGIN: &str = "<!-- client example -->\n```rust\n";
+const BEGIN: &str = "<!-- client example -->\n```rust,no_run\n";
 const END: &str = "```\n<!-- end of client example -->";
 
-/// Catches: a change to the client that README does not follow.
+/// Returns a file of the repository.
+fn text_of(path: &str) -> String {
+    String::from_utf8(files::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path))).unwrap()
+}
+
+/// Catches: a change to the client that its manual does not follow.
 #[test]
 fn the_client_example_is_the_one_that_is_compiled() {
-    let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let text = |path: &Path| String::from_utf8(files::read(path)).unwrap();
-    let readme = text(&crate_dir.join("../README.md"));
-    let shown = readme.split_once(BEGIN).and_then(|(_, rest)| Some(rest.split_once(END)?.0));
-    let example = text(&crate_dir.join("examples/client.rs"));
+    let page = text_of("docs/client.md");
+    let shown = page.split_once(BEGIN).and_then(|(_, rest)| Some(rest.split_once(END)?.0));
+    let example = text_of("tests/examples/client.rs");
     let body = example.lines().skip_while(|line| line.starts_with("//!") || line.is_empty());
     let body: String = body.flat_map(|line| [line, "\n"]).collect();
     assert_eq!(
         shown,
         Some(&body[..]),
-        "README.md must have tests/examples/client.rs, without its first comment, between {BEGIN:?} and \
+        "docs/client.md must have tests/examples/client.rs, without its first comment, between {BEGIN:?} and \
          {END:?}"
     );
 }
@@ -40,10 +43,19 @@ fn the_client_example_works() {
     node.terminate().expect_code(0);
 }
 
-/// Returns the shell commands of README.md, block after block. Leaves out the blocks `sh run` and `sh test`.
-fn commands(readme: &str) -> String {
-    let blocks = readme.split("\n```sh\n").skip(1).filter_map(|rest| rest.split_once("\n```"));
-    blocks.flat_map(|(block, _)| [block, "\n"]).collect()
+/// Returns the code blocks of a page that are in this language.
+fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let fence = format!("\n```{language}\n");
+    page.split(&fence).skip(1).filter_map(|rest| Some(rest.split_once("```")?.0)).collect()
+}
+
+/// Returns a shell that runs a script in `dir`, and finds both programs.
+fn shell(script: &str, dir: &Path) -> Command {
+    let path =
+        format!("{}:{}", programs().kvnode.parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut bash = Command::new("bash");
+    bash.args(["-e", "-c", script]).current_dir(dir).env("PATH", path).env("no_proxy", "*");
+    bash
 }
 
 /// Returns the first of eight free ports. It is a multiple of 10, so that they differ only in the last digit.
@@ -54,8 +66,8 @@ fn first_free_port() -> u16 {
     bases.find(|base| (*base..base + 8).all(is_free)).unwrap()
 }
 
-/// Replaces each number by `N`: revisions, sizes and times differ from run to run.
-fn without_numbers(text: &str) -> String {
+/// Returns the words of a text, with `N` for each number: revisions, sizes and times differ from run to run.
+fn words_without_numbers(text: &str) -> Vec<String> {
     let mut result = String::new();
     for letter in text.chars() {
         match letter.is_ascii_digit() {
@@ -64,47 +76,39 @@ fn without_numbers(text: &str) -> String {
             false => result.push(letter),
         }
     }
-    result
+    result.split_whitespace().map(str::to_owned).collect()
 }
 
-/// Catches: a command in README.md that fails, needs a missing step, prints something else than README.md shows, or
-/// leaves a node running.
+/// Catches: a command in README.md that fails, needs a missing step, or prints something else than README.md shows.
 #[test]
-fn the_commands_work_in_their_order() {
+fn the_commands_print_what_the_readme_shows() {
     let dir = tempfile::tempdir().unwrap();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap();
-    let readme = String::from_utf8(files::read(&root.join("README.md"))).unwrap();
-    let build_command =
-        "cargo build --release -p kvnode -p kvadmin && export PATH=$PWD/target/release:$PATH\n";
-    let commands = commands(&readme);
-    assert!(commands.starts_with(build_command), "{commands}");
-    // The default ports may belong to a node of this machine.
-    let [port, http_port, cluster_port, cluster_http_port] =
-        [first_free_port(), first_free_port(), first_free_port(), first_free_port()];
-    // Replaces all digits of each port but the last one, which tells the nodes of the cluster apart.
-    let script = commands
-        .replace(build_command, "")
-        .replace("http://127.0.0.1:7400", "http://$KVNODE_LISTEN")
-        .replace("127.0.0.1:740", &format!("127.0.0.1:{}", cluster_port / 10))
-        .replace("127.0.0.1:748", &format!("127.0.0.1:{}", cluster_http_port / 10))
-        .replace("/tmp/", &format!("{}/", dir.path().display()));
-    let programs = programs();
-    let path = format!("{}:{}", programs.kvnode.parent().unwrap().display(), std::env::var("PATH").unwrap());
-    std::os::unix::fs::symlink(root.join("docs"), dir.path().join("docs")).unwrap();
-    let mut bash = Command::new("bash");
-    bash.args(["-e", "-c", &format!("{script}\nwait")]).current_dir(dir.path()).env("PATH", path);
-    bash.env("no_proxy", "*").env("KVNODE_LISTEN", format!("127.0.0.1:{port}"));
-    bash.env("KVNODE_HTTP", format!("127.0.0.1:{http_port}"));
-    bash.env("KVADMIN_ENDPOINTS", format!("127.0.0.1:{port}"));
-    let ended: ProcessResult = bash.output().unwrap().into();
-    let stderr = ended.stderr.clone();
-    let stdout = ended.expect_code(0);
-    assert!(stdout.contains("docs/config.md"), "{stdout}{stderr}");
-    let printed = without_numbers(&stdout.replace(&format!("{}/", dir.path().display()), "/src/kvnode/"));
-    let (_, shown) = readme.split_once("\n```text\n").unwrap();
-    for line in shown.split_once("\n```").unwrap().0.lines() {
-        assert!(printed.contains(&without_numbers(line)), "{line:?} is not in {stdout}{stderr}");
+    let node = Node::start(&dir.path().join("kvnode-data"));
+    let session = format!("\n{}", blocks(&text_of("README.md"), "console").concat());
+    let steps: Vec<_> = session.split("\n$ ").skip(1).collect();
+    assert!(steps.len() >= 5, "{session}");
+    for step in steps {
+        let (command, shown) = step.split_once('\n').unwrap_or((step, ""));
+        let mut bash =
+            shell(&command.replace("127.0.0.1:7400", &node.listen).replace("/tmp/", ""), dir.path());
+        let ended: ProcessResult = bash.env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap().into();
+        let printed = ended.expect_code(0);
+        assert_eq!(words_without_numbers(&printed), words_without_numbers(shown), "{command}\n{printed}");
     }
-    let exported = files::read(&dir.path().join("kvnode-docs/config.md"));
-    assert!(exported == files::read(&root.join("docs/config.md")));
+    node.terminate().expect_code(0);
+}
+
+/// Catches: a command of the first cluster that fails, needs a missing step, or leaves a node running.
+#[test]
+fn the_commands_for_three_nodes_work_in_their_order() {
+    let (dir, page) = (tempfile::tempdir().unwrap(), text_of("docs/cluster.md"));
+    let section =
+        page.split("\n## ").find(|section| section.starts_with("Three nodes on one machine")).unwrap();
+    // The ports may belong to a node of this machine. Their last digit stays, because it tells the nodes apart.
+    let script = blocks(section, "sh")
+        .concat()
+        .replace("127.0.0.1:740", &format!("127.0.0.1:{}", first_free_port() / 10))
+        .replace("127.0.0.1:748", &format!("127.0.0.1:{}", first_free_port() / 10));
+    let ended: ProcessResult = shell(&format!("{script}wait"), dir.path()).output().unwrap().into();
+    assert!(ended.expect_code(0).contains("ready node=4"));
 }
