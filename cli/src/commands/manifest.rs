@@ -304,6 +304,6 @@ mod tests {
         assert_eq!(segment_row(&segment), ["7", "12", "1", "3", "-", "open", "-", "-", "-", "-"]);
         segment.sealed =
             Some(SealedInfo { end: 8192, first_index: Some(4), last_index: Some(5), ..Default::default() });
-        assert_eq!(segment_row(&segment), ["7", "12", "1", "3", "8192", "sealed", "4", "5", "0", "0"]);
+        assert_eq!(segment_row(&segment), ["7", "12", "1", "3", "8192", "sealed", "4", "5", "0", "0 B"]);
     }
 }

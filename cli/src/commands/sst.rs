@@ -286,7 +286,7 @@ mod tests {
             ..TableMeta::default()
         };
         let row = row(&meta);
-        assert_eq!(row[..8], ["12", "1", "500", "9", "2", "2", "2000", r"a\x00"]);
+        assert_eq!(row[..8], ["12", "1", "500 B", "9", "2", "2", "2.0 KiB", r"a\x00"]);
         assert!(row[8].ends_with("z..."));
     }
 

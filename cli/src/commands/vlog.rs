@@ -303,9 +303,9 @@ mod tests {
         let expected = [
             "17",
             "93",
-            "8388608",
-            "1048576",
-            "6291456",
+            "8.0 MiB",
+            "1.0 MiB",
+            "6.0 MiB",
             "75",
             "61",
             "sealed",
@@ -329,7 +329,7 @@ mod tests {
         let free = SegmentStatus { segment: 0, live_bytes: 0, free: true, sealed: false, ..segment.clone() };
         let free =
             row(&SegmentRow::of(SegmentStatus { bytes: 4096, ..free }, &GcStatus::default(), FROM_NODE));
-        assert_eq!((&free[0][..], &free[2][..], &free[7][..]), ("-", "4096", "free"));
+        assert_eq!((&free[0][..], &free[2][..], &free[7][..]), ("-", "4.0 KiB", "free"));
         let active = SegmentStatus { sealed: false, bytes: 0, ..segment };
         let active = row(&SegmentRow::of(active, &GcStatus::default(), FROM_NODE));
         assert_eq!((&active[7][..], &active[5][..], &active[11][..]), ("active", "0", ""));
