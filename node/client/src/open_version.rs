@@ -7,7 +7,7 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -39,8 +39,8 @@ use crate::{
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time for moving a download to the nearby node.
 const MOVE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Number of answers of other nodes without the version after which a piece fails. Between them, the node that has kept
-/// it is asked again.
+/// Number of answers of other nodes without the version after which a piece fails. They count only while the node that has
+/// kept it cannot be reached: a node that is merely slow still has it.
 const MISSES_MAX: u32 = 3;
 
 /// Returns true if `bytes` are all that a request has asked for.
@@ -189,19 +189,22 @@ impl OpenVersion {
 
     async fn read(self: Arc<Self>, piece: Range<u64>) -> Result<Bytes, Error> {
         let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
-        let (client, misses) = (&self.client, AtomicU32::new(0));
+        let (client, misses, is_keeper_lost) = (&self.client, AtomicU32::new(0), AtomicBool::new(false));
         let until = client.until_for(range.length);
         let keeper = self.nodes.lock().last().map(|node| node.address.clone());
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = client.inner.connect(&endpoint, Size::Bulk, until).await?;
+        let is_keeper =
+            |endpoint: &Endpoint| keeper.as_ref().is_none_or(|keeper| *keeper == endpoint.address);
+        let ask = async |endpoint: &Arc<Endpoint>| {
+            let connection = client.inner.connect(endpoint, Size::Bulk, until).await?;
             let reading = |latest| self.read_at(&connection, range, latest);
             let mut found = endpoint.while_bytes_move(until, reading).await?;
             if found.is_none() {
-                found = Box::pin(self.continue_at(&endpoint, &connection, range, until)).await?;
+                found = Box::pin(self.continue_at(endpoint, &connection, range, until)).await?;
             }
             let is_last = || {
-                keeper.as_ref().is_none_or(|keeper| *keeper == endpoint.address)
-                    || misses.fetch_add(1, Ordering::Relaxed) + 1 >= MISSES_MAX
+                is_keeper(endpoint)
+                    || is_keeper_lost.load(Ordering::Relaxed)
+                        && misses.fetch_add(1, Ordering::Relaxed) + 1 >= MISSES_MAX
             };
             match found {
                 Some(piece) if piece.len() as u64 == range.length => Ok(piece),
@@ -209,6 +212,17 @@ impl OpenVersion {
                 None if is_last() => Err(AttemptFailure::Final(Error::Failed(REPLACED.into()))),
                 None => Err(AttemptFailure::Again("this node does not have the version")),
             }
+        };
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let answer = ask(&endpoint).await;
+            if is_keeper(&endpoint) {
+                let is_lost = matches!(
+                    answer,
+                    Err(AttemptFailure::Connect(_) | AttemptFailure::NotSent(_) | AttemptFailure::Lost(_))
+                );
+                is_keeper_lost.store(is_lost, Ordering::Relaxed);
+            }
+            answer
         };
         let route = keeper.clone().map_or_else(|| client.read_route(), Route::Preferring);
         client.inner.run(&route, Repeat::Read, until, attempt).await

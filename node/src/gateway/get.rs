@@ -9,6 +9,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, Method, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use kv_client::{Client, Download, Error, PieceMemory};
 
 use super::browser::content_type;
@@ -74,6 +75,7 @@ pub(super) async fn get(
         set(&mut response, HeaderName::from_static("kvnode-expires-at"), time);
     }
     // After an error, the connection ends before the announced length.
+    let content = content.inspect_err(|error| tracing::warn!(%error, "a download over HTTP was cut"));
     *response.body_mut() = Body::from_stream(content);
     Ok(response)
 }

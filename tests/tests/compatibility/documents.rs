@@ -14,7 +14,8 @@ fn documents() -> BTreeMap<PathBuf, String> {
     let root = root();
     let pages = files::tree(&root.join("docs")).into_keys().map(|name| root.join("docs").join(name));
     let pages = pages.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    let others = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "lsm/README.md"].map(|name| root.join(name));
+    let others =
+        ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "lsm/README.md"].map(|name| root.join(name));
     let prose = |path: PathBuf| {
         let text = String::from_utf8(files::read(&path)).unwrap();
         (path, text.split("```").step_by(2).collect())

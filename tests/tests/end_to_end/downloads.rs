@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::{TryStreamExt as _, stream};
 use kv_client::{Bytes, Cause, Client, Error, PutOptions, Ttl, ValueStream};
-use kv_tests::{Cluster, Disk, Launch, Node, programs};
+use kv_tests::{Cluster, Disk, Launch, Node, Signal, programs};
 
 use crate::bit_rot::noise;
 
@@ -122,6 +122,28 @@ async fn download_continues_on_another_node_only_with_its_revision() {
     cluster.kill(first);
     assert!(all_of(same).await.unwrap() == value);
     assert_eq!(all_of(changed).await.map(drop).unwrap_err().cause(), Some(Cause::Replaced));
+}
+
+/// Catches: a download that fails as replaced, because its node stalls, and the others no longer have the version.
+#[tokio::test(flavor = "multi_thread")]
+async fn download_waits_for_the_stalled_node_that_keeps_its_version() {
+    const STALL: Duration = Duration::from_secs(5);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(dir.path(), &programs().kvnode).start();
+    let (client, value) = (cluster.client().with_deadline(Duration::from_secs(60)), noise(5, VALUE_BYTES));
+    store(&client, "key", &value).await;
+    let mut endpoints = Vec::from_iter(cluster.addresses.values());
+    let keeper = &cluster.nodes[&kv_tests::next_node(cluster.leader().await)];
+    endpoints.sort_by_key(|address| **address != keeper.listen);
+    let reader = Client::builder().endpoints(endpoints).deadline(Duration::from_secs(60)).build().unwrap();
+    let download = reader.reading_nearby().get_stream("key").await.unwrap().unwrap();
+    client.put("key", "new").await.unwrap();
+    keeper.process.signal(Signal::STOP);
+    let stalling = async {
+        tokio::time::sleep(STALL).await;
+        keeper.process.signal(Signal::CONT);
+    };
+    assert!(tokio::join!(all_of(download), stalling).0.unwrap() == value);
 }
 
 /// Catches: a download that goes on without the right; a version that stays, because its client may not close it.
