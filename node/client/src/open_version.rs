@@ -27,7 +27,7 @@ use tokio::{
 };
 
 use crate::{
-    Client, Error, Value,
+    Cause, Client, Error, Value,
     connection::{KvRpc, NodeConnection},
     endpoints::{Endpoint, Route, Size},
     error::{AttemptFailure, mismatch},
@@ -183,15 +183,40 @@ impl OpenVersion {
 
     /// Returns the bytes in a range of the version.
     pub(crate) fn pieces(self, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
+        // The node of a gateway may have been too slow to open the version. If it keeps it, too, no other node can cut the download.
+        if self.client.inner.own_node.is_some() {
+            self.record(&self.client.inner.first_endpoint(), true);
+        }
         let kept = Arc::new(self);
         memory.read(range, move |piece| Arc::clone(&kept).read(piece))
     }
 
+    /// Reads a piece. It counts as replaced only after each node that may keep the version was asked.
     async fn read(self: Arc<Self>, piece: Range<u64>) -> Result<Bytes, Error> {
         let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
+        // Bounds the rounds: the reads of other pieces add nodes while they ask them.
+        let mut asked = Vec::new();
+        let mut keeper = self.nodes.lock().last().map(|node| node.address.clone());
+        loop {
+            let error = match self.read_preferring(keeper.clone(), range).await {
+                Err(error) if error.cause() == Some(Cause::Replaced) => error,
+                read => return read,
+            };
+            asked.extend(keeper);
+            let mut nodes = self.nodes.lock();
+            // So the next pieces begin with a node that has not failed.
+            nodes.sort_by_key(|node| !asked.contains(&node.address));
+            keeper = nodes.last().map(|node| node.address.clone()).filter(|next| !asked.contains(next));
+            if keeper.is_none() {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Reads a piece from the node that keeps the version, or from another one while that does not answer.
+    async fn read_preferring(&self, keeper: Option<String>, range: ByteRange) -> Result<Bytes, Error> {
         let (client, misses, is_keeper_lost) = (&self.client, AtomicU32::new(0), AtomicBool::new(false));
         let until = client.until_for(range.length);
-        let keeper = self.nodes.lock().last().map(|node| node.address.clone());
         let is_keeper =
             |endpoint: &Endpoint| keeper.as_ref().is_none_or(|keeper| *keeper == endpoint.address);
         let ask = async |endpoint: &Arc<Endpoint>| {

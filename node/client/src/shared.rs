@@ -35,7 +35,7 @@ pub(crate) const SHORT_WAITS_MAX: usize = 128;
 pub(crate) struct ClientInner {
     endpoints: Endpoints,
     dialer: Arc<dyn Dialer>,
-    own_node: Option<Arc<dyn OwnNode>>,
+    pub(crate) own_node: Option<Arc<dyn OwnNode>>,
     token: Option<Token>,
     connect_timeout: Duration,
     pub(crate) retry_unknown_writes: bool,

@@ -146,6 +146,26 @@ async fn download_waits_for_the_stalled_node_that_keeps_its_version() {
     assert!(tokio::join!(all_of(download), stalling).0.unwrap() == value);
 }
 
+/// Catches: a download that moves on during a stall, and ends with that node, although the first one still has its version.
+#[tokio::test(flavor = "multi_thread")]
+async fn download_returns_to_an_earlier_node_that_keeps_its_version() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
+    let (client, value) = (cluster.client().with_deadline(Duration::from_secs(60)), noise(6, VALUE_BYTES));
+    store(&client, "key", &value).await;
+    let first = kv_tests::next_node(cluster.leader().await);
+    let mut endpoints = Vec::from_iter(cluster.addresses.values());
+    endpoints.sort_by_key(|address| **address != cluster.addresses[&first]);
+    let reader = Client::builder().endpoints(endpoints).deadline(Duration::from_secs(60)).build().unwrap();
+    let mut download = reader.reading_nearby().get_stream("key").await.unwrap().unwrap();
+    cluster.nodes[&first].process.signal(Signal::STOP);
+    let start = download.try_next().await.unwrap().unwrap();
+    cluster.nodes[&first].process.signal(Signal::CONT);
+    client.put("key", "new").await.unwrap();
+    cluster.kill(cluster.leader().await);
+    assert!([Vec::from(start), all_of(download).await.unwrap()].concat() == value);
+}
+
 /// Catches: a download that goes on without the right; a version that stays, because its client may not close it.
 #[tokio::test(flavor = "multi_thread")]
 async fn download_ends_with_its_user() {
