@@ -9,6 +9,9 @@
 //! | memory is scarce | has one part at a time, of at most [`SCARCE_PART_BYTES`] |
 //! | memory is scarce, and a part takes more than [`FILL_TIME`] | ends the part with its last whole chunk |
 //! | no memory for [`PART_WAIT_MAX`] | ends the part, whose buffer is full |
+//!
+//! The content of an S3 request is hashed on other threads, one part at a time. Meanwhile, this part is stored, and the next
+//! one arrives. The read that reports the end waits for the hashes, and verifies them.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -21,15 +24,21 @@ use axum::http::HeaderMap;
 use axum::http::header::EXPECT;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use futures::future::try_join_all;
 use kv_api::transport::budget::{Account, CLIENT_STILL_MAX, Pace};
 use kv_api::transport::buffers::PooledBuffer;
 use kv_api::transport::{ByteBudget, Permit};
 use kv_client::ValuePart;
 use kv_vlog::VALUE_CHUNK_BYTES as CHUNK_BYTES;
-use tokio::sync::RwLock;
+use tokio::runtime::Handle;
+use tokio::sync::{RwLock, Semaphore};
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::coding::{BodyDecoder, CodingError};
+use super::checksum::{BodyHasher, ChecksumAlgorithm};
+use super::coding::{BodyDecoder, BodyDigests, BodyRole, CodingError, ContentCheck};
+use super::signature::ChunkSigner;
+use crate::tasks::run_blocking;
 
 /// Maximum length of a part while memory is scarce.
 const SCARCE_PART_BYTES: usize = 1 << 20;
@@ -41,6 +50,11 @@ const PART_WAIT_MAX: Duration = Duration::from_millis(250);
 const WHOLE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Maximum time for which the body of a refused request is read.
 const SKIP_TIME_MAX: Duration = Duration::from_secs(600);
+/// Maximum length of content that is hashed on a thread of the runtime. Its MD5 takes about 0.1 ms.
+const HASHED_IN_PLACE_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of threads that hash parts, for each thread of the runtime. More would take the processors from Raft,
+/// and the blocking pool from reads.
+const HASHING_THREADS_PER_WORKER: usize = 2;
 
 /// Reason why a body was not received. The request has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,11 +74,14 @@ pub(super) enum BodyError {
 pub(super) struct BodyMemory {
     budget: ByteBudget,
     bytes: u64,
+    hashing_threads: Arc<Semaphore>,
 }
 
 impl BodyMemory {
     pub(super) fn new(budget: ByteBudget) -> Self {
-        Self { bytes: budget.free_bytes(), budget }
+        let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+        let hashing_threads = Arc::new(Semaphore::new(HASHING_THREADS_PER_WORKER * workers));
+        Self { bytes: budget.free_bytes(), budget, hashing_threads }
     }
 
     fn is_scarce(&self) -> bool {
@@ -89,6 +106,17 @@ pub(super) struct RequestBody {
     memory: BodyMemory,
     /// Exists from the first read on. Most requests have no body.
     receiver: Option<BodyReceiver>,
+    /// Exists for S3 requests.
+    hashing: Option<Box<ContentHashing>>,
+}
+
+/// Hashes of the content of an S3 request.
+struct ContentHashing {
+    check: ContentCheck,
+    /// Task that has the hashers of `check`, and the last part.
+    running: Option<JoinHandle<Result<Vec<BodyHasher>, JoinError>>>,
+    /// Exists when the content has ended, and is verified.
+    digests: Option<BodyDigests>,
 }
 
 /// State of a body that is being read.
@@ -98,8 +126,8 @@ struct BodyReceiver {
     account: Account,
     pace: Pace,
     /// Memory of all that [`RequestBody::read`] has returned.
-    permits: Vec<Permit>,
-    /// Locked for reading by each part that is not stored yet.
+    permits: Vec<Arc<Permit>>,
+    /// Locked for reading by each part that is not stored and hashed yet.
     parts: Arc<RwLock<()>>,
     /// True if the last part was filled within [`FILL_TIME`]. The next one then begins with a buffer of its full length.
     is_fast: bool,
@@ -123,13 +151,57 @@ impl RequestBody {
             returned_bytes: 0,
             memory,
             receiver: None,
+            hashing: None,
         }
+    }
+
+    /// Gives the headers the meaning that they have in S3, and makes `length` that of the decoded content. Call this before
+    /// the first read. After an error, all reads fail.
+    pub(super) fn decode_as_s3(
+        &mut self,
+        headers: &HeaderMap,
+        signer: Option<ChunkSigner>,
+        role: BodyRole,
+    ) -> Result<(), CodingError> {
+        let decoding = BodyDecoder::for_s3(headers, signer, role, self.length.or(self.unsent_bytes));
+        let (decoder, check) = decoding.map_err(|error| self.fail(error))?;
+        self.length = decoder.s3_length();
+        self.decoder = Ok(decoder);
+        self.hashing = Some(Box::new(ContentHashing { check, running: None, digests: None }));
+        Ok(())
+    }
+
+    /// Returns the algorithm of the checksum that an S3 request names for its body.
+    pub(super) fn checksum_algorithm(&self) -> Option<ChecksumAlgorithm> {
+        self.hashing.as_ref()?.check.algorithm()
+    }
+
+    /// Chooses the checksum in [`digests`](Self::digests). One that the request names is still verified. Call this between
+    /// [`decode_as_s3`](Self::decode_as_s3) and the first read.
+    pub(super) fn compute(&mut self, algorithm: ChecksumAlgorithm) {
+        debug_assert!(self.hashing.is_some() && self.receiver.is_none());
+        if let Some(hashing) = &mut self.hashing {
+            hashing.check.compute(algorithm);
+        }
+    }
+
+    /// Returns the hashes of an S3 request, after a read has reached the end, and has verified the content.
+    pub(super) fn digests(&self) -> Option<BodyDigests> {
+        self.hashing.as_ref()?.digests.clone()
     }
 
     /// Returns the next `bytes`, or fewer at the end. Their memory stays reserved until the request ends.
     pub(super) async fn read(&mut self, bytes: u32) -> Result<Bytes, BodyError> {
         let (content, permit) = self.read_whole(bytes as usize).await?;
-        self.receiver().permits.push(permit);
+        let permit = Arc::new(permit);
+        self.receiver().permits.push(permit.clone());
+        if self.hashing.is_some() {
+            // A caller that asks for exactly the length gets verified content, too.
+            let may_end = content.len() < bytes as usize || self.length == Some(self.returned_bytes);
+            let is_last = may_end && !self.has_more().await?;
+            self.receiver().pace.pause();
+            self.hash(&content, permit, is_last).await?;
+        }
         Ok(content)
     }
 
@@ -148,7 +220,43 @@ impl RequestBody {
         let (bytes, permit) =
             if least < most { self.read_chunks(most).await? } else { self.read_whole(most).await? };
         let is_last = self.unsent_bytes == Some(0) && !self.has_more().await?;
-        Ok(ValuePart { bytes, is_last, reservation: Box::new((permit, parts.read_owned().await)) })
+        let reservation = (permit, parts.read_owned().await);
+        if self.hashing.is_none() {
+            return Ok(ValuePart { bytes, is_last, reservation: Box::new(reservation) });
+        }
+        let reservation = Arc::new(reservation);
+        self.hash(&bytes, reservation.clone(), is_last).await?;
+        Ok(ValuePart { bytes, is_last, reservation: Box::new(reservation) })
+    }
+
+    /// Begins to hash the next content of an S3 request, and keeps `reservation` until that is done. If `is_last`, waits for
+    /// it, and verifies the whole content.
+    async fn hash(
+        &mut self,
+        content: &Bytes,
+        reservation: Arc<dyn Send + Sync>,
+        is_last: bool,
+    ) -> Result<(), BodyError> {
+        let Some(hashing) = self.hashing.as_mut().filter(|hashing| hashing.digests.is_none()) else {
+            return Ok(());
+        };
+        hashing.wait().await?;
+        hashing.begin(content, reservation, &self.memory.hashing_threads);
+        if is_last {
+            hashing.wait().await?;
+            let in_trailer = self.decoder.as_ref().map_err(Clone::clone)?.trailer_checksum();
+            match hashing.check.verify(in_trailer, self.returned_bytes) {
+                Ok(digests) => hashing.digests = Some(digests),
+                Err(error) => return Err(self.fail(error).into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes all later reads fail with this error.
+    fn fail(&mut self, error: CodingError) -> CodingError {
+        self.decoder = Err(error.clone());
+        error
     }
 
     /// Returns `bytes`, or fewer at the end.
@@ -246,7 +354,8 @@ impl RequestBody {
         BodyReceiver::get_or_begin(&mut self.receiver, &self.memory)
     }
 
-    /// Waits until `rest` has bytes. Returns false at the end of the content, which is then verified. Can be cancelled.
+    /// Waits until `rest` has bytes. Returns false at the end of the content, which is then verified, except for what
+    /// [`hash`](Self::hash) checks. Can be cancelled.
     async fn has_more(&mut self) -> Result<bool, BodyError> {
         while self.rest.is_empty() {
             // An empty slice would keep hyper from using its buffer again.
@@ -257,7 +366,7 @@ impl RequestBody {
                 tokio::task::yield_now().await;
             }
             let is_complete = self.unsent_bytes == Some(0);
-            match decoder.next(is_complete)? {
+            match decoder.next(is_complete).map_err(|error| self.fail(error))? {
                 Some(content) => self.rest = content,
                 None if is_complete => return Ok(false),
                 None => self.receive().await?,
@@ -300,6 +409,39 @@ impl RequestBody {
             async move { while let Ok(Ok(Some(_))) = timeout(CLIENT_STILL_MAX, frames.try_next()).await {} };
         // Ends with the connection. After the time, it ends the connection.
         tokio::spawn(timeout(SKIP_TIME_MAX, skipping));
+    }
+}
+
+impl ContentHashing {
+    /// Passes the content to all hashers. Each takes long content on its own thread, so SHA-256 does not wait for MD5.
+    fn begin(&mut self, content: &Bytes, reservation: Arc<dyn Send + Sync>, threads: &Arc<Semaphore>) {
+        if content.len() <= HASHED_IN_PLACE_BYTES_MAX {
+            return self.check.hashers.iter_mut().for_each(|hasher| hasher.update(content));
+        }
+        let jobs = self.check.hashers.drain(..).map(|mut hasher| {
+            let (content, reservation, threads) = (content.clone(), reservation.clone(), threads.clone());
+            async move {
+                let thread = threads.acquire_owned().await;
+                let hashing = run_blocking(move || {
+                    hasher.update(&content);
+                    drop((content, reservation, thread));
+                    hasher
+                });
+                hashing.await
+            }
+        });
+        // A task of its own goes on while the reader waits for the client, or for the memory of this part.
+        self.running = Some(tokio::spawn(try_join_all(jobs)));
+    }
+
+    /// Waits until all content so far is hashed.
+    async fn wait(&mut self) -> Result<(), BodyError> {
+        if let Some(running) = &mut self.running {
+            let hashers = running.await.flatten();
+            self.running = None;
+            self.check.hashers = hashers.map_err(|error| BodyError::Broken(error.to_string()))?;
+        }
+        Ok(())
     }
 }
 

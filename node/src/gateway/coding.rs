@@ -1,18 +1,26 @@
 //! Headers that change the meaning of a body. Each is honoured or refused: to ignore one would store a wrong value.
+//!
+//! | | native API | S3 |
+//! |---|---|---|
+//! | codings | gzip | `aws-chunked`, if `x-amz-content-sha256` says so. `Content-Encoding` is metadata |
+//! | checksums cover | the bytes that arrive | the decoded content |
+//! | they are verified by | [`BodyDecoder`] | [`ContentCheck`] |
 
 use std::io::Write as _;
 
-use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
+use axum::http::{HeaderMap, StatusCode};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::{Buf as _, Bytes};
-use crc_fast::CrcAlgorithm;
 use flate2::write::MultiGzDecoder;
-use md5::{Digest as _, Md5};
-use ring::digest;
 
-/// Headers with which the clients of object stores ask for something else than storing the body as it is.
+use super::checksum::{BodyHasher, Checksum, ChecksumAlgorithm, HashKind, from_hex, to_hex};
+use super::chunks::{ChunkDecoder, ChunkError, ChunkForm};
+use super::signature::{ChunkSigner, SIGNED_CHUNKS, SIGNED_HASH, UNSIGNED_BODY, parse_number};
+
+/// Headers with which the clients of object stores ask for something else than storing the body as it is. The native
+/// API refuses them.
 const UNSUPPORTED: [&str; 13] = [
     "x-amz-copy-source",
     "x-amz-decoded-content-length",
@@ -28,21 +36,16 @@ const UNSUPPORTED: [&str; 13] = [
     "x-ms-copy-source",
     "x-update-range",
 ];
-/// Headers with one checksum in base64, and its algorithm.
-const CHECKSUMS: [(&str, &str); 6] = [
-    ("content-md5", "md5"),
-    ("x-amz-checksum-crc32", "crc32"),
-    ("x-amz-checksum-crc32c", "crc32c"),
-    ("x-amz-checksum-crc64nvme", "crc64nvme"),
-    ("x-amz-checksum-sha1", "sha"),
-    ("x-amz-checksum-sha256", "sha-256"),
-];
+/// Header with an MD5 in base64.
+const CONTENT_MD5: &str = "content-md5";
+/// Headers that begin like those with a checksum, and have none.
+const CHECKSUM_OPTIONS: [&str; 3] =
+    ["x-amz-checksum-algorithm", "x-amz-checksum-mode", "x-amz-checksum-type"];
 /// Headers with a list of `ALGORITHM=CHECKSUM`: RFC 9530, RFC 3230, and that of Google Cloud Storage.
 const CHECKSUM_LISTS: [&str; 4] = ["content-digest", "repr-digest", "digest", "x-goog-hash"];
-/// Header with a hexadecimal SHA-256, or with a word that says how the body is signed.
-const SIGNED_HASH: &str = "x-amz-content-sha256";
 /// Maximum number of checksums of one body.
 const CHECKSUMS_MAX: usize = 8;
+const SHA256: HashKind = HashKind::Checksum(ChecksumAlgorithm::Sha256);
 
 /// Reason why a body cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,14 +54,85 @@ pub(super) enum CodingError {
     UnknownEncoding,
     #[error("{0} is not supported: send the value itself as the body, without this header")]
     Unsupported(&'static str),
+    #[error(transparent)]
+    Invalid(#[from] BodyFault),
+}
+
+/// Mistake in a body, or in the headers that describe it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum BodyFault {
     #[error("{0}")]
-    Invalid(String),
+    Malformed(String),
+    #[error(
+        "x-amz-content-sha256 must be a hexadecimal SHA-256, UNSIGNED-PAYLOAD, or a STREAMING form of version 4"
+    )]
+    UnknownForm,
+    #[error("{header} is not a digest of its algorithm in base64")]
+    NoDigest { header: &'static str },
+    #[error("the body does not match {header}: its checksum is {actual}. Nothing was stored; send it again")]
+    Mismatch { header: &'static str, actual: String },
+    #[error(
+        "the content does not have the {0} bytes that the request announces. Nothing was stored; send it again"
+    )]
+    Length(u64),
+    #[error(transparent)]
+    Chunks(ChunkError),
+}
+
+impl CodingError {
+    /// Returns the error code of S3.
+    pub(super) fn s3_code(&self) -> &'static str {
+        let Self::Invalid(fault) = self else { return "NotImplemented" };
+        match fault {
+            BodyFault::Malformed(_) | BodyFault::Chunks(ChunkError::Malformed(_)) => "InvalidRequest",
+            BodyFault::UnknownForm => "InvalidArgument",
+            BodyFault::NoDigest { header: CONTENT_MD5 } => "InvalidDigest",
+            BodyFault::Mismatch { header: SIGNED_HASH, .. } => "XAmzContentSHA256Mismatch",
+            BodyFault::NoDigest { .. } | BodyFault::Mismatch { .. } => "BadDigest",
+            BodyFault::Length(_) | BodyFault::Chunks(ChunkError::Incomplete) => "IncompleteBody",
+            BodyFault::Chunks(ChunkError::Trailer(_)) => "MalformedTrailerError",
+            BodyFault::Chunks(ChunkError::Signature) => "SignatureDoesNotMatch",
+        }
+    }
+
+    /// Returns the status that belongs to [`s3_code`](Self::s3_code).
+    pub(super) fn s3_status(&self) -> StatusCode {
+        match self {
+            Self::UnknownEncoding | Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
+            Self::Invalid(BodyFault::Chunks(ChunkError::Signature)) => StatusCode::FORBIDDEN,
+            Self::Invalid(_) => StatusCode::BAD_REQUEST,
+        }
+    }
+
+    fn malformed(why: impl Into<String>) -> Self {
+        BodyFault::Malformed(why.into()).into()
+    }
+}
+
+/// Meaning of the body of an S3 request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BodyRole {
+    /// Content of an object or a part.
+    Object,
+    /// XML with the arguments of a call.
+    Document,
+    /// XML of `CompleteMultipartUpload`. Its headers `x-amz-checksum-*` describe the object, and not the body.
+    Completion,
+}
+
+/// Hashes and length of the whole content of an S3 request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct BodyDigests {
+    pub md5: [u8; 16],
+    pub checksum: Option<Checksum>,
+    pub bytes: u64,
 }
 
 /// Turns the bytes that arrive into the content, and verifies them.
 pub(super) struct BodyDecoder {
     checksums: Vec<BodyChecksum>,
     gzip: Option<Box<MultiGzDecoder<Vec<u8>>>>,
+    s3: Option<Box<S3Coding>>,
     /// Bytes that have arrived, and are not decoded yet.
     input: Bytes,
 }
@@ -71,17 +145,23 @@ impl BodyDecoder {
             let (name, text) = (name.as_str(), value.to_str().unwrap_or("?"));
             if let Some(name) = UNSUPPORTED.into_iter().find(|known| *known == name) {
                 return Err(CodingError::Unsupported(name));
-            } else if let Some((name, algorithm)) = CHECKSUMS.into_iter().find(|(known, _)| *known == name) {
-                checksums.extend(BodyChecksum::parse(name, algorithm, text)?);
+            } else if name == CONTENT_MD5 {
+                checksums.extend(BodyChecksum::parse(CONTENT_MD5, Some(HashKind::Md5), text)?);
+            } else if let Some(algorithm) = ChecksumAlgorithm::of_header(name) {
+                checksums.extend(BodyChecksum::parse(
+                    algorithm.header(),
+                    Some(HashKind::Checksum(algorithm)),
+                    text,
+                )?);
             } else if let Some(name) = CHECKSUM_LISTS.into_iter().find(|known| *known == name) {
                 checksums.extend(BodyChecksum::parse_list(name, text)?);
             } else if name == SIGNED_HASH && text.starts_with("STREAMING-") {
                 return Err(CodingError::Unsupported("a streaming x-amz-content-sha256"));
-            } else if name == SIGNED_HASH && text != "UNSIGNED-PAYLOAD" {
-                checksums.extend(BodyChecksum::parse(SIGNED_HASH, "sha-256", text)?);
+            } else if name == SIGNED_HASH && text != UNSIGNED_BODY {
+                checksums.extend(BodyChecksum::parse(SIGNED_HASH, Some(SHA256), text)?);
             }
             if checksums.len() > CHECKSUMS_MAX {
-                return Err(CodingError::Invalid(format!("a body may have {CHECKSUMS_MAX} checksums")));
+                return Err(CodingError::malformed(format!("a body may have {CHECKSUMS_MAX} checksums")));
             }
         }
         let is_content_gzip = has_gzip(headers, CONTENT_ENCODING.as_str(), "identity");
@@ -91,7 +171,49 @@ impl BodyDecoder {
             .filter(|is_gzip| !is_gzip || !is_content_gzip && checksums.is_empty())
             .ok_or(CodingError::Unsupported("this Transfer-Encoding"))?;
         let gzip = (is_content_gzip || is_transfer_gzip).then(|| Box::new(MultiGzDecoder::new(Vec::new())));
-        Ok(Self { checksums, gzip, input: Bytes::new() })
+        Ok(Self { checksums, gzip, s3: None, input: Bytes::new() })
+    }
+
+    /// Returns the decoder for an S3 request, and the check that its content must pass. `body_bytes` is the length of the
+    /// body as it is sent.
+    pub(super) fn for_s3(
+        headers: &HeaderMap,
+        signer: Option<ChunkSigner>,
+        role: BodyRole,
+        body_bytes: Option<u64>,
+    ) -> Result<(Self, ContentCheck), CodingError> {
+        if has_gzip(headers, TRANSFER_ENCODING.as_str(), "chunked") != Some(false) {
+            return Err(CodingError::Unsupported("this Transfer-Encoding"));
+        }
+        let unknown = CodingError::Unsupported("this x-amz-trailer");
+        let in_trailer = single(headers, "x-amz-trailer")?.map(ChecksumAlgorithm::of_header);
+        let in_trailer = in_trailer.map(|algorithm| algorithm.ok_or(unknown)).transpose()?;
+        let (form, sha256) = parse_form(single(headers, SIGNED_HASH)?, signer, in_trailer)?;
+        let check = ContentCheck::new(headers, role, sha256, in_trailer)?;
+        let not_a_number = || CodingError::malformed("x-amz-decoded-content-length is not a number");
+        let decoded_bytes = single(headers, "x-amz-decoded-content-length")?;
+        let decoded_bytes =
+            decoded_bytes.map(|text| parse_number(text).ok_or_else(not_a_number)).transpose()?;
+        let length = match (&form, decoded_bytes, body_bytes) {
+            (Some(_), ..) => decoded_bytes,
+            // Probably chunks that x-amz-content-sha256 does not announce. Their framing must not be stored.
+            (None, Some(decoded), Some(sent)) if decoded != sent => {
+                return Err(BodyFault::Length(decoded).into());
+            }
+            (None, ..) => decoded_bytes.or(body_bytes),
+        };
+        let s3 = Some(Box::new(S3Coding { chunks: form.map(ChunkDecoder::new), length, decoded_bytes: 0 }));
+        Ok((Self { checksums: Vec::new(), gzip: None, s3, input: Bytes::new() }, check))
+    }
+
+    /// Returns the length that the content of an S3 request must have.
+    pub(super) fn s3_length(&self) -> Option<u64> {
+        self.s3.as_ref()?.length
+    }
+
+    /// Returns the checksum in the trailer of an S3 request.
+    pub(super) fn trailer_checksum(&self) -> Option<&Checksum> {
+        self.s3.as_ref()?.chunks.as_ref()?.checksum()
     }
 
     /// Returns true if the content has another length than the body.
@@ -108,7 +230,10 @@ impl BodyDecoder {
     /// Returns the next bytes of the content: those that were pushed, or up to 64 KiB of decompressed ones. Returns `None`
     /// if it needs more input. If `is_complete`, `None` means that the content has ended, and is verified.
     pub(super) fn next(&mut self, is_complete: bool) -> Result<Option<Bytes>, CodingError> {
-        let not_gzip = |error| CodingError::Invalid(format!("the body is not valid gzip: {error}"));
+        if let Some(s3) = &mut self.s3 {
+            return Ok(s3.next(&mut self.input, is_complete)?);
+        }
+        let not_gzip = |error| CodingError::malformed(format!("the body is not valid gzip: {error}"));
         if !self.input.is_empty() {
             let Some(gzip) = &mut self.gzip else { return Ok(Some(std::mem::take(&mut self.input))) };
             match gzip.write(&self.input).map_err(not_gzip)? {
@@ -122,6 +247,189 @@ impl BodyDecoder {
         }
         self.checksums.drain(..).try_for_each(BodyChecksum::verify)?;
         self.gzip.take().map(|gzip| gzip.finish().map(Bytes::from)).transpose().map_err(not_gzip)
+    }
+}
+
+/// Framing and length of the body of an S3 request.
+struct S3Coding {
+    chunks: Option<ChunkDecoder>,
+    length: Option<u64>,
+    decoded_bytes: u64,
+}
+
+impl S3Coding {
+    /// See [`BodyDecoder::next`]. Never returns more than `length`, by which the reader chooses its buffers.
+    fn next(&mut self, input: &mut Bytes, is_complete: bool) -> Result<Option<Bytes>, BodyFault> {
+        let content = match &mut self.chunks {
+            Some(chunks) => chunks.next(input).map_err(BodyFault::Chunks)?,
+            None => Some(std::mem::take(input)).filter(|content| !content.is_empty()),
+        };
+        self.decoded_bytes += content.as_ref().map_or(0, |content| content.len() as u64);
+        let is_end = is_complete && content.is_none();
+        if is_end {
+            self.chunks.iter().try_for_each(ChunkDecoder::finish).map_err(BodyFault::Chunks)?;
+        }
+        match self.length {
+            Some(length) if self.decoded_bytes > length || is_end && self.decoded_bytes < length => {
+                Err(BodyFault::Length(length))
+            }
+            _ => Ok(content),
+        }
+    }
+}
+
+/// Returns what `x-amz-content-sha256` announces: chunks, or the SHA-256 of the body, or neither.
+fn parse_form(
+    text: Option<&str>,
+    signer: Option<ChunkSigner>,
+    algorithm: Option<ChecksumAlgorithm>,
+) -> Result<(Option<ChunkForm>, Option<[u8; 32]>), CodingError> {
+    let text = text.unwrap_or(UNSIGNED_BODY);
+    let (word, has_trailer) = text.strip_suffix("-TRAILER").map_or((text, false), |word| (word, true));
+    if algorithm.is_some() && !has_trailer {
+        return Err(CodingError::malformed(
+            "x-amz-trailer needs an x-amz-content-sha256 that ends with -TRAILER",
+        ));
+    }
+    let signer = match (word, has_trailer) {
+        (UNSIGNED_BODY, false) => return Ok((None, None)),
+        ("STREAMING-UNSIGNED-PAYLOAD", true) => None,
+        (SIGNED_CHUNKS, _) if signer.is_some() => signer,
+        (SIGNED_CHUNKS, _) => {
+            return Err(CodingError::malformed("signed chunks need a signature of version 4"));
+        }
+        _ if text.starts_with("STREAMING-") => {
+            return Err(CodingError::Unsupported("this x-amz-content-sha256"));
+        }
+        _ => return Ok((None, Some(from_hex(&text.to_ascii_lowercase()).ok_or(BodyFault::UnknownForm)?))),
+    };
+    Ok((Some(ChunkForm { signer, has_trailer, algorithm }), None))
+}
+
+/// Returns a header that may occur once.
+fn single<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, CodingError> {
+    let mut values = headers.get_all(name).iter().map(|value| value.to_str().unwrap_or("?"));
+    match (values.next(), values.next()) {
+        (value, None) => Ok(value),
+        _ => Err(CodingError::malformed(format!("the request has {name} twice: send it once"))),
+    }
+}
+
+/// Hashes that the content of an S3 request must have, and those that its handler needs. Each is computed once.
+pub(super) struct ContentCheck {
+    /// The reader passes all content to each of them.
+    pub hashers: Vec<BodyHasher>,
+    /// Header, algorithm and digest.
+    expected: Vec<(&'static str, HashKind, Vec<u8>)>,
+    /// Algorithm of the checksum that the request names.
+    named: Option<ChecksumAlgorithm>,
+    /// Algorithm of [`BodyDigests::checksum`].
+    reported: Option<ChecksumAlgorithm>,
+}
+
+impl ContentCheck {
+    fn new(
+        headers: &HeaderMap,
+        role: BodyRole,
+        sha256: Option<[u8; 32]>,
+        in_trailer: Option<ChecksumAlgorithm>,
+    ) -> Result<Self, CodingError> {
+        let hashers = vec![BodyHasher::new(HashKind::Md5)];
+        let mut check = Self { hashers, expected: Vec::new(), named: in_trailer, reported: None };
+        if let Some(digest) = sha256 {
+            check.require(SIGNED_HASH, SHA256, digest.into());
+        }
+        if let Some(text) = single(headers, CONTENT_MD5)? {
+            let digest = BASE64_STANDARD.decode(text).ok().filter(|digest| digest.len() == 16);
+            check.require(
+                CONTENT_MD5,
+                HashKind::Md5,
+                digest.ok_or(BodyFault::NoDigest { header: CONTENT_MD5 })?,
+            );
+        }
+        if role != BodyRole::Completion {
+            check.take_checksum_headers(headers)?;
+        }
+        if let Some(algorithm) = check.named {
+            check.compute(algorithm);
+        }
+        Ok(check)
+    }
+
+    fn take_checksum_headers(&mut self, headers: &HeaderMap) -> Result<(), CodingError> {
+        let unknown = || CodingError::Unsupported("this algorithm of x-amz-checksum-*");
+        for name in headers.keys().map(|name| name.as_str()) {
+            if !name.starts_with("x-amz-checksum-") || CHECKSUM_OPTIONS.contains(&name) {
+                continue;
+            }
+            let algorithm = ChecksumAlgorithm::of_header(name).ok_or_else(unknown)?;
+            if *self.named.get_or_insert(algorithm) != algorithm {
+                return Err(CodingError::malformed("the request has several x-amz-checksum-*: send one"));
+            }
+            let header = algorithm.header();
+            let checksum = single(headers, header)?.and_then(|text| Checksum::parse(algorithm, text));
+            self.require(
+                header,
+                HashKind::Checksum(algorithm),
+                checksum.ok_or(BodyFault::NoDigest { header })?.digest,
+            );
+        }
+        if self.named.is_none()
+            && let Some(name) = single(headers, "x-amz-sdk-checksum-algorithm")?
+        {
+            self.named = Some(ChecksumAlgorithm::parse(name).ok_or_else(unknown)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the algorithm of the checksum that the request names.
+    pub(super) fn algorithm(&self) -> Option<ChecksumAlgorithm> {
+        self.named
+    }
+
+    /// Chooses the checksum in the result of [`verify`](Self::verify).
+    pub(super) fn compute(&mut self, algorithm: ChecksumAlgorithm) {
+        self.reported = Some(algorithm);
+        self.add_hasher(HashKind::Checksum(algorithm));
+    }
+
+    fn require(&mut self, header: &'static str, kind: HashKind, digest: Vec<u8>) {
+        self.expected.push((header, kind, digest));
+        self.add_hasher(kind);
+    }
+
+    fn add_hasher(&mut self, kind: HashKind) {
+        if self.hashers.iter().all(|hasher| hasher.kind() != kind) {
+            self.hashers.push(BodyHasher::new(kind));
+        }
+    }
+
+    /// Compares the hashes of the whole content, which has `bytes`, with the headers and the trailer. Call this once.
+    pub(super) fn verify(
+        &mut self,
+        in_trailer: Option<&Checksum>,
+        bytes: u64,
+    ) -> Result<BodyDigests, CodingError> {
+        let digests: Vec<_> = self.hashers.drain(..).map(|hasher| (hasher.kind(), hasher.finish())).collect();
+        let digest =
+            |kind| digests.iter().find(|(known, _)| *known == kind).map_or(&[][..], |(_, digest)| digest);
+        let in_headers = self.expected.iter().map(|(header, kind, digest)| (*header, *kind, digest));
+        let in_trailer =
+            in_trailer.map(|it| (it.algorithm.header(), HashKind::Checksum(it.algorithm), &it.digest));
+        for (header, kind, expected) in in_headers.chain(in_trailer) {
+            let actual = digest(kind);
+            if actual != expected {
+                let actual =
+                    if header == SIGNED_HASH { to_hex(actual) } else { BASE64_STANDARD.encode(actual) };
+                return Err(BodyFault::Mismatch { header, actual }.into());
+            }
+        }
+        let md5 = digest(HashKind::Md5)
+            .try_into()
+            .map_err(|_| CodingError::malformed("the body was not hashed"))?;
+        let checksum =
+            |algorithm| Checksum { algorithm, digest: digest(HashKind::Checksum(algorithm)).into() };
+        Ok(BodyDigests { md5, checksum: self.reported.map(checksum), bytes })
     }
 }
 
@@ -141,7 +449,7 @@ fn has_gzip(headers: &HeaderMap, name: &str, neutral: &str) -> Option<bool> {
     }
 }
 
-/// Checksum that a header gives for the body.
+/// Checksum that a header of the native API gives for the body.
 struct BodyChecksum {
     header: &'static str,
     hasher: BodyHasher,
@@ -151,22 +459,27 @@ struct BodyChecksum {
 
 impl BodyChecksum {
     /// Returns `None` for an unknown algorithm.
-    fn parse(header: &'static str, algorithm: &str, expected: &str) -> Result<Option<Self>, CodingError> {
+    fn parse(
+        header: &'static str,
+        kind: Option<HashKind>,
+        expected: &str,
+    ) -> Result<Option<Self>, CodingError> {
         let expected = expected.trim().trim_matches(':').to_owned();
         if expected.is_empty() {
-            return Err(CodingError::Invalid(format!("{header} has no checksum")));
+            return Err(CodingError::malformed(format!("{header} has no checksum")));
         }
-        Ok(BodyHasher::new(algorithm).map(|hasher| Self { header, hasher, expected }))
+        Ok(kind.map(|kind| Self { header, hasher: BodyHasher::new(kind), expected }))
     }
 
     /// Returns the checksums with known algorithms. There must be one, or the client would trust an unchecked body.
     fn parse_list(header: &'static str, list: &str) -> Result<Vec<Self>, CodingError> {
         let items = list.split(',').filter_map(|item| item.split(';').next()?.split_once('='));
-        let known =
-            items.filter_map(|(algorithm, text)| Self::parse(header, algorithm.trim(), text).transpose());
+        let known = items.filter_map(|(algorithm, text)| {
+            Self::parse(header, listed_kind(algorithm.trim()), text).transpose()
+        });
         let known: Vec<Self> = known.take(CHECKSUMS_MAX + 1).collect::<Result<_, _>>()?;
         if known.is_empty() {
-            return Err(CodingError::Invalid(format!(
+            return Err(CodingError::malformed(format!(
                 "{header} has no known algorithm: use sha-256 or sha-512"
             )));
         }
@@ -176,57 +489,24 @@ impl BodyChecksum {
     fn verify(self) -> Result<(), CodingError> {
         let Self { header, hasher, expected } = self;
         let actual = hasher.finish();
-        let hexadecimal: String = actual.iter().map(|byte| format!("{byte:02x}")).collect();
-        let base64 = BASE64_STANDARD.encode(actual);
+        let (hexadecimal, base64) = (to_hex(&actual), BASE64_STANDARD.encode(&actual));
         if expected.trim_end_matches('=') == base64.trim_end_matches('=')
             || expected.eq_ignore_ascii_case(&hexadecimal)
         {
             return Ok(());
         }
-        Err(CodingError::Invalid(format!(
-            "the body does not match {header}: its checksum is {base64}. Nothing was stored; send it again"
-        )))
+        Err(BodyFault::Mismatch { header, actual: base64 }.into())
     }
 }
 
-enum BodyHasher {
-    Md5(Md5),
-    Sha(Box<digest::Context>),
-    /// With the length of the checksum in bytes.
-    Crc(Box<crc_fast::Digest>, usize),
-}
-
-impl BodyHasher {
-    fn new(algorithm: &str) -> Option<Self> {
-        let sha = |algorithm| Self::Sha(Box::new(digest::Context::new(algorithm)));
-        let crc = |algorithm, bytes| Self::Crc(Box::new(crc_fast::Digest::new(algorithm)), bytes);
-        Some(match algorithm.to_ascii_lowercase().as_str() {
-            "md5" => Self::Md5(Md5::new()),
-            "sha" => sha(&digest::SHA1_FOR_LEGACY_USE_ONLY),
-            "sha-256" => sha(&digest::SHA256),
-            "sha-512" => sha(&digest::SHA512),
-            "crc32" => crc(CrcAlgorithm::Crc32IsoHdlc, 4),
-            "crc32c" => crc(CrcAlgorithm::Crc32Iscsi, 4),
-            "crc64nvme" => crc(CrcAlgorithm::Crc64Nvme, 8),
-            _ => return None,
-        })
-    }
-
-    fn update(&mut self, bytes: &[u8]) {
-        match self {
-            Self::Md5(hasher) => hasher.update(bytes),
-            Self::Sha(hasher) => hasher.update(bytes),
-            Self::Crc(hasher, _) => crc_fast::Digest::update(hasher, bytes),
-        }
-    }
-
-    fn finish(self) -> Vec<u8> {
-        match self {
-            Self::Md5(hasher) => hasher.finalize().to_vec(),
-            Self::Sha(hasher) => hasher.finish().as_ref().to_vec(),
-            Self::Crc(hasher, bytes) => {
-                crc_fast::Digest::finalize(&hasher).to_be_bytes().into_iter().skip(8 - bytes).collect()
-            }
-        }
-    }
+/// Returns the algorithm that has this name in [`CHECKSUM_LISTS`].
+fn listed_kind(name: &str) -> Option<HashKind> {
+    Some(match name.to_ascii_lowercase().as_str() {
+        "md5" => HashKind::Md5,
+        "sha" => HashKind::Checksum(ChecksumAlgorithm::Sha1),
+        "sha-256" => SHA256,
+        "sha-512" => HashKind::Sha512,
+        "crc32" | "crc32c" | "crc64nvme" => HashKind::Checksum(ChecksumAlgorithm::parse(name)?),
+        _ => return None,
+    })
 }

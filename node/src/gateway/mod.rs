@@ -6,6 +6,8 @@
 mod batches;
 mod body;
 mod browser;
+mod checksum;
+mod chunks;
 mod coding;
 mod get;
 mod inside;
@@ -14,6 +16,7 @@ mod lists;
 mod pacing;
 mod reply;
 mod request;
+mod signature;
 mod upload;
 mod values;
 
