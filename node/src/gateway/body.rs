@@ -456,6 +456,10 @@ impl BodyReceiver {
 }
 
 #[cfg(test)]
+#[path = "body_s3_tests.rs"]
+mod s3_tests;
+
+#[cfg(test)]
 mod tests {
     use futures::{StreamExt as _, stream};
 

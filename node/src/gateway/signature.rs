@@ -39,59 +39,15 @@ const URL_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const ENCODED_IN_PATH: &AsciiSet = &ENCODED.remove(b'/');
 /// Parameters of a signature. In version 2, botocore also repeats the last two, which are signed headers.
-const PARAMETERS: [&str; 13] = [
-    "X-Amz-Algorithm",
-    "X-Amz-Content-Sha256",
-    "X-Amz-Credential",
-    "X-Amz-Date",
-    "X-Amz-Expires",
-    "X-Amz-Security-Token",
-    "X-Amz-Signature",
-    "X-Amz-SignedHeaders",
-    "AWSAccessKeyId",
-    "Expires",
-    "Signature",
-    "content-md5",
-    "content-type",
-];
+const PARAMETERS: &str = "X-Amz-Algorithm X-Amz-Content-Sha256 X-Amz-Credential X-Amz-Date X-Amz-Expires \
+    X-Amz-Security-Token X-Amz-Signature X-Amz-SignedHeaders AWSAccessKeyId Expires Signature content-md5 \
+    content-type";
 /// Parameters that version 2 signs.
-const SUBRESOURCES: [&str; 35] = [
-    "accelerate",
-    "acl",
-    "analytics",
-    "cors",
-    "defaultObjectAcl",
-    "delete",
-    "inventory",
-    "lifecycle",
-    "location",
-    "logging",
-    "metrics",
-    "notification",
-    "object-lock",
-    "partNumber",
-    "policy",
-    "replication",
-    "requestPayment",
-    "response-cache-control",
-    "response-content-disposition",
-    "response-content-encoding",
-    "response-content-language",
-    "response-content-type",
-    "response-expires",
-    "restore",
-    "select",
-    "select-type",
-    "storageClass",
-    "tagging",
-    "torrent",
-    "uploadId",
-    "uploads",
-    "versionId",
-    "versioning",
-    "versions",
-    "website",
-];
+const SUBRESOURCES: &str = "accelerate acl analytics cors defaultObjectAcl delete inventory lifecycle \
+    location logging metrics notification object-lock partNumber policy replication requestPayment \
+    response-cache-control response-content-disposition response-content-encoding \
+    response-content-language response-content-type response-expires restore select select-type \
+    storageClass tagging torrent uploadId uploads versionId versioning versions website";
 
 /// Reason why a signature is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -231,7 +187,7 @@ impl Signature {
 
 /// Returns true if this parameter of a query belongs to a signature, and not to the operation.
 pub(super) fn is_signature_parameter(name: &str) -> bool {
-    PARAMETERS.iter().any(|known| known.eq_ignore_ascii_case(name))
+    PARAMETERS.split(' ').any(|known| known.eq_ignore_ascii_case(name))
 }
 
 struct Version4 {
@@ -505,7 +461,7 @@ impl Version2 {
         if let Some(bucket) = host_bucket {
             push_all(&mut before, [b"/", bucket.as_bytes()]);
         }
-        let is_signed = |name: &[u8]| SUBRESOURCES.iter().any(|known| known.as_bytes() == name);
+        let is_signed = |name: &[u8]| SUBRESOURCES.split(' ').any(|known| known.as_bytes() == name);
         let mut subresources: Vec<_> = query.0.iter().filter(|(name, _)| is_signed(name)).collect();
         subresources.sort_by_key(|(name, _)| name);
         let mut after = if subresources.is_empty() { Vec::new() } else { vec![b'?'] };
@@ -632,3 +588,7 @@ fn push_joined<T>(
         push(text, item);
     }
 }
+
+#[cfg(test)]
+#[path = "signature_tests.rs"]
+pub(super) mod tests;
