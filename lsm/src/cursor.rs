@@ -5,6 +5,7 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
 use crate::error::TableError;
+use crate::extras::{NO_EXTRAS, VersionExtras};
 use crate::key::{InternalValue, Seq, compare};
 use crate::parts::PartPointers;
 use crate::table::Filter;
@@ -53,9 +54,14 @@ pub trait Cursor {
     /// not copied, so it keeps its whole table block, or chunk of the memtable, in memory.
     fn slot(&self) -> InternalValue;
 
+    /// Returns parts, write time and attributes of the current version. A cursor over other cursors must pass them on.
+    fn extras(&self) -> &VersionExtras {
+        &NO_EXTRAS
+    }
+
     /// Returns the parts of the current version, if its value is joined. [`Cursor::slot`] then points to their list.
     fn parts(&self) -> Option<&PartPointers> {
-        None
+        self.extras().parts.as_ref()
     }
 
     /// Returns the gap at which the cursor is, if it is not at a version. `key` and `seq` then return the
@@ -204,8 +210,8 @@ impl Cursor for MergeCursor {
         self.current().map_or(InternalValue::Tombstone, Cursor::slot)
     }
 
-    fn parts(&self) -> Option<&PartPointers> {
-        self.current().and_then(Cursor::parts)
+    fn extras(&self) -> &VersionExtras {
+        self.current().map_or(&NO_EXTRAS, Cursor::extras)
     }
 
     fn gap(&self) -> Option<&Gap> {
@@ -307,8 +313,26 @@ impl BidirectionalMergeCursor {
     /// Moves to the next version in the direction of the last seek. Does nothing if the cursor has no
     /// position.
     pub(crate) fn step(&mut self) -> Result<(), TableError> {
+        self.move_top(|top| if top.backward { top.cursor.prev() } else { top.cursor.next() })
+    }
+
+    /// Moves a forward cursor to the first version of the first key that is not before `key`, unless it is there or
+    /// further already. Only the sources that are behind this key seek.
+    pub(crate) fn skip_to(&mut self, key: &[u8]) -> Result<(), TableError> {
+        while self.valid() && self.key() < key {
+            self.move_top(|top| top.cursor.seek(key, Seq::MAX))?;
+        }
+        Ok(())
+    }
+
+    /// Moves the source that has the current version.
+    #[inline(always)]
+    fn move_top(
+        &mut self,
+        by: impl FnOnce(&mut BidirectionalSource) -> Result<(), TableError>,
+    ) -> Result<(), TableError> {
         let Some(mut top) = self.heap.peek_mut() else { return Ok(()) };
-        let stepped = if top.backward { top.cursor.prev() } else { top.cursor.next() };
+        let stepped = by(&mut top);
         if top.cursor.valid() {
             drop(top); // Moves the source to its new place in the heap.
         } else {
@@ -337,8 +361,8 @@ impl BidirectionalMergeCursor {
         self.heap.peek().map_or(InternalValue::Tombstone, |source| source.cursor.slot())
     }
 
-    pub(crate) fn parts(&self) -> Option<&PartPointers> {
-        self.heap.peek()?.cursor.parts()
+    pub(crate) fn extras(&self) -> &VersionExtras {
+        self.heap.peek().map_or(&NO_EXTRAS, |source| source.cursor.extras())
     }
 }
 

@@ -145,7 +145,7 @@ impl<'a> Fork<'a> {
         let mut writer = TableWriter::create(&tree.vfs, &tree.dir, &identity, &tree.table_options())?;
         writer.set_cause("fork");
         let empty = InternalValue::Inline(Bytes::new(), Expiry::NEVER);
-        writer.add_with_parts(&record_key(skipped.start), seq_of(skipped.end, 0), &empty, None)?;
+        writer.add(&record_key(skipped.start), seq_of(skipped.end, 0), &empty)?;
         let summary = writer.finish()?;
         tree.vfs.sync_dir(&tree.dir)?;
         let level = 0;

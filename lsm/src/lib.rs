@@ -200,6 +200,7 @@ pub mod compaction;
 pub mod cursor;
 mod db;
 mod error;
+mod extras;
 mod fork;
 pub mod gc;
 mod input;
@@ -269,6 +270,8 @@ pub use table::CacheStats;
 pub use compaction::damage::{TableDamage, TableRepair};
 #[doc(hidden)]
 pub use compaction::repair::{ListedVersion, VersionList};
+#[doc(hidden)]
+pub use extras::{VersionExtras, VersionMetadata};
 #[doc(hidden)]
 pub use fork::{Fork, ForkReaders};
 #[doc(hidden)]

@@ -272,6 +272,21 @@ impl WriteBatch {
 }
 
 #[expect(missing_docs, reason = "each names the function that it calls")]
+impl crate::table::TableWriter {
+    #[deprecated(note = "use `add_with_extras`")]
+    pub fn add_with_parts(
+        &mut self,
+        key: &[u8],
+        seq: crate::key::Seq,
+        value: &crate::key::InternalValue,
+        parts: Option<&crate::parts::PartPointers>,
+    ) -> Result<(), crate::error::TableError> {
+        let extras = crate::extras::VersionExtras { parts: parts.cloned(), ..Default::default() };
+        self.add_with_extras(key, seq, value, &extras)
+    }
+}
+
+#[expect(missing_docs, reason = "each names the function that it calls")]
 impl LogClock {
     #[deprecated(note = "use `now`")]
     pub fn stamp(&mut self, unix_ms: u64, monotonic: Duration) -> LogTime {

@@ -40,20 +40,6 @@ pub struct PartPointer {
     pub range: Range<u64>,
 }
 
-/// A version as memtables and tables have it. If it has parts, `value` points to their list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredVersion {
-    pub seq: Seq,
-    pub value: InternalValue,
-    pub parts: Option<PartPointers>,
-}
-
-impl StoredVersion {
-    pub(crate) fn without_parts(self) -> (Seq, InternalValue) {
-        (self.seq, self.value)
-    }
-}
-
 impl PartPointers {
     /// Returns `None` unless there is one pointer for each part of the list.
     pub(crate) fn new(list: PartList, pointers: Vec<Pointer>) -> Option<Self> {
@@ -77,14 +63,15 @@ impl PartPointers {
         self.from(0)
     }
 
-    /// Returns the parts from the one with this number on.
+    /// Returns the parts from the one at this position of the list on.
     pub(crate) fn from(&self, first: usize) -> impl Iterator<Item = PartPointer> {
         let Inner { list, places } = &*self.0;
-        (first..).map_while(move |number| {
-            let (PartName { seq, bytes }, (at, end)) = (*list.parts.get(number)?, *places.get(number)?);
+        (first..).map_while(move |position| {
+            let PartName { number, seq, bytes } = *list.parts.get(position)?;
+            let (at, end) = *places.get(position)?;
             let (pointer, value_bytes) = (value_pointer(at, bytes.into()), u64::from(bytes));
             Some(PartPointer {
-                key: list.upload.part_key(number as u32),
+                key: list.upload.part_key(number),
                 seq,
                 pointer,
                 range: end - value_bytes..end,
@@ -92,10 +79,15 @@ impl PartPointers {
         })
     }
 
-    /// Returns the parts that have bytes of `range`, each with the range of these bytes in the part.
+    /// Returns the position in the list of the part that has the byte at `offset`.
+    pub(crate) fn position_of(&self, offset: u64) -> usize {
+        self.0.places.partition_point(|(_, end)| *end <= offset)
+    }
+
+    /// Returns the parts that have bytes of `range`, and the empty ones between them. Each comes with the range of these
+    /// bytes in the part.
     pub(crate) fn within(&self, range: Range<u64>) -> impl Iterator<Item = (PartPointer, Range<u64>)> {
-        let first = self.0.places.partition_point(|(_, end)| *end <= range.start);
-        self.from(first).map_while(move |part| {
+        self.from(self.position_of(range.start)).map_while(move |part| {
             let (start, end) = (part.range.start.max(range.start), part.range.end.min(range.end));
             let in_part = (start < range.end).then(|| start - part.range.start..end - part.range.start)?;
             Some((part, in_part))

@@ -66,6 +66,10 @@ pub enum Payload {
 /// object storage: a node that cannot read its users refuses all tokens.
 pub const USER_PREFIX: &[u8] = b"\0kv/user/";
 
+/// Maximum length of the attributes of a version, in bytes.
+#[doc(hidden)]
+pub const ATTRIBUTES_BYTES_MAX: usize = 8 << 10;
+
 /// One operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
@@ -105,6 +109,20 @@ pub enum Op {
         number: u64,
         /// True if the client has sent this write before.
         is_repeated: bool,
+    },
+    /// Gives attributes to the version that a put of the same entry writes. It follows the changes and checks.
+    #[doc(hidden)]
+    Attributes {
+        /// Number of the put in the entry. If this operation is no put, the attributes are ignored.
+        op: u16,
+        /// 1 to [`ATTRIBUTES_BYTES_MAX`] bytes, which the engine does not interpret. It ignores other lengths.
+        attributes: Bytes,
+    },
+    /// Gives a write time to all versions that the entry writes. It follows the changes and checks.
+    #[doc(hidden)]
+    WriteTime {
+        /// Wall clock of the leader, in seconds since 1970.
+        seconds: u32,
     },
 }
 
@@ -220,13 +238,17 @@ pub fn with_seqs<T>(index: u64, ops: impl IntoIterator<Item = T>) -> impl Iterat
 }
 
 impl Op {
-    /// Key of the operation. A session has its id in place of a key, and a range both its bounds.
+    /// Key of the operation. In place of a key, a session has its id, a range both its bounds, attributes their
+    /// bytes, and a write time nothing.
     #[must_use]
     pub fn key(&self) -> &Bytes {
+        static NOTHING: Bytes = Bytes::new();
         match self {
             Op::Put { key, .. } | Op::Delete { key } | Op::Check { key, .. } | Op::Add { key, .. } => key,
             Op::CheckRange(range) => &range.bounds,
             Op::Session { id, .. } => id,
+            Op::Attributes { attributes, .. } => attributes,
+            Op::WriteTime { .. } => &NOTHING,
         }
     }
 

@@ -48,6 +48,8 @@ mod write;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use entry::ATTRIBUTES_BYTES_MAX;
 pub use entry::{
     Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, USER_PREFIX, ValueRecord, Vote,
     seq_of, with_seqs,

@@ -12,13 +12,14 @@ use kv_lsm::cursor::Cursor as _;
 use kv_lsm::key::InternalValue;
 use kv_lsm::offline::{segment_input, table_identity, unflushed_key};
 use kv_lsm::table::TableReader;
-use kv_lsm::{PartPointers, StoreError};
+use kv_lsm::{PartPointers, StoreError, VersionExtras, VersionMetadata};
 use kv_manifest::names;
 use kv_vlog::{
     Codec, Expiry, Op, OpValue, Record, SegmentDescriptor, SegmentScanner, StoredValue, read_moves, with_seqs,
 };
 use serde_json::json;
 
+use super::sst::{metadata_json, metadata_texts};
 use crate::args::Find;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -41,7 +42,11 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
         message("note: ignores a later write to this key, which is not known to be committed");
     }
     let version = match unflushed.version {
-        Some((seq, found)) => Some(Version { parts: unflushed.parts, ..Version::new(seq, found, None) }),
+        Some((seq, found)) => Some(Version {
+            parts: unflushed.parts,
+            metadata: unflushed.metadata,
+            ..Version::new(seq, found, None)
+        }),
         None => tables.newest(key).map_err(failure)?,
     };
     let no_such_key = |why: &str| {
@@ -72,6 +77,7 @@ struct Version {
     expires: Expiry,
     /// Parts of a joined value. `value` is then the location of their list.
     parts: Option<PartPointers>,
+    metadata: VersionMetadata,
 }
 
 impl Version {
@@ -82,7 +88,7 @@ impl Version {
             InternalValue::Inline(value, _) => Value::Short(value),
             InternalValue::Pointer(at, _) => Value::At { segment: at.segment, offset: at.offset },
         };
-        Self { seq, table, value, value_bytes, expires, parts: None }
+        Self { seq, table, value, value_bytes, expires, parts: None, metadata: VersionMetadata::default() }
     }
 }
 
@@ -123,8 +129,12 @@ impl Tables {
             if newest.as_ref().is_none_or(|newest| newest.seq < seq) {
                 let mut cursor = table.cursor();
                 cursor.seek(key, seq)?;
-                let parts = cursor.parts().cloned();
-                newest = Some(Version { parts, ..Version::new(seq, found, Some(table.identity().table_id)) });
+                let VersionExtras { parts, metadata } = cursor.extras().clone();
+                newest = Some(Version {
+                    parts,
+                    metadata,
+                    ..Version::new(seq, found, Some(table.identity().table_id))
+                });
             }
         }
         Ok(newest)
@@ -265,7 +275,7 @@ fn show(
     let in_parts: u64 = parts.iter().map(|at| u64::from(at.length)).sum();
     let stored_bytes = stored.map(|stored| stored.value.stored_bytes() as u64 + in_parts);
     if context.out.is_json() {
-        context.out.json(&json!({
+        let mut json = json!({
             "key": Base64(key),
             "revision": version.seq,
             "found_in": if version.table.is_some() { "table" } else { "log" },
@@ -279,7 +289,11 @@ fn show(
             "parts": version.parts.as_ref().map(|_| parts.len()),
             "codec": codec,
             "expires_at": version.expires.time(),
-        }))?;
+        });
+        if let Some(fields) = json.as_object_mut() {
+            fields.extend(metadata_json(&version.metadata));
+        }
+        context.out.json(&json)?;
         return Ok(Exit::Ok);
     }
     let found_in = match (version.table, &table_file) {
@@ -310,14 +324,15 @@ fn show(
         None => ("the table, next to the key".to_owned(), format!("{value_bytes} bytes")),
     };
     let expires = version.expires.time().map_or_else(|| "never".into(), |time| views::seconds(time.into()));
-    for (name, text) in [
+    let lines = [
         ("key", keys::format(key)),
         ("revision", version.seq.to_string()),
         ("found in", found_in),
         ("value in", place),
         ("length", length),
         ("expires", expires),
-    ] {
+    ];
+    for (name, text) in lines.into_iter().chain(metadata_texts(&version.metadata)) {
         context.out.line(&format!("{name:<8}  {text}"))?;
     }
     Ok(Exit::Ok)

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_api::overview::short_size;
+use kv_lsm::VersionMetadata;
 use kv_lsm::cursor::Cursor as _;
 use kv_lsm::key::InternalValue;
 use kv_lsm::offline::table_identity;
@@ -233,8 +234,23 @@ fn version_json(cursor: &TableCursor) -> Value {
         if let Some(time) = value.expires().time() {
             fields.insert("expires_at".into(), time.into());
         }
+        fields.extend(metadata_json(&cursor.extras().metadata));
     }
     json
+}
+
+/// Returns the fields for the write time and the attributes that a version has.
+pub(super) fn metadata_json(metadata: &VersionMetadata) -> impl Iterator<Item = (String, Value)> {
+    let (written_at, attributes) = (metadata.written_at(), metadata.attributes());
+    let attributes = (!attributes.is_empty()).then(|| ("attributes".into(), json!(Base64(&attributes))));
+    written_at.map(|seconds| ("written_at".into(), seconds.into())).into_iter().chain(attributes)
+}
+
+/// Returns name and text of the write time and the attributes that a version has.
+pub(super) fn metadata_texts(metadata: &VersionMetadata) -> impl Iterator<Item = (&'static str, String)> {
+    let (written_at, bytes) = (metadata.written_at(), metadata.attributes().len() as u64);
+    let attributes = (bytes > 0).then(|| ("has", format!("{} of attributes", views::count(bytes, "byte"))));
+    written_at.map(|seconds| ("written", views::seconds(seconds.into()))).into_iter().chain(attributes)
 }
 
 fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Result<(), Failure> {
@@ -252,9 +268,11 @@ fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Re
             }
             InternalValue::Inline(..) | InternalValue::Tombstone => String::new(),
         };
+        let metadata = metadata_texts(&cursor.extras().metadata).map(|(name, text)| format!("{name} {text}"));
+        let details: Vec<_> = [place].into_iter().filter(|place| !place.is_empty()).chain(metadata).collect();
         let (key, seq) = (keys::format(cursor.key()), cursor.seq().to_string());
         let (kind, expires) = (kind(&value).to_owned(), views::expiry(value.expires()));
-        table.row(out, vec![key, seq, kind, value.value_bytes().to_string(), expires, place])
+        table.row(out, vec![key, seq, kind, value.value_bytes().to_string(), expires, details.join("; ")])
     })?;
     table.end(out)
 }
@@ -288,6 +306,22 @@ mod tests {
         let row = row(&meta);
         assert_eq!(row[..8], ["12", "1", "500 B", "9", "2", "2", "2.0 KiB", r"a\x00"]);
         assert!(row[8].ends_with("z..."));
+    }
+
+    #[test]
+    fn only_the_metadata_that_a_version_has_is_shown() {
+        let shown = |written_at, attributes: &'static str| {
+            let metadata = VersionMetadata::new(written_at, attributes.into());
+            let texts: Vec<_> =
+                metadata_texts(&metadata).map(|(name, text)| format!("{name} {text}")).collect();
+            (Value::Object(metadata_json(&metadata).collect()), texts.join("; "))
+        };
+        assert_eq!(shown(None, ""), (json!({}), String::new()));
+        let text = "written 2023-11-14T22:13:20Z; has 2 bytes of attributes";
+        assert_eq!(
+            shown(Some(1_700_000_000), "ab"),
+            (json!({ "written_at": 1_700_000_000, "attributes": "YWI=" }), text.into())
+        );
     }
 
     /// Catches: damage reported for a table that a node compacts and deletes while `sst` reads it.

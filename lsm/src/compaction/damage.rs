@@ -9,9 +9,9 @@ use kv_vlog::Expiry;
 
 use super::input::{KeyRange, RangeSet};
 use crate::cursor::{Cursor, Gap, Position};
+use crate::extras::VersionExtras;
 use crate::key::{InternalValue, Seq, ValuePointer, compare};
 use crate::memtable::Memtable;
-use crate::parts::PartPointers;
 use crate::store::view::Table;
 use crate::table::{Filter, GapCursor, TableError};
 
@@ -166,8 +166,8 @@ impl Cursor for WithoutGaps {
         self.cursor.slot()
     }
 
-    fn parts(&self) -> Option<&PartPointers> {
-        self.cursor.parts()
+    fn extras(&self) -> &VersionExtras {
+        self.cursor.extras()
     }
 }
 

@@ -195,7 +195,7 @@ impl Subcompaction {
                         }
                         other => other,
                     };
-                    self.outputs.add(self.cursor.source_rank(), key, seq, kept, self.cursor.parts())?;
+                    self.outputs.add(self.cursor.source_rank(), key, seq, kept, self.cursor.extras())?;
                 }
                 (None, InternalValue::Pointer(pointer, _)) if is_part => {
                     self.outputs.outputs.dropped_part_bytes += u64::from(pointer.length);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use kv_manifest::names;
 use kv_vfs::Vfs;
 
+use crate::extras::VersionExtras;
 use crate::key::{InternalValue, Seq, ValuePointer, compare};
-use crate::parts::PartPointers;
 use crate::table::{Gap, TableError, TableIdentity, TableOptions, TableSummary, TableWriter, next_position};
 
 /// Returns the identity of the next output, with a new file number.
@@ -129,7 +129,7 @@ impl OutputWriter {
         key: &[u8],
         seq: Seq,
         value: &InternalValue,
-        parts: Option<&PartPointers>,
+        extras: &VersionExtras,
     ) -> Result<(), TableError> {
         let is_new_key = self.open.is_none() || self.last_key != key;
         if is_new_key {
@@ -145,7 +145,7 @@ impl OutputWriter {
             self.last_key.extend_from_slice(key);
         }
         self.last_seq = seq;
-        self.writer()?.add_with_parts(key, seq, value, parts)
+        self.writer()?.add_with_extras(key, seq, value, extras)
     }
 
     /// Adds a gap of the source `rank` that begins at position `(key, seq)`.

@@ -24,6 +24,7 @@ use super::damage::{RequestedRepair, TableDamage, TableRepair};
 use super::input::KeyRange;
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
+use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::memtable::Memtable;
 use crate::parts::{PartPointers, shared_key};
@@ -58,6 +59,8 @@ pub struct ListedVersion {
     pub value: Option<Bytes>,
     /// Names of the parts, if the value is joined.
     pub parts: Option<PartList>,
+    /// Write time and attributes.
+    pub metadata: VersionMetadata,
 }
 
 /// Keys of a range, with the newest version of each that can be read here: its number, and whether the key exists.
@@ -92,7 +95,8 @@ impl Store {
                 _ => None,
             };
             let parts = item.parts().map(|parts| parts.list().clone());
-            bytes += LISTED_BYTES + item.key.len() + value.as_ref().map_or(0, Bytes::len);
+            let metadata = item.metadata().clone();
+            bytes += LISTED_BYTES + item.key.len() + metadata.bytes() + value.as_ref().map_or(0, Bytes::len);
             bytes += parts.as_ref().map_or(0, |list| size_of_val(&list.parts[..]));
             if bytes > bytes_max && !versions.is_empty() {
                 return Ok(VersionList { at, versions, is_complete: false });
@@ -105,6 +109,7 @@ impl Store {
                 expires,
                 value,
                 parts,
+                metadata,
             });
         }
         Ok(VersionList { at, versions, is_complete: true })
@@ -168,16 +173,20 @@ impl Store {
         let lost_pointers = pointers.iter().filter(|((key, _), _)| is_still_lost(key));
         let lost_pointers = lost_pointers.map(|(_, pointer)| *pointer).collect();
         let mut without_value = BTreeMap::new();
-        for ListedVersion { key, seq, value_bytes, expires, value, parts } in listed.into_values() {
+        for ListedVersion { key, seq, value_bytes, expires, value, parts, metadata } in listed.into_values() {
+            let extras = VersionExtras::from(metadata.clone());
             let pointer =
                 || Some(ValuePointer { value_bytes: *value_bytes, ..*pointers.get(&(key.clone(), *seq))? });
             if let Some(list) = parts {
                 let found = list.keys().filter_map(|(key, name)| pointers.get(&(shared_key(&key), name.seq)));
                 let parts = PartPointers::new(list.clone(), found.map(crate::key::pointer).collect());
                 let (pointer, parts) = pointer().zip(parts).ok_or_else(lost_parts)?;
-                versions.insert_parts(*seq, parts);
+                versions.set_extras(*seq, VersionExtras { parts: Some(parts), ..extras });
                 versions.insert(key, *seq, InternalValue::Pointer(pointer, *expires));
-            } else if let Some(value) = value {
+                continue;
+            }
+            versions.set_extras(*seq, extras);
+            if let Some(value) = value {
                 versions.insert(key, *seq, InternalValue::Inline(value.clone(), *expires));
             } else if let Some(pointer) = pointer() {
                 versions.insert(key, *seq, InternalValue::Pointer(pointer, *expires));
@@ -266,8 +275,10 @@ impl TableRepair {
     pub fn add_value(&mut self, record: ExportRecord) -> Result<(), StoreError> {
         let ExportRecord { key, seq, value } = record;
         let value = match value {
-            ExportValue::Inline(value, _) => value,
-            ExportValue::Stored(stored) | ExportValue::Part(_, stored) => {
+            ExportValue::Inline(value, _) | ExportValue::InlineWith(value, ..) => value,
+            ExportValue::Stored(stored)
+            | ExportValue::StoredWith(stored, _)
+            | ExportValue::Part(_, stored) => {
                 stored.verify(&key).map_err(StoreError::Received)?;
                 stored.decode().map_err(StoreError::Received)?
             }

@@ -118,7 +118,7 @@ impl Db {
         if let WriteOutcome::Done { revision } =
             self.write_ops(vec![Op::Put { key, value }], Durability::Batched)?
         {
-            list.parts.push(PartName { seq: revision, bytes });
+            list.parts.push(PartName { number, seq: revision, bytes });
         }
         Ok(())
     }

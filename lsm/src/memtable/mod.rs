@@ -1,9 +1,10 @@
 //! The memtable: a sorted map of versions in memory, until a flush writes them to a table.
 
+mod extras;
 mod versions;
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::Range;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{self, AtomicBool, AtomicU64, AtomicUsize};
@@ -15,8 +16,8 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::error::TableError;
+use crate::extras::{NO_EXTRAS, StoredVersion, VersionExtras};
 use crate::key::{InternalValue, Seq};
-use crate::parts::{PartPointers, StoredVersion};
 use versions::{Key, SHORT_KEY_BYTES, Tree, Version, Versions, versions_before, versions_from};
 
 /// Length in bytes of a chunk of memory into which keys and values of many entries are copied. So most
@@ -36,8 +37,6 @@ pub struct Memtable {
     /// of the tree are next to each other in memory. Readers hold the lock only while they copy a few
     /// entries.
     map: RwLock<Versions>,
-    /// Parts of the joined versions, by sequence number. They are added before their versions.
-    parts: RwLock<BTreeMap<Seq, PartPointers>>,
     /// Current chunk for copies of keys and values.
     copies: Mutex<Copies>,
     /// Number of entries, readable without the lock.
@@ -73,7 +72,6 @@ impl Default for Memtable {
     fn default() -> Self {
         Self {
             map: RwLock::default(),
-            parts: RwLock::default(),
             copies: Mutex::default(),
             entries: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
@@ -130,19 +128,22 @@ impl Memtable {
         self.insert_copied(key, seq, InternalValue::Inline(value, expires));
     }
 
-    /// Adds the parts of the pointer with this sequence number, which must be inserted next.
-    pub(crate) fn insert_parts(&self, seq: Seq, parts: PartPointers) {
-        self.bytes.fetch_add(parts.memory_bytes(), atomic::Ordering::Relaxed);
-        self.parts.write().insert(seq, parts);
+    /// Sets all extras of the version with this sequence number. The version must be inserted afterwards.
+    pub(crate) fn set_extras(&self, seq: Seq, extras: VersionExtras) {
+        if extras != NO_EXTRAS {
+            let bytes = self.map.write().extras.set(seq, extras);
+            self.bytes.fetch_add(bytes, atomic::Ordering::Relaxed);
+        }
     }
 
+    /// Sets the write time of those versions of a log entry that get no [extras](Memtable::set_extras) of their own. Call
+    /// it in the order of the log, before the versions are inserted.
     #[inline]
-    fn parts_of(&self, seq: Seq, value: &InternalValue) -> Option<PartPointers> {
-        matches!(value, InternalValue::Pointer(..)).then(|| self.parts.read().get(&seq).cloned()).flatten()
-    }
-
-    fn copied(&self, (version, value): (&Version, &InternalValue)) -> Copied {
-        (version.clone(), value.clone(), self.parts_of(version.seq, value))
+    pub(crate) fn set_write_time(&self, index: u64, seconds: u32) {
+        let bytes = self.map.write().extras.set_write_time(index, seconds);
+        if bytes > 0 {
+            self.bytes.fetch_add(bytes, atomic::Ordering::Relaxed);
+        }
     }
 
     fn copy_key(&self, key: &[u8]) -> Key {
@@ -175,16 +176,20 @@ impl Memtable {
     /// Returns the newest version of `key` that is not newer than `seq`.
     #[must_use]
     pub fn get(&self, key: &[u8], seq: Seq) -> Option<(Seq, InternalValue)> {
-        let map = self.map.read();
-        let (found, value) = versions_from(&map.tree, key, seq).next()?;
-        (*found.key == *key).then(|| (found.seq, value.clone()))
+        self.find(key, seq).map(StoredVersion::without_extras)
     }
 
-    /// [`Memtable::get`] with the parts of the version.
+    /// [`Memtable::get`] with the extras of the version.
     #[inline]
     pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Option<StoredVersion> {
-        let (seq, value) = self.get(key, seq)?;
-        Some(StoredVersion { seq, parts: self.parts_of(seq, &value), value })
+        let map = self.map.read();
+        let (found, value) = versions_from(&map.tree, key, seq).next()?;
+        let seq = found.seq;
+        (*found.key == *key).then(|| StoredVersion {
+            seq,
+            value: value.clone(),
+            extras: map.extras.of(seq, value),
+        })
     }
 
     /// Returns the approximate memory that the entries use, in bytes.
@@ -251,7 +256,11 @@ const FORWARD: bool = false;
 const BACKWARD: bool = true;
 
 /// A version that a cursor has copied.
-type Copied = (Version, InternalValue, Option<PartPointers>);
+type Copied = (Version, InternalValue, VersionExtras);
+
+fn copied(map: &Versions, (version, value): (&Version, &InternalValue)) -> Copied {
+    (version.clone(), value.clone(), map.extras.of(version.seq, value))
+}
 
 /// Cursor over the versions of a [`Memtable`], which it keeps in memory.
 ///
@@ -275,15 +284,14 @@ impl MemtableCursor {
     fn fill(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
         self.begin(FORWARD);
         let map = self.memtable.map.read();
-        self.batch.extend(range_in(&map.tree).take(self.fetch).map(|entry| self.memtable.copied(entry)));
+        self.batch.extend(range_in(&map.tree).take(self.fetch).map(|entry| copied(&map, entry)));
     }
 
     /// Copies the last versions of the range that `range_in` returns, in backward order.
     fn fill_back(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
         self.begin(BACKWARD);
         let map = self.memtable.map.read();
-        self.batch
-            .extend(range_in(&map.tree).rev().take(self.fetch).map(|entry| self.memtable.copied(entry)));
+        self.batch.extend(range_in(&map.tree).rev().take(self.fetch).map(|entry| copied(&map, entry)));
     }
 
     fn begin(&mut self, backward: bool) {
@@ -346,8 +354,8 @@ impl Cursor for MemtableCursor {
         self.current().map_or(InternalValue::Tombstone, |(_, value, _)| value.clone())
     }
 
-    fn parts(&self) -> Option<&PartPointers> {
-        self.current()?.2.as_ref()
+    fn extras(&self) -> &VersionExtras {
+        self.current().map_or(&NO_EXTRAS, |(.., extras)| extras)
     }
 }
 

@@ -8,6 +8,7 @@ use std::ops::{Bound, Deref};
 
 use bytes::Bytes;
 
+use super::extras::ExtrasBySeq;
 use crate::key::{AsVersion, InternalValue, Seq, compare};
 
 /// Longest key that is stored directly in the tree, in bytes.
@@ -136,6 +137,8 @@ pub(super) fn versions_before<'a>(tree: &'a Tree, key: &[u8], seq: Seq) -> Range
 #[derive(Debug, Default)]
 pub(super) struct Versions {
     pub tree: Tree,
+    /// Extras are added before their versions.
+    pub extras: ExtrasBySeq,
     /// Versions that are not in the tree yet, in the order of their arrival; `None`: new versions go into the tree.
     pub unsorted: Option<Vec<(Version, InternalValue)>>,
 }

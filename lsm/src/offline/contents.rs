@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::files::missing_change_sets;
 use super::{DirectoryCheck, OF_KEY, Problem, problem_of};
 use crate::error::{StoreError, names_key};
+use crate::extras::{VersionExtras, VersionMetadata};
 use crate::gc::parts::CountedParts;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, pointer};
 use crate::key_space;
@@ -32,11 +33,21 @@ pub(crate) struct ContentHash(Xxh3);
 
 impl ContentHash {
     /// Begins the next key. The pieces of its value must follow.
-    pub(crate) fn add_key(&mut self, key: &[u8], revision: u64, value_bytes: u64) {
+    pub(crate) fn add_key(
+        &mut self,
+        key: &[u8],
+        revision: u64,
+        value_bytes: u64,
+        metadata: &VersionMetadata,
+    ) {
         self.0.update(&(key.len() as u64).to_le_bytes());
         self.0.update(key);
         self.0.update(&revision.to_le_bytes());
         self.0.update(&value_bytes.to_le_bytes());
+        // The hash of contents without metadata is the one that earlier versions have recorded.
+        if !metadata.is_empty() {
+            self.0.update(&metadata.encode());
+        }
     }
 
     pub(crate) fn add_piece(&mut self, piece: &[u8]) {
@@ -55,6 +66,8 @@ pub struct UnflushedKey {
     pub version: Option<(Seq, InternalValue)>,
     /// Parts of that version, if its value is joined.
     pub parts: Option<PartPointers>,
+    /// Write time and attributes of that version.
+    pub metadata: VersionMetadata,
     /// Log time of the last committed entry.
     pub time: LogTime,
     /// True if a later entry, which is not known to be committed, changes the key.
@@ -76,12 +89,12 @@ pub fn unflushed_key(
     let (_, pending) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
     let (view, applied) = (tree.view(), tree.progress().applied.map(|at| at.index));
     let version = if view.is_in_memtable(key, Seq::MAX) { view.find(key, Seq::MAX)? } else { None };
-    let (version, parts) =
-        version.map_or((None, None), |found| (Some((found.seq, found.value)), found.parts));
+    let (version, VersionExtras { parts, metadata }) =
+        version.map(|found| (Some((found.seq, found.value)), found.extras)).unwrap_or_default();
     let pending = pending.iter().filter(|entry| Some(entry.at.index) > applied);
     let has_uncommitted_change =
         pending.flat_map(|entry| entry.payload.ops()).any(|op| op.is_change() && op.key() == key);
-    Ok(UnflushedKey { version, parts, time: tree.progress().time, has_uncommitted_change })
+    Ok(UnflushedKey { version, parts, metadata, time: tree.progress().time, has_uncommitted_change })
 }
 
 /// Returns the use of a directory that is not open. Past revisions are those that its manifest records as readable.
@@ -184,7 +197,7 @@ impl DirectoryCheck<'_> {
             let key = item.as_ref().ok().map(|item| item.key.clone());
             let read = item.and_then(|item| {
                 let value_bytes = item.slot.value_bytes();
-                hash.add_key(&item.key, item.revision, value_bytes);
+                hash.add_key(&item.key, item.revision, value_bytes, item.metadata());
                 if self.is_skipped(state, &item) {
                     skipped_values += 1;
                 } else {

@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 
 use super::values::{Found, ReadFor, ScanItem, ValueLoader, is_chunked, joined_range};
 use crate::error::StoreError;
+use crate::extras::{StoredVersion, VersionExtras};
 use crate::gc::repairs::{ValueName, is_lost};
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
-use crate::parts::StoredVersion;
 use crate::store::view::Pin;
 use crate::store::{Store, StoreInner};
 use crate::table::CacheUse;
@@ -150,7 +150,7 @@ impl HeldValue {
         range: Range<u64>,
         on_damage: OnDamage,
     ) -> Result<Found, StoreError> {
-        let StoredVersion { seq: revision, value, parts } = &hold.version;
+        let StoredVersion { seq: revision, value, extras: VersionExtras { parts, .. } } = &hold.version;
         let InternalValue::Pointer(at, expires) = value else {
             return self.values.read(&self.key, &hold.version, Some(range), ReadFor::Get);
         };
@@ -251,7 +251,7 @@ impl std::fmt::Debug for HeldValue {
 impl VersionHold {
     /// `pin` is that of the view in which the caller has found the version.
     fn new(store: &Arc<StoreInner>, version: StoredVersion, mut pin: Option<Pin>) -> Arc<Self> {
-        let files = match (&version.parts, &version.value) {
+        let files = match (&version.extras.parts, &version.value) {
             // The record that lists the parts is never read.
             (Some(parts), _) => HeldFiles::new(&store.log, parts.iter().map(|part| pointer(&part.pointer))),
             (None, InternalValue::Pointer(at, _)) => HeldFiles::new(&store.log, [pointer(at)]),

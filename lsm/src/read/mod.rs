@@ -16,9 +16,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::error::StoreError;
+use crate::extras::StoredVersion;
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::key_space::KeyScope;
-use crate::parts::StoredVersion;
 use crate::read::scan::{Scan, ScanOrder};
 use crate::read::values::{Found, ReadFor, ScanItem, ScanRange};
 use crate::store::Store;
@@ -70,8 +70,8 @@ impl Store {
     ) -> Result<Found, StoreError> {
         let is_pointer = matches!(value, InternalValue::Pointer(..));
         let found = is_pointer.then(|| self.shared.tree.view().find(key, seq).ok()).flatten().flatten();
-        let parts = found.filter(|found| found.seq == seq).and_then(|found| found.parts);
-        let version = StoredVersion { seq, value: value.clone(), parts };
+        let extras = found.filter(|found| found.seq == seq).map(|found| found.extras).unwrap_or_default();
+        let version = StoredVersion { seq, value: value.clone(), extras };
         self.values.read(key, &version, range, ReadFor::Scan(CacheUse::Peek))
     }
 

@@ -6,9 +6,9 @@ use super::scope::ReadScope;
 use super::values::{ScanItem, ScanRange, ScanStep};
 use crate::cursor::{BidirectionalCursor, BidirectionalMergeCursor};
 use crate::error::StoreError;
-use crate::key::{InternalValue, ReadPoint, Seq};
+use crate::extras::StoredVersion;
+use crate::key::{ReadPoint, Seq};
 use crate::key_space::{HEAD_BYTES, KeyScope};
-use crate::parts::StoredVersion;
 use crate::store::view::{Pin, PinOwner, TreeView};
 use crate::table::{CacheUse, LevelCursor};
 
@@ -58,6 +58,22 @@ impl Scan {
             ScanOrder::Ascending => self.cursor.forward_within(versions),
             ScanOrder::Descending => self.cursor.backward_within(versions),
         }
+    }
+
+    /// Makes an ascending scan continue at the first key that is not before `key`. Never moves backwards, and does not
+    /// read the keys in between.
+    ///
+    /// # Errors
+    /// [`StoreError::Invalid`] for a descending scan. Damage or a failed read.
+    #[doc(hidden)]
+    pub fn seek(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        let UserKeyCursor { merge, scope, range, .. } = &mut self.cursor;
+        if self.order == ScanOrder::Descending {
+            return Err(StoreError::Invalid("only an ascending scan can seek".into()));
+        }
+        let key = &*scope.keys.bound(key);
+        // No further than the end, so that damage outside the range does not matter.
+        Ok(merge.skip_to(range.to.as_deref().map_or(key, |to| key.min(to)))?)
     }
 }
 
@@ -277,10 +293,7 @@ impl UserKeyCursor {
     /// Returns the current version, which has this sequence number.
     #[inline]
     fn version(&self, seq: Seq) -> StoredVersion {
-        let value = self.merge.slot();
-        let parts =
-            if matches!(value, InternalValue::Pointer(..)) { self.merge.parts().cloned() } else { None };
-        StoredVersion { seq, value, parts }
+        StoredVersion { seq, value: self.merge.slot(), extras: self.merge.extras().clone() }
     }
 
     fn paused_at(&self, stored: &[u8]) -> ScanStep {

@@ -10,11 +10,12 @@ use kv_vlog::{Expiry, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
 
 use super::value_cache::{CachedValues, ValueCacheStats};
 use crate::error::StoreError;
+use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::gc::repairs::{Repairs, ValueName, is_lost};
 use crate::input::{AsKey, KeyBounds};
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::key_space::{HEAD_BYTES, KeyScope, stored_key};
-use crate::parts::{PartPointers, StoredVersion};
+use crate::parts::PartPointers;
 use crate::store::view::Pin;
 use crate::table::CacheUse;
 
@@ -92,7 +93,7 @@ pub struct ScanItem {
     pub slot: InternalValue,
     /// Keeps the segment file of the value from being deleted. `None` if the value is stored with its key.
     _pin: Option<Pin>,
-    parts: Option<PartPointers>,
+    extras: VersionExtras,
     /// Number of the key space whose head `key` lacks.
     key_space: Option<u32>,
 }
@@ -102,18 +103,39 @@ impl ScanItem {
     #[inline]
     pub(crate) fn new(
         key: Bytes,
-        StoredVersion { seq: revision, value, parts }: StoredVersion,
+        StoredVersion { seq: revision, value, extras }: StoredVersion,
         pin: &Pin,
     ) -> Self {
         let pin = matches!(value, InternalValue::Pointer(..)).then(|| pin.clone());
-        Self { key, revision, slot: value, _pin: pin, parts, key_space: None }
+        Self { key, revision, slot: value, _pin: pin, extras, key_space: None }
     }
 
     /// Returns the parts of the value, if it is joined. `slot` then points to their list.
     #[doc(hidden)]
     #[must_use]
     pub fn parts(&self) -> Option<&PartPointers> {
-        self.parts.as_ref()
+        self.extras.parts.as_ref()
+    }
+
+    /// Returns the wall clock of the leader at the write, in seconds since 1970; `None` if the write has recorded none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn written_at(&self) -> Option<u32> {
+        self.metadata().written_at()
+    }
+
+    /// Returns the attributes of the version; empty if it has none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn attributes(&self) -> Bytes {
+        self.metadata().attributes()
+    }
+
+    /// Returns write time and attributes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn metadata(&self) -> &VersionMetadata {
+        &self.extras.metadata
     }
 
     /// Returns an item with a stored key as a reader with this scope sees it.
@@ -130,7 +152,7 @@ impl ScanItem {
     pub(super) fn into_version(self) -> (Bytes, StoredVersion, Option<Pin>) {
         // A copy, because the key may be a slice of a block or of a request.
         let key = self.stored_key().into_owned().into();
-        (key, StoredVersion { seq: self.revision, value: self.slot, parts: self.parts }, self._pin)
+        (key, StoredVersion { seq: self.revision, value: self.slot, extras: self.extras }, self._pin)
     }
 
     /// Returns the key that the record of the value has.
@@ -222,11 +244,11 @@ impl ValueLoader {
     pub(crate) fn read(
         &self,
         key: &[u8],
-        StoredVersion { seq, value, parts }: &StoredVersion,
+        StoredVersion { seq, value, extras }: &StoredVersion,
         range: Option<Range<u64>>,
         read_for: ReadFor,
     ) -> Result<Found, StoreError> {
-        match parts {
+        match &extras.parts {
             Some(parts) => self.read_joined(key, (*seq, value, parts), range, read_for, |_, _| None),
             None => self.read_with(key, *seq, value, range, read_for, None),
         }
@@ -245,7 +267,7 @@ impl ValueLoader {
             let (revision, value_bytes) = (item.revision, value.len() as u64);
             return Ok(Found { value: value.clone(), revision, value_bytes, expires: *expires });
         }
-        match &item.parts {
+        match item.parts() {
             Some(parts) => self.read_joined(
                 &item.stored_key(),
                 (item.revision, &item.slot, parts),
@@ -267,7 +289,7 @@ impl ValueLoader {
     ) -> Option<Result<Found, StoreError>> {
         let ScanItem { revision, slot, .. } = item;
         let InternalValue::Pointer(at, expires) = slot else { return None };
-        Some(match &item.parts {
+        Some(match item.parts() {
             Some(parts) => {
                 self.read_joined(&item.stored_key(), (*revision, slot, parts), None, read_for, downloaded)
             }
@@ -292,7 +314,7 @@ impl ValueLoader {
         let range = joined_range(range, value_bytes)?;
         let length = range.end - range.start;
         let (mut value, mut joined) = (Bytes::new(), Vec::new());
-        for (number, (part, in_part)) in (1..).zip(parts.within(range)) {
+        for (number, (part, in_part)) in (parts.position_of(range.start) + 1..).zip(parts.within(range)) {
             let record = ValueName { key: &part.key, revision: part.seq, owner: key };
             value = match downloaded(number, &part.pointer) {
                 Some(value) => value,
@@ -367,7 +389,9 @@ impl ValueLoader {
     /// Finds the values that must be read from files: see [`Vlog::locate`].
     pub(crate) fn locate(&self, items: &[&ScanItem]) -> Vec<Option<LocatedValue>> {
         let in_file = |item: &&ScanItem| match &item.slot {
-            InternalValue::Pointer(at, _) if item.parts.is_none() && !self.is_cached(at) => Some(pointer(at)),
+            InternalValue::Pointer(at, _) if item.parts().is_none() && !self.is_cached(at) => {
+                Some(pointer(at))
+            }
             _ => None,
         };
         self.log.locate(&items.iter().map(in_file).collect::<Vec<_>>())
@@ -385,7 +409,7 @@ impl ValueLoader {
     /// Checks the bytes of a value in `range`, which must lie within the value.
     pub(crate) fn verify(&self, item: &ScanItem, range: &Range<u64>) -> Result<(), StoreError> {
         let key = &*item.stored_key();
-        match (&item.parts, &item.slot) {
+        match (item.parts(), &item.slot) {
             (Some(parts), _) => parts.within(range.clone()).try_for_each(|(part, in_part)| {
                 let name = ValueName { key: &part.key, revision: part.seq, owner: key };
                 self.verify_record(name, &part.pointer, &in_part)

@@ -9,6 +9,7 @@ use super::scan::cursors;
 use super::values::ScanRange;
 use crate::cursor::BidirectionalMergeCursor;
 use crate::error::StoreError;
+use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::key_space;
 use crate::parts::PartPointers;
@@ -41,6 +42,8 @@ pub struct KeptVersion<'a> {
     pub value: InternalValue,
     /// Locations of the parts of a joined value.
     pub parts: Option<&'a PartPointers>,
+    /// Write time and attributes.
+    pub metadata: &'a VersionMetadata,
     /// Reason why the version is stored.
     pub usage: VersionUse,
     /// Highest revision in the tables. Newer versions are in memtables.
@@ -96,7 +99,16 @@ impl PassState {
                     true => VersionUse::Dead,
                     false => self.usage(revision, &value, replaced_by),
                 };
-                if !each(&KeptVersion { key, revision, value, parts: merge.parts(), usage, flushed }) {
+                let VersionExtras { parts, metadata } = merge.extras();
+                if !each(&KeptVersion {
+                    key,
+                    revision,
+                    value,
+                    parts: parts.as_ref(),
+                    metadata,
+                    usage,
+                    flushed,
+                }) {
                     break;
                 }
                 replaced_by = Some(revision);

@@ -14,10 +14,12 @@ use super::found::{FoundSegment, Inventory, RepairReport};
 use super::log_end;
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
 use crate::error::StoreError;
+use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::read::values::ScanRange;
 use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate, versions};
 use crate::store::join::joined_keys;
+use crate::store::metadata::EntryMetadata;
 use crate::store::sessions::{Sessions, session_of};
 use crate::table::TableReader;
 
@@ -331,12 +333,13 @@ impl<'a> LogReading<'a> {
             }
         }
         if is_done {
+            let metadata = EntryMetadata::of(entry);
             for version in versions(entry, &evaluation.sums) {
                 let (key, seq, value) = version?;
-                self.scratch.insert(key, seq, value)?;
+                self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
             }
             for (key, seq) in joined_keys(entry) {
-                self.scratch.insert(&key, seq, InternalValue::Tombstone)?;
+                self.scratch.insert(&key, seq, InternalValue::Tombstone, VersionMetadata::default())?;
             }
         }
         Ok(())
@@ -359,6 +362,7 @@ impl<'a> LogReading<'a> {
                 // Only the manifest knows whether an earlier attempt was flushed.
                 Op::Session { is_repeated: true, .. } if self.lost.is_unbounded() => return Ok(false),
                 Op::Put { .. } | Op::Delete { .. } | Op::Session { .. } => continue,
+                Op::Attributes { .. } | Op::WriteTime { .. } => continue,
             };
             let next =
                 self.undecided.range::<Bytes, _>((Bound::Included(&range.from), Bound::Unbounded)).next();
@@ -391,12 +395,13 @@ impl<'a> LogReading<'a> {
                 return Ok(());
             }
         }
+        let metadata = EntryMetadata::of(entry);
         for version in versions(entry, &[]) {
             let (key, seq, value) = version?;
             // A compaction may have dropped a later deletion together with a version that is restored here.
             let ends_key = value == InternalValue::Tombstone || value.expires().time().is_some();
             if lost.may_have_held(key, seq) || ends_key && lost.may_be_hidden_by(key, seq) {
-                self.scratch.insert(key, seq, value)?;
+                self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
             }
         }
         Ok(())
@@ -416,7 +421,13 @@ impl<'a> LogReading<'a> {
                 if lost.may_have_held(&key, seq) {
                     let segment = written.segment;
                     let pointer = ValuePointer { segment, offset, length, value_bytes };
-                    scratch.insert(&key, seq, InternalValue::Pointer(pointer, expires))?;
+                    // Value records have no metadata.
+                    scratch.insert(
+                        &key,
+                        seq,
+                        InternalValue::Pointer(pointer, expires),
+                        VersionMetadata::default(),
+                    )?;
                     newest = newest.max(Some(seq >> 16));
                 }
             }

@@ -12,6 +12,7 @@ use kv_vlog::{LogTime, seq_of};
 use super::found::{DamagedTable, Inventory, LostRange, RepairReport};
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
+use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
 use crate::read::values::ScanRange;
@@ -168,9 +169,9 @@ fn copy_readable(
     scratch: &mut Scratch,
 ) -> Result<Vec<LostKeys>, StoreError> {
     let (mut writer, mut is_empty) = (scratch.writer()?, true);
-    let lost = table::salvage(vfs, &damaged.path, damaged.id, &mut |key, seq, value| {
+    let lost = table::salvage(vfs, &damaged.path, damaged.id, &mut |key, seq, value, extras| {
         is_empty = false;
-        writer.add(key, seq, value)
+        writer.add_with_extras(key, seq, value, extras)
     });
     let lost = match lost {
         // The disk cannot read a sector, and no version was found before it: the whole table is lost.
@@ -207,8 +208,15 @@ impl Scratch {
         Self { vfs: vfs.clone(), dir: dir.into(), memtable, tables, files }
     }
 
-    /// Adds a version. The versions may come in any order.
-    pub(super) fn insert(&mut self, key: &[u8], seq: Seq, value: InternalValue) -> Result<(), StoreError> {
+    /// Adds a version. The versions may come in any order. If one comes again without metadata, it keeps its metadata.
+    pub(super) fn insert(
+        &mut self,
+        key: &[u8],
+        seq: Seq,
+        value: InternalValue,
+        metadata: VersionMetadata,
+    ) -> Result<(), StoreError> {
+        self.memtable.set_extras(seq, metadata.into());
         self.memtable.insert(key, seq, value);
         if self.memtable.approximate_bytes() < MEMTABLE_BYTES_MAX {
             return Ok(());
@@ -226,7 +234,7 @@ impl Scratch {
         let mut cursor = memtable.cursor();
         cursor.seek_first()?;
         while cursor.valid() {
-            writer.add(cursor.key(), cursor.seq(), &cursor.slot())?;
+            writer.add_with_extras(cursor.key(), cursor.seq(), &cursor.slot(), cursor.extras())?;
             cursor.next()?;
         }
         self.finish(writer)

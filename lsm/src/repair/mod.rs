@@ -42,6 +42,7 @@ use crate::cold::files::ColdFiles;
 use crate::cursor::{Cursor, MergeCursor};
 use crate::db::new_identity;
 use crate::error::StoreError;
+use crate::extras::VersionMetadata;
 use crate::fork::Fork;
 use crate::gc::GcOptions;
 use crate::key::{InternalValue, Seq, pointer};
@@ -258,10 +259,13 @@ enum Content {
 }
 
 /// Newest version of a key.
+#[derive(Default)]
 struct NewestVersion {
     seq: Seq,
     /// The version from each source that has it: a value, a pointer, or a tombstone.
     copies: Vec<InternalValue>,
+    /// Metadata from any source that has it. A value record has none.
+    metadata: VersionMetadata,
     /// Newest version of the key that a table of the old directory has.
     in_tables: Option<Seq>,
 }
@@ -305,12 +309,16 @@ impl Build<'_> {
                         self.report.doubtful_keys.add(&key, seq, why);
                     }
                     let value_bytes = copies.first().map_or(0, InternalValue::value_bytes);
-                    hash.add_key(&key, seq, value_bytes);
+                    hash.add_key(&key, seq, value_bytes, &found.metadata);
                     if is_of_user(&key) {
                         self.report.keys += 1;
                         self.report.value_bytes += value_bytes;
                     }
-                    into.add(ExportRecord { key: key.clone(), seq, value: stored })?;
+                    into.add(ExportRecord {
+                        key: key.clone(),
+                        seq,
+                        value: stored.with_metadata(found.metadata),
+                    })?;
                     match value {
                         Content::Whole(value) => hash.add_piece(&value),
                         Content::Parts(list) => self.copy_parts(&key, seq, &list, &mut hash, into)?,
@@ -407,9 +415,12 @@ impl Build<'_> {
         while merge.valid() && merge.key() == key {
             let seq = merge.seq();
             if seq <= last_included {
-                let newest = found.get_or_insert(NewestVersion { seq, copies: Vec::new(), in_tables: None });
+                let newest = found.get_or_insert(NewestVersion { seq, ..NewestVersion::default() });
                 if newest.seq == seq {
                     newest.copies.push(merge.slot());
+                    if newest.metadata.is_empty() {
+                        newest.metadata = merge.extras().metadata.clone();
+                    }
                 }
                 if merge.source_rank() < old_tables {
                     newest.in_tables.get_or_insert(seq);

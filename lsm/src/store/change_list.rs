@@ -71,6 +71,7 @@ impl ChangeList {
                 Op::Add { .. } => sums.next().map(|sum| (sum.value.to_string().len() as u64, sum.expires)),
                 Op::Delete { .. } => None,
                 Op::Check { .. } | Op::CheckRange(_) | Op::Session { .. } => continue,
+                Op::Attributes { .. } | Op::WriteTime { .. } => continue,
             };
             if !op.key().starts_with(RESERVED_PREFIX) {
                 self.push(op.key(), revision, put, time);

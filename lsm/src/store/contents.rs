@@ -7,9 +7,10 @@ use xxhash_rust::xxh3::Xxh3;
 use super::read_points::visible_after;
 use super::replication::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES, StateExport};
 use crate::error::StoreError;
+use crate::extras::StoredVersion;
 use crate::gc::repairs::ValueName;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
-use crate::parts::{PartPointer, StoredVersion, shared_key};
+use crate::parts::{PartPointer, shared_key};
 use crate::read::cold_ahead::{ColdReadAhead, ColdReader};
 use crate::read::scan::{Scan, ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
@@ -18,7 +19,7 @@ use crate::table::CacheUse;
 /// Cost of a key besides its bytes and those of its value, so that a range of short keys has a bound, too.
 const KEY_COST_BYTES: u64 = 100;
 
-/// Hash of the keys in a range, with their revisions, expiries and values.
+/// Hash of the keys in a range, with their revisions, expiries, values, write times and attributes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeHash {
     /// End of the hashed range, exclusive; `None`: it includes the last key.
@@ -75,18 +76,16 @@ impl StateExport {
         ahead.take(number, at, || self.scan(ScanRange { from: item.key.clone(), to: None }).ok())
     }
 
-    /// [`StateExport::record`] for a reader that goes through the keys in order.
+    /// [`StateExport::record`] with the metadata of the version, for a reader that goes through the keys in order.
     fn next_record(&self, item: &ScanItem, ahead: &mut ColdReadAhead) -> Result<ExportRecord, StoreError> {
-        if let InternalValue::Pointer(at, _) = &item.slot
+        let record = if let InternalValue::Pointer(at, _) = &item.slot
             && let Some(value) = self.downloaded(ahead, item, 0, at)
         {
-            return Ok(ExportRecord {
-                key: item.key.clone(),
-                seq: item.revision,
-                value: ExportValue::Stored(value),
-            });
-        }
-        self.record(item)
+            ExportRecord { key: item.key.clone(), seq: item.revision, value: ExportValue::Stored(value) }
+        } else {
+            self.record(item)?
+        };
+        Ok(ExportRecord { value: record.value.with_metadata(item.metadata().clone()), ..record })
     }
 
     fn read_page(
@@ -175,7 +174,8 @@ impl StateExport {
     }
 
     /// Returns the version of a key with this revision, also if it is overwritten. `None` if a compaction has dropped it.
-    /// If a part of the key's newest value has this revision, returns that part, with the key in its record.
+    /// If a part of the key's newest value has this revision, returns that part, with the key in its record. The record
+    /// has no metadata: it replaces a value record.
     ///
     /// # Errors
     /// Damage; a failed read.
@@ -185,7 +185,7 @@ impl StateExport {
         if let Some(found) = self.view.find(key, revision)?.filter(is_wanted) {
             return self.record(&ScanItem::new(key.clone(), found, &self.view.pin)).map(Some);
         }
-        let parts = self.view.find(key, Seq::MAX)?.and_then(|newest| newest.parts);
+        let parts = self.view.find(key, Seq::MAX)?.and_then(|newest| newest.extras.parts);
         let Some(part) = parts.and_then(|parts| parts.iter().find(|part| part.seq == revision)) else {
             return Ok(None);
         };
@@ -215,8 +215,10 @@ impl StateExport {
             if bytes > 0 && bytes >= bytes_max {
                 return Ok(Some(item.key));
             }
-            let value_bytes =
-                if item.parts().is_some() { item_bytes(&item) as u64 } else { item.slot.value_bytes() };
+            let value_bytes = match item.parts() {
+                Some(_) => item_bytes(&item) as u64,
+                None => item.slot.value_bytes() + item.metadata().bytes() as u64,
+            };
             bytes += KEY_COST_BYTES + item.key.len() as u64 + value_bytes;
         }
         Ok(None)
@@ -238,19 +240,25 @@ impl StateExport {
             let expires = item.slot.expires().stored();
             let ExportRecord { key, seq, value } = self.next_record(&item, ahead)?;
             let value = match value {
-                ExportValue::Inline(value, _) => value,
-                ExportValue::Stored(list) if list.codec == Codec::Parts => list.body,
-                ExportValue::Stored(stored) | ExportValue::Part(_, stored) => {
-                    stored.decode().map_err(StoreError::Damaged)?
-                }
+                ExportValue::Inline(value, _) | ExportValue::InlineWith(value, ..) => value,
+                ExportValue::Stored(stored)
+                | ExportValue::StoredWith(stored, _)
+                | ExportValue::Part(_, stored) => match stored.codec {
+                    Codec::Parts => stored.body,
+                    _ => stored.decode().map_err(StoreError::Damaged)?,
+                },
             };
             for number in [key.len() as u64, value.len() as u64, seq, expires.into()] {
                 hash.update(&number.to_le_bytes());
             }
             hash.update(&key);
             hash.update(&value);
+            // Members of earlier versions must compute the same hash for versions without metadata.
+            if !item.metadata().is_empty() {
+                hash.update(&item.metadata().encode());
+            }
             keys += 1;
-            bytes += KEY_COST_BYTES + (key.len() + value.len()) as u64;
+            bytes += KEY_COST_BYTES + (key.len() + value.len() + item.metadata().bytes()) as u64;
         }
         Ok(RangeHash { to, keys, hash: hash.digest() })
     }
@@ -259,9 +267,10 @@ impl StateExport {
 /// Returns the approximate size of the record of an item, without reading the value. The length in a pointer
 /// is that of the value record, so it includes header and key.
 fn item_bytes(item: &ScanItem) -> usize {
-    match &item.slot {
+    let record_bytes = match &item.slot {
         InternalValue::Pointer(at, _) => at.length as usize,
         InternalValue::Inline(value, _) => RECORD_BYTES + item.key.len() + value.len(),
         InternalValue::Tombstone => 0,
-    }
+    };
+    record_bytes + item.metadata().bytes()
 }

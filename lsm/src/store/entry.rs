@@ -10,6 +10,7 @@ use kv_vlog::{
 };
 
 use super::join::{insert_parts, keys_of_parts};
+use super::metadata::EntryMetadata;
 use super::view::TreeView;
 use crate::error::StoreError;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
@@ -106,7 +107,7 @@ impl KeysBefore for ViewAt<'_> {
     }
 
     fn lacks_parts(&self, key: &[u8]) -> Result<bool, StoreError> {
-        Ok(self.0.find(key, self.1)?.is_none_or(|version| version.parts.is_none()))
+        Ok(self.0.find(key, self.1)?.is_none_or(|version| version.extras.parts.is_none()))
     }
 
     fn visit(
@@ -158,7 +159,7 @@ pub(crate) fn evaluate(
                     return Ok(WriteOutcome::Refused { check, current: None }.into());
                 }
             }
-            Op::Session { .. } => {}
+            Op::Session { .. } | Op::Attributes { .. } | Op::WriteTime { .. } => {}
         }
     }
     let outcome = first_change.map_or(WriteOutcome::Nothing, |revision| WriteOutcome::Done { revision });
@@ -265,19 +266,25 @@ pub(super) fn has_all_parts(
         let newest = keys.newest(key)?;
         return Ok(newest.is_some_and(|(found, value)| found == seq && !value.is_deleted_or_expired(time)));
     }
-    let (mut expected, mut found) = (list.keys(), 0);
+    let mut missing = list.keys().peekable();
     keys.visit(keys_of_parts(list), time, &mut |key, seq| {
-        let is_next = expected.next().is_some_and(|(next, name)| next == key && name.seq == seq);
-        found += usize::from(is_next);
-        is_next
+        // Keys between those of the list do not count.
+        missing.next_if(|(next, name)| next == key && name.seq == seq).is_some()
+            || missing.peek().is_some_and(|(next, _)| *key < next[..])
     })?;
-    Ok(found == list.parts.len())
+    Ok(missing.peek().is_none())
 }
 
 /// Adds the [`versions`] of the entry to the active memtable.
 pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum]) -> Result<(), StoreError> {
-    if entry.payload.ops().iter().any(|op| matches!(op, Op::Put { value: OpValue::Parts { .. }, .. })) {
-        insert_parts(view, entry)?;
+    let has_extras = |op: &Op| {
+        matches!(
+            op,
+            Op::WriteTime { .. } | Op::Attributes { .. } | Op::Put { value: OpValue::Parts { .. }, .. }
+        )
+    };
+    if entry.payload.ops().iter().any(has_extras) {
+        insert_extras(view, entry)?;
     }
     let (memtable, mut sums) = (&view.active, sums.iter());
     for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
@@ -294,6 +301,19 @@ pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum]) -> Result<(),
         }
     }
     Ok(())
+}
+
+/// Adds the extras of the entry's versions to the active memtable. The versions must follow.
+fn insert_extras(view: &TreeView, entry: &Entry) -> Result<(), StoreError> {
+    let metadata = EntryMetadata::of(entry);
+    if let Some(seconds) = metadata.written_at {
+        view.active.set_write_time(entry.at.index, seconds);
+    }
+    let is_join = |seq: Seq| entry.payload.ops().get(usize::from(seq as u16)).is_some_and(Op::is_join);
+    for seq in metadata.with_attributes().filter(|seq| !is_join(*seq)) {
+        view.active.set_extras(seq, metadata.of_version(seq).into());
+    }
+    if entry.payload.ops().iter().any(Op::is_join) { insert_parts(view, entry, &metadata) } else { Ok(()) }
 }
 
 /// Returns the approximate bytes of the entry in the log, with its large values: recovery would read them,

@@ -216,7 +216,7 @@ fn write_versions(
             progress.advance_by_share(PROGRESS_VERSIONS, frozen.memtable.entries() as u64);
         }
         if let Some(value) = filter.keep(cursor.key(), cursor.seq(), &cursor.slot()) {
-            writer.add_with_parts(cursor.key(), cursor.seq(), value, cursor.parts())?;
+            writer.add_with_extras(cursor.key(), cursor.seq(), value, cursor.extras())?;
         }
         cursor.next()?;
     }

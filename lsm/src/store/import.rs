@@ -21,6 +21,7 @@ use super::{Store, StoreInner, purge};
 use crate::cold::transfer::TransferredFile;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
+use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, Seq, value_pointer};
 use crate::parts::PartPointers;
 use crate::table::{INLINE_BYTES_MAX, TableError, TableSummary, TableWriter};
@@ -59,6 +60,7 @@ pub struct StateImport {
 struct Joining {
     seq: Seq,
     value: InternalValue,
+    metadata: VersionMetadata,
     list: PartList,
     pointers: Vec<Pointer>,
 }
@@ -158,13 +160,17 @@ impl StateImport {
             return wrong(format!("version {seq} of a key out of order"));
         }
         match value {
-            ExportValue::Inline(value, _) if value.len() > INLINE_BYTES_MAX => wrong(format!(
-                "an inline value has {} bytes; at most {INLINE_BYTES_MAX} are allowed",
-                value.len()
-            )),
-            ExportValue::Inline(..) => Ok(()),
+            ExportValue::Inline(value, _) | ExportValue::InlineWith(value, ..)
+                if value.len() > INLINE_BYTES_MAX =>
+            {
+                wrong(format!(
+                    "an inline value has {} bytes; at most {INLINE_BYTES_MAX} are allowed",
+                    value.len()
+                ))
+            }
+            ExportValue::Inline(..) | ExportValue::InlineWith(..) => Ok(()),
             ExportValue::Part(..) => wrong("a part comes without its list".into()),
-            ExportValue::Stored(value) => value
+            ExportValue::Stored(value) | ExportValue::StoredWith(value, _) => value
                 .verify(key)
                 .map_err(|why| StoreError::Received(format!("version {seq} of a key: {why}"))),
         }
@@ -172,16 +178,19 @@ impl StateImport {
 
     fn put(&mut self, ExportRecord { key, seq, value }: ExportRecord) -> Result<(), StoreError> {
         (self.last_key, self.seq_max) = (key.clone(), self.seq_max.max(seq));
+        let metadata = value.metadata().cloned().unwrap_or_default();
         let stored = match value {
-            ExportValue::Inline(value, expires) => {
-                return self.put_version(seq, &InternalValue::Inline(value, expires), None);
+            ExportValue::Inline(value, expires) | ExportValue::InlineWith(value, expires, _) => {
+                return self.put_version(seq, &InternalValue::Inline(value, expires), &metadata.into());
             }
-            ExportValue::Stored(stored) | ExportValue::Part(_, stored) => stored,
+            ExportValue::Stored(stored)
+            | ExportValue::StoredWith(stored, _)
+            | ExportValue::Part(_, stored) => stored,
         };
         let at = value_pointer(self.put_value(&key, seq, &stored)?, stored.value_bytes);
         let value = InternalValue::Pointer(at, stored.expires);
-        let Some(list) = stored.part_list() else { return self.put_version(seq, &value, None) };
-        self.joining = Some(Joining { seq, value, list, pointers: Vec::new() });
+        let Some(list) = stored.part_list() else { return self.put_version(seq, &value, &metadata.into()) };
+        self.joining = Some(Joining { seq, value, metadata, list, pointers: Vec::new() });
         Ok(())
     }
 
@@ -198,15 +207,15 @@ impl StateImport {
         if !is_expected || value.value_bytes != u64::from(name.bytes) {
             return Err(wrong("another one came"));
         }
-        let key = joining.list.upload.part_key(*sent);
+        let key = joining.list.upload.part_key(name.number);
         value.verify(&key).map_err(|why| wrong(&why))?;
         joining.pointers.push(self.put_value(&key, name.seq, value)?);
         if joining.pointers.len() < joining.list.parts.len() {
             self.joining = Some(joining);
             return Ok(());
         }
-        let Joining { seq, value, list, pointers } = joining;
-        self.put_version(seq, &value, PartPointers::new(list, pointers).as_ref())
+        let Joining { seq, value, metadata, list, pointers } = joining;
+        self.put_version(seq, &value, &VersionExtras { parts: PartPointers::new(list, pointers), metadata })
     }
 
     /// Adds the version of `last_key` to a table.
@@ -214,13 +223,13 @@ impl StateImport {
         &mut self,
         seq: Seq,
         value: &InternalValue,
-        parts: Option<&PartPointers>,
+        extras: &VersionExtras,
     ) -> Result<(), StoreError> {
         if self.table.as_ref().is_some_and(|table| table.has_reached(self.table_bytes())) {
             self.end_table()?;
         }
         let key = self.last_key.clone();
-        Ok(self.open_table()?.add_with_parts(&key, seq, value, parts)?)
+        Ok(self.open_table()?.add_with_extras(&key, seq, value, extras)?)
     }
 
     fn put_value(&mut self, key: &[u8], seq: Seq, value: &StoredValue) -> Result<Pointer, StoreError> {

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use kv_vfs::planted_bug;
-use kv_vlog::{Entry, Op, OpValue, PartKey, PartList, PartSource, UploadId, with_seqs};
+use kv_vlog::{Entry, Op, OpValue, PartKey, PartList, PartName, PartSource, UploadId, with_seqs};
 
+use super::metadata::EntryMetadata;
 use super::view::TreeView;
 use crate::error::StoreError;
+use crate::extras::VersionExtras;
 use crate::key::{InternalValue, ReadPoint, Seq, pointer};
 use crate::parts::PartPointers;
 use crate::read::scan::{ScanOrder, scan};
@@ -20,12 +22,10 @@ impl ScanRange {
     }
 }
 
+/// Returns the range from the first part of a list to its last one. Other keys of the upload may lie between them.
 pub(super) fn keys_of_parts(list: &PartList) -> ScanRange {
-    let end = list.upload.part_key(list.parts.len() as u32);
-    ScanRange {
-        from: Bytes::copy_from_slice(&list.upload.part_key(0)),
-        to: Some(Bytes::copy_from_slice(&end)),
-    }
+    let key = |part: Option<&PartName>| list.upload.part_key(part.map_or(0, |part| part.number));
+    ScanRange::through(&key(list.parts.first()), &key(list.parts.last()))
 }
 
 /// Returns the sequence number, the key and the list of each join of an entry.
@@ -42,13 +42,17 @@ pub(crate) fn joined_keys(entry: &Entry) -> impl Iterator<Item = (PartKey, Seq)>
     of_uploads.flat_map(|(seq, _, list)| list.keys().map(move |(key, _)| (key, seq)))
 }
 
-/// Adds the pointers of the entry's joins to the memtable, and deletes the keys of their parts. The versions of the
-/// entry must follow. After an error, the memtable is unchanged.
-pub(super) fn insert_parts(view: &TreeView, entry: &Entry) -> Result<(), StoreError> {
+/// Adds the extras of the entry's joins to the memtable, and deletes the keys of their parts. The versions of the
+/// entry must follow. After an error, the memtable has no new version.
+pub(super) fn insert_parts(
+    view: &TreeView,
+    entry: &Entry,
+    metadata: &EntryMetadata<'_>,
+) -> Result<(), StoreError> {
     let find = |(seq, key, list): (Seq, &Bytes, &PartList)| Ok((seq, find_parts(view, key, list)?));
     let found: Vec<(Seq, PartPointers)> = joins(entry).map(find).collect::<Result<_, StoreError>>()?;
     for (seq, parts) in found {
-        view.active.insert_parts(seq, parts);
+        view.active.set_extras(seq, VersionExtras { parts: Some(parts), metadata: metadata.of_version(seq) });
     }
     for (key, seq) in joined_keys(entry).filter(|_| !planted_bug::is("keys of joined parts not deleted")) {
         view.active.insert(&key, seq, InternalValue::Tombstone);
@@ -59,7 +63,7 @@ pub(super) fn insert_parts(view: &TreeView, entry: &Entry) -> Result<(), StoreEr
 fn find_parts(view: &TreeView, key: &[u8], list: &PartList) -> Result<PartPointers, StoreError> {
     let mut pointers = Vec::with_capacity(list.parts.len());
     if let PartSource::Version(seq) = list.source {
-        let parts = view.find(key, seq)?.and_then(|version| version.parts);
+        let parts = view.find(key, seq)?.and_then(|version| version.extras.parts);
         let parts =
             parts.filter(|parts| (parts.list().upload, &parts.list().parts) == (list.upload, &list.parts));
         pointers.extend(parts.iter().flat_map(PartPointers::iter).map(|part| pointer(&part.pointer)));
@@ -67,9 +71,11 @@ fn find_parts(view: &TreeView, key: &[u8], list: &PartList) -> Result<PartPointe
         // The evaluation has decided about expiry.
         let newest = ReadPoint { seq: Seq::MAX, time: 0 };
         let items = scan(view, keys_of_parts(list), ScanOrder::Ascending, newest, CacheUse::Peek)?;
-        for (item, name) in items.zip(&list.parts) {
+        let mut names = list.keys().peekable();
+        for item in items {
             let item = item?;
-            if let InternalValue::Pointer(at, _) = item.slot
+            if let Some((_, name)) = names.next_if(|(key, _)| key[..] == item.key)
+                && let InternalValue::Pointer(at, _) = item.slot
                 && (item.revision, at.value_bytes) == (name.seq, name.bytes.into())
             {
                 pointers.push(pointer(&at));

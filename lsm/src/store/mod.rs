@@ -24,6 +24,7 @@ pub(crate) mod join;
 pub(crate) mod key_spaces;
 mod log_checksum;
 pub(crate) mod manifest;
+pub(crate) mod metadata;
 mod open;
 pub(crate) mod progress;
 pub(crate) mod purge;

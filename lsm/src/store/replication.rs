@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::Store;
 use super::view::{Pin, PinOwner, TreeView};
+use crate::extras::VersionMetadata;
 use crate::gc::repairs::Repairs;
 use crate::key::Seq;
 use crate::read::cold_ahead::ColdReadAhead;
@@ -34,16 +35,43 @@ pub enum ExportValue {
     Inline(Bytes, Expiry),
     /// A value from a segment, as it is stored there: compressed, with its checksum.
     Stored(StoredValue),
-    /// The part with this number. The parts of a joined value follow the record with their list, and have its key and
+    /// The part at this position of its list. The parts of a joined value follow the record with their list, and have its key and
     /// sequence number.
     Part(u32, StoredValue),
+    /// [`ExportValue::Inline`] of a version with metadata.
+    InlineWith(Bytes, Expiry, VersionMetadata),
+    /// [`ExportValue::Stored`] of a version with metadata.
+    StoredWith(StoredValue, VersionMetadata),
+}
+
+impl ExportValue {
+    /// Adds the metadata of the version to a value that has none. Without any, the variant stays one that all members know.
+    #[must_use]
+    pub fn with_metadata(self, metadata: VersionMetadata) -> Self {
+        match self {
+            Self::Inline(value, expires) if !metadata.is_empty() => {
+                Self::InlineWith(value, expires, metadata)
+            }
+            Self::Stored(value) if !metadata.is_empty() => Self::StoredWith(value, metadata),
+            other => other,
+        }
+    }
+
+    /// Returns the metadata of the version, if it has any.
+    #[must_use]
+    pub fn metadata(&self) -> Option<&VersionMetadata> {
+        match self {
+            Self::InlineWith(.., metadata) | Self::StoredWith(_, metadata) => Some(metadata),
+            Self::Inline(..) | Self::Stored(_) | Self::Part(..) => None,
+        }
+    }
 }
 
 /// Position after a record of an export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportPosition {
     pub(super) key: Bytes,
-    /// Number of the next part of the key; `None` if it has no parts.
+    /// Position of the next part of the key; `None` if it has no parts.
     pub(super) next_part: Option<u32>,
 }
 
@@ -53,8 +81,10 @@ impl ExportRecord {
     pub fn position(&self) -> ExportPosition {
         let next_part = match &self.value {
             ExportValue::Part(number, _) => Some(number.saturating_add(1)),
-            ExportValue::Stored(value) if value.codec == Codec::Parts => Some(0),
-            ExportValue::Stored(_) | ExportValue::Inline(..) => None,
+            ExportValue::Stored(value) | ExportValue::StoredWith(value, _) => {
+                (value.codec == Codec::Parts).then_some(0)
+            }
+            ExportValue::Inline(..) | ExportValue::InlineWith(..) => None,
         };
         ExportPosition { key: self.key.clone(), next_part }
     }
@@ -63,10 +93,12 @@ impl ExportRecord {
     #[must_use]
     pub fn bytes(&self) -> usize {
         let value = match &self.value {
-            ExportValue::Inline(value, _) => value.len(),
-            ExportValue::Stored(value) | ExportValue::Part(_, value) => value.stored_bytes(),
+            ExportValue::Inline(value, _) | ExportValue::InlineWith(value, ..) => value.len(),
+            ExportValue::Stored(value) | ExportValue::StoredWith(value, _) | ExportValue::Part(_, value) => {
+                value.stored_bytes()
+            }
         };
-        RECORD_BYTES + self.key.len() + value
+        RECORD_BYTES + self.key.len() + value + self.value.metadata().map_or(0, VersionMetadata::bytes)
     }
 }
 

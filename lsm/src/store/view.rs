@@ -23,9 +23,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
+use crate::extras::StoredVersion;
 use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
-use crate::parts::StoredVersion;
 use crate::table::TableReader;
 
 /// A table, with its level. An obsolete table's file is deleted when `reader` is dropped by its last owner.
@@ -177,10 +177,10 @@ impl TreeView {
 
     /// The newest version of a key that is not newer than `seq`.
     pub(crate) fn get(&self, key: &[u8], seq: Seq) -> Result<Option<(Seq, InternalValue)>, StoreError> {
-        Ok(self.find(key, seq)?.map(StoredVersion::without_parts))
+        Ok(self.find(key, seq)?.map(StoredVersion::without_extras))
     }
 
-    /// [`TreeView::get`] with the parts of the version.
+    /// [`TreeView::get`] with the extras of the version.
     pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, StoreError> {
         if let Some(found) = self.active.find(key, seq) {
             return Ok(Some(found));

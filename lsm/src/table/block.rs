@@ -10,7 +10,8 @@ use bytes::Bytes;
 use kv_vfs::varint;
 use kv_vlog::Expiry;
 
-use super::format::{EXPIRING, INLINE_BYTES_MAX, Input, JOINED, RESTART_INTERVAL};
+use super::format::{EXPIRING, INLINE_BYTES_MAX, Input, JOINED, KIND_BITS, RESTART_INTERVAL};
+use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, Seq, ValueKind, ValuePointer, compare};
 use crate::parts::PartPointers;
 
@@ -26,7 +27,14 @@ pub(super) struct BlockBuilder {
 
 impl BlockBuilder {
     /// Appends a version. It must come after all previous ones. `parts`: those of a pointer, encoded.
-    pub(super) fn add(&mut self, key: &[u8], seq: Seq, value: &InternalValue, parts: Option<&[u8]>) {
+    pub(super) fn add(
+        &mut self,
+        key: &[u8],
+        seq: Seq,
+        value: &InternalValue,
+        metadata: &VersionMetadata,
+        parts: Option<&[u8]>,
+    ) {
         if self.restarts.is_empty() || self.run == RESTART_INTERVAL {
             self.restarts.push(self.bytes.len() as u32);
             self.run = 0;
@@ -38,11 +46,12 @@ impl BlockBuilder {
         varint::put(&mut self.bytes, shared as u64);
         varint::put(&mut self.bytes, suffix.len() as u64);
         self.bytes.extend_from_slice(suffix);
-        self.bytes.push(stored_kind(value, parts.is_some()));
+        self.bytes.push(stored_kind(value, parts.is_some()) | metadata.flags() << KIND_BITS);
         varint::put(&mut self.bytes, seq);
         if let Some(time) = value.expires().time() {
             varint::put(&mut self.bytes, u64::from(time));
         }
+        metadata.put_fields(&mut self.bytes);
         match value {
             InternalValue::Tombstone => {}
             InternalValue::Inline(value, _) => varint::put_bytes(&mut self.bytes, value),
@@ -83,18 +92,18 @@ impl BlockBuilder {
     }
 }
 
-/// Returns the kind byte. It also says whether an expiry time follows.
+/// Returns the low bits of the kind byte. They also say whether an expiry time follows.
 fn stored_kind(value: &InternalValue, has_parts: bool) -> u8 {
     let kind = if has_parts { JOINED } else { value.kind() as u8 };
     kind + if value.expires() == Expiry::NEVER { 0 } else { EXPIRING }
 }
 
-/// Reads the kind, whether an expiry time follows, and whether parts follow. Returns `None` for an invalid byte.
-fn read_kind(input: &mut Input<'_>) -> Option<(ValueKind, bool, bool)> {
+/// Returns the kind, whether an expiry time follows, and whether parts follow. Returns `None` for an invalid byte.
+fn read_kind(byte: u8) -> Option<(ValueKind, bool, bool)> {
     const EXPIRING_INLINE: u8 = ValueKind::Inline as u8 + EXPIRING;
     const EXPIRING_POINTER: u8 = ValueKind::Pointer as u8 + EXPIRING;
     const EXPIRING_JOINED: u8 = JOINED + EXPIRING;
-    Some(match input.byte()? {
+    Some(match byte % (1 << KIND_BITS) {
         EXPIRING_INLINE => (ValueKind::Inline, true, false),
         EXPIRING_POINTER => (ValueKind::Pointer, true, false),
         byte @ (JOINED | EXPIRING_JOINED) => (ValueKind::Pointer, byte != JOINED, true),
@@ -213,8 +222,16 @@ struct Entry<'a> {
     suffix: &'a [u8],
     seq: Seq,
     value: Value,
+    metadata: MetadataPlace,
     /// Offset of the next entry.
     end: usize,
+}
+
+/// Flags of the metadata of an entry, and the offset of its fields in the block.
+#[derive(Clone, Copy, Debug, Default)]
+struct MetadataPlace {
+    flags: u8,
+    at: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -237,10 +254,15 @@ impl<'a> Entry<'a> {
         if shared.checked_add(suffix.len())? > MAX_KEY {
             return None;
         }
-        let (kind, has_expiry, has_parts) = read_kind(&mut input)?;
+        let kind_byte = input.byte()?;
+        let (kind, has_expiry, has_parts) = read_kind(kind_byte)?;
         let seq = input.number()?;
         let expires =
             if has_expiry { Expiry::at(input.u32().filter(|time| *time > 0)?) } else { Expiry::NEVER };
+        let metadata = MetadataPlace { flags: kind_byte >> KIND_BITS, at: position(&input) as u32 };
+        if metadata.flags != 0 {
+            input.metadata(metadata.flags).filter(|_| kind != ValueKind::Tombstone)?;
+        }
         let value = match kind {
             ValueKind::Tombstone => Value::Tombstone,
             ValueKind::Inline => {
@@ -258,7 +280,7 @@ impl<'a> Entry<'a> {
                 }
             }
         };
-        Some(Self { shared, suffix, seq, value, end: position(&input) })
+        Some(Self { shared, suffix, seq, value, metadata, end: position(&input) })
     }
 }
 
@@ -274,8 +296,9 @@ pub(super) struct BlockCursor {
     key: Vec<u8>,
     seq: Seq,
     value: Value,
-    /// Parts of the last joined version.
-    parts: Option<PartPointers>,
+    metadata: MetadataPlace,
+    /// Decoded only for the version at which a move ends, not for those that a search passes.
+    extras: VersionExtras,
 }
 
 impl BlockCursor {
@@ -289,7 +312,8 @@ impl BlockCursor {
             key: Vec::new(),
             seq: 0,
             value: Value::Tombstone,
-            parts: None,
+            metadata: MetadataPlace::default(),
+            extras: VersionExtras::default(),
         }
     }
 
@@ -304,9 +328,9 @@ impl BlockCursor {
         let from = self.block.restart_before(key, seq)?;
         self.jump(from);
         loop {
-            self.next()?;
+            self.advance()?;
             if !self.valid || compare((&self.key, self.seq), (key, seq)).is_ge() {
-                return Ok(());
+                return self.decode_extras();
             }
         }
     }
@@ -338,9 +362,9 @@ impl BlockCursor {
             return Err(malformed(from, "restart points are out of order"));
         }
         loop {
-            self.next()?;
+            self.advance()?;
             if self.next == end {
-                return Ok(());
+                return self.decode_extras();
             }
             if !self.valid || self.next > end {
                 self.valid = false;
@@ -383,8 +407,23 @@ impl BlockCursor {
         }
     }
 
-    pub(super) fn parts(&self) -> Option<&PartPointers> {
-        self.parts.as_ref().filter(|_| matches!(self.value, Value::Joined(..)))
+    pub(super) fn extras(&self) -> &VersionExtras {
+        &self.extras
+    }
+
+    /// Decodes the extras of the current version, if there is one.
+    #[inline]
+    fn decode_extras(&mut self) -> Result<(), MalformedBlock> {
+        let (bytes, MetadataPlace { flags, at }) = (&self.block.bytes, self.metadata);
+        // `Entry::read` has checked the fields.
+        let fields = Input::new(bytes.get(at as usize..).unwrap_or_default()).metadata(flags);
+        self.extras = fields.map(|fields| fields.within(bytes)).unwrap_or_default().into();
+        match self.value {
+            Value::Joined(list, _, parts_bytes) if self.valid => {
+                self.decode_parts(list.value_bytes, parts_bytes)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Decodes the parts of the current version, which are its last bytes.
@@ -392,8 +431,8 @@ impl BlockCursor {
     fn decode_parts(&mut self, value_bytes: u64, parts_bytes: u32) -> Result<(), MalformedBlock> {
         let encoded = self.block.bytes.get(self.next - parts_bytes as usize..self.next);
         let parts = encoded.and_then(PartPointers::decode);
-        self.parts = parts.filter(|parts| parts.list().value_bytes() == value_bytes);
-        self.valid = self.parts.is_some();
+        self.extras.parts = parts.filter(|parts| parts.list().value_bytes() == value_bytes);
+        self.valid = self.extras.parts.is_some();
         if self.valid { Ok(()) } else { Err(malformed(self.start, "the parts of a value cannot be decoded")) }
     }
 
@@ -406,6 +445,12 @@ impl BlockCursor {
 
     /// Moves to the next version. If there is none, the cursor becomes invalid.
     pub(super) fn next(&mut self) -> Result<(), MalformedBlock> {
+        self.advance()?;
+        self.decode_extras()
+    }
+
+    /// [`BlockCursor::next`] without the extras.
+    fn advance(&mut self) -> Result<(), MalformedBlock> {
         let at = self.next;
         let was_valid = std::mem::replace(&mut self.valid, false);
         if at == self.block.entries_end {
@@ -425,10 +470,8 @@ impl BlockCursor {
         self.start = at;
         self.next = entry.end;
         self.value = entry.value;
+        self.metadata = entry.metadata;
         self.valid = true;
-        match self.value {
-            Value::Joined(list, _, parts_bytes) => self.decode_parts(list.value_bytes, parts_bytes),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 }

@@ -15,8 +15,8 @@ use super::index::BlockLocation;
 use super::reader::TableReader;
 use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::error::TableError;
+use crate::extras::{NO_EXTRAS, VersionExtras};
 use crate::key::{InternalValue, Seq, compare};
-use crate::parts::PartPointers;
 
 /// Cursor over the versions of a table. Keeps the table open. Its memory is one block and the read-ahead
 /// buffer.
@@ -191,8 +191,8 @@ impl Cursor for TableCursor {
         self.current().map_or(InternalValue::Tombstone, BlockCursor::slot)
     }
 
-    fn parts(&self) -> Option<&PartPointers> {
-        self.current()?.parts()
+    fn extras(&self) -> &VersionExtras {
+        self.current().map_or(&NO_EXTRAS, BlockCursor::extras)
     }
 }
 
@@ -315,8 +315,8 @@ impl Cursor for LevelCursor {
         self.cursor.as_ref().map_or(InternalValue::Tombstone, TableCursor::slot)
     }
 
-    fn parts(&self) -> Option<&PartPointers> {
-        self.cursor.as_ref()?.parts()
+    fn extras(&self) -> &VersionExtras {
+        self.cursor.as_ref().map_or(&NO_EXTRAS, TableCursor::extras)
     }
 }
 

@@ -31,8 +31,9 @@ use super::salvage::{Piece, Pieces, read_despite_bad_sectors};
 use super::search::NEWEST;
 use crate::cursor::{Cursor, Gap, Position};
 use crate::error::TableError;
+use crate::extras::{NO_EXTRAS, VersionExtras};
 use crate::key::{InternalValue, MAX_KEY, Seq, ValuePointer, compare};
-use crate::parts::{PartPointers, pointers_of};
+use crate::parts::pointers_of;
 
 /// Returns the position directly after `(key, seq)`, for keys of at most [`MAX_KEY`] bytes; `None` if there
 /// is none.
@@ -235,8 +236,8 @@ impl Cursor for GapCursor {
         }
     }
 
-    fn parts(&self) -> Option<&PartPointers> {
-        if let At::Version(_, cursor) = &self.at { cursor.parts() } else { None }
+    fn extras(&self) -> &VersionExtras {
+        if let At::Version(_, cursor) = &self.at { cursor.extras() } else { &NO_EXTRAS }
     }
 
     fn gap(&self) -> Option<&Gap> {
@@ -372,8 +373,8 @@ fn rescue(bytes: Bytes, start: u64, table_id: u64, last: (&[u8], Seq)) -> Option
             blocks.push((first.key.to_vec(), first.seq.saturating_add(1), hole));
         }
         blocks.push((end.key.to_vec(), end.seq, handle));
-        for (version, value, parts) in &versions {
-            builder.add(&version.key, version.seq, value, parts.as_ref());
+        for (version, value, extras) in &versions {
+            builder.add(&version.key, version.seq, value, extras.parts.as_ref());
         }
     }
     // The end of a last damaged range is set below.
@@ -446,6 +447,8 @@ impl TableReader {
             identity: *identity,
             has_gaps: holes > 0,
             has_parts: builder.has_parts,
+            // Only a footer that is written needs it.
+            needs_format_4: false,
         };
         let block_index = BlockIndex::Whole(Arc::new(partition));
         let file = TableFile::Shared { file, caches: caches.clone() };

@@ -5,13 +5,16 @@ use std::fmt;
 
 use kv_vfs::varint;
 
+use crate::extras::MetadataFields;
+
 /// Last bytes of a table.
 pub const MAGIC: [u8; 8] = *b"KVTABLE\n";
 
 /// Newest format version that this program reads. Each table gets the lowest version that has all it uses.
 ///
 /// 1: the first version. 2: tables may have gaps, where versions of keys were lost. 3: versions may have parts, too.
-pub const FORMAT_VERSION: u32 = 3;
+/// 4: versions may have write times, attributes and numbered parts; flags in the footer announce gaps and parts.
+pub const FORMAT_VERSION: u32 = 4;
 
 /// Length of a stored block's header in bytes: codec u8, uncompressed length u32, CRC u32.
 pub const BLOCK_HEADER_BYTES: usize = 9;
@@ -29,6 +32,14 @@ pub const INLINE_BYTES_MAX: usize = 512 << 20;
 pub const EXPIRING: u8 = 2;
 /// Kind byte of a version with parts. They follow the pointer to their list.
 pub const JOINED: u8 = 5;
+/// Number of low bits of the kind byte that have the kind. The others have the flags of the version's metadata, whose
+/// fields are stored before the value.
+pub const KIND_BITS: u32 = 3;
+
+/// Flag in the footer of a table that may have gaps.
+const GAPS_FLAG: u32 = 1;
+/// Flag in the footer of a table in which a version has parts.
+const PARTS_FLAG: u32 = 2;
 
 /// Length of the footer in bytes.
 ///
@@ -160,6 +171,8 @@ pub struct Footer {
     pub has_gaps: bool,
     /// True if a version has parts.
     pub has_parts: bool,
+    /// True if a version has metadata or numbered parts.
+    pub needs_format_4: bool,
 }
 
 /// Reason why a footer cannot be decoded.
@@ -184,9 +197,14 @@ impl Footer {
         for number in [self.identity.incarnation, self.identity.group_id, self.identity.table_id] {
             out.extend_from_slice(&number.to_le_bytes());
         }
-        let reserved = [0; 4];
-        out.extend_from_slice(&reserved);
-        let version: u32 = if self.has_parts { 3 } else { 1 + u32::from(self.has_gaps) };
+        let (flags, version): (u32, u32) = match self {
+            Self { needs_format_4: true, .. } => {
+                (u32::from(self.has_gaps) * GAPS_FLAG + u32::from(self.has_parts) * PARTS_FLAG, 4)
+            }
+            Self { has_parts: true, .. } => (0, 3),
+            _ => (0, 1 + u32::from(self.has_gaps)),
+        };
+        out.extend_from_slice(&flags.to_le_bytes());
         out.extend_from_slice(&version.to_le_bytes());
         out.extend_from_slice(&crc32fast::hash(&out).to_le_bytes());
         out.extend_from_slice(&MAGIC);
@@ -232,19 +250,17 @@ fn decode_fields(fields: &[u8], version: u32) -> Option<Footer> {
         group_id: input.u64_le()?,
         table_id: input.u64_le()?,
     };
-    let reserved = input.u32_le()?;
+    let flags = input.u32_le()?;
     input.end()?;
-    let (has_gaps, has_parts) = (version >= 2, version >= 3);
-    (reserved == 0).then_some(Footer {
-        filter,
-        refs,
-        properties,
-        index,
-        levels,
-        identity,
-        has_gaps,
-        has_parts,
-    })
+    let needs_format_4 = version >= 4;
+    let (has_gaps, has_parts) = match flags {
+        0 if !needs_format_4 => (version >= 2, version >= 3),
+        _ if needs_format_4 && flags & !(GAPS_FLAG | PARTS_FLAG) == 0 => {
+            (flags & GAPS_FLAG != 0, flags & PARTS_FLAG != 0)
+        }
+        _ => return None,
+    };
+    Some(Footer { filter, refs, properties, index, levels, identity, has_gaps, has_parts, needs_format_4 })
 }
 
 /// Bytes that are not decoded yet. Every method returns `None` if the field is missing or invalid.
@@ -322,6 +338,14 @@ impl<'a> Input<'a> {
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
         let len = self.size()?;
         self.take(len)
+    }
+
+    /// Reads the fields of the metadata that has these flags.
+    #[inline(always)]
+    pub(super) fn metadata(&mut self, flags: u8) -> Option<MetadataFields<'a>> {
+        let (fields, rest) = MetadataFields::take(flags, self.rest)?;
+        self.rest = rest;
+        Some(fields)
     }
 
     /// Returns `Some` if no bytes are left.

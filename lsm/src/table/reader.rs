@@ -22,8 +22,8 @@ use super::index::{BlockLocation, Index, Partition, TopLevelIndex};
 use super::properties::{Properties, SegmentOffsets, decode_refs};
 use super::stored_block::{NO_MEMORY, decode_block, gap_contents};
 use crate::error::TableError;
+use crate::extras::StoredVersion;
 use crate::key::{InternalValue, Seq};
-use crate::parts::StoredVersion;
 
 /// An open table. Its footer and properties stay in memory, and so does the index of a small table, or the
 /// top-level index of a large one. Data blocks and partitions come from the caches or from the disk. Bytes
@@ -187,10 +187,10 @@ impl TableReader {
     /// Damage or a failed read. In these cases the result is never `None`, which would mean that there is no
     /// such version.
     pub fn get(&self, key: &[u8], seq: Seq) -> Result<Option<(Seq, InternalValue)>, TableError> {
-        Ok(self.find_version(key, seq)?.map(StoredVersion::without_parts))
+        Ok(self.find_version(key, seq)?.map(StoredVersion::without_extras))
     }
 
-    /// [`TableReader::get`] with the parts of the version.
+    /// [`TableReader::get`] with the extras of the version.
     pub(crate) fn find_version(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, TableError> {
         // In a table with gaps (blocks for versions that a compaction could not read), a search for
         // `Seq::MAX` could find a gap that ends just before the key.
@@ -225,7 +225,7 @@ impl TableReader {
         Ok(found.then(|| StoredVersion {
             seq: cursor.seq(),
             value: cursor.slot(),
-            parts: cursor.parts().cloned(),
+            extras: cursor.extras().clone(),
         }))
     }
 

@@ -22,8 +22,8 @@ use super::reader::TableReader;
 use super::stored_block::decode_block;
 use crate::cursor::Cursor;
 use crate::error::TableError;
+use crate::extras::VersionExtras;
 use crate::key::{InternalKey, InternalValue, Seq, compare};
-use crate::parts::PartPointers;
 
 /// Longest file that is accepted as a table, in bytes. Real tables are much shorter.
 const TABLE_BYTES_MAX: u64 = 4 << 30;
@@ -44,7 +44,7 @@ pub(crate) struct LostKeys {
 }
 
 /// Callback for each version.
-type EachVersion<'a> = dyn FnMut(&[u8], Seq, &InternalValue) -> Result<(), TableError> + 'a;
+type EachVersion<'a> = dyn FnMut(&[u8], Seq, &InternalValue, &VersionExtras) -> Result<(), TableError> + 'a;
 
 /// Calls `each` for every readable version of a table, in order. Returns the key ranges in which versions are
 /// missing.
@@ -84,8 +84,8 @@ pub(crate) fn salvage(
                 to: versions.first().map(|(first, ..)| first.key.clone()),
             });
         }
-        for (version, value, _) in &versions {
-            each(&version.key, version.seq, value)?;
+        for (version, value, extras) in &versions {
+            each(&version.key, version.seq, value, extras)?;
         }
         last = versions.into_iter().next_back().map(|(version, ..)| version.key);
     }
@@ -120,8 +120,8 @@ pub(super) fn read_despite_bad_sectors(file: &dyn File, part: Range<u64>) -> io:
     Ok(bytes.into())
 }
 
-/// A version in a block, with its parts.
-type BlockVersion = (InternalKey, InternalValue, Option<PartPointers>);
+/// A version in a block, with its extras.
+type BlockVersion = (InternalKey, InternalValue, VersionExtras);
 
 /// Part of the data blocks: an intact block, or damage.
 pub(super) enum Piece {
@@ -223,7 +223,7 @@ fn versions(content: Bytes) -> Option<Vec<BlockVersion>> {
     let mut versions = Vec::new();
     while cursor.valid() {
         let key = Bytes::copy_from_slice(cursor.key());
-        versions.push((InternalKey { key, seq: cursor.seq() }, cursor.slot(), cursor.parts().cloned()));
+        versions.push((InternalKey { key, seq: cursor.seq() }, cursor.slot(), cursor.extras().clone()));
         if cursor.is_last() {
             break;
         }

@@ -15,6 +15,7 @@ use super::properties::{PropertiesBuilder, encode_refs};
 use super::stored_block::{BlockEncoder, put_gap};
 use crate::cursor::Gap;
 use crate::error::TableError;
+use crate::extras::{NO_EXTRAS, VersionExtras};
 use crate::key::{InternalValue, MAX_KEY, Seq, ValuePointer, compare};
 use crate::parts::PartPointers;
 
@@ -109,6 +110,8 @@ pub struct TableWriter {
     partitions: PartitionsBuilder,
     properties_builder: PropertiesBuilder,
     last_seq: Seq,
+    /// See [`Footer::needs_format_4`].
+    needs_format_4: bool,
     /// Last recorded filter of missing keys, and the location of the gap that contains it.
     gap_keys: Option<(Filter, BlockHandle)>,
     /// Encoded blocks that are not written to the file yet.
@@ -145,6 +148,7 @@ impl TableWriter {
             partitions: PartitionsBuilder::new(options.partition_bytes, options.filter_false_positive),
             properties_builder,
             last_seq: 0,
+            needs_format_4: false,
             gap_keys: None,
             buffer: AlignedBuf::with_capacity(WRITE_BYTES + BLOCK),
             offset: 0,
@@ -172,21 +176,25 @@ impl TableWriter {
     /// The version does not come after all previous ones, or key or value exceed their limits: a bug of the
     /// caller.
     pub fn add(&mut self, key: &[u8], seq: Seq, value: &InternalValue) -> Result<(), TableError> {
-        self.add_with_parts(key, seq, value, None)
+        self.add_with_extras(key, seq, value, &NO_EXTRAS)
     }
 
-    /// [`TableWriter::add`] for a version that may have [parts](crate::cursor::Cursor::parts). Only a pointer has any.
+    /// [`TableWriter::add`] for a version with [extras](crate::cursor::Cursor::extras). A tombstone gets none of them, and
+    /// only a pointer gets parts.
     ///
     /// # Errors
     /// See [`TableWriter::add`].
-    pub fn add_with_parts(
+    pub fn add_with_extras(
         &mut self,
         key: &[u8],
         seq: Seq,
         value: &InternalValue,
-        parts: Option<&PartPointers>,
+        extras: &VersionExtras,
     ) -> Result<(), TableError> {
-        let parts = parts.filter(|_| matches!(value, InternalValue::Pointer(..)));
+        let VersionExtras { parts, metadata } =
+            if matches!(value, InternalValue::Tombstone) { &NO_EXTRAS } else { extras };
+        let parts = parts.as_ref().filter(|_| matches!(value, InternalValue::Pointer(..)));
+        self.needs_format_4 |= !metadata.is_empty() || parts.is_some_and(|parts| parts.list().is_numbered());
         let encoded_parts = parts.map(PartPointers::encode);
         // A long entry gets a block of its own, so that its neighbours stay cheap to read.
         if encoded_parts.as_ref().is_some_and(|parts| parts.len() > self.options.block_bytes)
@@ -203,7 +211,7 @@ impl TableWriter {
         }
         self.partitions.add(key, self.block.is_empty(), self.properties_builder.is_new_key(key));
         self.properties_builder.add(key, seq, value, parts);
-        self.block.add(key, seq, value, encoded_parts.as_deref());
+        self.block.add(key, seq, value, metadata, encoded_parts.as_deref());
         self.last_seq = seq;
         if self.block.len() >= self.options.block_bytes { self.end_block() } else { Ok(()) }
     }
@@ -323,8 +331,9 @@ impl TableWriter {
         let index = self.put_section(&index)?;
         let (has_gaps, has_parts) =
             (self.properties_builder.properties.gaps > 0, self.properties_builder.has_parts);
+        let Self { identity, needs_format_4, .. } = *self;
         let footer =
-            Footer { filter, refs, properties, index, levels, identity: self.identity, has_gaps, has_parts };
+            Footer { filter, refs, properties, index, levels, identity, has_gaps, has_parts, needs_format_4 };
         self.buffer.extend_from_slice(&footer.encode());
         Ok(())
     }

@@ -23,7 +23,7 @@ fn a_state_can_be_copied_to_another_store() {
     }
     let codec = |record: &ExportRecord| match &record.value {
         ExportValue::Stored(value) | ExportValue::Part(_, value) => Some(value.codec),
-        ExportValue::Inline(..) => None,
+        _ => None,
     };
     let codecs: Vec<_> = records(&export).iter().map(codec).collect();
     for codec in [None, Some(Codec::Raw), Some(Codec::Zstd), Some(Codec::Chunked)] {

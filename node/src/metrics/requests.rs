@@ -108,7 +108,7 @@ replies!(AdminResponse, kind_of_error:
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare
-    RangeEnd);
+    RangeEnd VersionsWithMetadata);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

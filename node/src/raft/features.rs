@@ -34,7 +34,7 @@ pub struct Feature {
 }
 
 /// Features that this version supports.
-pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS, PARTS];
+pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -44,6 +44,15 @@ pub const SESSIONS: Feature = Feature { name: "sessions", title: "the safe repet
 
 /// Uploads, joined values, and their parts in snapshots.
 pub const PARTS: Feature = Feature { name: "parts", title: "the storage of values of any length" };
+
+/// Write times and attributes of versions: in the log, in tables, in snapshots and in repairs.
+pub const ATTRIBUTES: Feature =
+    Feature { name: "attributes", title: "the storage of write times and attributes" };
+
+/// Joins of parts whose numbers have gaps. Their entries must have a write time, by which an older program tells them from
+/// a torn write.
+pub const NUMBERED_PARTS: Feature =
+    Feature { name: "numbered-parts", title: "the joining of parts with any numbers" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

@@ -270,8 +270,11 @@ impl Round<'_> {
             loop {
                 let list = self.list_versions(&range).await.ok_or("no other member has the lost versions")?;
                 let bytes = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-                let list_bytes =
-                    list.versions.iter().map(|version| version.key.len() + bytes(&version.value)).sum();
+                let list_bytes = list
+                    .versions
+                    .iter()
+                    .map(|version| version.key.len() + bytes(&version.value) + version.metadata.bytes())
+                    .sum();
                 bytes_left = bytes_left
                     .checked_sub(list_bytes)
                     .ok_or("too much of it is lost: see `kvadmin cluster rebuild-node`")?;
@@ -304,6 +307,15 @@ impl Round<'_> {
         let ask = |member: PeerConnection| {
             let range = range.clone();
             async move {
+                let same_range = range.clone();
+                let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
+                    peer.versions_with_metadata(context, from, same_range).await
+                });
+                match asking.await {
+                    // Such a member answers only if it has applied `range.applied`. No version has metadata then.
+                    Err(CallError::UnknownCall(_)) => {}
+                    page => return page.map(|page| page.try_into().ok()),
+                }
                 let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
                     peer.versions(context, from, range).await
                 });

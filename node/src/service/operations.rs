@@ -111,9 +111,15 @@ pub(super) fn list_of(store: &Store, change: &KeyChange) -> Result<Option<PartLi
     // The entry reads this key, too.
     store.can_read([&*record_key(&ticket.name)])?;
     let range = ScanRange { from: part_key(&ticket.name, 0), to: Some(part_key(&ticket.name, *count)) };
-    let name =
-        |item: kv_lsm::ScanItem| PartName { seq: item.revision, bytes: item.slot.value_bytes() as u32 };
-    let parts: Vec<PartName> = store.scan(range)?.map(|item| item.map(name)).collect::<Result<_, _>>()?;
+    let name = |number, item: kv_lsm::ScanItem| PartName {
+        number,
+        seq: item.revision,
+        bytes: item.slot.value_bytes() as u32,
+    };
+    let parts: Vec<PartName> = (0..)
+        .zip(store.scan(range)?)
+        .map(|(number, item)| item.map(|item| name(number, item)))
+        .collect::<Result<_, _>>()?;
     let (source, upload) = (PartSource::Upload, UploadId(ticket.name.id()));
     Ok((parts.len() == *count as usize).then_some(PartList { source, upload, parts }))
 }

@@ -15,7 +15,7 @@ use crate::coverage::Coverage;
 use crate::crash::{Subject, survivals};
 use crate::dice::{Dice, INCOMPRESSIBLE, key};
 use crate::errors::faults;
-use crate::node::{Contents, Node, contents, entry, explain, stored};
+use crate::node::{Contents, Node, contents, entry, explain, stored, with_metadata};
 use crate::world::{TestProcess, dir, shared};
 
 const KEYS: u64 = 24;
@@ -31,8 +31,8 @@ struct Damaged {
 
 fn apply(store: &Store, op: Op) {
     let index = store.applied().map_or(0, |at| at.index + 1);
-    let log = store.log();
-    log.append(vec![entry(Position { term: 1, index }, Payload::Ops(vec![op]))], Box::new(|_| {})).unwrap();
+    let (log, ops) = (store.log(), with_metadata(vec![op], &Dice(index)));
+    log.append(vec![entry(Position { term: 1, index }, Payload::Ops(ops))], Box::new(|_| {})).unwrap();
     log.set_committed(index + 1);
     let (bytes_max, with_values) = (0, false);
     store.apply(&log.entries(index..index + 1, bytes_max, with_values).unwrap()[0]).unwrap();

@@ -12,6 +12,7 @@ mod decoder;
 mod generate;
 mod messages;
 mod streams;
+mod versions;
 
 use std::fmt::Debug;
 use std::thread;
@@ -55,6 +56,7 @@ fn fuzz(mut rng: StdRng, inputs: u64) {
     let mut generator = Generator::new(rng.random());
     let mut decoders = streams::decoders();
     decoders.extend(messages::decoders(&mut generator));
+    decoders.extend(versions::decoders());
     for _ in 0..inputs {
         decoders.choose_mut(&mut rng).unwrap().run(&mut rng);
     }

@@ -69,8 +69,8 @@ async fn feature_waits_for_the_last_member_and_stays_on() {
     // The feature stays on: neither a new node nor an old member can come without it.
     let joining = Launch::program(Path::new(FAULTY_NODE), &dir.path().join("4")).arg("--node-id=4");
     let joining = joining.arg(format!("--join={}", cluster.addresses[&1])).env(OLD.0, OLD.1);
-    joining.run().fails_with_code(1, &["older version of kvnode", "checksum"]);
+    joining.run().fails_with_code(1, &["older version of kvnode", "feature"]);
     cluster.terminate_one(2);
     let cluster = cluster.env(2, OLD.0, OLD.1);
-    cluster.spawn(2).wait().fails_with_code(1, &["feature `checksum`", "install the version"]);
+    cluster.spawn(2).wait().fails_with_code(1, &["uses the feature `", "install the version"]);
 }

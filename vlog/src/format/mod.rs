@@ -74,8 +74,14 @@ pub mod op {
     pub const CHECK_RANGE: u8 = 6;
     /// Adds to a number.
     pub const ADD: u8 = 7;
+    /// Attributes of a put.
+    #[doc(hidden)]
+    pub const ATTRIBUTES: u8 = 8;
+    /// Write time of all versions of the entry.
+    #[doc(hidden)]
+    pub const WRITE_TIME: u8 = 9;
     /// Highest kind that this version knows.
-    pub const LAST: u8 = ADD;
+    pub const LAST: u8 = WRITE_TIME;
 }
 
 /// Number of entry offsets in one page of a footer. Each page has a checksum of its own.

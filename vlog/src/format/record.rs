@@ -203,6 +203,10 @@ fn op_header(op: &Op, seq: u64) -> ([u8; OP_HEAD], u32) {
             ..empty
         },
         Op::Add { summand, .. } => OpHeader { kind: op::ADD, value_bytes: summand.cast_unsigned(), ..empty },
+        Op::Attributes { op, .. } => OpHeader { kind: op::ATTRIBUTES, value_bytes: (*op).into(), ..empty },
+        Op::WriteTime { seconds } => {
+            OpHeader { kind: op::WRITE_TIME, expires: Expiry::from_stored(*seconds), ..empty }
+        }
     };
     header.encode(op.key())
 }
@@ -475,6 +479,12 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
             keys: header.expires.stored(),
         }),
         op::ADD => Op::Add { key, summand: header.value_bytes.cast_signed() },
+        op::ATTRIBUTES => {
+            let op = header.value_bytes.try_into().map_err(|_| "number of an operation makes no sense")?;
+            Op::Attributes { op, attributes: key }
+        }
+        op::WRITE_TIME if !key.is_empty() => return Err("a write time has a key".into()),
+        op::WRITE_TIME => Op::WriteTime { seconds: header.expires.stored() },
         other => {
             return Err(format!("unknown operation kind {other}: written by a newer version, or damaged"));
         }

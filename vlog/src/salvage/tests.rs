@@ -177,7 +177,13 @@ fn an_entry_with_a_damaged_value_keeps_everything_else() {
     };
     let at = Position { term: 2, index: 7 };
     let session = Op::Session { id: b.clone(), number: 1, is_repeated: false };
-    let others = [Op::Delete { key: b.clone() }, Op::Add { key: b.clone(), summand: 1 }, session];
+    let others = [
+        Op::Delete { key: b.clone() },
+        Op::Add { key: b.clone(), summand: 1 },
+        Op::Attributes { op: 300, attributes: b.clone() },
+        Op::WriteTime { seconds: 70_000 },
+        session,
+    ];
     let entry = Entry { at, time: 0, payload: Payload::Ops([&[put(&a)][..], &others].concat()) };
     let mut bytes = kv_vfs::AlignedBuf::new();
     crate::format::record::put_entry(&mut bytes, &entry);

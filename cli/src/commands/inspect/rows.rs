@@ -31,6 +31,8 @@ pub(super) fn op_kind(op: &Op) -> &'static str {
         Op::CheckRange(_) => "check range",
         Op::Add { .. } => "add",
         Op::Session { .. } => "session",
+        Op::Attributes { .. } => "attributes",
+        Op::WriteTime { .. } => "write time",
     }
 }
 
@@ -103,6 +105,11 @@ struct OpRow<'a> {
     value_crc: Option<u32>,
     expires_at: Option<LogTime>,
     expected_seq: Option<u64>,
+    /// Number of the operation that gets attributes. `key` has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    of_op: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    written_at: Option<u32>,
 }
 
 impl<'a> OpRow<'a> {
@@ -130,6 +137,8 @@ impl<'a> OpRow<'a> {
             }
             Op::Check { expect: Expect::Seq(seq), .. } => Self { expected_seq: Some(*seq), ..row(None) },
             Op::CheckRange(range) => Self { expected_seq: Some(range.newest), ..row(None) },
+            Op::Attributes { op, .. } => Self { of_op: Some(*op), ..row(None) },
+            Op::WriteTime { seconds } => Self { written_at: Some(*seconds), ..row(None) },
             Op::Check { .. } | Op::Delete { .. } | Op::Add { .. } | Op::Session { .. } => row(None),
         }
     }
@@ -147,6 +156,8 @@ impl<'a> OpRow<'a> {
             value_crc: value.map(|value| value.crc),
             expires_at: value.and_then(|value| value.expires.time()),
             expected_seq: None,
+            of_op: None,
+            written_at: None,
         }
     }
 
@@ -157,7 +168,11 @@ impl<'a> OpRow<'a> {
         cells.push(self.codec.unwrap_or_default().to_owned());
         cells.push(self.value_crc.map(|crc| format!("{crc:08x}")).unwrap_or_default());
         cells.push(self.expires_at.map(|time| views::seconds(time.into())).unwrap_or_default());
-        cells.push(keys::format(self.key.0));
+        cells.push(match (self.of_op, self.written_at) {
+            (Some(op), _) => format!("(of operation {op}) {}", keys::format(self.key.0)),
+            (_, Some(seconds)) => format!("({})", views::seconds(seconds.into())),
+            _ => keys::format(self.key.0),
+        });
         cells
     }
 }

@@ -42,6 +42,19 @@ fn an_entry_comes_with_its_operations() {
 }
 
 #[test]
+fn attributes_and_write_times_have_rows_of_their_own() {
+    let ops =
+        vec![Op::Attributes { op: 3, attributes: "ab".into() }, Op::WriteTime { seconds: 1_700_000_000 }];
+    let entry = Entry { at: Position { term: 2, index: 5 }, time: 0, payload: Payload::Ops(ops) };
+    let record = Record::Entry(entry, vec![100, 142]);
+    let rows = record_rows(68, 114, &record);
+    assert_eq!([&rows[1][1], &rows[1][2], &rows[1][10]], ["42", "  attributes", "(of operation 3) ab"]);
+    assert_eq!([&rows[2][1], &rows[2][2], &rows[2][10]], ["40", "  write time", "(2023-11-14T22:13:20Z)"]);
+    let ops = &record_json(68, 114, &record)["ops"];
+    assert_eq!((&ops[0]["of_op"], &ops[1]["written_at"]), (&json!(3), &json!(1_700_000_000)));
+}
+
+#[test]
 fn votes_truncations_and_footers_have_rows_of_their_own() {
     let (offset, length) = (1, 2);
     let vote = Vote { term: 3, node: Some(2), committed: true };

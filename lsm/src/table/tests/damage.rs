@@ -147,7 +147,7 @@ fn versions_that_a_truncation_removes_are_reported_as_lost() {
         for len in 0..=good.len() {
             dir.put(1, &good[..len]);
             let mut found = 0;
-            let lost = salvage(&dir.vfs, &path, 1, &mut |_, _, _| {
+            let lost = salvage(&dir.vfs, &path, 1, &mut |_, _, _, _| {
                 found += 1;
                 Ok(())
             });
@@ -243,7 +243,13 @@ fn a_restart_point_comes_every_sixteen_entries() {
     for entries in [1, 15, 16, 17, 32, 33, 100u32] {
         let mut builder = BlockBuilder::default();
         for n in 0..entries {
-            builder.add(format!("key{n:03}").as_bytes(), 1, &InternalValue::Tombstone, None);
+            builder.add(
+                format!("key{n:03}").as_bytes(),
+                1,
+                &InternalValue::Tombstone,
+                &Default::default(),
+                None,
+            );
         }
         let length = builder.len();
         let bytes = builder.finish();
@@ -301,12 +307,12 @@ fn foreign_misplaced_and_newer_tables_are_refused_with_the_reason() {
     let mut newer = dir.bytes(1);
     let footer = newer.len() - FOOTER_BYTES;
     let version_at = footer + FOOTER_CRC_AT - 4;
-    newer[version_at] = 4;
+    newer[version_at] = 5;
     let crc = crc32fast::hash(&newer[footer..footer + FOOTER_CRC_AT]);
     newer[footer + FOOTER_CRC_AT..][..4].copy_from_slice(&crc.to_le_bytes());
     dir.put(1, &newer);
     let error = open(own).unwrap_err();
-    assert!(matches!(error, TableError::Newer { version: 4, known: 3, .. }), "{error}");
+    assert!(matches!(error, TableError::Newer { version: 5, known: 4, .. }), "{error}");
 
     assert!(matches!(dir.try_open(9, 1), Err(TableError::Io(_))));
     let any = TableReader::open_without_manifest(&dir.vfs, &dir.path().join("00000002.sst")).unwrap();
@@ -345,7 +351,7 @@ fn verify_finds_what_checksums_do_not() {
     let good = dir.bytes(1);
     let replaced = |entries: &[(&[u8], u64, InternalValue)]| {
         let mut block = BlockBuilder::default();
-        entries.iter().for_each(|(key, seq, value)| block.add(key, *seq, value, None));
+        entries.iter().for_each(|(key, seq, value)| block.add(key, *seq, value, &Default::default(), None));
         let mut bytes = AlignedBuf::new();
         BlockEncoder::new(1, None).unwrap().encode(block.finish(), 0, &mut bytes).unwrap();
         let data_end = Footer::decode(&good[good.len() - FOOTER_BYTES..]).unwrap().filter.offset as usize;
@@ -424,7 +430,7 @@ proptest! {
     ) {
         let mut builder = BlockBuilder::default();
         for (n, value) in values.iter().enumerate() {
-            builder.add(format!("key{n:03}").as_bytes(), 7, value, None);
+            builder.add(format!("key{n:03}").as_bytes(), 7, value, &Default::default(), None);
         }
         let mut bytes = builder.finish().to_vec();
         prop_assert_eq!(walk(bytes.clone().into(), &seek), Ok(values.len()));

@@ -3,4 +3,5 @@
 mod caches;
 mod damage;
 mod example;
+mod extras;
 mod round_trip;

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::transport::AllowedNodes;
+use kv_lsm::VersionList;
 use kv_lsm::compaction::KeyRange;
 use kv_vlog::{Entry, Position};
 use openraft::EntryPayload;
@@ -19,8 +20,9 @@ use tokio::time::Instant;
 use super::network::Turns;
 use super::wire::{
     Answer, AppendEntries, AppendEntriesReply, ComparisonStep, Declined, Peer, RequestVote, RequestVoteReply,
-    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage, VersionRange,
-    WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
+    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage,
+    VersionPageWithMetadata, VersionRange, WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote,
+    to_wire_vote,
 };
 use crate::raft::admission::Admission;
 use crate::raft::identity::{Envelope, MessageRefusal};
@@ -362,18 +364,16 @@ impl Peer for PeerService {
     }
 
     async fn versions(self, _: Context, envelope: Envelope, range: VersionRange) -> Answer<VersionPage> {
-        let VersionRange { first, last, applied } = range;
-        let node = self.node.clone();
-        let reading = async {
-            node.wait_applied(applied).await.map_err(|error| error.to_string())?;
-            let range = KeyRange { smallest: first.into(), largest: last.into() };
-            let store = node.store().clone();
-            let listing =
-                crate::tasks::run_blocking(move || store.list_versions(&range, VERSION_PAGE_BYTES)).await;
-            let listed = listing.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
-            Ok(listed.into())
-        };
-        self.answer(envelope, reading).await
+        self.answer(envelope, version_page(&self.node, range)).await
+    }
+
+    async fn versions_with_metadata(
+        self,
+        _: Context,
+        envelope: Envelope,
+        range: VersionRange,
+    ) -> Answer<VersionPageWithMetadata> {
+        self.answer(envelope, version_page(&self.node, range)).await
     }
 
     async fn outcome(self, _: Context, envelope: Envelope, index: u64) -> Answer<Option<Bytes>> {
@@ -415,6 +415,16 @@ impl Peer for PeerService {
     async fn status(self, _: Context, envelope: Envelope) -> Answer<StatusReport> {
         self.answer(envelope, async { Ok(self.node.report()) }).await
     }
+}
+
+/// Lists versions for a member that has lost some.
+async fn version_page<P: From<VersionList>>(node: &RaftNode, range: VersionRange) -> Result<P, String> {
+    let VersionRange { first, last, applied } = range;
+    node.wait_applied(applied).await.map_err(|error| error.to_string())?;
+    let range = KeyRange { smallest: first.into(), largest: last.into() };
+    let store = node.store().clone();
+    let listing = crate::tasks::run_blocking(move || store.list_versions(&range, VERSION_PAGE_BYTES)).await;
+    Ok(listing.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?.into())
 }
 
 /// Returns the term and the command of a client write or timestamp entry.

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use kv_api::encoding;
-use kv_lsm::{ExportRecord, ExportValue};
+use kv_lsm::{ExportRecord, ExportValue, VersionMetadata};
+use kv_vlog::format::KEY_BYTES_MAX;
 use kv_vlog::{Codec, Expect, Expiry, LogTime, Op, OpValue, Position, RangeCheck, StoredValue};
 use openraft::EntryPayload;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -16,7 +17,7 @@ use crate::raft::types::{
 mod golden;
 mod repair;
 
-pub use repair::{ComparisonStep, VersionPage, VersionRange};
+pub use repair::{ComparisonStep, VersionPage, VersionPageWithMetadata, VersionRange};
 
 /// New entries for a follower. A heartbeat contains none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,6 +173,12 @@ pub trait Peer {
     /// Returns the end of the range to compare that begins with `from`, in the pinned state whose last entry is `index`.
     /// Nodes of commit 2bea7820 do not support this call.
     async fn range_end(envelope: Envelope, index: u64, from: Bytes) -> Answer<Option<Bytes>>;
+    /// Returns what `versions` does, with the write time and the attributes of each version. Nodes of commit 2bea7820 do
+    /// not support this call.
+    async fn versions_with_metadata(
+        envelope: Envelope,
+        range: VersionRange,
+    ) -> Answer<VersionPageWithMetadata>;
 }
 
 /// Reason why a message of a peer is invalid.
@@ -249,6 +256,8 @@ enum WireOp {
     Session { id: Bytes, number: u64, is_repeated: bool },
     Range { start: Bytes, end: Option<Bytes>, newest: u64, keys: u32 },
     Add { key: Bytes, summand: i64 },
+    Attributes { op: u16, attributes: Bytes },
+    WriteTime { seconds: u32 },
 }
 
 impl WireEntry {
@@ -315,6 +324,8 @@ fn pack_op(op: Op) -> Result<WireOp, MalformedMessage> {
             WireOp::Range { start: range.start(), end: range.end(), newest: range.newest, keys: range.keys }
         }
         Op::Add { key, summand } => WireOp::Add { key, summand },
+        Op::Attributes { op, attributes } => WireOp::Attributes { op, attributes },
+        Op::WriteTime { seconds } => WireOp::WriteTime { seconds },
     })
 }
 
@@ -334,6 +345,12 @@ fn unpack_op(op: WireOp) -> Result<Op, MalformedMessage> {
                 .ok_or_else(|| MalformedMessage("the bounds of a range are too long".into()))?,
         ),
         WireOp::Add { key, summand } => Op::Add { key, summand },
+        // The log stores them in place of a key, and could not read a longer one.
+        WireOp::Attributes { attributes, .. } if attributes.len() > KEY_BYTES_MAX => {
+            return Err(MalformedMessage("the attributes of a put are too long".into()));
+        }
+        WireOp::Attributes { op, attributes } => Op::Attributes { op, attributes },
+        WireOp::WriteTime { seconds } => Op::WriteTime { seconds },
     })
 }
 
@@ -386,8 +403,12 @@ enum RecordValue {
     Inline(#[serde(with = "encoding")] Bytes, u32),
     /// Value from a segment.
     Stored(WireValue),
-    /// Part with this number.
+    /// Part at this position of its list.
     Part(u32, WireValue),
+    /// `Inline`, and the encoded metadata of the version.
+    InlineWith(#[serde(with = "encoding")] Bytes, u32, Bytes),
+    /// `Stored`, and the encoded metadata of the version.
+    StoredWith(WireValue, Bytes),
 }
 
 /// Deserialises the records of a page, at most [`PARTS_MAX`].
@@ -402,6 +423,12 @@ impl From<ExportRecord> for WireRecord {
             ExportValue::Inline(bytes, expires) => RecordValue::Inline(bytes, expires.stored()),
             ExportValue::Stored(value) => RecordValue::Stored(value.into()),
             ExportValue::Part(number, value) => RecordValue::Part(number, value.into()),
+            ExportValue::InlineWith(bytes, expires, metadata) => {
+                RecordValue::InlineWith(bytes, expires.stored(), metadata.encode().into())
+            }
+            ExportValue::StoredWith(value, metadata) => {
+                RecordValue::StoredWith(value.into(), metadata.encode().into())
+            }
         };
         Self { key, seq, value }
     }
@@ -411,13 +438,20 @@ impl WireRecord {
     /// Converts a received record. Does not verify its value: `StateImport::add` does that.
     ///
     /// # Errors
-    /// The value has an unknown codec.
+    /// The value has an unknown codec, or the metadata cannot be decoded.
     pub fn unpack(self) -> Result<ExportRecord, MalformedMessage> {
         let Self { key, seq, value } = self;
+        let decode = |metadata| VersionMetadata::decode(&metadata).map_err(MalformedMessage);
         let value = match value {
             RecordValue::Inline(bytes, expires) => ExportValue::Inline(bytes, Expiry::from_stored(expires)),
             RecordValue::Stored(value) => ExportValue::Stored(value.try_into()?),
             RecordValue::Part(number, value) => ExportValue::Part(number, value.try_into()?),
+            RecordValue::InlineWith(bytes, expires, metadata) => {
+                ExportValue::InlineWith(bytes, Expiry::from_stored(expires), decode(metadata)?)
+            }
+            RecordValue::StoredWith(value, metadata) => {
+                ExportValue::StoredWith(value.try_into()?, decode(metadata)?)
+            }
         };
         Ok(ExportRecord { key, seq, value })
     }
@@ -478,6 +512,8 @@ mod tests {
             Op::Check { key: key.clone(), expect: Expect::Seq(9) },
             Op::Put { key: key.clone(), value: OpValue::Full(value) },
             Op::Delete { key },
+            Op::Attributes { op: 1, attributes: "attributes".into() },
+            Op::WriteTime { seconds: 1_900_000_000 },
         ])
     }
 
@@ -522,6 +558,25 @@ mod tests {
         assert!(is_decoded(vec![entry(65_535); 4]));
         assert!(!is_decoded(vec![entry(65_535); 5]), "more than a message can have");
         assert!(!is_decoded(vec![entry(0); PARTS_MAX + 1]));
+    }
+
+    /// Catches: a follower that stores an entry which its log cannot read again.
+    #[test]
+    fn attributes_that_no_log_can_store_are_refused() {
+        for (bytes, is_accepted) in [(KEY_BYTES_MAX, true), (KEY_BYTES_MAX + 1, false)] {
+            let op = WireOp::Attributes { op: 0, attributes: vec![0; bytes].into() };
+            assert_eq!(unpack_op(op).is_ok(), is_accepted);
+        }
+    }
+
+    #[test]
+    fn records_keep_their_metadata() {
+        let stored = StoredValue::new(b"k", "value".into(), &Compression::default());
+        for value in [ExportValue::Inline("value".into(), Expiry::at(9)), ExportValue::Stored(stored)] {
+            let value = value.with_metadata(VersionMetadata::new(Some(7), "attributes".into()));
+            let record = ExportRecord { key: "k".into(), seq: 3, value };
+            assert_eq!(WireRecord::from(record.clone()).unpack(), Ok(record));
+        }
     }
 
     #[test]

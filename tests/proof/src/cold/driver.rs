@@ -399,5 +399,5 @@ fn apply_all(store: &Store) -> Result<(), StoreError> {
 
 fn values(store: &Store) -> Result<Values, StoreError> {
     let contents = waiting(Patience::Client, || contents(store))?;
-    Ok(contents.into_iter().map(|(key, (_, value, _))| (key, value)).collect())
+    Ok(contents.into_iter().map(|(key, (_, value, ..))| (key, value)).collect())
 }

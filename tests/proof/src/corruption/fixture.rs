@@ -127,9 +127,10 @@ fn install(store: &Store, dice: &mut Dice) {
     for (number, length) in [(0, 3_000), (1, 50), (2, 1_200)] {
         // One value without expiry, and two that expire long after the test.
         let expires = if number == 0 { Expiry::NEVER } else { Expiry::at(LogTime::MAX) };
+        let metadata = kv_lsm::VersionMetadata::new(Some(7), vec![b'a'; number.into()].into());
         all.insert(
             format!("sent{number}").into(),
-            (seq_of(index, number), dice.bytes(length, INCOMPRESSIBLE), expires),
+            (seq_of(index, number), dice.bytes(length, INCOMPRESSIBLE), expires, metadata),
         );
     }
     let mut receiver = store.begin_import().unwrap();

@@ -88,7 +88,7 @@ pub fn contents(store: &Store) -> Result<Contents, StoreError> {
         let read = store.get(&item.key, whole_value)?;
         let read = read.unwrap_or_else(|| panic!("{:?} is in the scan, but cannot be read", item.key));
         assert_eq!(read.revision, item.revision, "{:?}: the scan and the read differ", item.key);
-        found.insert(item.key, (read.revision, read.value, read.expires));
+        found.insert(item.key.clone(), (read.revision, read.value, read.expires, item.metadata().clone()));
     }
     Ok(found)
 }
@@ -99,7 +99,13 @@ pub fn explain(found: &Contents, expected: &Contents) -> String {
     keys.sort();
     keys.dedup();
     let show = |contents: &Contents, key| match contents.get(key) {
-        Some((seq, value, expires)) => format!("version {seq} of {} bytes, {expires:?}", value.len()),
+        Some((seq, value, expires, metadata)) => {
+            let (bytes, written_at, attributes) =
+                (value.len(), metadata.written_at(), metadata.attributes().len());
+            format!(
+                "version {seq} of {bytes} bytes, {expires:?}, written at {written_at:?}, {attributes} bytes of attributes"
+            )
+        }
         None => "nothing".into(),
     };
     let differs = keys.into_iter().filter(|key| found.get(*key) != expected.get(*key));

@@ -21,7 +21,7 @@ pub(crate) use check::explain;
 use model::Model;
 pub use model::{Contents, entry};
 pub use run::records_of;
-pub(crate) use script::stored;
+pub(crate) use script::{stored, with_metadata};
 
 /// Engine of a node, as a program under test.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +59,10 @@ impl Subject for Node {
         "a part under way",
         "a join under way",
         "a refused join under way",
+        "a numbered join under way",
+        "a touch of numbered parts under way",
+        "attributes under way",
+        "a write time under way",
         "a blank entry under way",
         "a membership under way",
         "a truncation under way",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::key::CHECKSUM_KEY;
-use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, PartName, Payload, Position, UploadId, Vote};
+use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, PartName, PartSource, Payload, Position, UploadId, Vote};
 
 pub use super::replica::Contents;
 use super::replica::Replica;
@@ -44,7 +44,7 @@ pub fn entry(at: Position, payload: Payload) -> Entry {
 pub const FIRST_TIME: LogTime = 1_700_000_000;
 
 /// Name under which a join lists a part that does not exist.
-pub const MISSING_PART: PartName = PartName { seq: 0, bytes: 1 };
+pub const MISSING_PART: PartName = PartName { number: 0, seq: 0, bytes: 1 };
 
 /// Requests to a node's log, and the data that a crash may leave.
 #[derive(Clone, Debug, Default)]
@@ -87,7 +87,7 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
     match payload {
         Payload::Blank => note("a blank entry"),
         Payload::Membership(_) => note("a membership"),
-        Payload::Ops(ops) if ops.len() > 1 => note("a batch"),
+        Payload::Ops(ops) if ops.iter().filter(|op| op.is_change()).count() > 1 => note("a batch"),
         Payload::Ops(_) => {}
     }
     for op in payload.ops() {
@@ -95,6 +95,13 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
             Op::Put { value: OpValue::Full(value), .. } if let Some(list) = value.part_list() => {
                 let lacks_part = list.parts.iter().any(|part| part.seq == MISSING_PART.seq);
                 note(if lacks_part { "a refused join" } else { "a join" });
+                if list.is_numbered() {
+                    note(if list.source == PartSource::Upload {
+                        "a numbered join"
+                    } else {
+                        "a touch of numbered parts"
+                    });
+                }
             }
             Op::Put { key, .. } if UploadId::of_key(key).is_some() => note("a part"),
             Op::Put { value: OpValue::Full(value), .. } if value.expires != Expiry::NEVER => {
@@ -106,6 +113,8 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
             Op::CheckRange(_) => note("a condition on a range"),
             Op::Add { .. } => note("an addition"),
             Op::Session { .. } => note("a session"),
+            Op::Attributes { .. } => note("attributes"),
+            Op::WriteTime { .. } => note("a write time"),
         }
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kv_lsm::VersionMetadata;
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_vlog::{Entry, Expect, Expiry, LogTime, Op, OpValue, with_seqs};
+use kv_vlog::{Entry, Expect, Expiry, LogTime, Op, OpValue, PartSource, with_seqs};
 
-/// All keys with revision, value and expiry time.
-pub type Contents = BTreeMap<Bytes, (u64, Bytes, Expiry)>;
+/// All keys with revision, value, expiry time and metadata.
+pub type Contents = BTreeMap<Bytes, (u64, Bytes, Expiry, VersionMetadata)>;
 
 /// State after some entries. No session expires, because scripts last less than an hour.
 #[derive(Default)]
@@ -20,11 +21,27 @@ pub struct Replica {
     sessions: BTreeMap<Bytes, (u64, Vec<u8>)>,
 }
 
+/// Returns the metadata of the version that the operation with this number writes.
+fn metadata(ops: &[Op], number: usize) -> VersionMetadata {
+    let (mut written_at, mut of_put) = (None, Bytes::new());
+    for op in ops {
+        match op {
+            Op::WriteTime { seconds } => written_at = Some(*seconds),
+            Op::Attributes { op, attributes } if usize::from(*op) == number => of_put = attributes.clone(),
+            _ => {}
+        }
+    }
+    VersionMetadata::new(
+        written_at,
+        if matches!(ops[number], Op::Put { .. }) { of_put } else { Bytes::new() },
+    )
+}
+
 impl Replica {
     pub fn apply(&mut self, entry: &Entry) {
         self.time = self.time.max(entry.time);
         let (time, ops) = (self.time, entry.payload.ops());
-        self.contents.retain(|_, (.., expires)| !expires.is_past(time));
+        self.contents.retain(|_, (.., expires, _)| !expires.is_past(time));
         if let Some(Op::Session { id, number, .. }) = ops.last()
             && self.sessions.get(id).is_some_and(|(last, _)| number <= last)
         {
@@ -38,7 +55,7 @@ impl Replica {
         if let Some(Op::Session { id, number, .. }) = ops.last() {
             self.sessions.insert(id.clone(), (*number, [&time.to_le_bytes()[..], &answer].concat()));
         }
-        self.contents.retain(|_, (.., expires)| !expires.is_past(time));
+        self.contents.retain(|_, (.., expires, _)| !expires.is_past(time));
     }
 
     fn holds(&self, op: &Op) -> bool {
@@ -55,9 +72,13 @@ impl Replica {
                 let revisions: Vec<u64> = inside.map(|(_, (seq, ..))| *seq).collect();
                 revisions.len() == range.keys as usize && revisions.iter().all(|seq| *seq <= range.newest)
             }
-            Op::Put { value: OpValue::Full(value), .. } if let Some(list) = value.part_list() => list
-                .keys()
-                .all(|(key, name)| self.contents.get(&key[..]).is_some_and(|(seq, ..)| *seq == name.seq)),
+            Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
+                let is_at = |key: &[u8], at| self.contents.get(key).is_some_and(|(seq, ..)| *seq == at);
+                match list.source {
+                    PartSource::Upload => list.keys().all(|(key, name)| is_at(&key, name.seq)),
+                    PartSource::Version(seq) => is_at(key, seq),
+                }
+            }
             _ => true,
         }
     }
@@ -66,24 +87,33 @@ impl Replica {
     fn change(&mut self, entry: &Entry) -> Result<Vec<u8>, usize> {
         let (mut contents, mut first, mut sums) = (self.contents.clone(), None, Vec::new());
         for (number, (seq, op)) in with_seqs(entry.at.index, entry.payload.ops()).enumerate() {
+            let metadata = metadata(entry.payload.ops(), number);
             match op {
                 Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
-                    let parts = list.keys().filter_map(|(key, _)| contents.remove(&key[..]));
-                    let joined: Vec<u8> = parts.flat_map(|(_, part, _)| part).collect();
-                    contents.insert(key.clone(), (seq, joined.into(), value.expires));
+                    let joined = if list.source == PartSource::Upload {
+                        let parts = list.keys().filter_map(|(key, _)| contents.remove(&key[..]));
+                        parts.flat_map(|(_, part, ..)| part).collect()
+                    } else {
+                        contents[key].1.clone()
+                    };
+                    contents.insert(key.clone(), (seq, joined, value.expires, metadata));
                 }
                 Op::Put { key, value: OpValue::Full(value) } => {
-                    contents.insert(key.clone(), (seq, value.decode().expect("made here"), value.expires));
+                    contents.insert(
+                        key.clone(),
+                        (seq, value.decode().expect("made here"), value.expires, metadata),
+                    );
                 }
                 Op::Put { .. } => unreachable!("the model holds values"),
                 Op::Delete { key } => drop(contents.remove(key)),
                 Op::Add { key, summand } => {
-                    let before = contents.remove(key).filter(|(.., expires)| !expires.is_past(self.time));
-                    let (_, text, expires) = before.unwrap_or((0, "0".into(), Expiry::NEVER));
+                    let before = contents.remove(key).filter(|(.., expires, _)| !expires.is_past(self.time));
+                    let (text, expires) =
+                        before.map_or(("0".into(), Expiry::NEVER), |(_, text, expires, _)| (text, expires));
                     let sum =
                         String::from_utf8_lossy(&text).trim().parse::<i64>().map_err(|_| number)? + summand;
                     sums.push([&sum.to_le_bytes()[..], &expires.stored().to_le_bytes()].concat());
-                    contents.insert(key.clone(), (seq, sum.to_string().into(), expires));
+                    contents.insert(key.clone(), (seq, sum.to_string().into(), expires, metadata));
                 }
                 _ => continue,
             }

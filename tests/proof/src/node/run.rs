@@ -13,7 +13,7 @@ use kv_vlog::{
 
 use super::check::{compare, contents, explain};
 use super::model::{Contents, MISSING_PART, Model, Request, entry};
-use super::script::{Step, payload, script, stored};
+use super::script::{Step, payload, script, stored, with_metadata};
 use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
@@ -108,12 +108,19 @@ pub fn continue_after_crash(
     opened.store.stop();
 }
 
-/// Returns the records of a snapshot that a peer with these contents sends. It has joined its longer values.
+/// Returns the records of a snapshot that a peer with these contents sends. It has joined its longer values, those
+/// with attributes from numbered parts.
 pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
     const JOINED_BYTES_MIN: usize = 2_000;
     let mut records = Vec::new();
-    for (key, (seq, value, expires)) in contents {
-        let mut add = |value| records.push(ExportRecord { key: key.clone(), seq: *seq, value });
+    for (key, (seq, value, expires, metadata)) in contents {
+        let mut add = |value: ExportValue| {
+            records.push(ExportRecord {
+                key: key.clone(),
+                seq: *seq,
+                value: value.with_metadata(metadata.clone()),
+            });
+        };
         let is_part = UploadId::of_key(key).is_some();
         if !is_part && (value.len() as u64) < options().separate_bytes_min {
             add(ExportValue::Inline(value.clone(), *expires));
@@ -121,14 +128,22 @@ pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
             add(ExportValue::Stored(stored(key, value.clone(), *expires)));
         } else {
             let parts = [value.slice(..value.len() / 2), value.slice(value.len() / 2..)];
-            let names =
-                (1..).zip(&parts).map(|(seq, part)| PartName { seq, bytes: part.len() as u32 }).collect();
+            let step = if metadata.attributes().is_empty() { 1 } else { 5 };
+            let names = (0..)
+                .step_by(step)
+                .zip(&parts)
+                .map(|(number, part)| PartName {
+                    number,
+                    seq: u64::from(number) + 1,
+                    bytes: part.len() as u32,
+                })
+                .collect();
             let mut upload = UploadId([0; _]);
             upload.0[..8].copy_from_slice(&seq.to_le_bytes());
             let list = PartList { source: PartSource::Upload, upload, parts: names };
             add(ExportValue::Stored(list.to_stored(key, *expires)));
-            for (number, part) in (0..).zip(parts) {
-                add(ExportValue::Part(number, stored(&upload.part_key(number), part, Expiry::NEVER)));
+            for ((position, (key, _)), part) in (0..).zip(list.keys()).zip(parts) {
+                add(ExportValue::Part(position, stored(&key, part, Expiry::NEVER)));
             }
         }
     }
@@ -151,6 +166,12 @@ impl Driver<'_> {
             Step::Join(key, upload, parts) => {
                 self.process.set_stage("append");
                 self.join(key, upload, parts)?;
+            }
+            Step::Touch(key) => {
+                self.process.set_stage("append");
+                let item = self.store.find(&key)?.expect("the join is applied");
+                let list = item.parts().expect("the value is joined").list().clone();
+                self.append_join(key, &PartList { source: PartSource::Version(item.revision), ..list })?;
             }
             Step::Sync => {
                 self.process.set_stage("append");
@@ -194,7 +215,7 @@ impl Driver<'_> {
     /// Holds all values. Returns each with its bytes.
     fn hold(&self) -> Result<Vec<(HeldValue, Bytes)>, StoreError> {
         let mut held = Vec::new();
-        for (key, (_, value, _)) in contents(self.store)? {
+        for (key, (_, value, ..)) in contents(self.store)? {
             held.extend(self.store.find(&key)?.map(|item| (HeldValue::new(self.store, item), value)));
         }
         Ok(held)
@@ -260,15 +281,25 @@ impl Driver<'_> {
         Ok(self.store.log().append(vec![entry], acknowledge)?)
     }
 
-    fn join(&self, key: Bytes, upload: UploadId, parts: u32) -> Result<(), StoreError> {
+    fn join(&self, key: Bytes, upload: UploadId, parts: Vec<u32>) -> Result<(), StoreError> {
         let contents = self.process.known().log().contents(u64::MAX);
         let name = |number| {
             let part = contents.get(&upload.part_key(number)[..]);
-            part.map_or(MISSING_PART, |(seq, value, _)| PartName { seq: *seq, bytes: value.len() as u32 })
+            part.map_or(PartName { number, ..MISSING_PART }, |(seq, value, ..)| PartName {
+                number,
+                seq: *seq,
+                bytes: value.len() as u32,
+            })
         };
-        let list = PartList { source: PartSource::Upload, upload, parts: (0..parts).map(name).collect() };
-        let value = OpValue::Full(list.to_stored(&key, Expiry::NEVER));
-        self.append(Payload::Ops(vec![Op::Put { key, value }]))
+        let list =
+            PartList { source: PartSource::Upload, upload, parts: parts.into_iter().map(name).collect() };
+        self.append_join(key, &list)
+    }
+
+    fn append_join(&self, key: Bytes, list: &PartList) -> Result<(), StoreError> {
+        let value = list.to_stored(&key, Expiry::NEVER);
+        let dice = &Dice(value.crc.into());
+        self.append(Payload::Ops(with_metadata(vec![Op::Put { key, value: OpValue::Full(value) }], dice)))
     }
 
     fn commit(&self, more: u64) -> Result<(), StoreError> {

@@ -16,8 +16,10 @@ use crate::dice::{Dice, INCOMPRESSIBLE, key};
 pub enum Step {
     /// Appends entries of the current term.
     Append(Vec<Payload>),
-    /// Appends an entry that makes this number of parts of the upload the value of the key.
-    Join(Bytes, UploadId, u32),
+    /// Appends an entry that makes the parts of the upload with these numbers the value of the key.
+    Join(Bytes, UploadId, Vec<u32>),
+    /// Appends an entry that gives the parts of the key's joined value to a new version. The join must be applied.
+    Touch(Bytes),
     /// Waits until all requests are durable.
     Sync,
     /// Commits and applies at most this number of further entries, even if they are not durable on this disk
@@ -66,7 +68,7 @@ pub fn payload(dice: &mut Dice) -> Payload {
 fn with_session(mut ops: Vec<Op>, dice: &Dice) -> Payload {
     let dice = &mut Dice(!dice.0);
     match dice.below(8) {
-        0..4 => return Payload::Ops(ops),
+        0..4 => return Payload::Ops(with_metadata(ops, dice)),
         4 => ops.push(Op::Add { key: key(dice.below(KEYS)), summand: dice.below(9) as i64 - 4 }),
         5 => {
             let first = dice.below(KEYS - 1);
@@ -75,10 +77,25 @@ fn with_session(mut ops: Vec<Op>, dice: &Dice) -> Payload {
         }
         _ => {}
     }
+    let mut ops = with_metadata(ops, dice);
     // Few sessions and numbers, so that some writes are repeated or overtaken.
     let id = [&FIRST_TIME.to_le_bytes()[..], &[dice.below(12) as u8; 10]].concat();
     ops.push(Op::Session { id: id.into(), number: dice.below(4), is_repeated: false });
     Payload::Ops(ops)
+}
+
+/// Gives most entries a write time, and attributes to some of their operations, whether these are puts or not.
+pub fn with_metadata(mut ops: Vec<Op>, dice: &Dice) -> Vec<Op> {
+    let dice = &mut Dice(dice.0.rotate_left(32));
+    for op in 0..ops.len() as u16 {
+        if dice.once_in(2) {
+            let length = if dice.once_in(16) { 600 } else { 1 + dice.below(40) as usize };
+            ops.push(Op::Attributes { op, attributes: dice.bytes(length, INCOMPRESSIBLE) });
+        }
+    }
+    // Few times, so that neighbouring entries often have the same one.
+    ops.extend((!dice.once_in(4)).then(|| Op::WriteTime { seconds: FIRST_TIME + dice.below(3) as u32 }));
+    ops
 }
 
 fn op(dice: &mut Dice) -> Op {
@@ -158,17 +175,40 @@ fn upload(dice: &mut Dice, between: Vec<Step>) -> Vec<Step> {
     let mut part = |number, length| {
         let key = Bytes::copy_from_slice(&id.part_key(number));
         let value = stored(&key, dice.bytes(length, INCOMPRESSIBLE), Expiry::at(FIRST_TIME + 3_000));
-        Payload::Ops(vec![Op::Put { key, value: OpValue::Full(value) }])
+        Payload::Ops(with_metadata(vec![Op::Put { key, value: OpValue::Full(value) }], dice))
     };
     let mut steps = vec![Step::Append(vec![part(0, 5_000), part(1, 5_000)]), Step::Commit(u64::MAX)];
     steps.extend(between);
     steps.extend([
         Step::Append(vec![part(2, 10)]),
-        Step::Join(joined.clone(), id, 4),
-        Step::Join(joined, id, 3),
+        Step::Join(joined.clone(), id, vec![0, 1, 2, 3]),
+        Step::Join(joined, id, vec![0, 1, 2]),
     ]);
     steps.extend([Step::Sync, Step::Commit(u64::MAX)]);
     steps
+}
+
+/// Stores parts with gaps between their numbers, and joins some of them, among them an empty one. Then touches the value.
+fn numbered_upload(dice: &Dice) -> [Step; 10] {
+    let dice = &mut Dice(!dice.0);
+    let (id, joined) = (UploadId([dice.below(256) as u8; _]), key(dice.below(KEYS)));
+    let numbers: Vec<u32> = (0..4).map(|n| (n << 18) + 1 + dice.below(2_000) as u32).collect();
+    let part = |(number, length): (&u32, usize)| {
+        let put = put(Bytes::copy_from_slice(&id.part_key(*number)), dice.bytes(length, INCOMPRESSIBLE));
+        Payload::Ops(with_metadata(vec![put], dice))
+    };
+    [
+        Step::Append(numbers.iter().zip([3_000, 10, 0, 2_000]).map(part).collect()),
+        Step::Commit(u64::MAX),
+        Step::Join(joined.clone(), id, vec![numbers[0], numbers[1] + 1, numbers[3]]),
+        Step::Join(joined.clone(), id, vec![numbers[0], numbers[2], numbers[3]]),
+        Step::Sync,
+        Step::Commit(u64::MAX),
+        Step::Touch(joined),
+        Step::Sync,
+        Step::Commit(u64::MAX),
+        Step::Flush,
+    ]
 }
 
 /// Appends an entry with which the running checksum of the log begins.
@@ -204,6 +244,7 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     // The checksum of the log begins early (see below), and begins again here.
     insert(STEPS * 3 / 5, vec![begin_checksum()]);
     insert(STEPS / 2, burst(dice).into());
+    insert(STEPS * 2 / 5, numbered_upload(dice).into());
     insert(STEPS / 3, vec![Step::Stop]);
     insert(STEPS / 3, upload(dice, vec![Step::Flush]));
     insert(STEPS / 5, install(dice).into());

@@ -107,7 +107,7 @@ pub fn a_collected_file_is_removed_under_its_readers() {
     copy_values(&mut job);
     // The values of `a`, `b` and `roll`.
     assert_eq!(job.finish().unwrap().values, 3, "GC must also move the value that the snapshot sees");
-    for (key, (revision, value, _)) in &expected {
+    for (key, (revision, value, ..)) in &expected {
         let whole_value = None;
         let found = snapshot.get(key, whole_value).unwrap().unwrap();
         assert_eq!((found.revision, &found.value), (*revision, value), "{key:?} in the snapshot");
@@ -121,7 +121,7 @@ pub fn a_collected_file_is_removed_under_its_readers() {
     assert_eq!(job.finish().unwrap().values, 2, "GC must not move the deleted value");
     let is_there = |file: &u64| run.disk.exists(&dir().join(names::segment_name(*file))).unwrap();
     assert!(collected.iter().all(is_there), "GC has deleted a file that is still read");
-    for (key, (_, value, _)) in &expected {
+    for (key, (_, value, ..)) in &expected {
         assert_eq!(iter.key(), Some(&key[..]));
         assert_eq!(iter.value().unwrap().map(|found| found.value).as_ref(), Some(value));
         iter.next().unwrap();
@@ -129,7 +129,7 @@ pub fn a_collected_file_is_removed_under_its_readers() {
     for item in scanned {
         let whole_value = None;
         let value = run.store.value(&item.key, item.revision, &item.slot, whole_value).unwrap().value;
-        assert_eq!(Some(&value), expected.get(&item.key).map(|(_, value, _)| value));
+        assert_eq!(Some(&value), expected.get(&item.key).map(|(_, value, ..)| value));
     }
     drop((iter, reader));
     assert!(!collected.iter().any(is_there), "a file stays although it has no more readers");
@@ -195,7 +195,7 @@ pub fn a_collection_races_an_overwrite_and_wins() {
             run.store.flush().unwrap();
         }
         let expected = run.contents();
-        assert_eq!(expected.get(&b"a"[..]).map(|(_, value, _)| value.len()), Some(5_000));
+        assert_eq!(expected.get(&b"a"[..]).map(|(_, value, ..)| value.len()), Some(5_000));
         let act = |run: &Run, steps: &Steps| {
             finish_if_not_cancelled(job);
             assert_contents(run, &expected);

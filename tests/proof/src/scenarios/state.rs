@@ -18,7 +18,10 @@ const SNAPSHOT_LAST: Position = Position { term: 2, index: 9 };
 /// Returns the contents of the snapshot of a peer.
 fn snapshot_contents() -> Contents {
     let value = |name: &'static str, index| {
-        (Bytes::from(name), (seq_of(index, 0), Bytes::from(vec![9; 3_000]), Expiry::NEVER))
+        (
+            Bytes::from(name),
+            (seq_of(index, 0), Bytes::from(vec![9; 3_000]), Expiry::NEVER, Default::default()),
+        )
     };
     Contents::from([value("a", 7), value("z", 9)])
 }
@@ -182,7 +185,7 @@ pub fn the_applied_position_is_ahead_of_what_is_applied() {
     run.write([put("b", 3_000), put("c", 10)]);
     run.commit_all();
     let expected = run.contents();
-    assert_eq!(expected.get(&b"a"[..]).map(|(_, value, _)| value.len()), Some(50));
+    assert_eq!(expected.get(&b"a"[..]).map(|(_, value, ..)| value.len()), Some(50));
     let act = |run: &Run, steps: &Steps| {
         run.store.flush().unwrap();
         steps.done();

@@ -11,7 +11,9 @@ mod frames;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{NodeStatus, Problem, Role};
-use kv_lsm::{Evaluation, ExportRecord, ExportValue, ListedVersion, VersionList, WriteOutcome};
+use kv_lsm::{
+    Evaluation, ExportRecord, ExportValue, ListedVersion, VersionList, VersionMetadata, WriteOutcome,
+};
 use kv_vlog::{Codec, Expect, Expiry, Op, OpValue, RangeCheck, StoredValue};
 
 use frames::{Sample, compare, reply_of, request_of};
@@ -91,6 +93,10 @@ fn values() -> [(&'static str, StoredValue); 2] {
     ]
 }
 
+fn metadata() -> VersionMetadata {
+    VersionMetadata::new(Some(2_100_000_000), "attributes".into())
+}
+
 fn entries() -> Vec<Sample> {
     let append =
         |name: &str, request| request_of(name, &PeerRequest::Append { envelope: envelope(), request });
@@ -126,6 +132,10 @@ fn entries() -> Vec<Sample> {
         Op::Add { key: key(), summand: -300 },
         Op::Session { id: vec![7; 14].into(), number: 70_000, is_repeated: true },
     ];
+    let with_metadata = vec![
+        Op::Attributes { op: 300, attributes: "attributes".into() },
+        Op::WriteTime { seconds: 2_100_000_000 },
+    ];
     let mut samples = vec![
         append("append, nothing known", heartbeat.clone()),
         entry("append, a blank entry", WirePayload::Blank),
@@ -133,6 +143,7 @@ fn entries() -> Vec<Sample> {
         entry("append, an entry without operations", ops(vec![])),
         entry("append, checks and a delete", ops(checks)),
         entry("append, a range, an addition and a session", ops(with_session)),
+        entry("append, attributes and a write time", ops(with_metadata)),
     ];
     samples.extend(values().map(|(length, value)| {
         let put = Op::Put { key: key(), value: OpValue::Full(value) };
@@ -191,6 +202,11 @@ fn snapshots() -> Vec<Sample> {
         SnapshotPage { transfer: 300, number: 4, records: records.into_iter().map(Into::into).collect() };
     let parts = values().map(|(_, value)| record(ExportValue::Part(300, value)).into());
     let with_part = SnapshotPage { transfer: 300, number: 5, records: parts.into_iter().take(1).collect() };
+    let [(_, short), _] = values();
+    let with_metadata =
+        [ExportValue::Inline("value".into(), Expiry::at(2_000_000_000)), ExportValue::Stored(short)];
+    let records = with_metadata.map(|value| record(value.with_metadata(metadata())).into()).into();
+    let with_metadata = SnapshotPage { transfer: 300, number: 6, records };
     vec![
         request_of(
             "begin a snapshot",
@@ -202,6 +218,7 @@ fn snapshots() -> Vec<Sample> {
         ),
         request_of("page of a snapshot", &PeerRequest::SnapshotPage { envelope, page }),
         request_of("page with a part", &PeerRequest::SnapshotPage { envelope, page: with_part }),
+        request_of("page with metadata", &PeerRequest::SnapshotPage { envelope, page: with_metadata }),
         request_of("end a snapshot", &PeerRequest::EndSnapshot { envelope, transfer: 300, pages: 5 }),
         request_of("space for a snapshot", &PeerRequest::SpaceForSnapshot { envelope, bytes: 70_000 }),
         request_of("pages of a snapshot", &PeerRequest::SnapshotPages { envelope, transfer: 300 }),
@@ -259,6 +276,7 @@ fn states() -> Vec<Sample> {
         expires: Expiry::at(2_000_000_000),
         value,
         parts: None,
+        metadata: metadata(),
     };
     let listed = vec![version("b", Some("short".into())), version("c", None)];
     let versions = VersionList { at: 300, versions: listed, is_complete: true };
@@ -270,7 +288,8 @@ fn states() -> Vec<Sample> {
         request_of("moved", &PeerRequest::Moved { envelope, address: "a:1".into() }),
         request_of("facts", &PeerRequest::Facts { envelope }),
         request_of("value", &PeerRequest::Value { envelope, key: "k".into(), revision: 300 }),
-        request_of("versions", &PeerRequest::Versions { envelope, range }),
+        request_of("versions", &PeerRequest::Versions { envelope, range: range.clone() }),
+        request_of("versions with metadata", &PeerRequest::VersionsWithMetadata { envelope, range }),
         request_of("outcome", &PeerRequest::Outcome { envelope, index: 300 }),
         request_of("entry", &PeerRequest::Entry { envelope, at: at(3, 300) }),
         compare_step("pin", ComparisonStep::Pin { index: 300 }),
@@ -287,7 +306,8 @@ fn states() -> Vec<Sample> {
         reply_of("moved", &PeerResponse::Moved(answer(()))),
         reply_of("facts", &PeerResponse::Facts(answer(Bytes::from_static(b"{}")))),
         reply_of("value", &PeerResponse::Value(answer(None))),
-        reply_of("versions", &PeerResponse::Versions(answer(versions.into()))),
+        reply_of("versions", &PeerResponse::Versions(answer(versions.clone().into()))),
+        reply_of("versions with metadata", &PeerResponse::VersionsWithMetadata(answer(versions.into()))),
         reply_of(
             "outcome",
             &PeerResponse::Outcome(answer(Some(

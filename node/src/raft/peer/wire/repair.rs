@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::encoding;
-use kv_lsm::{ListedVersion, VersionList};
+use kv_lsm::{ListedVersion, VersionList, VersionMetadata};
 use kv_vlog::{Expiry, PartList};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -40,14 +40,14 @@ struct WireVersion {
     parts: Option<Bytes>,
 }
 
-/// Deserialises the versions of a page, at most [`VERSIONS_MAX`].
-fn versions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<WireVersion>, D::Error> {
+/// Deserialises a list with one item for each version of a page, at most [`VERSIONS_MAX`].
+fn versions<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     encoding::bounded(deserializer, VERSIONS_MAX, |_version| 1)
 }
 
 impl From<VersionList> for VersionPage {
     fn from(VersionList { at, versions, is_complete }: VersionList) -> Self {
-        let pack = |ListedVersion { key, seq, value_bytes, expires, value, parts }| WireVersion {
+        let pack = |ListedVersion { key, seq, value_bytes, expires, value, parts, .. }| WireVersion {
             key,
             seq,
             value_bytes,
@@ -66,13 +66,55 @@ impl TryFrom<VersionPage> for VersionList {
         let unpack = |WireVersion { key, seq, value_bytes, expires, value, parts }| {
             let (expires, parts) =
                 (Expiry::from_stored(expires), parts.as_deref().map(PartList::decode).transpose()?);
-            Ok(ListedVersion { key, seq, value_bytes, expires, value, parts })
+            Ok(ListedVersion {
+                key,
+                seq,
+                value_bytes,
+                expires,
+                value,
+                parts,
+                metadata: VersionMetadata::default(),
+            })
         };
         Ok(Self {
             at,
             versions: versions.into_iter().map(unpack).collect::<Result<_, String>>()?,
             is_complete,
         })
+    }
+}
+
+/// A [`VersionPage`], and the encoded metadata of each of its versions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionPageWithMetadata {
+    page: VersionPage,
+    #[serde(deserialize_with = "versions")]
+    metadata: Vec<Bytes>,
+}
+
+impl From<VersionList> for VersionPageWithMetadata {
+    fn from(list: VersionList) -> Self {
+        let metadata = list.versions.iter().map(|version| version.metadata.encode().into()).collect();
+        Self { page: list.into(), metadata }
+    }
+}
+
+impl TryFrom<VersionPageWithMetadata> for VersionList {
+    type Error = String;
+
+    fn try_from(VersionPageWithMetadata { page, metadata }: VersionPageWithMetadata) -> Result<Self, String> {
+        let mut list = Self::try_from(page)?;
+        if list.versions.len() != metadata.len() {
+            return Err(format!(
+                "{} versions come with the metadata of {}",
+                list.versions.len(),
+                metadata.len()
+            ));
+        }
+        for (version, encoded) in list.versions.iter_mut().zip(&metadata) {
+            version.metadata = VersionMetadata::decode(encoded)?;
+        }
+        Ok(list)
     }
 }
 
@@ -85,4 +127,23 @@ pub enum ComparisonStep {
     Hash { index: u64, from: Bytes, to: Option<Bytes> },
     /// Releases the pinned state. `differs`: the receiver has other contents. `has_majority`: most members agree.
     End { differs: bool, has_majority: bool },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_listed_version_gets_its_own_metadata() {
+        let version = |metadata| {
+            let (key, expires) = ("k".into(), Expiry::NEVER);
+            ListedVersion { key, seq: 1, value_bytes: 2, expires, value: None, parts: None, metadata }
+        };
+        let metadata = [VersionMetadata::default(), VersionMetadata::new(Some(7), "attributes".into())];
+        let list = VersionList { at: 3, versions: metadata.map(version).into(), is_complete: true };
+        let mut page = VersionPageWithMetadata::from(list.clone());
+        assert_eq!(page.clone().try_into(), Ok(list));
+        page.metadata.pop();
+        assert!(VersionList::try_from(page).is_err());
+    }
 }

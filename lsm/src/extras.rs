@@ -1,0 +1,184 @@
+//! What a version has besides its value: parts, write time and attributes.
+//!
+//! Memtables, tables and cursors pass them on as one [`VersionExtras`]. Its [`VersionMetadata`] is the same on all
+//! replicas, so snapshots, repairs and hashes of contents include it. No value record has any of it.
+//!
+//! To add a field to the metadata, give it the next flag, and give tables that use it a new format version.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_vfs::varint;
+use kv_vlog::ATTRIBUTES_BYTES_MAX;
+
+use crate::key::{InternalValue, Seq};
+use crate::parts::PartPointers;
+
+/// Flag of the write time, which is stored as a u32.
+const WRITE_TIME: u8 = 1;
+/// Flag of the attributes, which are stored with their length.
+const ATTRIBUTES: u8 = 2;
+
+/// Write time and attributes of a version. The engine does not interpret them. Clones are cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionMetadata {
+    written_at: Option<u32>,
+    /// Invariant: 1 to [`ATTRIBUTES_BYTES_MAX`] bytes. Behind a pointer, because each read moves this type several times.
+    attributes: Option<Arc<Bytes>>,
+}
+
+impl VersionMetadata {
+    /// Creates metadata. Attributes that are empty, or longer than [`ATTRIBUTES_BYTES_MAX`], count as none.
+    #[must_use]
+    pub fn new(written_at: Option<u32>, attributes: Bytes) -> Self {
+        Self { written_at, attributes: is_in_bounds(&attributes).then(|| attributes.into()) }
+    }
+
+    /// Creates metadata without attributes.
+    #[inline]
+    pub(crate) const fn of_time(written_at: Option<u32>) -> Self {
+        Self { written_at, attributes: None }
+    }
+
+    /// Returns the wall clock of the leader at the write, in seconds since 1970.
+    #[must_use]
+    pub fn written_at(&self) -> Option<u32> {
+        self.written_at
+    }
+
+    /// Returns the attributes; empty if there are none.
+    #[must_use]
+    pub fn attributes(&self) -> Bytes {
+        self.attributes.as_deref().cloned().unwrap_or_default()
+    }
+
+    /// Returns true if there is neither a write time nor attributes.
+    #[inline]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.flags() == 0
+    }
+
+    /// Returns the approximate length of the encoded fields, in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.written_at.map_or(0, |_| size_of::<u32>())
+            + self.attributes.as_ref().map_or(0, |bytes| bytes.len())
+    }
+
+    /// Encodes the flags, and then the fields.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![self.flags()];
+        self.put_fields(&mut out);
+        out
+    }
+
+    /// Decodes the result of [`VersionMetadata::encode`]. The attributes are a slice of `bytes`.
+    ///
+    /// # Errors
+    /// These are other bytes.
+    pub fn decode(bytes: &Bytes) -> Result<Self, String> {
+        match bytes.split_first().and_then(|(flags, rest)| MetadataFields::take(*flags, rest)) {
+            Some((fields, [])) => Ok(fields.within(bytes)),
+            _ => Err("the write time and attributes of a version cannot be decoded".into()),
+        }
+    }
+
+    /// Returns one bit for each field that is present.
+    #[inline]
+    pub(crate) fn flags(&self) -> u8 {
+        self.written_at.map_or(0, |_| WRITE_TIME) | self.attributes.as_ref().map_or(0, |_| ATTRIBUTES)
+    }
+
+    /// Appends the fields that are present, in the order of their flags.
+    #[inline]
+    pub(crate) fn put_fields(&self, out: &mut Vec<u8>) {
+        if let Some(seconds) = self.written_at {
+            out.extend_from_slice(&seconds.to_le_bytes());
+        }
+        if let Some(attributes) = &self.attributes {
+            varint::put_bytes(out, attributes);
+        }
+    }
+}
+
+fn is_in_bounds(attributes: &[u8]) -> bool {
+    (1..=ATTRIBUTES_BYTES_MAX).contains(&attributes.len())
+}
+
+/// Decoded fields of a [`VersionMetadata`], which borrow their bytes. A search skips them without an allocation.
+pub(crate) struct MetadataFields<'a> {
+    written_at: Option<u32>,
+    attributes: Option<&'a [u8]>,
+}
+
+impl<'a> MetadataFields<'a> {
+    /// Decodes the fields that `flags` names, and returns the bytes after them. `None` for an unknown flag or an invalid
+    /// field.
+    #[inline(always)]
+    pub(crate) fn take(flags: u8, mut rest: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let mut fields = Self { written_at: None, attributes: None };
+        if flags & WRITE_TIME != 0 {
+            let (seconds, after) = rest.split_first_chunk()?;
+            (fields.written_at, rest) = (Some(u32::from_le_bytes(*seconds)), after);
+        }
+        if flags & ATTRIBUTES != 0 {
+            let (attributes, after) = varint::get_bytes(rest).filter(|(bytes, _)| is_in_bounds(bytes))?;
+            (fields.attributes, rest) = (Some(attributes), after);
+        }
+        (flags & !(WRITE_TIME | ATTRIBUTES) == 0).then_some((fields, rest))
+    }
+
+    /// Returns the metadata. The fields must come from `owner`, of which the attributes become a slice.
+    #[inline]
+    pub(crate) fn within(self, owner: &Bytes) -> VersionMetadata {
+        let attributes = self.attributes.map(|attributes| owner.slice_ref(attributes).into());
+        VersionMetadata { written_at: self.written_at, attributes }
+    }
+}
+
+/// Everything that travels with the value of a version. A tombstone has none of it. Clones are cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionExtras {
+    /// Parts of a joined value. The value of the version then points to their list.
+    pub parts: Option<PartPointers>,
+    /// Write time and attributes.
+    pub metadata: VersionMetadata,
+}
+
+/// Extras of a version that has none.
+pub(crate) static NO_EXTRAS: VersionExtras =
+    VersionExtras { parts: None, metadata: VersionMetadata::of_time(None) };
+
+impl VersionExtras {
+    /// Returns the approximate memory in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.metadata.bytes() + self.parts.as_ref().map_or(0, PartPointers::memory_bytes)
+    }
+}
+
+impl From<VersionMetadata> for VersionExtras {
+    #[inline]
+    fn from(metadata: VersionMetadata) -> Self {
+        Self { parts: None, metadata }
+    }
+}
+
+/// A version as memtables and tables have it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StoredVersion {
+    pub seq: Seq,
+    pub value: InternalValue,
+    pub extras: VersionExtras,
+}
+
+impl StoredVersion {
+    pub(crate) fn without_extras(self) -> (Seq, InternalValue) {
+        (self.seq, self.value)
+    }
+}
+
+#[cfg(test)]
+#[path = "extras_tests.rs"]
+mod tests;

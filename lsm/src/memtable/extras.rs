@@ -1,0 +1,62 @@
+//! Extras of the versions in a memtable. They are kept beside the tree, so that versions without any take no more memory.
+
+use std::collections::BTreeMap;
+
+use crate::extras::{VersionExtras, VersionMetadata};
+use crate::key::{InternalValue, Seq};
+
+/// Extras by sequence number.
+#[derive(Debug, Default)]
+pub(super) struct ExtrasBySeq {
+    /// Write times of whole log entries, ascending. Under load, there is about one run for each second.
+    runs: Vec<TimeRun>,
+    /// All extras of single versions. They take precedence over `runs`.
+    of_versions: BTreeMap<Seq, VersionExtras>,
+}
+
+/// Consecutive log entries with the same write time.
+#[derive(Debug)]
+struct TimeRun {
+    first_index: u64,
+    last_index: u64,
+    seconds: u32,
+}
+
+impl ExtrasBySeq {
+    /// Sets the write time of all versions of a log entry. Entries must come in order. Returns the added memory in bytes.
+    #[inline]
+    pub(super) fn set_write_time(&mut self, index: u64, seconds: u32) -> usize {
+        match self.runs.last_mut() {
+            Some(run) if run.seconds == seconds && run.last_index + 1 == index => {
+                run.last_index = index;
+                0
+            }
+            _ => {
+                self.runs.push(TimeRun { first_index: index, last_index: index, seconds });
+                size_of::<TimeRun>()
+            }
+        }
+    }
+
+    /// Sets the extras of one version. Returns the added memory in bytes.
+    pub(super) fn set(&mut self, seq: Seq, extras: VersionExtras) -> usize {
+        let bytes = extras.memory_bytes();
+        self.of_versions.insert(seq, extras);
+        bytes
+    }
+
+    /// Returns the extras of a version.
+    #[inline]
+    pub(super) fn of(&self, seq: Seq, value: &InternalValue) -> VersionExtras {
+        // The tombstones of joined parts have the sequence number of their join.
+        if matches!(value, InternalValue::Tombstone) {
+            return VersionExtras::default();
+        }
+        if let Some(extras) = self.of_versions.get(&seq) {
+            return extras.clone();
+        }
+        let index = seq >> 16;
+        let run = self.runs.get(self.runs.partition_point(|run| run.last_index < index));
+        VersionMetadata::of_time(run.filter(|run| run.first_index <= index).map(|run| run.seconds)).into()
+    }
+}
