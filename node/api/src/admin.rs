@@ -8,7 +8,7 @@ use crate::{
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     stats::Stats,
-    users::{TokenHash, User},
+    users::{SecretKey, TokenHash, User},
 };
 
 pub use crate::stats::GcTotals;
@@ -389,6 +389,8 @@ pub trait Admin {
     async fn recall(files: Option<Vec<u64>>) -> Result<RecallReport, KvError>;
     /// Like `verify`, which skips cold files, but also reads all objects. Nodes of commit 9768bfed do not support it.
     async fn verify_cold() -> Result<VerifyReport, KvError>;
+    /// Like `add_user`, for a user who may also sign S3 requests. Nodes of commit 2bea7820 do not support it.
+    async fn add_s3_user(user: User, secret: SecretKey) -> Result<(), KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

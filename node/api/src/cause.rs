@@ -28,6 +28,8 @@ pub enum Cause {
     HttpServer,
     /// One node refuses another, because that is no member of the cluster.
     NotAMember,
+    /// The request needs a feature that the cluster has not switched on. The text names the nodes for which it waits.
+    FeatureOff,
 }
 
 /// Starts of the texts of a missing right.
@@ -35,7 +37,7 @@ const OF_DENIAL: [(&str, Cause); 2] =
     [("this node requires a token", Cause::NoToken), ("no user has this token", Cause::UnknownToken)];
 
 /// Starts of the texts of [`KvError::Failed`].
-const OF_FAILURE: [(&str, Cause); 8] = [
+const OF_FAILURE: [(&str, Cause); 9] = [
     ("the value was replaced while it was read", Cause::Replaced),
     ("the disk is nearly full", Cause::DiskFull),
     ("the disk is full", Cause::DiskFull),
@@ -44,6 +46,7 @@ const OF_FAILURE: [(&str, Cause); 8] = [
     ("a user may have ", Cause::TooManyUploads),
     ("the unfinished uploads of this user have ", Cause::TooManyUploadBytes),
     ("the upload is no longer there", Cause::UploadEnded),
+    ("the cluster lacks a feature: ", Cause::FeatureOff),
 ];
 
 impl Cause {
@@ -180,6 +183,16 @@ pub mod texts {
              there, and puts resume automatically; `kvadmin cluster health` has the details",
             nodes.join(" and ")
         ))
+    }
+
+    /// Returns the error for a request whose feature cannot be switched on for this reason.
+    #[must_use]
+    pub fn feature_off(why: String) -> KvError {
+        match super::Cause::of_failure(&why) {
+            // To switch a feature on is a write, which a full disk refuses.
+            Some(_) => KvError::Failed(why),
+            None => KvError::Failed(format!("the cluster lacks a feature: {why}")),
+        }
     }
 
     /// Returns the error for one upload too many.

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::kv::{ByteRange, GetRequest};
+use crate::kv::{ByteRange, GetReply, GetRequest};
 
 /// Maximum length of a piece in bytes. A node reads and verifies a whole piece before it sends a byte of it.
 pub const PIECE_BYTES_MAX: u32 = 1 << 20;
@@ -53,4 +54,22 @@ pub struct OpenRequest {
     /// If the range has at most so many bytes, the reply contains them. Otherwise it contains none, and the node keeps
     /// the version. More than [`PIECE_BYTES_MAX`] counts as that.
     pub whole_bytes_max: u32,
+}
+
+/// Reply to an [`OpenRequest`] for an existing key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenReply {
+    /// The version, with the wanted bytes if they are few.
+    pub found: GetReply,
+    /// Time of the write, by the clock of its leader, in seconds since 1970; `None`: not recorded.
+    pub written_at: Option<u64>,
+    /// Encoded [`Attributes`](crate::attributes::Attributes).
+    pub attributes: Bytes,
+}
+
+impl From<GetReply> for OpenReply {
+    /// Returns the reply for a version without write time and attributes.
+    fn from(found: GetReply) -> Self {
+        Self { found, written_at: None, attributes: Bytes::new() }
+    }
 }

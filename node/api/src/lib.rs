@@ -2,6 +2,7 @@
 //! This crate depends on no engine and no consensus library.
 
 pub mod admin;
+pub mod attributes;
 pub mod cause;
 pub mod cold;
 pub mod combining;
@@ -11,7 +12,11 @@ pub mod encoding;
 pub mod error;
 pub mod kv;
 pub mod limits;
+#[doc(hidden)]
+pub mod listing;
 pub mod members;
+#[doc(hidden)]
+pub mod multipart;
 mod old_names;
 pub mod once;
 pub mod overview;

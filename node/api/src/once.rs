@@ -6,8 +6,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::attributes::Attributes;
 use crate::kv::{Check, Expect, Revision, WriteOp, WriteRequest};
 use crate::limits::{KEY_BYTES_MAX, RANGE_KEYS_MAX, check_max, check_ttl};
+use crate::multipart::{PiecePlace, PieceRun, is_multipart};
 use crate::uploads::{PARTS_MAX, UploadName, UploadTicket};
 use crate::{KvError, Limit, Limits};
 
@@ -107,7 +109,7 @@ pub enum KeyChange {
     PutPart {
         /// The upload.
         ticket: UploadTicket,
-        /// Number of the part, below [`PARTS_MAX`].
+        /// Number of the part, below [`PARTS_MAX`]; or that of a piece of a multipart upload.
         number: u32,
         /// Its content.
         #[serde(with = "crate::encoding")]
@@ -123,12 +125,39 @@ pub enum KeyChange {
         /// Time to live of the key.
         ttl: PutTtl,
     },
-    /// Gives a joined value another time to live. Refuses the write if the key has no such value, or changes meanwhile.
+    /// Gives a joined value another time to live, and keeps its attributes. Refuses the write if the key has no such value,
+    /// or changes meanwhile.
     Touch {
         /// The key.
         key: Bytes,
         /// Its time to live.
         ttl: PutTtl,
+    },
+    /// Sets the attributes of the version that the change before this one writes, which is no delete and no addition. It
+    /// has no revision, and the numbers of the changes in a reply skip it.
+    Describe {
+        /// Key of the change before this one.
+        key: Bytes,
+        /// Encoded [`Attributes`].
+        attributes: Bytes,
+    },
+    /// Stores an empty piece of a multipart upload. Refuses the write if the piece exists. Counts as three operations of a
+    /// batch.
+    #[doc(hidden)]
+    ClaimPiece {
+        /// The upload.
+        ticket: UploadTicket,
+        /// Number of the piece.
+        number: u32,
+    },
+    /// [`KeyChange::Join`] for a multipart upload.
+    #[doc(hidden)]
+    JoinPieces {
+        /// The upload.
+        ticket: UploadTicket,
+        /// The pieces in ascending order: 1 to [`PARTS_MAX`] in all.
+        #[serde(deserialize_with = "crate::encoding::limited_list")]
+        runs: Vec<PieceRun>,
     },
 }
 
@@ -215,9 +244,13 @@ impl KeyChange {
             Self::Put { key, .. }
             | Self::Delete { key }
             | Self::Add { key, .. }
-            | Self::Touch { key, .. } => key,
+            | Self::Touch { key, .. }
+            | Self::Describe { key, .. } => key,
             Self::BeginUpload { name } => &name.key,
-            Self::PutPart { ticket, .. } | Self::Join { ticket, .. } => &ticket.name.key,
+            Self::PutPart { ticket, .. }
+            | Self::Join { ticket, .. }
+            | Self::ClaimPiece { ticket, .. }
+            | Self::JoinPieces { ticket, .. } => &ticket.name.key,
         }
     }
 
@@ -233,13 +266,13 @@ impl KeyChange {
     /// Returns true if the change concerns an upload or a joined value.
     #[must_use]
     pub fn has_parts(&self) -> bool {
-        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Add { .. })
+        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Add { .. } | Self::Describe { .. })
     }
 
     fn ops_count(&self) -> usize {
         match self {
             Self::PutPart { .. } => 2,
-            Self::Join { .. } => 3,
+            Self::Join { .. } | Self::ClaimPiece { .. } | Self::JoinPieces { .. } => 3,
             _ => 1,
         }
     }
@@ -250,11 +283,15 @@ impl KeyChange {
         !matches!(self, Self::Delete { .. })
     }
 
-    /// Returns the bytes of key and value.
+    /// Returns the bytes of key and value, or of the attributes.
     #[must_use]
     pub fn payload_bytes(&self) -> u64 {
-        let value_bytes =
-            if let Self::Put { value, .. } | Self::PutPart { value, .. } = self { value.len() } else { 0 };
+        let value_bytes = match self {
+            Self::Put { value, .. } | Self::PutPart { value, .. } => value.len(),
+            Self::Describe { attributes, .. } => attributes.len(),
+            Self::JoinPieces { runs, .. } => size_of_val(&**runs),
+            _ => 0,
+        };
         (self.key().len() + value_bytes) as u64
     }
 }
@@ -276,19 +313,21 @@ impl AtomicWrite {
         conditions.chain(self.changes.iter().map(KeyChange::payload_bytes)).sum()
     }
 
-    /// Returns true if the write has a range, an addition or parts, or keeps a time to live.
+    /// Returns true if the write has a range, an addition, parts or attributes, or keeps a time to live.
     #[must_use]
     pub fn needs_session(&self) -> bool {
         let is_new = |change: &KeyChange| {
-            matches!(change, KeyChange::Add { .. } | KeyChange::Put { ttl: PutTtl::Keep, .. })
-                || change.has_parts()
+            matches!(
+                change,
+                KeyChange::Add { .. } | KeyChange::Describe { .. } | KeyChange::Put { ttl: PutTtl::Keep, .. }
+            ) || change.has_parts()
         };
         self.changes.iter().any(is_new)
             || self.conditions.iter().any(|condition| matches!(condition, Condition::Range { .. }))
     }
 
-    /// Returns the write as nodes without sessions understand it; `None` if it has a range, an addition or parts. Such nodes
-    /// cannot keep a time to live: they remove it.
+    /// Returns the write as nodes without sessions understand it; `None` if it has a range, an addition, parts or
+    /// attributes. Such nodes cannot keep a time to live: they remove it.
     #[must_use]
     pub fn to_plain(&self) -> Option<WriteRequest> {
         let check = |condition: &Condition| match condition {
@@ -349,13 +388,19 @@ impl Limits {
                 )));
             }
         }
+        let mut before = None;
         for change in &write.changes {
             match change {
                 KeyChange::Put { key, value, ttl } => self.check_put(key, value, ttl.ms())?,
                 KeyChange::Delete { key } => self.check_stored_key(key)?,
                 KeyChange::Add { key, .. } => self.check_key(key)?,
                 KeyChange::BeginUpload { name } => self.check_key(&name.key)?,
-                KeyChange::PutPart { number: PARTS_MAX.., .. } => return Err(wrong_number_of_parts()),
+                KeyChange::PutPart { ticket, number: number @ PARTS_MAX.., .. }
+                | KeyChange::ClaimPiece { ticket, number }
+                    if !is_multipart(ticket.name.number) || PiecePlace::of(*number).is_none() =>
+                {
+                    return Err(wrong_number_of_parts());
+                }
                 KeyChange::Join { parts, .. } if !(1..=PARTS_MAX).contains(parts) => {
                     return Err(wrong_number_of_parts());
                 }
@@ -364,7 +409,14 @@ impl Limits {
                     self.check_key(change.key())?;
                     check_ttl(ttl.ms())?;
                 }
+                KeyChange::ClaimPiece { .. } => self.check_key(change.key())?,
+                KeyChange::JoinPieces { runs, .. } => {
+                    self.check_key(change.key())?;
+                    check_runs(runs)?;
+                }
+                KeyChange::Describe { key, attributes } => check_description(before, key, attributes)?,
             }
+            before = Some(change);
         }
         self.check_batch_bytes(write.payload_bytes(), write.changes.iter().any(KeyChange::stores_value))
     }
@@ -372,4 +424,25 @@ impl Limits {
 
 fn wrong_number_of_parts() -> KvError {
     KvError::Invalid(format!("a value has 1 to {PARTS_MAX} parts"))
+}
+
+fn check_runs(runs: &[PieceRun]) -> Result<(), KvError> {
+    let (mut end, mut count) = (0, 0);
+    for run in runs {
+        if run.first < end || run.count == 0 || PiecePlace::of(run.first).is_none() {
+            return Err(KvError::Invalid("a join must name pieces of parts, in ascending order".into()));
+        }
+        (end, count) = (run.first + u32::from(run.count), count + u64::from(run.count));
+    }
+    if (1..=u64::from(PARTS_MAX)).contains(&count) { Ok(()) } else { Err(wrong_number_of_parts()) }
+}
+
+fn check_description(before: Option<&KeyChange>, key: &Bytes, attributes: &[u8]) -> Result<(), KvError> {
+    let takes_none = |change: &KeyChange| {
+        matches!(change, KeyChange::Delete { .. } | KeyChange::Add { .. } | KeyChange::Describe { .. })
+    };
+    if before.is_none_or(|before| takes_none(before) || before.key() != key) {
+        return Err(KvError::Invalid("attributes must directly follow the put that they describe".into()));
+    }
+    Attributes::decode(attributes).map(drop).map_err(KvError::Invalid)
 }

@@ -116,6 +116,34 @@ impl fmt::Debug for Token {
     }
 }
 
+/// Token that the cluster stores, because it is also the secret key for S3. `Debug` does not print it.
+#[doc(hidden)]
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SecretKey([u8; 32]);
+
+impl SecretKey {
+    /// Access key and secret key of S3 clients without a token. No user with a secret key can have this name.
+    pub const ANONYMOUS: &'static str = "anonymous";
+
+    /// Makes the secret key of a token.
+    #[must_use]
+    pub fn new(token: &Token) -> Self {
+        Self(token.0)
+    }
+
+    /// Returns the token.
+    #[must_use]
+    pub fn token(&self) -> Token {
+        Token(self.0)
+    }
+}
+
+impl fmt::Debug for SecretKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretKey(secret)")
+    }
+}
+
 /// Error for a text that is not a token. Does not contain the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this is not a token: a token consists of {TOKEN_PREFIX} and 64 hexadecimal digits")]

@@ -15,7 +15,7 @@ use kv_api::{
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     stats::Stats,
-    users::{Token, User},
+    users::{SecretKey, Token, User},
 };
 
 use crate::{
@@ -244,6 +244,18 @@ impl Admin {
         // The call may safely run twice, because each attempt sends the same token.
         let request = || AdminRequest::AddUser { user: user.clone(), token: token.hash() };
         self.ask(&Route::Leader, Repeat::WriteAgain, request, reply!(AddUser)).await?;
+        Ok(token)
+    }
+
+    /// Adds a user who may also use the S3 API: the access key is the name, and the secret key is the returned token. The
+    /// cluster stores this token, so data directories and backups reveal it.
+    ///
+    /// # Errors
+    /// See [`Admin::add_user`]; [`Error::Invalid`] for the role admin.
+    pub async fn add_s3_user(&self, user: &User) -> Result<Token, Error> {
+        let token = Token::new(rand::random());
+        let request = || AdminRequest::AddS3User { user: user.clone(), secret: SecretKey::new(&token) };
+        self.ask(&Route::Leader, Repeat::WriteAgain, request, reply!(AddS3User)).await?;
         Ok(token)
     }
 

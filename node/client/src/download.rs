@@ -12,14 +12,16 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
     cause::texts::REPLACED,
+    downloads::OpenReply,
     kv::{ByteRange, Consistency, GetRequest, Revision},
+    listing::ListedKey,
 };
 
 use crate::{
-    Client, Error, IntoBytes, Value,
+    Client, Error, IntoBytes, KeyInfo, Value,
     client::NEWEST,
     object::{self, Object, StoredForm},
-    open_version::{OpenVersion, is_whole},
+    open_version::{OpenVersion, is_whole, value_of},
     pieces::{PieceMemory, PieceStream},
 };
 
@@ -36,7 +38,16 @@ pub struct ValueStream {
     pub value_bytes: u64,
     /// Time at which the key expires, in seconds since 1970; `None`: never.
     pub expires_at: Option<u64>,
+    stored: ListedKey,
     pieces: PieceStream,
+}
+
+impl ValueStream {
+    /// Returns write time and attributes of this version.
+    #[must_use]
+    pub fn info(&self) -> KeyInfo {
+        self.stored.clone().into()
+    }
 }
 
 impl Stream for ValueStream {
@@ -129,20 +140,20 @@ impl Client {
 /// A version of a key whose bytes can be read.
 #[doc(hidden)]
 pub struct Download {
-    version: Value,
+    stored: ListedKey,
     source: Source,
 }
 
 enum Source {
-    /// `version` has the bytes from this offset on.
-    Received(u64),
+    /// The bytes from this offset on.
+    Received(u64, Bytes),
     Kept(OpenVersion),
     Object(Object),
 }
 
 impl fmt::Debug for Download {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Download").field("revision", &self.version.revision).finish_non_exhaustive()
+        f.debug_struct("Download").field("revision", &self.stored.revision).finish_non_exhaustive()
     }
 }
 
@@ -172,16 +183,26 @@ impl Download {
                 Some(old_node_range),
                 client.until_for(old_node_range.length),
             );
-            let Some(version) = opening.await? else { return Ok(None) };
-            let (version, source) = match StoredForm::of(client, &get.key, at, &version).await? {
+            let Some(OpenReply { found, mut written_at, mut attributes }) = opening.await? else {
+                return Ok(None);
+            };
+            let (opened, version) = (found.revision, value_of(found));
+            // No object has attributes.
+            let form = if attributes.is_empty() {
+                StoredForm::of(client, &get.key, at, &version).await?
+            } else {
+                StoredForm::Plain
+            };
+            let (version, source) = match form {
                 StoredForm::Plain if is_whole(&get, &version.bytes, version.value_bytes) => {
-                    (version, Source::Received(range.start))
+                    let bytes = version.bytes.clone();
+                    (version, Source::Received(range.start, bytes))
                 }
                 StoredForm::Plain => {
                     kept.move_nearby().await;
                     (version, Source::Kept(kept))
                 }
-                StoredForm::LikeHeader(whole) => (whole, Source::Received(0)),
+                StoredForm::LikeHeader(whole) => (whole.clone(), Source::Received(0, whole.bytes)),
                 StoredForm::Object(header, object) => {
                     (Value { value_bytes: object.bytes(), ..header }, Source::Object(object))
                 }
@@ -190,21 +211,28 @@ impl Download {
                     continue;
                 }
             };
-            return Ok(Some(Self { version, source }));
+            let Value { revision, value_bytes, expires_at, .. } = version;
+            if revision != opened {
+                (written_at, attributes) = (None, Bytes::new());
+            }
+            let stored = ListedKey {
+                key: get.key,
+                is_folder: false,
+                revision,
+                value_bytes,
+                expires_at,
+                written_at,
+                attributes,
+            };
+            return Ok(Some(Self { stored, source }));
         }
         Err(Error::Failed(REPLACED.into()))
     }
 
-    /// Returns the revision of the key.
+    /// Returns the description of the version.
     #[must_use]
-    pub fn revision(&self) -> Revision {
-        self.version.revision
-    }
-
-    /// Returns the length of the whole value.
-    #[must_use]
-    pub fn value_bytes(&self) -> u64 {
-        self.version.value_bytes
+    pub fn stored_info(&self) -> &ListedKey {
+        &self.stored
     }
 
     /// Reads a part of the range that was opened. Waits for the first piece, so that its error is that of this call.
@@ -218,20 +246,22 @@ impl Download {
     }
 
     fn into_stream(self, range: Range<u64>, memory: &PieceMemory) -> Result<ValueStream, Error> {
-        let Value { bytes, revision, value_bytes, expires_at } = self.version;
+        let ListedKey { revision, value_bytes, expires_at, .. } = self.stored;
         let range = range.start.min(value_bytes)..range.end.min(value_bytes);
         let pieces = match self.source {
             _ if range.is_empty() => stream::empty().boxed(),
-            Source::Received(offset) if offset <= range.start && range.end - offset <= bytes.len() as u64 => {
+            Source::Received(offset, bytes)
+                if offset <= range.start && range.end - offset <= bytes.len() as u64 =>
+            {
                 one_piece(bytes.slice((range.start - offset) as usize..(range.end - offset) as usize))
             }
-            Source::Received(_) => {
+            Source::Received(..) => {
                 return Err(Error::Invalid("a download can read only the range that it has opened".into()));
             }
             Source::Kept(kept) => kept.pieces(range, memory),
             Source::Object(object) => object.read_in(range, memory),
         };
-        Ok(ValueStream { revision, value_bytes, expires_at, pieces })
+        Ok(ValueStream { revision, value_bytes, expires_at, stored: self.stored, pieces })
     }
 }
 

@@ -150,7 +150,7 @@ impl Client {
 
     /// Gives a key a new time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`]. Returns the new revision;
     /// `None` if the key does not exist. Reads the value and writes it again, because its record contains the expiry.
-    /// The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
+    /// The attributes stay. The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the value is an [object](crate#objects). Otherwise see [`Client::compare_and_set`].
@@ -162,7 +162,7 @@ impl Client {
         // A joined value needs no byte, and its first part may be in object storage.
         while let Some(head) = reader.get_if_short(&key).await? {
             if head.value_bytes > short_bytes {
-                match self.touch_parts(&key, head.revision, ttl).await? {
+                match self.touch_parts(&key, head.revision, ttl, None).await? {
                     Some(revision) => return Ok(Some(revision)),
                     None if reader.revision_of(&key).await? != Some(head.revision) => continue,
                     None => {}
@@ -176,7 +176,11 @@ impl Client {
                 let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
                 return Err(Error::Invalid(why.into()));
             }
-            let write = replacement(&key, Some(&found), found.bytes.clone(), ttl);
+            // If these belong to a newer version, the write is refused.
+            let attributes =
+                reader.stored_info(key.clone()).await?.map(|info| info.attributes).unwrap_or_default();
+            let Batch(write) =
+                Batch(replacement(&key, Some(&found), found.bytes.clone(), ttl)).described(attributes);
             if let Some(revision) = conflicts.submit(&write).await? {
                 return Ok(Some(revision));
             }
@@ -184,19 +188,28 @@ impl Client {
         Ok(None)
     }
 
-    /// Touches a joined value. Returns `None` if the value is of another kind, or no longer has this revision.
-    async fn touch_parts(
+    /// Touches a joined value, and optionally replaces its encoded attributes. Returns `None` if the value is of another
+    /// kind, or no longer has this revision.
+    ///
+    /// # Errors
+    /// See [`Client::put`].
+    #[doc(hidden)]
+    pub async fn touch_parts(
         &self,
         key: &Bytes,
         revision: Revision,
         ttl: Ttl,
+        attributes: Option<Bytes>,
     ) -> Result<Option<Revision>, Error> {
         if !self.can_join_parts(key.clone()).await? {
             return Ok(None);
         }
         let conditions = vec![Condition::unchanged(key.clone(), Some(revision))];
-        let write =
+        let mut write =
             AtomicWrite { conditions, changes: vec![KeyChange::Touch { key: key.clone(), ttl: ttl.into() }] };
+        write
+            .changes
+            .extend(attributes.map(|attributes| KeyChange::Describe { key: key.clone(), attributes }));
         let written = self.inner.write(&write, None, self.until()).await?;
         Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
     }

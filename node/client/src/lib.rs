@@ -58,6 +58,7 @@
 mod admin;
 #[cfg(feature = "blocking")]
 pub mod blocking;
+mod browse;
 mod client;
 mod connection;
 mod content;
@@ -66,12 +67,14 @@ mod endpoints;
 mod error;
 mod keys;
 mod mirror;
+mod multipart;
 #[doc(hidden)]
 pub mod object;
 mod old_names;
 mod once;
 mod open_version;
 mod own_node;
+mod part_sender;
 mod pieces;
 mod reads;
 pub mod recipes;
@@ -87,6 +90,7 @@ mod watch;
 mod writes;
 
 pub use admin::Admin;
+pub use browse::{Browse, BrowseEntry, KeyInfo};
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
 #[doc(hidden)]
@@ -102,6 +106,7 @@ pub use kv_api::{
         GcStatus, KeptData, NodeStatus, PinnedBackup, Problem, ScrubReport, SegmentStatus, TablesReport,
         VerifyReport,
     },
+    attributes::{Attributes, ContentHeader},
     kv::{Expect, Item, Revision, WriteReply as WriteOutcome},
     members::{Member, MemberChange, MemberRole, MembersChange},
     stats::Stats,
@@ -111,6 +116,8 @@ pub use kv_api::{
     watch::{Change, ChangedValue, WatchPosition},
 };
 pub use mirror::Mirrored;
+#[doc(hidden)]
+pub use multipart::{Multipart, PartAttempt};
 #[doc(inline)]
 pub use object::Conversion;
 #[doc(hidden)]
@@ -119,9 +126,9 @@ pub use own_node::{OwnNode, RequestHandler};
 pub use pieces::PieceMemory;
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
-#[doc(hidden)]
-pub use upload::PartWindow;
 pub use upload::{PutOptions, Upload};
 pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, ScanBounds, Ttl, Value};
 pub use watch::Watch;
 pub use writes::Batch;
+#[doc(hidden)]
+pub use {part_sender::PartWindow, upload::LeasedUpload};

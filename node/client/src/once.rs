@@ -131,7 +131,7 @@ impl ClientInner {
             _ if is_open => return Err(Error::Unknown(format!("the write got no answer, and {why}"))),
             _ => {
                 return Err(Error::Failed(format!(
-                    "additions, uploads and scans in transactions need a session, but {why}"
+                    "additions, attributes, uploads and scans in transactions need a session, but {why}"
                 )));
             }
         };

@@ -17,7 +17,7 @@ use futures::TryStreamExt as _;
 use kv_api::{
     KvError,
     cause::texts::REPLACED,
-    downloads::{OpenRequest, check_whole_read},
+    downloads::{OpenReply, OpenRequest, check_whole_read},
     kv::{ByteRange, Consistency, GetReply, GetRequest, KvRequest, KvResponse, Revision},
 };
 use parking_lot::Mutex;
@@ -47,6 +47,10 @@ const MISSES_MAX: u32 = 3;
 pub(crate) fn is_whole(get: &GetRequest, bytes: &[u8], value_bytes: u64) -> bool {
     let wanted = get.offsets_in(value_bytes);
     bytes.len() as u64 == wanted.end - wanted.start
+}
+
+pub(crate) fn value_of(GetReply { value: bytes, revision, value_bytes, expires_at }: GetReply) -> Value {
+    Value { bytes, revision, value_bytes, expires_at }
 }
 
 /// A version that nodes keep until this is dropped.
@@ -83,9 +87,10 @@ impl OpenVersion {
         until: Instant,
     ) -> Result<Option<Value>, Error> {
         let (mut kept, memory) = (Self::new(client, get), PieceMemory::default());
-        let Some(version) = kept.open(get, memory.piece_bytes(), get.range, until).await? else {
+        let Some(opened) = kept.open(get, memory.piece_bytes(), get.range, until).await? else {
             return Ok(None);
         };
+        let version = value_of(opened.found);
         if is_whole(get, &version.bytes, version.value_bytes) {
             return Ok(Some(version));
         }
@@ -114,7 +119,7 @@ impl OpenVersion {
         whole_bytes_max: u32,
         old_node_range: Option<ByteRange>,
         until: Instant,
-    ) -> Result<Option<Value>, Error> {
+    ) -> Result<Option<OpenReply>, Error> {
         let bytes_max = get.range.map_or(u64::MAX, |range| range.length).min(whole_bytes_max.into());
         let inner = &self.client.inner;
         let attempt = async |endpoint: Arc<Endpoint>| {
@@ -122,17 +127,16 @@ impl OpenVersion {
             connection.limits.check_stored_key(&get.key)?;
             match self.open_at(&endpoint, &connection, get.clone(), whole_bytes_max, until).await {
                 Err(failure) if is_unknown_call(&failure) => {
-                    read_once(&connection, GetRequest { range: old_node_range, ..get.clone() }, until).await
+                    let found =
+                        read_once(&connection, GetRequest { range: old_node_range, ..get.clone() }, until)
+                            .await?;
+                    Ok(found.map(OpenReply::from))
                 }
                 opened => opened,
             }
         };
         let found = inner.run(&self.client.read_route(), Repeat::Read, until, attempt).await?;
-        let Some(GetReply { value: bytes, revision, value_bytes, expires_at }) = found else {
-            return Ok(None);
-        };
-        self.revision = revision;
-        Ok(Some(Value { bytes, revision, value_bytes, expires_at }))
+        Ok(found.inspect(|opened: &OpenReply| self.revision = opened.found.revision))
     }
 
     async fn open_at(
@@ -142,7 +146,7 @@ impl OpenVersion {
         get: GetRequest,
         whole_bytes_max: u32,
         until: Instant,
-    ) -> Result<Option<GetReply>, AttemptFailure> {
+    ) -> Result<Option<OpenReply>, AttemptFailure> {
         // Before the call, whose answer may never arrive.
         self.record(endpoint, true);
         let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max };
@@ -152,7 +156,7 @@ impl OpenVersion {
             Err(failure) if is_unknown_call(&failure) => Err(failure),
             Err(failure) => return Err(failure),
         };
-        let is_kept = matches!(&found, Ok(Some(found)) if !is_whole(&get, &found.value, found.value_bytes));
+        let is_kept = matches!(&found, Ok(Some(OpenReply { found, .. })) if !is_whole(&get, &found.value, found.value_bytes));
         self.record(endpoint, is_kept);
         found
     }

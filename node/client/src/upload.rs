@@ -1,20 +1,12 @@
 //! Writes values of any length: part by part, and then with one write that joins the parts.
 
-use std::{
-    fmt::Display,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{fmt::Display, pin::pin, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, TryStreamExt as _, stream};
 use kv_api::{
     KvError,
-    kv::{Expect, KvRequest, KvResponse, Revision, WriteReply},
+    kv::{Expect, KvRequest, KvResponse, Revision},
     once::KeyChange,
     uploads::{
         LEASE_PART, PARTS_MAX, PartSummary, UnfinishedUpload, UploadName, UploadTicket, UploadsReply,
@@ -23,22 +15,19 @@ use kv_api::{
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep},
 };
 
 use crate::{
-    Batch, Client, Error, IntoBytes, Scan, Ttl,
-    content::{IN_FLIGHT_MAX, PART_BYTES, PartReader, StreamParts, ValuePart, ValueParts},
+    Batch, Client, Error, IntoBytes, Multipart, Scan, Ttl,
+    content::{PART_BYTES, PartReader, StreamParts, ValuePart, ValueParts},
     endpoints::{Endpoint, Route, Size},
     error::mismatch,
+    part_sender::{PartFailure, PartSender, PartWindow, StoredParts},
     retry::Repeat,
-    shared::in_background,
     writes::{put, upload_is_gone},
 };
 
-/// Time without a stored part after which a writer renews its lease, at the latest after twice this time.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 /// Time without a new part after which another writer continues an upload.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The same for a writer that does not expect an earlier attempt. It does not wait, and leaves slow writers alone.
@@ -109,14 +98,6 @@ enum Content {
     Parts(StoredParts),
 }
 
-#[derive(Clone, Debug)]
-struct StoredParts {
-    ticket: UploadTicket,
-    count: u32,
-    /// True if there may be further parts: of an earlier, longer content, or of a lease.
-    has_surplus: bool,
-}
-
 impl Batch {
     /// Adds a put of all that [`Client::upload`] has stored. An upload can be written only once, but outlasts a
     /// batch that is refused. A batch may have 16 uploads.
@@ -131,28 +112,26 @@ impl Batch {
     }
 }
 
-/// Limit for the parts that several uploads send at a time. A short write waits behind all bytes that are on their way
-/// to the log, so further parts wait here.
-#[derive(Clone, Debug)]
-pub struct PartWindow {
-    free: Arc<Semaphore>,
-    bytes: u32,
+/// Content of a [leased](kv_api::uploads) upload. Write it within the time of the lease, and then [end](Self::end) it.
+pub struct LeasedUpload {
+    upload: Upload,
+    /// Memory of short content.
+    _reservation: Option<Box<dyn Send + Sync>>,
 }
 
-impl PartWindow {
-    /// Returns a window of this many bytes. A longer part is sent alone.
-    #[must_use]
-    pub fn new(bytes: u32) -> Self {
-        let bytes = bytes.clamp(1, 1 << 28);
-        Self { free: Arc::new(Semaphore::new(bytes as usize)), bytes }
+impl LeasedUpload {
+    /// Returns the argument for [`Batch::put_upload`].
+    pub fn upload(&self) -> Upload {
+        self.upload.clone()
     }
 
-    async fn enter(self, part_bytes: usize, until: Instant) -> Result<OwnedSemaphorePermit, Error> {
-        let entering = self.free.acquire_many_owned(part_bytes.min(self.bytes as usize) as u32);
-        timeout_at(until, entering).await.ok().and_then(Result::ok).ok_or_else(|| Error::Deadline {
-            may_have_happened: false,
-            last: "the parts of other uploads are still being stored".into(),
-        })
+    /// Deletes the parts that are not needed. `is_joined`: a batch with the upload was written.
+    pub async fn end(self, client: &Client, is_joined: bool) {
+        if let Content::Parts(parts) = self.upload.content
+            && (parts.has_surplus || !is_joined)
+        {
+            Box::pin(client.end_if_possible(parts.ticket.name)).await;
+        }
     }
 }
 
@@ -231,7 +210,22 @@ impl Client {
         content: impl Stream<Item = Result<Bytes, E>> + Send,
         options: PutOptions,
     ) -> Result<Revision, Error> {
-        self.put_parts(key.into_bytes(), StreamParts::new(content), options, None).await
+        self.put_described(key.into_bytes(), content, options, Bytes::new()).await
+    }
+
+    /// [`put_stream_with`](Client::put_stream_with) with encoded attributes, which [`PutOptions`] cannot hold: it is `Copy`.
+    ///
+    /// # Errors
+    /// See [`Client::put_stream_with`].
+    #[doc(hidden)]
+    pub async fn put_described<E: Display>(
+        &self,
+        key: Bytes,
+        content: impl Stream<Item = Result<Bytes, E>> + Send,
+        options: PutOptions,
+        attributes: Bytes,
+    ) -> Result<Revision, Error> {
+        self.put_parts(key, StreamParts::new(content), options, attributes, None).await
     }
 
     /// [`put_stream_with`](Client::put_stream_with) for a server that passes on the content of its own client. The upload is
@@ -248,7 +242,29 @@ impl Client {
         options: PutOptions,
         window: &PartWindow,
     ) -> Result<Revision, Error> {
-        self.put_parts(key, reader, options.discard_on_error(), Some(window)).await
+        self.put_parts(key, reader, options.discard_on_error(), Bytes::new(), Some(window)).await
+    }
+
+    /// [`upload`](Client::upload) as [`put_leased`](Client::put_leased) does it, for a server that decides about the write
+    /// only at the end of the content.
+    ///
+    /// # Errors
+    /// See [`Client::upload`].
+    #[doc(hidden)]
+    pub async fn upload_leased(
+        &self,
+        key: Bytes,
+        reader: impl PartReader,
+        length: Option<u64>,
+        window: &PartWindow,
+    ) -> Result<LeasedUpload, Error> {
+        let options = PutOptions { length, is_last_try: true, ..PutOptions::new() };
+        let (content, _reservation) = match self.start(&key, reader, options, Some(window)).await? {
+            Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
+            Started::Stored(parts) => (Content::Parts(parts), None),
+            Started::Unsupported(why, _) => return Err(Error::Failed(why)),
+        };
+        Ok(LeasedUpload { upload: Upload { key, content }, _reservation })
     }
 
     /// Writes a value of any length. Only a leased upload has a `window`.
@@ -257,6 +273,7 @@ impl Client {
         key: Bytes,
         reader: impl PartReader,
         options: PutOptions,
+        attributes: Bytes,
         window: Option<&PartWindow>,
     ) -> Result<Revision, Error> {
         let (PutOptions { ttl, expect, length, is_last_try }, mut batch) = (options, Batch::new());
@@ -285,7 +302,10 @@ impl Client {
             Started::Unsupported(why, parts) => {
                 let (bytes_max, part_bytes) =
                     (self.limits().await?.value_bytes_max.into(), parts.part_bytes());
-                if (ttl, expect) == (Ttl::Never, None) && length.is_none_or(|length| length > bytes_max) {
+                if (ttl, expect) == (Ttl::Never, None)
+                    && attributes.is_empty()
+                    && length.is_none_or(|length| length > bytes_max)
+                {
                     return Box::pin(self.put_object(&key, parts.into_stream(), part_bytes)).await;
                 }
                 let Some(value) = Box::pin(one_value(parts.into_stream(), bytes_max)).await? else {
@@ -296,7 +316,9 @@ impl Client {
                 (Content::Short(value), None)
             }
         };
-        let batch = batch.put_upload(Upload { key: key.clone(), content: content.clone() }, ttl);
+        let batch = batch
+            .put_upload(Upload { key: key.clone(), content: content.clone() }, ttl)
+            .described(attributes);
         let written = Box::pin(self.commit_over_object(&key, batch, Expect::Revision)).await;
         if let Content::Parts(StoredParts { ticket, has_surplus, .. }) = content {
             match &written {
@@ -391,13 +413,14 @@ impl Client {
             Err(error) => return Err(before_join(error)),
         };
         let known = if idle.is_some() { self.stored_parts(&ticket.name).await? } else { Vec::new() };
-        let sender = PartSender::new(self.clone(), ticket, window.cloned());
+        let numbers = 0..if window.is_some() { LEASE_PART } else { PARTS_MAX };
+        let sender = PartSender::new(self.clone(), ticket.clone(), numbers, window.cloned());
         match sender.send_all(parts.into_stream(), &known).await {
             Ok(stored) => Ok(Started::Stored(stored)),
             // The upload may belong to another writer now.
             Err(PartFailure::Gone) => Err(upload_is_gone()),
             Err(PartFailure::Other(error)) => {
-                self.end_after(&error, sender.ticket.name.clone(), is_last_try).await;
+                self.end_after(&error, ticket.name, is_last_try).await;
                 Err(before_join(error))
             }
         }
@@ -467,12 +490,17 @@ impl Client {
     /// See [`Client::scan`].
     pub async fn uploads(&self, range: Scan) -> Result<Vec<UnfinishedUpload>, Error> {
         let (mut request, mut all) =
-            (UploadsRequest { from: range.from, to: range.to, after: None }, Vec::new());
+            (UploadsRequest { from: range.from.clone(), to: range.to.clone(), after: None }, Vec::new());
         while let UploadsReply::Listed(more) = self.list_uploads(&request).await?
             && let Some(last) = more.last()
         {
             request.after = Some(last.name.clone());
             all.extend(more);
+        }
+        match Multipart::list(self, range).map_ok(|found| found.upload).try_collect::<Vec<_>>().await {
+            // The node does not know the call.
+            Err(Error::Protocol { .. }) => {}
+            multiparts => all.extend(multiparts?),
         }
         all.sort_by(|a: &UnfinishedUpload, b| (&a.name.key, a.revision).cmp(&(&b.name.key, b.revision)));
         Ok(all)
@@ -522,7 +550,7 @@ impl Client {
     }
 
     /// Makes a call that may be repeated. `take` returns the reply in the response to this call.
-    async fn call_leader<T>(
+    pub(crate) async fn call_leader<T>(
         &self,
         repeat: Repeat,
         request: impl Fn() -> KvRequest,
@@ -538,115 +566,6 @@ impl Client {
     }
 }
 
-/// Reason why a part was not stored.
-enum PartFailure {
-    /// The upload has ended, or has another writer.
-    Gone,
-    Other(Error),
-}
-
-impl From<Error> for PartFailure {
-    fn from(error: Error) -> Self {
-        Self::Other(error)
-    }
-}
-
-/// Sends the parts of one upload.
-struct PartSender {
-    client: Client,
-    ticket: UploadTicket,
-    /// Only a leased upload has one.
-    window: Option<PartWindow>,
-    /// True if a part was stored since the lease was last checked.
-    has_progress: AtomicBool,
-    has_renewed: AtomicBool,
-}
-
-impl PartSender {
-    fn new(client: Client, ticket: UploadTicket, window: Option<PartWindow>) -> Arc<Self> {
-        Arc::new(Self { client, ticket, window, has_progress: false.into(), has_renewed: false.into() })
-    }
-
-    /// Stores the parts that are not `known`. Receives the next part while the last ones are replicated.
-    async fn send_all(
-        self: &Arc<Self>,
-        parts: impl Stream<Item = Result<ValuePart, Error>>,
-        known: &[PartSummary],
-    ) -> Result<StoredParts, PartFailure> {
-        let sending = parts.enumerate().map(|(number, part)| self.clone().send_missing(number, part, known));
-        let counting = sending
-            .buffer_unordered(IN_FLIGHT_MAX)
-            .try_fold(0, |count, ()| std::future::ready(Ok(count + 1)));
-        let count = tokio::select! {
-            // In a fixed order, so that a simulation is reproducible.
-            biased;
-            count = counting => count?,
-            failure = self.keep_lease(), if self.window.is_some() => return Err(failure),
-        };
-        let has_surplus =
-            self.has_renewed.load(Ordering::Relaxed) || known.last().is_some_and(|last| last.number >= count);
-        Ok(StoredParts { ticket: self.ticket.clone(), count, has_surplus })
-    }
-
-    async fn send_missing(
-        self: Arc<Self>,
-        number: usize,
-        part: Result<ValuePart, Error>,
-        known: &[PartSummary],
-    ) -> Result<(), PartFailure> {
-        let ValuePart { bytes, reservation, .. } = part?;
-        let parts_max = if self.window.is_some() { LEASE_PART } else { PARTS_MAX };
-        let Some(number) = u32::try_from(number).ok().filter(|number| *number < parts_max) else {
-            let why = format!(
-                "the content has more than {parts_max} parts of this length: see `PutOptions::length`"
-            );
-            return Err(Error::Invalid(why).into());
-        };
-        let known = known.binary_search_by_key(&number, |part| part.number).ok().and_then(|at| known.get(at));
-        if known.is_some_and(|known| is_same(known, &bytes)) {
-            return Ok(());
-        }
-        let sending = async move {
-            let (_reservation, until) = (reservation, self.client.until_for(bytes.len() as u64));
-            let _turn = match self.window.clone() {
-                Some(window) => Some(window.enter(bytes.len(), until).await?),
-                None => None,
-            };
-            let sent = self.send(number, bytes).await;
-            self.has_progress.store(true, Ordering::Relaxed);
-            Ok(sent)
-        };
-        in_background(sending).await?
-    }
-
-    async fn send(&self, number: u32, value: Bytes) -> Result<(), PartFailure> {
-        let Batch(write) =
-            Batch::new().with(KeyChange::PutPart { ticket: self.ticket.clone(), number, value });
-        match self.client.inner.write(&write, None, self.client.until_for(write.payload_bytes())).await?.reply
-        {
-            WriteReply::Done { .. } => Ok(()),
-            WriteReply::Refused { .. } => Err(PartFailure::Gone),
-        }
-    }
-
-    /// Renews the lease while no part is stored. Returns only if the upload cannot succeed any more.
-    async fn keep_lease(&self) -> PartFailure {
-        loop {
-            sleep(RENEWAL_INTERVAL).await;
-            if self.has_progress.swap(false, Ordering::Relaxed) {
-                continue;
-            }
-            self.has_renewed.store(true, Ordering::Relaxed);
-            match self.send(LEASE_PART, Bytes::new()).await {
-                Ok(()) => {}
-                // A new leader gives the lease its full time.
-                Err(PartFailure::Other(error)) if !error.may_concern_one_call() => {}
-                Err(failure) => return failure,
-            }
-        }
-    }
-}
-
 /// Returns the error of an upload whose join was not sent. A part may have been stored, but the key is unchanged.
 fn before_join(error: Error) -> Error {
     match error {
@@ -659,10 +578,6 @@ fn before_join(error: Error) -> Error {
 
 fn uploads_of(key: &Bytes) -> UploadsRequest {
     UploadsRequest { from: key.clone(), to: Some([key, &b"\0"[..]].concat().into()), after: None }
-}
-
-fn is_same(known: &PartSummary, value: &[u8]) -> bool {
-    known.bytes as usize == value.len() && known.hash == xxhash_rust::xxh3::xxh3_128(value)
 }
 
 /// Returns all parts as one value; `None` if they have more than `bytes_max` bytes.

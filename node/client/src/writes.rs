@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kv_api::{
+    attributes::Attributes,
     cause::texts::UPLOAD_ENDED,
     kv::{Check, Expect, Revision, WriteReply},
     once::{AtomicWrite, Condition, KeyChange},
@@ -97,6 +98,31 @@ impl Batch {
         self
     }
 
+    /// Gives attributes to the value of the put or upload that was added last. A put without them removes those of its key.
+    /// They may have 8 KiB, and count as one operation. All nodes must run a version that knows them.
+    ///
+    /// ```
+    /// # use kv_client::{Attributes, Batch, ContentHeader};
+    /// let json = Attributes::new().with_header(ContentHeader::ContentType, "application/json");
+    /// let batch = Batch::new().put("config", "{}").attributes(&json);
+    /// # assert_eq!(batch.ops_count(), 2);
+    /// ```
+    #[must_use]
+    pub fn attributes(self, attributes: &Attributes) -> Self {
+        self.described(attributes.encode())
+    }
+
+    /// [`attributes`](Self::attributes) that are encoded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn described(self, attributes: Bytes) -> Self {
+        if attributes.is_empty() {
+            return self;
+        }
+        let key = self.0.changes.last().map(|change| change.key().clone()).unwrap_or_default();
+        self.with(KeyChange::Describe { key, attributes })
+    }
+
     pub(crate) fn with(mut self, change: KeyChange) -> Self {
         self.0.changes.push(change);
         self
@@ -156,6 +182,9 @@ impl fmt::Debug for Batch {
             KeyChange::Put { key, value, .. } => format!("put {:?} {:?}", Shortened(key), Shortened(value)),
             KeyChange::Add { key, summand } => format!("add {:?} {summand}", Shortened(key)),
             KeyChange::Delete { key } => format!("delete {:?}", Shortened(key)),
+            KeyChange::Describe { attributes, .. } => {
+                format!("with {} bytes of attributes", attributes.len())
+            }
             other => format!("put {:?} in parts", Shortened(other.key())),
         });
         f.debug_list().entries(conditions.chain(changes).take(SHOWN_OPS)).finish()
@@ -285,7 +314,9 @@ impl Client {
         };
         let answered = Box::pin(self.inner.write(write, turn, until)).await?;
         let WriteReply::Refused { check, .. } = answered.reply else { return Ok(answered) };
-        match (check as usize).checked_sub(write.conditions.len()).map(|change| write.changes.get(change)) {
+        let mut numbered =
+            write.changes.iter().filter(|change| !matches!(change, KeyChange::Describe { .. }));
+        match (check as usize).checked_sub(write.conditions.len()).map(|change| numbered.nth(change)) {
             None => Ok(answered),
             Some(Some(KeyChange::Add { key, summand })) => Err(cannot_add(key, *summand)),
             Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(upload_is_gone()),

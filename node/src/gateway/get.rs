@@ -1,19 +1,22 @@
-//! `GET` and `HEAD` of one key.
+//! `GET` and `HEAD` of one key. The S3 API reads through the same functions.
+
+use std::ops::Range;
 
 use axum::body::Body;
 use axum::http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH, IF_RANGE,
-    RANGE,
+    LAST_MODIFIED, RANGE,
 };
 use axum::http::request::Parts;
 use axum::http::{HeaderName, Method, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_client::{Client, Download, Error, PieceMemory};
+use kv_api::listing::ListedKey;
+use kv_client::{Client, Download, Error, PieceMemory, ValueStream};
 
 use super::browser::content_type;
-use super::reply::{HttpError, etag, set};
+use super::reply::{HttpError, etag, http_date, set};
 use super::request::{AskedRange, header, lists_revision};
 
 /// Length of a piece of a download: one chunk of a value on disk. Each connection may hold one piece.
@@ -24,6 +27,40 @@ pub(super) fn download_memory(ahead_bytes: u32) -> PieceMemory {
     PieceMemory::limited(PIECE_BYTES, ahead_bytes)
 }
 
+/// Bytes that come with the version of a download.
+#[derive(Clone, Copy)]
+pub(super) enum FirstRead {
+    /// No byte is ever needed.
+    Nothing,
+    /// The answer has this range, or the whole value, whatever the version is.
+    Asked(Option<AskedRange>),
+    /// The version decides which bytes are needed. None are read at first: they may be in object storage.
+    Undecided,
+}
+
+impl FirstRead {
+    pub(super) async fn open(self, client: &Client, key: Bytes) -> Result<Option<Download>, Error> {
+        let (wanted, whole_bytes_max) = match self {
+            Self::Nothing => (0..0, 0),
+            Self::Asked(None) => (0..u64::MAX, PIECE_BYTES),
+            Self::Asked(Some(range @ AskedRange::Between(..))) => (range.within(u64::MAX), PIECE_BYTES),
+            Self::Asked(Some(AskedRange::Last(_))) | Self::Undecided => (0..u64::MAX, 0),
+        };
+        Download::open(client, key, None, wanted, whole_bytes_max).await
+    }
+}
+
+/// Makes this the answer with a range that is not empty.
+pub(super) fn set_partial(response: &mut Response, range: &Range<u64>, value_bytes: u64) {
+    *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    set(response, CONTENT_RANGE, format!("bytes {}-{}/{value_bytes}", range.start, range.end - 1));
+}
+
+/// After an error of this body, the connection ends before the announced length.
+pub(super) fn as_body(content: ValueStream) -> Body {
+    Body::from_stream(content.inspect_err(|error| tracing::warn!(%error, "a download over HTTP was cut")))
+}
+
 pub(super) async fn get(
     client: Client,
     key: Bytes,
@@ -32,30 +69,31 @@ pub(super) async fn get(
 ) -> Result<Response, HttpError> {
     let (headers, has_body) = (&head.headers, head.method == Method::GET);
     let asked = header(headers, RANGE).filter(|_| has_body).and_then(AskedRange::parse);
-    // If the version decides which bytes are needed, none are read at first: they may be in object storage.
-    let has_condition = [IF_MATCH, IF_NONE_MATCH, IF_RANGE].iter().any(|name| headers.contains_key(name));
-    let (wanted, whole_bytes_max) = match asked {
-        _ if !has_body => (0..0, 0),
-        None if !has_condition => (0..u64::MAX, PIECE_BYTES),
-        Some(range @ AskedRange::Between(..)) if !has_condition => (range.within(u64::MAX), PIECE_BYTES),
-        _ => (0..u64::MAX, 0),
+    let first_read = match [IF_MATCH, IF_NONE_MATCH, IF_RANGE].iter().any(|name| headers.contains_key(name)) {
+        _ if !has_body => FirstRead::Nothing,
+        false => FirstRead::Asked(asked),
+        true => FirstRead::Undecided,
     };
-    let Some(download) = Download::open(&client, key.clone(), None, wanted, whole_bytes_max).await? else {
+    let Some(download) = first_read.open(&client, key.clone()).await? else {
         let hint = if key.ends_with(b"/") { "; add ?list for the keys with this prefix" } else { "" };
         return Err(HttpError::new(StatusCode::NOT_FOUND, format!("no such key{hint}")));
     };
-    let (revision, value_bytes, mut response) =
-        (download.revision(), download.value_bytes(), Response::default());
+    let (&ListedKey { revision, value_bytes, written_at, .. }, mut response) =
+        (download.stored_info(), Response::default());
     if lists_revision(headers, IF_MATCH, revision) == Some(false) {
         return Err(Error::Refused { key, current: Some(revision) }.into());
     }
     set(&mut response, ETAG, etag(revision));
+    if let Some(time) = written_at {
+        set(&mut response, LAST_MODIFIED, http_date(time));
+    }
     if lists_revision(headers, IF_NONE_MATCH, revision) == Some(true) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         return Ok(response);
     }
     let mut range = 0..value_bytes;
-    if let Some(asked) = asked.filter(|asked| asked.applies(headers, revision, value_bytes)) {
+    let is_current = lists_revision(headers, IF_RANGE, revision) != Some(false);
+    if let Some(asked) = asked.filter(|asked| is_current && asked.applies_to(value_bytes)) {
         range = asked.within(value_bytes);
         if range.is_empty() {
             let error = HttpError::new(
@@ -64,8 +102,7 @@ pub(super) async fn get(
             );
             return Err(error.with_header(CONTENT_RANGE, format!("bytes */{value_bytes}")));
         }
-        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-        set(&mut response, CONTENT_RANGE, format!("bytes {}-{}/{value_bytes}", range.start, range.end - 1));
+        set_partial(&mut response, &range, value_bytes);
     }
     set(&mut response, CONTENT_TYPE, content_type(&key));
     set(&mut response, CONTENT_LENGTH, range.end - range.start);
@@ -74,8 +111,6 @@ pub(super) async fn get(
     if let Some(time) = content.expires_at {
         set(&mut response, HeaderName::from_static("kvnode-expires-at"), time);
     }
-    // After an error, the connection ends before the announced length.
-    let content = content.inspect_err(|error| tracing::warn!(%error, "a download over HTTP was cut"));
-    *response.body_mut() = Body::from_stream(content);
+    *response.body_mut() = as_body(content);
     Ok(response)
 }

@@ -14,17 +14,17 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::transport::budget::Account;
-use kv_client::{Change, Client, Error, Item, Scan, Watch, WatchPosition, prefix_end};
+use kv_client::{Browse, BrowseEntry, Change, Client, Error, Item, Scan, Watch, WatchPosition, prefix_end};
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::pacing::holding;
-use super::reply::{HttpError, item, json_body, set};
+use super::reply::{HttpError, item, json_body, named, set};
 use super::request::{ListPage, header};
 
 /// Length of a list from which on further keys are left for the next page.
-const LIST_BYTES: usize = 2 << 20;
+pub(super) const LIST_BYTES: usize = 2 << 20;
 /// Memory for a list, and for the page of the scan from which it is made.
 const LIST_MEMORY_BYTES: u32 = 4 << 20;
 /// Length from which on no further event is added to a piece of the stream.
@@ -39,6 +39,9 @@ pub(super) async fn list(
     page: ListPage,
     memory: &Account,
 ) -> Result<Response, HttpError> {
+    if let Some(delimiter) = page.delimiter.clone() {
+        return browse(client, prefix, delimiter, page, memory).await;
+    }
     let (mut from, mut to) = (Bound::Included(prefix.clone()), prefix_end(&prefix));
     match page.after.clone() {
         Some(after) if page.is_reverse => to = to.into_iter().chain([after]).min(),
@@ -59,10 +62,48 @@ pub(super) async fn list(
         }
         let separator = if count == 0 { "" } else { "," };
         // Writing to a string cannot fail.
-        let _ = write!(text, "{separator}{}", item(&key, revision, Some((value_bytes, expires_at))));
+        let _ =
+            write!(text, "{separator}{}", Value::from(item(&key, revision, Some((value_bytes, expires_at)))));
         (count, last) = (count + 1, key);
     }
     Ok(json_body(holding(format!("{{\"items\":[{text}],\"next\":{}}}\n", Value::from(next)), permit).into()))
+}
+
+/// Lists folders, and keys with their write times and content types.
+async fn browse(
+    client: &Client,
+    prefix: Bytes,
+    delimiter: Bytes,
+    page: ListPage,
+    memory: &Account,
+) -> Result<Response, HttpError> {
+    if page.is_reverse {
+        return Err(HttpError::invalid("a list with a delimiter cannot be in reverse"));
+    }
+    let browse = Browse::prefix(prefix.clone()).delimiter(delimiter).limit(page.limit + 1);
+    let permit = memory.take(LIST_MEMORY_BYTES).await;
+    let mut entries = client.browse(page.after.clone().into_iter().fold(browse, Browse::after));
+    let (mut items, mut folders, mut count, mut last, mut next) =
+        (String::new(), String::new(), 0, Bytes::new(), None);
+    while let Some(entry) = entries.try_next().await? {
+        if count == page.limit || items.len() + folders.len() >= LIST_BYTES {
+            next = Some(page.next(&prefix, &last));
+            break;
+        }
+        let (text, fields, name) = match entry {
+            BrowseEntry::Folder(name) => (&mut folders, named(&name), name),
+            BrowseEntry::Key(info) => {
+                let mut fields = item(&info.key, info.revision, Some((info.value_bytes, info.expires_at)));
+                fields.insert("written_at".into(), info.written_at.into());
+                fields.insert("content_type".into(), info.attributes.content_type().into());
+                (&mut items, fields, info.key)
+            }
+        };
+        let _ = write!(text, "{}{}", if text.is_empty() { "" } else { "," }, Value::from(fields));
+        (count, last) = (count + 1, name);
+    }
+    let text = format!("{{\"items\":[{items}],\"folders\":[{folders}],\"next\":{}}}\n", Value::from(next));
+    Ok(json_body(holding(text, permit).into()))
 }
 
 /// Sends events until `stop` is cancelled, or until an error. The next request then continues, or gets that error.
@@ -134,7 +175,7 @@ async fn next_events(changes: &mut Watch) -> Option<String> {
         let Change { key, revision, put } = next?.ok()?;
         let (kind, position) =
             (if put.is_some() { "put" } else { "delete" }, WatchPosition { revision, ..position });
-        let data = item(&key, revision, put.map(|put| (put.value_bytes, put.expires_at)));
+        let data = Value::from(item(&key, revision, put.map(|put| (put.value_bytes, put.expires_at))));
         writeln!(text, "id: {position}\nevent: {kind}\ndata: {data}\n").ok()?;
     }
     Some(text)

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, ETAG, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -26,9 +27,12 @@ pub(super) struct HttpError {
 }
 
 impl HttpError {
-    /// Shortens a long message: it may repeat a key or a header, and an answer has no permit for its memory.
     pub(super) fn new(status: StatusCode, message: impl Display) -> Self {
-        Self { status, message: without_middle(&message.to_string(), MESSAGE_BYTES_MAX).into(), header: None }
+        Self { status, message: bounded_message(message), header: None }
+    }
+
+    pub(super) fn message(&self) -> &str {
+        &self.message
     }
 
     /// Names the part of the request that has caused the error.
@@ -71,6 +75,7 @@ impl From<Error> for HttpError {
             (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
                 StatusCode::INSUFFICIENT_STORAGE
             }
+            (_, Some(Cause::FeatureOff)) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Some(Cause::UploadEnded)) => StatusCode::CONFLICT,
             (Error::Refused { key, current }, _) => {
                 let now =
@@ -91,6 +96,11 @@ impl From<Error> for HttpError {
         };
         Self::new(status, error)
     }
+}
+
+/// Shortens a long message: it may repeat a key or a header, and an answer has no permit for its memory.
+pub(super) fn bounded_message(message: impl Display) -> String {
+    without_middle(&message.to_string(), MESSAGE_BYTES_MAX).into()
 }
 
 /// Shortens a piece of a body for an error. Call it before `{:?}`, which makes a text up to 6 times as long.
@@ -119,6 +129,11 @@ pub(super) fn etag(revision: Revision) -> String {
     format!("\"{revision}\"")
 }
 
+/// Returns a time in seconds since 1970 as headers show it.
+pub(super) fn http_date(seconds: u64) -> impl Display {
+    httpdate::HttpDate::from(UNIX_EPOCH + Duration::from_secs(seconds))
+}
+
 pub(super) fn json(value: &Value) -> Response {
     json_body(format!("{value}\n").into())
 }
@@ -134,18 +149,22 @@ pub(super) fn written(revision: Revision) -> Response {
     json(&json!({ "revision": revision.to_string() }))
 }
 
+/// Returns the field with the name of a key or folder.
+pub(super) fn named(key: &[u8]) -> Map<String, Value> {
+    Map::from_iter([match str::from_utf8(key) {
+        Ok(key) => ("key".into(), key.into()),
+        Err(_) => ("key_base64".into(), BASE64_STANDARD.encode(key).into()),
+    }])
+}
+
 /// Returns a key as lists and events show it. `value`: its length and expiry; `None` for a delete.
-pub(super) fn item(key: &[u8], revision: Revision, value: Option<(u64, Option<u64>)>) -> Value {
-    let mut item = Map::new();
-    match str::from_utf8(key) {
-        Ok(key) => item.insert("key".into(), key.into()),
-        Err(_) => item.insert("key_base64".into(), BASE64_STANDARD.encode(key).into()),
-    };
+pub(super) fn item(key: &[u8], revision: Revision, value: Option<(u64, Option<u64>)>) -> Map<String, Value> {
+    let mut item = named(key);
     item.insert("revision".into(), revision.to_string().into());
     if let Some((value_bytes, expires_at)) = value {
         item.extend([("value_bytes".into(), value_bytes.into()), ("expires_at".into(), expires_at.into())]);
     }
-    item.into()
+    item
 }
 
 #[cfg(test)]

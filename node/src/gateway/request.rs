@@ -19,7 +19,7 @@ const LISTED_MAX: u64 = 10_000;
 /// Maximum length of a time to live as text.
 const TTL_BYTES_MAX: usize = 200;
 /// Bytes that are encoded in a query.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
+pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 /// What a request asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,6 +46,8 @@ pub(super) struct ListPage {
     /// Last key of the page before.
     pub after: Option<Bytes>,
     pub is_reverse: bool,
+    /// End of the names of folders. With it, even if it is empty, the list has write times and content types.
+    pub delimiter: Option<Bytes>,
 }
 
 impl Resource {
@@ -61,6 +63,7 @@ impl Resource {
                 limit: query.text("limit", limit)?.unwrap_or(LISTED),
                 after: query.take("after"),
                 is_reverse: query.flag("reverse")?,
+                delimiter: query.take("delimiter"),
             }),
             Method::GET if query.flag("watch")? => Action::Watch { after: query.text("after", str::parse)? },
             Method::GET | Method::HEAD => Action::Get,
@@ -102,10 +105,13 @@ impl ListPage {
     /// Returns path and query of the page after the key `last`.
     pub(super) fn next(&self, prefix: &[u8], last: &[u8]) -> String {
         let [prefix, last] = [prefix, last].map(|key| percent_encode(key, ENCODED));
+        let delimiter =
+            self.delimiter.as_ref().map(|text| format!("&delimiter={}", percent_encode(text, ENCODED)));
         format!(
-            "/?list&key={prefix}&after={last}&limit={}{}",
+            "/?list&key={prefix}&after={last}&limit={}{}{}",
             self.limit,
-            if self.is_reverse { "&reverse" } else { "" }
+            if self.is_reverse { "&reverse" } else { "" },
+            delimiter.unwrap_or_default()
         )
     }
 }
@@ -149,7 +155,7 @@ impl<'a> Query<'a> {
 }
 
 /// Refuses a `%` without two digits: whether the sender has encoded the key would be a guess.
-fn decode(text: &str) -> Result<Bytes, HttpError> {
+pub(super) fn decode(text: &str) -> Result<Bytes, HttpError> {
     let has_digits = |rest: &str| {
         rest.as_bytes().first_chunk::<2>().is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
     };
@@ -276,9 +282,8 @@ impl AskedRange {
     }
 
     /// Returns false if the answer is the whole value. The end of an empty value exists, but no `Content-Range` can name it.
-    pub(super) fn applies(self, headers: &HeaderMap, revision: Revision, value_bytes: u64) -> bool {
-        lists_revision(headers, IF_RANGE, revision) != Some(false)
-            && !matches!((self, value_bytes), (Self::Last(1..), 0))
+    pub(super) fn applies_to(self, value_bytes: u64) -> bool {
+        !matches!((self, value_bytes), (Self::Last(1..), 0))
     }
 
     /// Returns the bytes of a value with this length; none if the range is outside of it.
@@ -310,7 +315,12 @@ mod tests {
     #[test]
     fn next_page_names_each_byte() {
         let key = Bytes::from_iter(0..=u8::MAX);
-        let page = ListPage { limit: LISTED_MAX, after: Some(key.clone()), is_reverse: true };
+        let page = ListPage {
+            limit: LISTED_MAX,
+            after: Some(key.clone()),
+            is_reverse: true,
+            delimiter: Some(key.clone()),
+        };
         assert_eq!(
             parse(Method::GET, &page.next(&key, &key)),
             Ok(Resource { key, action: Action::List(page) })

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::uploads::LEASE_PART;
-use kv_client::{Client, Error, Expect, Limit, PartReader, PartWindow, PutOptions, Revision, Ttl, ValuePart};
+use kv_client::{
+    Client, Error, Expect, LeasedUpload, Limit, PartAttempt, PartReader, PartWindow, PutOptions, Revision,
+    Ttl, ValuePart,
+};
 
 use super::body::{BodyError, RequestBody};
 use crate::config::Settings;
@@ -67,6 +70,34 @@ impl BodyWriter {
         let mut failure = None;
         let stored =
             client.put_leased(key, BodyParts { body, failure: &mut failure }, options, &self.window).await;
+        stored.map_err(|error| failure.map_or(error.into(), StoreBodyError::Body))
+    }
+
+    /// Stores the body, but does not change the key yet.
+    pub(super) async fn upload(
+        &self,
+        client: &Client,
+        key: Bytes,
+        body: &mut RequestBody,
+    ) -> Result<LeasedUpload, StoreBodyError> {
+        let (length, mut failure) = (body.length, None);
+        if let Some(length) = length {
+            self.check_length(client, &key, length).await?;
+        }
+        let stored =
+            client.upload_leased(key, BodyParts { body, failure: &mut failure }, length, &self.window).await;
+        stored.map_err(|error| failure.map_or(error.into(), StoreBodyError::Body))
+    }
+
+    /// Stores a body of this length as the pieces of a part of a multipart upload.
+    pub(super) async fn store_part(
+        &self,
+        attempt: &PartAttempt<'_>,
+        body: &mut RequestBody,
+        length: u64,
+    ) -> Result<(), StoreBodyError> {
+        let mut failure = None;
+        let stored = attempt.store(BodyParts { body, failure: &mut failure }, length, &self.window).await;
         stored.map_err(|error| failure.map_or(error.into(), StoreBodyError::Body))
     }
 

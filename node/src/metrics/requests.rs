@@ -29,6 +29,8 @@ pub struct Requests {
     kv: Arc<ServiceRequests>,
     admin: Arc<ServiceRequests>,
     peer: Arc<ServiceRequests>,
+    /// Requests of the S3 API. The calls that they make count in `kv`.
+    s3: Arc<ServiceRequests>,
     /// Operations of clients. A request may have many.
     reads: AtomicU64,
     writes: AtomicU64,
@@ -64,7 +66,7 @@ pub struct Call {
     /// `None`: the list of methods is full.
     method: Option<Arc<Method>>,
     began: Instant,
-    deadline: std::time::Instant,
+    deadline: Option<std::time::Instant>,
     outcome: Option<&'static str>,
 }
 
@@ -98,12 +100,12 @@ macro_rules! replies {
 }
 
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
-    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close);
+    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
-    CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold;
+    CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User;
     Self::RemoveUser(Ok(false)) => "no such user");
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
@@ -137,7 +139,14 @@ impl Default for Requests {
     fn default() -> Self {
         let service = |name| Arc::new(ServiceRequests::new(name));
         let (reads, writes) = Default::default();
-        Self { kv: service("kv"), admin: service("admin"), peer: service("peer"), reads, writes }
+        Self {
+            kv: service("kv"),
+            admin: service("admin"),
+            peer: service("peer"),
+            s3: service("s3"),
+            reads,
+            writes,
+        }
     }
 }
 
@@ -150,6 +159,11 @@ impl Requests {
             Service::ADMIN => &self.admin,
             _ => &self.peer,
         }
+    }
+
+    /// Records the start of a request of the S3 API.
+    pub(crate) fn begin_s3(&self, operation: &str) -> Call {
+        Call::of_method(&self.s3, operation, None)
     }
 
     /// Counts keys that were read, or pages of scans.
@@ -187,6 +201,7 @@ impl Requests {
                 "Kv.scan",
                 "Kv.preview",
                 "Kv.reverse",
+                "Kv.list",
             ]),
             write_micros: micros(&["Kv.write"]),
         }
@@ -230,7 +245,9 @@ impl ServiceRequests {
     pub(crate) fn count_response(&self, response: &KvResponse) {
         use KvResponse::{Get, Open, Piece, Preview, Reverse, Scan};
         let bytes = match response {
-            Get(Ok(Some(found))) | Open(Ok(Some(found))) | Piece(Ok(Some(found))) => found.value.len() as u64,
+            Get(Ok(Some(found))) | Piece(Ok(Some(found))) => found.value.len() as u64,
+            Open(Ok(Some(opened))) => opened.found.value.len() as u64,
+            KvResponse::List(Ok(page)) => page.entries.iter().map(|entry| entry.page_bytes()).sum(),
             Scan(Ok(page)) | Preview(Ok(page)) | Reverse(Ok(page)) => {
                 page.items.iter().map(|item| item.page_bytes()).sum()
             }
@@ -256,11 +273,19 @@ impl Call {
             "Kv.open" => "Kv.get",
             name => name,
         };
+        Self::of_method(service, name, Some(context.deadline))
+    }
+
+    fn of_method(service: &Arc<ServiceRequests>, name: &str, deadline: Option<std::time::Instant>) -> Self {
         let new = || Arc::new(Method { name: name.to_owned(), outcomes: List::default() });
         let method = service.methods.find_or_add(|method| method.name == name, new).cloned();
         service.in_progress.fetch_add(1, Relaxed);
-        let (service, deadline) = (service.clone(), context.deadline);
-        Self { service, method, began: Instant::now(), deadline, outcome: None }
+        Self { service: service.clone(), method, began: Instant::now(), deadline, outcome: None }
+    }
+
+    /// Records the request with this outcome.
+    pub(crate) fn end(mut self, outcome: &'static str) {
+        self.outcome = Some(outcome);
     }
 
     /// Returns the reply of the handler, and records the request.
@@ -282,7 +307,7 @@ impl Drop for Call {
         let outcome = self.outcome.unwrap_or_else(|| {
             if std::thread::panicking() {
                 "panicked"
-            } else if std::time::Instant::now() >= self.deadline {
+            } else if self.deadline.is_some_and(|deadline| std::time::Instant::now() >= deadline) {
                 "deadline_exceeded"
             } else {
                 "cancelled"
@@ -336,6 +361,18 @@ impl Metrics<'_> {
                     // Buckets up to 2^7, 2^8, ... and 2^25 microseconds.
                     self.histogram(name, &labels, &micros.counts(), 7..26, MICROS);
                 }
+            }
+        }
+        let name = "kvnode_s3_request_seconds";
+        self.head(
+            name,
+            "Time from the start of an S3 request to the start of its answer, in seconds.",
+            "histogram",
+        );
+        for operation in requests.s3.methods.iter() {
+            for (outcome, micros) in operation.outcomes.iter() {
+                let labels = format!("operation=\"{}\",outcome=\"{outcome}\"", operation.name);
+                self.histogram(name, &labels, &micros.counts(), 7..26, MICROS);
             }
         }
         let by_service =

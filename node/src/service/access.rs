@@ -17,7 +17,7 @@ use kv_api::kv::{
 };
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::transport::{Connection, ConnectionSlot};
-use kv_api::users::{Token, TokenHash, User, UserRole};
+use kv_api::users::{SecretKey, Token, TokenHash, User, UserRole};
 use kv_api::watch::WatchRequest;
 use kv_lsm::{ScanOrder, ScanRange};
 use kv_vlog::USER_PREFIX;
@@ -31,6 +31,7 @@ use super::shared::{Shared, UserRecord, Users};
 use super::stopping::{self, Continues};
 use super::writing::write;
 use crate::metrics::requests::Reply;
+use crate::raft::features::ATTRIBUTES;
 
 /// Maximum length of a request in a line of the audit log, in bytes.
 const LOGGED_BYTES_MAX: usize = 500;
@@ -373,6 +374,10 @@ methods! {
         Open { request } needs Read, Keys::One(&request.get.key), "the key";
         Piece { key } needs Read, Keys::One(key), "the key";
         Close { key } needs Read, Keys::One(key), "the key";
+        List { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
+        Receipts { name } needs Write, Keys::One(&name.key), "the key";
+        Multiparts { request } needs Write,
+            Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() }), "the range";
     }
 }
 
@@ -415,6 +420,7 @@ methods! {
         ColdStatus { } needs Read, Keys::None, "";
         Recall { } needs Admin, Keys::None, "";
         VerifyCold { } needs Admin, Keys::None, "";
+        AddS3User { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
     }
 }
 
@@ -548,8 +554,46 @@ fn key_of(name: &str) -> Bytes {
     [USER_PREFIX, name.as_bytes()].concat().into()
 }
 
+/// Returns the user with this access key of S3, and the secret key.
+pub(crate) async fn s3_user(
+    shared: &Arc<Shared>,
+    name: &str,
+) -> Result<Option<(Arc<User>, SecretKey)>, KvError> {
+    if let Some(found) = current_users(shared).await?.with_secret.get(name) {
+        return Ok(Some(found.clone()));
+    }
+    // The user may be so new that this node does not know it yet.
+    shared.raft.read_barrier().await?;
+    Ok(current_users(shared).await?.with_secret.get(name).cloned())
+}
+
+/// Adds a user whose token is stored, so that nodes can verify its signatures.
+pub(super) async fn add_s3_user(call: ClientCall, user: User, secret: SecretKey) -> Result<(), KvError> {
+    if user.role == UserRole::Admin {
+        return Err(KvError::Invalid(
+            "an S3 user cannot have the role admin, because data directories and backups contain its token: give it \
+             the role write"
+                .into(),
+        ));
+    }
+    if user.name == SecretKey::ANONYMOUS {
+        return Err(KvError::Invalid(format!(
+            "the access key {} means \"no user\": choose another name",
+            user.name
+        )));
+    }
+    // Older members would ignore the user.
+    call.raft.require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
+    add_user(call, user, secret.token().hash(), Some(secret)).await
+}
+
 /// Adds a user.
-pub(super) async fn add_user(call: ClientCall, user: User, token: TokenHash) -> Result<(), KvError> {
+pub(super) async fn add_user(
+    call: ClientCall,
+    user: User,
+    token: TokenHash,
+    secret: Option<SecretKey>,
+) -> Result<(), KvError> {
     user.validate()?;
     if current_users(&call).await?.users.len() >= USERS_MAX {
         return Err(KvError::Invalid(format!(
@@ -557,7 +601,10 @@ pub(super) async fn add_user(call: ClientCall, user: User, token: TokenHash) -> 
         )));
     }
     let User { name, role, prefixes } = user.clone();
-    let record = postcard::to_stdvec(&UserRecord::V1 { token, role, prefixes });
+    let record = postcard::to_stdvec(&match secret {
+        None => UserRecord::V1 { token, role, prefixes },
+        Some(secret) => UserRecord::V2 { secret, role, prefixes },
+    });
     let value = record.map_err(|error| KvError::Failed(error.to_string()))?.into();
     let request = WriteRequest {
         checks: vec![Check { key: key_of(&name), expect: Expect::Absent }],

@@ -12,7 +12,7 @@ use kv_api::admin::{
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage};
 use kv_api::stats::Stats;
-use kv_api::users::{TokenHash, User};
+use kv_api::users::{SecretKey, TokenHash, User};
 use kv_lsm::ScanRange;
 use tarpc::context::Context;
 
@@ -187,7 +187,12 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
-        access::add_user(self.call(), user, token).await
+        let secret = None;
+        access::add_user(self.call(), user, token, secret).await
+    }
+
+    async fn add_s3_user(self, _: Context, user: User, secret: SecretKey) -> Result<(), KvError> {
+        access::add_s3_user(self.call(), user, secret).await
     }
 
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {

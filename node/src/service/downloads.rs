@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
+use kv_api::downloads::{OpenReply, OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{ByteRange, GetReply};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_lsm::{HeldValue, StoreError};
@@ -18,7 +18,7 @@ const AT_ONCE_BYTES_MAX: u64 = 256 << 10;
 
 /// Returns the version of a key, with the wanted bytes if they are few. Otherwise keeps the version. The caller has passed
 /// the barrier.
-pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
     let OpenRequest { get, download, whole_bytes_max } = request;
     let found = match call.store.try_in_memory(|| find(call, &get)) {
         Some(found) => found,
@@ -29,6 +29,7 @@ pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Opti
     };
     let Some(item) = found else { return Ok(None) };
     let (part, mut reply) = (get.offsets_in(item.slot.value_bytes()), reply_of(call, &item));
+    let (written_at, attributes) = (item.written_at().map(u64::from), item.attributes());
     let bytes = part.end - part.start;
     if bytes > whole_bytes_max.min(PIECE_BYTES_MAX).into() {
         call.kept.downloads.open((get.key, download), HeldValue::new(&call.store, item), call.memory());
@@ -36,7 +37,7 @@ pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Opti
         let read = move |shared: &Shared| Ok(shared.store.read(&item, Some(part.clone()))?.value);
         reply.value = read_bytes(call, bytes, read).await?;
     }
-    Ok(Some(reply))
+    Ok(Some(OpenReply { found: reply, written_at, attributes }))
 }
 
 /// Returns a piece of a download; `None` if the node does not keep its version.

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::downloads::OpenRequest;
+use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::{
     ByteRange, Consistency, Cursor, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision,
     ScanPage, ScanRequest, ShortRead, WriteReply, WriteRequest,
 };
 use kv_api::limits::MULTI_GET_MAX;
+use kv_api::listing::{ListRequest, ListedPage};
+use kv_api::multipart::{OpenMultipart, ReceiptsPage};
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
@@ -21,7 +23,7 @@ use super::call::ClientCall;
 use super::convert::to_wire;
 use super::reading::{self, PageRead};
 use super::shared::{Shared, check_keys};
-use super::{downloads, uploads, watch, writing};
+use super::{downloads, listing, receipts, uploads, watch, writing};
 
 /// Implementation of [`Kv`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -140,7 +142,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(watch::keys(&call, request)).await
     }
 
-    async fn open(self, _: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+    async fn open(self, _: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
         let call = self.0.into();
         admit_get(&call, &request.get).await?;
         downloads::open(&call, request).await.inspect(|_| call.requests.count_reads(1))
@@ -159,6 +161,27 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     async fn close(self, _: Context, key: Bytes, download: u64) -> Result<(), KvError> {
         self.0.into().kept.downloads.close(&(key, download));
         Ok(())
+    }
+
+    async fn list(self, _: Context, request: ListRequest) -> Result<ListedPage, KvError> {
+        let call = self.0.into();
+        call.limits.check_list(&request)?;
+        barrier(&call, request.consistency).await?;
+        Box::pin(listing::page(&call, request)).await.inspect(|_| call.requests.count_reads(1))
+    }
+
+    async fn receipts(
+        self,
+        _: Context,
+        name: UploadName,
+        first: u16,
+        last: u16,
+    ) -> Result<Option<ReceiptsPage>, KvError> {
+        Box::pin(receipts::page(&self.0.into(), name, first..=last)).await
+    }
+
+    async fn multiparts(self, _: Context, request: UploadsRequest) -> Result<Vec<OpenMultipart>, KvError> {
+        Box::pin(uploads::list_multiparts(&self.0.into(), request)).await
     }
 }
 

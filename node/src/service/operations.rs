@@ -1,18 +1,21 @@
 //! Converts a write into the operations of its log entry.
 //!
 //! ```text
-//! conditions    changes, one operation each    checks of tokens, deletes of joined uploads    session
+//! conditions    changes, one operation each    checks and deletes of uploads    attributes, write time    session
 //! ```
-//! So the number of a refusing operation is the same for client and log, unless it is the check of a token.
+//! So the number of a refusing operation is the same for client and log, unless it is a check of an upload.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_api::KvError;
 use kv_api::kv::{Check, Expect};
+use kv_api::limits::BATCH_OPS_MAX;
+use kv_api::multipart::PieceRun;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
-use kv_api::uploads::UploadTicket;
+use kv_api::uploads::{UploadName, UploadTicket};
+use kv_api::{KvError, Limit};
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{
     Compression, Expiry, LogTime, Op, OpValue, PartList, PartName, PartSource, RangeCheck, StoredValue,
@@ -30,6 +33,10 @@ pub(super) struct WriteContext {
     pub kept: BTreeMap<Bytes, Expiry>,
     /// Parts of the joins and touches, by the number of the change. One is missing if its parts are.
     pub lists: BTreeMap<usize, PartList>,
+    /// Attributes of the new versions, by the number of the change.
+    pub attributes: BTreeMap<usize, Bytes>,
+    /// Wall clock in seconds since 1970; `None`: the cluster records no write times yet.
+    pub written_at: Option<u32>,
     /// Owner of new uploads.
     pub user: String,
     /// Time to live of parts.
@@ -54,6 +61,20 @@ impl WriteContext {
     }
 }
 
+/// Removes each [`KeyChange::Describe`] from a write. Returns the attributes by the new number of their change.
+pub(super) fn take_attributes(write: &mut AtomicWrite) -> BTreeMap<usize, Bytes> {
+    let (mut described, mut kept) = (BTreeMap::new(), 0_usize);
+    write.changes.retain(|change| {
+        let KeyChange::Describe { attributes, .. } = change else {
+            kept += 1;
+            return true;
+        };
+        described.extend(kept.checked_sub(1).map(|number| (number, attributes.clone())));
+        false
+    });
+    described
+}
+
 /// Returns the operations to replicate.
 pub(super) fn to_ops(
     write: AtomicWrite,
@@ -71,7 +92,8 @@ pub(super) fn to_ops(
     };
     let upload_expiry = || Expiry::after(context.now, context.upload_ttl);
     let (mut ops, mut of_uploads) = (to_checks(&write.conditions)?, Vec::new());
-    ops.reserve_exact(write.changes.len() + 1);
+    let first_change = ops.len();
+    ops.reserve_exact(write.changes.len() + context.attributes.len() + 2);
     for (number, change) in write.changes.into_iter().enumerate() {
         ops.push(match change {
             KeyChange::Put { key, value, ttl } => {
@@ -93,35 +115,81 @@ pub(super) fn to_ops(
                 of_uploads.extend([has_token(&ticket), Op::Delete { key: record_key(&ticket.name) }]);
                 context.join(number, ticket.name.key, ttl)
             }
+            KeyChange::ClaimPiece { ticket, number } => {
+                let key = part_key(&ticket.name, number);
+                of_uploads.extend([
+                    has_token(&ticket),
+                    Op::Check { key: key.clone(), expect: kv_vlog::Expect::Absent },
+                ]);
+                put(key, Bytes::new(), upload_expiry())
+            }
+            KeyChange::JoinPieces { ticket, .. } => {
+                of_uploads.extend([has_token(&ticket), Op::Delete { key: record_key(&ticket.name) }]);
+                context.join(number, ticket.name.key, PutTtl::Never)
+            }
             KeyChange::Touch { key, ttl } => context.join(number, key, ttl),
             _ => return Err(KvError::Invalid("this node does not support a change of the write".into())),
         });
     }
-    ops.extend(of_uploads.into_iter().chain(session));
+    ops.extend(of_uploads);
+    for (number, attributes) in context.attributes.iter().filter(|(_, attributes)| !attributes.is_empty()) {
+        ops.push(Op::Attributes { op: (first_change + number) as u16, attributes: attributes.clone() });
+    }
+    let (count, count_max) = (ops.len() + usize::from(session.is_some()), BATCH_OPS_MAX as usize);
+    if count > count_max {
+        // The client cannot count the attributes that its touches keep.
+        return Err(KvError::TooLarge {
+            limit: Limit::BatchOps,
+            max: count_max as u64,
+            actual: count as u64,
+        });
+    }
+    ops.extend(context.written_at.filter(|_| count < count_max).map(|seconds| Op::WriteTime { seconds }));
+    ops.extend(session);
     Ok(ops)
 }
 
-/// Returns the parts that a join or a touch makes the value of its key; `None` if they are not there.
-pub(super) fn list_of(store: &Store, change: &KeyChange) -> Result<Option<PartList>, StoreError> {
-    let KeyChange::Join { ticket, parts: count, .. } = change else {
-        let Some(found) = store.find(change.key())? else { return Ok(None) };
-        let source = PartSource::Version(found.revision);
-        return Ok(found.parts().map(|parts| PartList { source, ..parts.list().clone() }));
+/// Returns the parts that a join or a touch makes the value of its key, and the attributes that a touch keeps; `None` if
+/// the parts are not there.
+pub(super) fn list_of(store: &Store, change: &KeyChange) -> Result<Option<(PartList, Bytes)>, StoreError> {
+    let of_run = |run: &PieceRun| run.first..run.first + u32::from(run.count);
+    let list = match change {
+        KeyChange::Join { ticket, parts, .. } => {
+            stored_parts(store, &ticket.name, std::iter::once(0..*parts))?
+        }
+        KeyChange::JoinPieces { ticket, runs } => stored_parts(store, &ticket.name, runs.iter().map(of_run))?,
+        _ => {
+            let Some(found) = store.find(change.key())? else { return Ok(None) };
+            let source = PartSource::Version(found.revision);
+            return Ok(found
+                .parts()
+                .map(|parts| (PartList { source, ..parts.list().clone() }, found.attributes())));
+        }
     };
+    Ok(list.map(|list| (list, Bytes::new())))
+}
+
+/// Returns the parts of an upload with the numbers in these ascending ranges; `None` if one is missing.
+fn stored_parts(
+    store: &Store,
+    name: &UploadName,
+    numbers: impl Iterator<Item = Range<u32>>,
+) -> Result<Option<PartList>, StoreError> {
     // The entry reads this key, too.
-    store.can_read([&*record_key(&ticket.name)])?;
-    let range = ScanRange { from: part_key(&ticket.name, 0), to: Some(part_key(&ticket.name, *count)) };
-    let name = |number, item: kv_lsm::ScanItem| PartName {
-        number,
-        seq: item.revision,
-        bytes: item.slot.value_bytes() as u32,
-    };
-    let parts: Vec<PartName> = (0..)
-        .zip(store.scan(range)?)
-        .map(|(number, item)| item.map(|item| name(number, item)))
-        .collect::<Result<_, _>>()?;
-    let (source, upload) = (PartSource::Upload, UploadId(ticket.name.id()));
-    Ok((parts.len() == *count as usize).then_some(PartList { source, upload, parts }))
+    store.can_read([&*record_key(name)])?;
+    let (upload, mut parts) = (UploadId(name.id()), Vec::new());
+    let mut scan = store.scan(ScanRange { from: part_key(name, 0), to: Some(record_key(name)) })?;
+    for run in numbers {
+        scan.seek(&upload.part_key(run.start))?;
+        for number in run {
+            let Some(item) = scan.next().transpose()?.filter(|item| *item.key == upload.part_key(number))
+            else {
+                return Ok(None);
+            };
+            parts.push(PartName { number, seq: item.revision, bytes: item.slot.value_bytes() as u32 });
+        }
+    }
+    Ok(Some(PartList { source: PartSource::Upload, upload, parts }))
 }
 
 pub(super) fn to_checks(conditions: &[Condition]) -> Result<Vec<Op>, KvError> {

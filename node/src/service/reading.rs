@@ -33,7 +33,7 @@ const COMMON_REPLY_BYTES_MAX: u64 = 256 << 10;
 const ANSWER_BYTES_EXTRA: u64 = 40;
 /// Maximum number of versions that one page may scan, including versions of deleted keys. After them, the
 /// page is sent even if it is not full, so that a request stays short.
-const PAGE_VERSIONS_MAX: u64 = 250_000;
+pub(super) const PAGE_VERSIONS_MAX: u64 = 250_000;
 /// Memory for a page is reserved in steps of this size.
 const PAGE_STEP: u64 = 256 << 10;
 

@@ -3,6 +3,7 @@
 //! Each user is a key below [`USER_PREFIX`], so users are replicated like all data. `docs/format/objects.md`
 //! describes the bytes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::admin::{Problem, ScrubReport};
 use kv_api::stats::Stats;
-use kv_api::users::{TokenHash, User, UserRole};
+use kv_api::users::{SecretKey, TokenHash, User, UserRole};
 use kv_api::{KvError, Limits};
 use kv_lsm::cold::ColdStats;
 use kv_lsm::{ScanRange, Store, StoreError};
@@ -274,19 +275,22 @@ pub(super) fn check_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Resul
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum UserRecord {
     V1 { token: TokenHash, role: UserRole, prefixes: Vec<Bytes> },
+    V2 { secret: SecretKey, role: UserRole, prefixes: Vec<Bytes> },
 }
 
 /// All users as of one time.
 #[derive(Debug)]
 pub(super) struct Users {
     pub(super) users: Vec<(TokenHash, Arc<User>)>,
+    /// Those of them who may sign S3 requests, by name.
+    pub(super) with_secret: BTreeMap<String, (Arc<User>, SecretKey)>,
     /// [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before the users were read.
     pub(super) changes: u64,
 }
 
 impl Users {
     pub(super) fn read(store: &Arc<Store>, changes: u64) -> Result<Self, StoreError> {
-        let mut users = Vec::new();
+        let (mut users, mut with_secret) = (Vec::new(), BTreeMap::new());
         for item in store.snapshot().scan(ScanRange::prefix(USER_PREFIX))? {
             let item = item?;
             let value = store.read(&item, None)?.value;
@@ -295,13 +299,18 @@ impl Users {
                 (Ok(UserRecord::V1 { token, role, prefixes }), Ok(name)) => {
                     users.push((token, Arc::new(User { name: name.into(), role, prefixes })));
                 }
+                (Ok(UserRecord::V2 { secret, role, prefixes }), Ok(name)) => {
+                    let user = Arc::new(User { name: name.into(), role, prefixes });
+                    users.push((secret.token().hash(), user.clone()));
+                    with_secret.insert(name.into(), (user, secret));
+                }
                 _ => tracing::warn!(
                     "a user was ignored, because a newer version of kvnode has written it: {}",
                     name.escape_ascii()
                 ),
             }
         }
-        Ok(Self { users, changes })
+        Ok(Self { users, with_secret, changes })
     }
 
     /// Returns the user with this token. Compares all tokens, so that the duration reveals nothing about

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::kv::Revision;
+use kv_api::multipart::{OpenMultipart, is_multipart};
 use kv_api::once::{AtomicWrite, KeyChange};
 use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
 use kv_lsm::key::InternalValue;
@@ -148,6 +150,8 @@ struct FoundUpload {
     expires: [LogTime; 2],
     /// Time to live with which its record was written.
     ttl_seconds: u64,
+    /// Revision and write time of its record.
+    record: (Revision, Option<u32>),
 }
 
 /// Calls `each` for the uploads in a range of hidden keys, until it returns false. Skips parts without a record,
@@ -186,6 +190,7 @@ fn each_upload(
             stored_bytes,
             expires: [item.slot.expires().stored(), newest.1],
             ttl_seconds,
+            record: (item.revision, item.written_at()),
         }) {
             break;
         }
@@ -203,6 +208,26 @@ pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<U
     if let Err(why) = call.raft.can_switch_on(PARTS).await? {
         return Ok(UploadsReply::Off(why));
     }
+    let listed = list_some(call, request, now, |number| !is_multipart(number)).await?;
+    Ok(UploadsReply::Listed(listed.into_iter().map(|found| found.upload).collect()))
+}
+
+/// Returns the next multipart uploads of a range of keys.
+pub(super) async fn list_multiparts(
+    call: &ClientCall,
+    request: UploadsRequest,
+) -> Result<Vec<OpenMultipart>, KvError> {
+    call.raft.read_barrier().await?;
+    list_some(call, request, call.raft.log_clock(), is_multipart).await
+}
+
+/// Returns the next uploads whose numbers are wanted.
+async fn list_some(
+    call: &ClientCall,
+    request: UploadsRequest,
+    now: LogTime,
+    is_wanted: fn(u64) -> bool,
+) -> Result<Vec<OpenMultipart>, KvError> {
     let UploadsRequest { from, to, after } = request;
     // The uploads of one key are neighbours.
     let mut hidden = match to.as_ref().and_then(|to| to.strip_suffix(b"\0")).is_some_and(|key| *key == from) {
@@ -223,22 +248,33 @@ pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<U
             store,
             hidden.clone(),
             |_| false,
-            |FoundUpload { upload, expires: [ends, newest], ttl_seconds, .. }| {
+            |FoundUpload {
+                 upload, expires: [ends, newest], ttl_seconds, record: (token, begun_at), ..
+             }| {
                 let key = &upload.name.key;
-                if ends > now && *key >= from && to.as_ref().is_none_or(|to| key < to) {
+                if is_wanted(upload.name.number)
+                    && ends > now
+                    && *key >= from
+                    && to.as_ref().is_none_or(|to| key < to)
+                {
                     key_bytes += key.len();
                     // The setting may have changed before or after the newest key was written.
                     let ages =
                         [ttl, ttl_seconds].map(|ttl| (u64::from(now) + ttl + 1).checked_sub(newest.into()));
                     let idle_seconds = ages.into_iter().flatten().min().unwrap_or_default().saturating_sub(1);
-                    listed.push(UnfinishedUpload { idle_seconds, ..upload });
+                    let upload = UnfinishedUpload { idle_seconds, ..upload };
+                    listed.push(OpenMultipart {
+                        upload,
+                        token,
+                        begun_at: begun_at.unwrap_or_default().into(),
+                    });
                 }
                 listed.len() < LISTED_MAX && key_bytes < LISTED_KEY_BYTES_MAX
             },
         )?;
         Ok(listed)
     };
-    call.read(Threads::Blocking, read).await.map(UploadsReply::Listed)
+    call.read(Threads::Blocking, read).await
 }
 
 /// Returns the next parts of an upload, from the number `first` on; none at the end.

@@ -13,8 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_api::cause::texts;
 use kv_api::kv::{Check, Expect, WriteReply};
 use kv_api::limits::BATCH_OPS_MAX;
+use kv_api::multipart::is_multipart;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl, WriteId};
 use kv_api::transport::run_to_end;
 use kv_api::{KvError, Limit, Limits};
@@ -23,12 +25,12 @@ use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, Writ
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 
 use super::call::{Attempt, ClientCall, Threads};
-use super::operations::{WriteContext, list_of, to_checks, to_ops};
+use super::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
 use super::range_checks::check_cost;
 use super::shared::{Shared, check_keys};
 use super::upload_limits::CountedWrite;
 use super::uploads;
-use crate::raft::features::{PARTS, SESSIONS};
+use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS};
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
 /// use a separate thread.
@@ -94,6 +96,13 @@ pub(super) async fn write_once(call: ClientCall, request: OnceRequest) -> Result
     // Before the checks of disk space: a write that has happened must not be refused.
     if let Some(effect) = call.raft.find_write(&id).filter(|_| call.raft.is_leader()) {
         return once_reply(&call, effect);
+    }
+    if !call.raft.has_feature(ATTRIBUTES) && write.changes.iter().any(KeyChange::stores_value) {
+        // Other writes do without a write time.
+        let is_described = write.changes.iter().any(|change| matches!(change, KeyChange::Describe { .. }));
+        if let (Err(why), true) = (call.raft.require(ATTRIBUTES).await?, is_described) {
+            return Err(texts::feature_off(why));
+        }
     }
     if takes_space_of_later_sessions(&call, &id, &write).await? {
         return once_reply(&call, EntryEffect::Dead);
@@ -174,6 +183,7 @@ async fn propose(
     mut write: AtomicWrite,
     session: Option<Op>,
 ) -> Result<EntryEffect, KvError> {
+    let described = take_attributes(&mut write);
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
     let keeps_ttl = write.changes.iter().any(|change| change.ttl() == Some(PutTtl::Keep));
     let has_parts = write.changes.iter().any(KeyChange::has_parts);
@@ -181,6 +191,8 @@ async fn propose(
     if has_parts {
         (context, counted) = Box::pin(prepare_parts(&call, &write)).await?;
     }
+    // They replace those that a touch would keep.
+    context.attributes.extend(described);
     if has_sums || keeps_ttl {
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
         call.raft.log_time().await?;
@@ -197,6 +209,9 @@ async fn propose(
         let (_counted, compression) = (counted, call.store.options().compression);
         if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
             context.now = call.raft.log_time().await?;
+        }
+        if write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES) {
+            context.written_at = u32::try_from(call.store.unix_ms() / 1000).ok();
         }
         let changes = write.changes.len();
         let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
@@ -219,6 +234,13 @@ async fn prepare_parts(
     write: &AtomicWrite,
 ) -> Result<(WriteContext, Option<CountedWrite>), KvError> {
     call.raft.require(PARTS).await?.map_err(KvError::Failed)?;
+    let needs_numbers = |change: &KeyChange| match change {
+        KeyChange::BeginUpload { name } => is_multipart(name.number),
+        _ => matches!(change, KeyChange::JoinPieces { .. }),
+    };
+    if write.changes.iter().any(needs_numbers) {
+        call.raft.require(NUMBERED_PARTS).await?.map_err(texts::feature_off)?;
+    }
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;
     let counted = uploads::admit(call, write).await?;
@@ -226,7 +248,7 @@ async fn prepare_parts(
     let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
     for (number, change) in write.changes.iter().enumerate() {
         match change {
-            KeyChange::Join { .. } | KeyChange::Touch { .. } => {
+            KeyChange::Join { .. } | KeyChange::JoinPieces { .. } | KeyChange::Touch { .. } => {
                 if context.lists.len() == JOINS_MAX {
                     return Err(KvError::Invalid(format!(
                         "a write may have at most {JOINS_MAX} values in parts"
@@ -236,13 +258,23 @@ async fn prepare_parts(
                 let list = call
                     .read(Threads::Blocking, move |Shared { store, .. }, _| list_of(store, &change))
                     .await?;
-                context.lists.extend(list.map(|list| (number, list)));
+                if let Some((list, attributes)) = list {
+                    context.lists.insert(number, list);
+                    context.attributes.insert(number, attributes);
+                }
             }
             // As for a condition: no node could apply an entry that none can evaluate.
             KeyChange::PutPart { ticket, .. } => {
                 let record = uploads::record_key(&ticket.name);
                 call.read(Threads::Blocking, move |Shared { store, .. }, _| store.can_read([&*record]))
                     .await?;
+            }
+            KeyChange::ClaimPiece { ticket, number } => {
+                let keys = [uploads::record_key(&ticket.name), uploads::part_key(&ticket.name, *number)];
+                let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
+                    store.can_read(keys.iter().map(|key| &**key))
+                };
+                call.read(Threads::Blocking, read).await?;
             }
             _ => {}
         }
@@ -359,7 +391,12 @@ fn counters_in_segments(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Ve
         if item.parts().is_none() || parse_counter(&found.value).is_some() {
             let value = StoredValue::expiring(key, found.value, &store.options().compression, found.expires);
             let check = Op::Check { key: key.clone(), expect: kv_vlog::Expect::Seq(found.revision) };
-            writes.push(vec![check, Op::Put { key: key.clone(), value: OpValue::Full(value) }]);
+            let mut ops = vec![check, Op::Put { key: key.clone(), value: OpValue::Full(value) }];
+            // The addition may be refused, and then the version must look as before.
+            let attributes = Some(item.attributes()).filter(|attributes| !attributes.is_empty());
+            ops.extend(attributes.map(|attributes| Op::Attributes { op: 1, attributes }));
+            ops.extend(item.written_at().map(|seconds| Op::WriteTime { seconds }));
+            writes.push(ops);
         }
     }
     Ok(writes)

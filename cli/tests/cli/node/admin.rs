@@ -198,6 +198,15 @@ impl Admin for Services {
         Ok(())
     }
 
+    async fn add_s3_user(
+        self,
+        context: Context,
+        user: User,
+        secret: kv_api::users::SecretKey,
+    ) -> Result<(), KvError> {
+        self.add_user(context, user, secret.token().hash()).await
+    }
+
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {
         Ok(self.0.lock().unwrap().users.clone())
     }

@@ -7,7 +7,9 @@ pub use messages::*;
 use bytes::Bytes;
 
 use crate::KvError;
-use crate::downloads::OpenRequest;
+use crate::downloads::{OpenReply, OpenRequest};
+use crate::listing::{ListRequest, ListedPage};
+use crate::multipart::{OpenMultipart, ReceiptsPage};
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use crate::watch::{KeysPage, WatchPage, WatchRequest};
@@ -58,9 +60,15 @@ pub trait Kv {
     /// Lists the first keys of a range, as of [`WatchRequest::after`] or later. Does not wait.
     async fn watched_keys(request: WatchRequest) -> Result<KeysPage, KvError>;
     /// Begins a download; `None`: the key does not exist. Older nodes do not know this call, nor the following ones.
-    async fn open(request: OpenRequest) -> Result<Option<GetReply>, KvError>;
+    async fn open(request: OpenRequest) -> Result<Option<OpenReply>, KvError>;
     /// Reads at most 1 MiB of the version of a download; `None`: the node does not keep it.
     async fn piece(key: Bytes, download: u64, range: ByteRange) -> Result<Option<GetReply>, KvError>;
     /// Ends a download, if the node still keeps its version.
     async fn close(key: Bytes, download: u64) -> Result<(), KvError>;
+    /// Lists keys with their attributes, and folders. Reads no value.
+    async fn list(request: ListRequest) -> Result<ListedPage, KvError>;
+    /// Returns the record of a multipart upload, and its next parts from `first` to `last`; `None`: there is no such upload.
+    async fn receipts(name: UploadName, first: u16, last: u16) -> Result<Option<ReceiptsPage>, KvError>;
+    /// Lists the next multipart uploads; none at the end. [`Kv::uploads`] leaves them out, so that no writer takes one over.
+    async fn multiparts(request: UploadsRequest) -> Result<Vec<OpenMultipart>, KvError>;
 }

@@ -3,7 +3,7 @@
 use std::{future::Future, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kv_api::downloads::OpenRequest;
+use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
@@ -96,8 +96,34 @@ impl Kv for Echo {
         Ok(KeysPage::default())
     }
 
-    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
-        self.get(context, request.get).await
+    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
+        Ok(self.get(context, request.get).await?.map(OpenReply::from))
+    }
+
+    async fn list(
+        self,
+        _: Context,
+        _: kv_api::listing::ListRequest,
+    ) -> Result<kv_api::listing::ListedPage, KvError> {
+        Err(KvError::Failed("this node has no lists".into()))
+    }
+
+    async fn receipts(
+        self,
+        _: Context,
+        _: UploadName,
+        _: u16,
+        _: u16,
+    ) -> Result<Option<kv_api::multipart::ReceiptsPage>, KvError> {
+        Ok(None)
+    }
+
+    async fn multiparts(
+        self,
+        _: Context,
+        _: UploadsRequest,
+    ) -> Result<Vec<kv_api::multipart::OpenMultipart>, KvError> {
+        Ok(Vec::new())
     }
 
     async fn piece(self, _: Context, _: Bytes, _: u64, _: ByteRange) -> Result<Option<GetReply>, KvError> {

@@ -11,7 +11,7 @@ use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     admin::*,
-    downloads::OpenRequest,
+    downloads::{OpenReply, OpenRequest},
     kv::*,
     members::{BootstrapId, Member, MemberChange, MembersChange},
     once::{AtomicWrite, OnceReply, OnceRequest, SessionGrant, WriteId},
@@ -180,8 +180,34 @@ impl Kv for Fake {
         Ok(KeysPage::default())
     }
 
-    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
-        self.get(context, request.get).await
+    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
+        Ok(self.get(context, request.get).await?.map(OpenReply::from))
+    }
+
+    async fn list(
+        self,
+        _: Context,
+        _: kv_api::listing::ListRequest,
+    ) -> Result<kv_api::listing::ListedPage, KvError> {
+        Err(KvError::Failed("this node has no lists".into()))
+    }
+
+    async fn receipts(
+        self,
+        _: Context,
+        _: UploadName,
+        _: u16,
+        _: u16,
+    ) -> Result<Option<kv_api::multipart::ReceiptsPage>, KvError> {
+        Ok(None)
+    }
+
+    async fn multiparts(
+        self,
+        _: Context,
+        _: UploadsRequest,
+    ) -> Result<Vec<kv_api::multipart::OpenMultipart>, KvError> {
+        Ok(Vec::new())
     }
 
     async fn piece(self, _: Context, _: Bytes, _: u64, _: ByteRange) -> Result<Option<GetReply>, KvError> {
@@ -357,6 +383,15 @@ impl Admin for Fake {
 
     async fn add_user(self, _: Context, user: User, _: TokenHash) -> Result<(), KvError> {
         self.begin("add_user", user.name.as_bytes()).await
+    }
+
+    async fn add_s3_user(
+        self,
+        context: Context,
+        user: User,
+        secret: kv_api::users::SecretKey,
+    ) -> Result<(), KvError> {
+        self.add_user(context, user, secret.token().hash()).await
     }
 
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {

@@ -271,9 +271,11 @@ fn downloads() -> Vec<Sample> {
         expires_at: None,
     };
     let request = kv_api::downloads::OpenRequest { get, download, whole_bytes_max: 2 };
+    let opened =
+        kv_api::downloads::OpenReply { found: found(""), written_at: Some(300), attributes: "at".into() };
     vec![
         request_of("open", &KvRequest::Open { request }),
-        reply_of("open", &KvResponse::Open(Ok(Some(found(""))))),
+        reply_of("open", &KvResponse::Open(Ok(Some(opened)))),
         request_of("piece", &KvRequest::Piece { key: key.clone(), download, range }),
         reply_of("piece", &KvResponse::Piece(Ok(Some(found("defg"))))),
         reply_of("piece, not kept", &KvResponse::Piece(Ok(None))),

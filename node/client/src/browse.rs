@@ -1,0 +1,194 @@
+//! Reads the descriptions of keys without their values: one key, or a list with folders.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use kv_api::{
+    attributes::Attributes,
+    kv::{KvRequest, KvResponse, Revision},
+    listing::{ListRequest, ListedKey, ListedPage},
+};
+
+use crate::{
+    Client, Download, Error, IntoBytes,
+    client::NEWEST,
+    endpoints::{Endpoint, Size},
+    error::mismatch,
+    prefix_end,
+    retry::Repeat,
+};
+
+/// Description of the value of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyInfo {
+    /// The key.
+    pub key: Bytes,
+    /// Revision of the key.
+    pub revision: Revision,
+    /// Length of the value in bytes.
+    pub value_bytes: u64,
+    /// Time at which the key expires, by the clock of the node, in seconds since 1970; `None`: never.
+    pub expires_at: Option<u64>,
+    /// Time of the write, by the clock of its leader, in seconds since 1970; `None`: a node ran an older version then.
+    pub written_at: Option<u64>,
+    /// Attributes that were written with the value.
+    pub attributes: Attributes,
+}
+
+impl From<ListedKey> for KeyInfo {
+    fn from(
+        ListedKey { key, revision, value_bytes, expires_at, written_at, attributes, .. }: ListedKey,
+    ) -> Self {
+        // Without the ETag, so that a program can write these attributes with another value.
+        let attributes = Attributes::decode(&attributes).unwrap_or_default().with_digests(Bytes::new());
+        Self { key, revision, value_bytes, expires_at, written_at, attributes }
+    }
+}
+
+/// Entry of a [`Client::browse`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BrowseEntry {
+    /// A key without the delimiter after the prefix.
+    Key(KeyInfo),
+    /// The common start of one or more keys, up to and including the delimiter.
+    Folder(Bytes),
+}
+
+/// Range and settings of a [`Client::browse`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct Browse {
+    prefix: Bytes,
+    delimiter: Bytes,
+    after: Option<Bytes>,
+    limit: Option<u64>,
+    page_entries: Option<u32>,
+}
+
+impl Browse {
+    /// Keys that begin with `prefix`.
+    pub fn prefix<F>(prefix: impl IntoBytes<F>) -> Self {
+        Self { prefix: prefix.into_bytes(), ..Self::default() }
+    }
+
+    /// Combines the keys that have these bytes after the prefix, usually `/`, into folders. A folder costs as little as
+    /// one key, however many it has.
+    pub fn delimiter<F>(self, delimiter: impl IntoBytes<F>) -> Self {
+        Self { delimiter: delimiter.into_bytes(), ..self }
+    }
+
+    /// Lists only the keys and folders whose names are after this one, such as the last one of an earlier list.
+    pub fn after<F>(self, name: impl IntoBytes<F>) -> Self {
+        Self { after: Some(name.into_bytes()), ..self }
+    }
+
+    /// Sets the maximum number of keys and folders.
+    pub fn limit(self, entries: u64) -> Self {
+        Self { limit: Some(entries), ..self }
+    }
+
+    /// Sets the maximum number of entries in a page, for a caller that will probably stop after so many.
+    #[doc(hidden)]
+    pub fn page_entries(self, entries: u32) -> Self {
+        Self { page_entries: Some(entries), ..self }
+    }
+
+    /// Returns the request for the first page; `None` if no name can follow `after`.
+    fn first_request(self) -> Option<ListRequest> {
+        let mut request =
+            ListRequest { prefix: self.prefix, delimiter: self.delimiter, ..ListRequest::default() };
+        if let Some(after) = self.after {
+            request.from = match request.folder_of(&after) {
+                Some(folder) => prefix_end(folder)?,
+                None => [&after, &b"\0"[..]].concat().into(),
+            };
+        }
+        Some(request)
+    }
+}
+
+impl Client {
+    /// Returns length, write time and attributes of a value; `None` if the key does not exist. Reads no value.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn info<F>(&self, key: impl IntoBytes<F>) -> Result<Option<KeyInfo>, Error> {
+        Ok(self.stored_info(key.into_bytes()).await?.map(KeyInfo::from))
+    }
+
+    /// [`info`](Client::info) with the attributes as they are stored.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    #[doc(hidden)]
+    pub async fn stored_info(&self, key: Bytes) -> Result<Option<ListedKey>, Error> {
+        Ok(Download::open(self, key, NEWEST, 0..0, 0).await?.map(|download| download.stored_info().clone()))
+    }
+
+    /// Lists keys in order, with their write times and attributes, and optionally with folders. Reads no value.
+    ///
+    /// Each page of up to 10,000 entries has a snapshot of its own. So a key that exists all the time is returned exactly
+    /// once, and a key that is written or deleted meanwhile may or may not be.
+    ///
+    /// ```no_run
+    /// # use futures::TryStreamExt;
+    /// # use kv_client::{Browse, BrowseEntry};
+    /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
+    /// let mut entries = client.browse(Browse::prefix("photos/").delimiter("/"));
+    /// while let Some(entry) = entries.try_next().await? {
+    ///     match entry {
+    ///         BrowseEntry::Folder(name) => println!("{name:?}"),
+    ///         BrowseEntry::Key(info) => println!("{:?} {:?}", info.key, info.attributes.content_type()),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    /// The stream ends after the first error: [`Error::Protocol`] from a node of an older version, or see [`Client::get`].
+    pub fn browse(
+        &self,
+        browse: Browse,
+    ) -> impl Stream<Item = Result<BrowseEntry, Error>> + Send + Unpin + use<> {
+        self.browse_stored(browse).map_ok(|entry| match entry.is_folder {
+            true => BrowseEntry::Folder(entry.key),
+            false => BrowseEntry::Key(entry.into()),
+        })
+    }
+
+    /// [`browse`](Client::browse) with the entries as nodes send them.
+    #[doc(hidden)]
+    pub fn browse_stored(&self, browse: Browse) -> stream::BoxStream<'static, Result<ListedKey, Error>> {
+        let (client, left) = (self.clone(), browse.limit.unwrap_or(u64::MAX));
+        let page_entries = browse.page_entries.unwrap_or(u32::MAX);
+        let pages = stream::try_unfold((browse.first_request(), left), move |(request, left)| {
+            let client = client.clone();
+            async move {
+                let Some(request) = request.filter(|_| left > 0) else { return Ok::<_, Error>(None) };
+                let limit = left.min(page_entries.into()) as u32;
+                let request = ListRequest { limit, consistency: client.consistency, ..request };
+                let ListedPage { entries, next } = client.list_page(&request).await?;
+                let rest = (
+                    next.map(|from| ListRequest { from, ..request }),
+                    left.saturating_sub(entries.len() as u64),
+                );
+                Ok(Some((stream::iter(entries).map(Ok), rest)))
+            }
+        });
+        pages.try_flatten().boxed()
+    }
+
+    async fn list_page(&self, request: &ListRequest) -> Result<ListedPage, Error> {
+        let until = self.until();
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = self.inner.connect(&endpoint, Size::Bulk, until).await?;
+            connection.limits.check_list(request)?;
+            match connection.call(KvRequest::List { request: request.clone() }, until).await? {
+                KvResponse::List(page) => Ok(page?),
+                _ => Err(mismatch(&connection.endpoint)),
+            }
+        };
+        self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await
+    }
+}

@@ -1,0 +1,192 @@
+//! Sends the parts of an upload, several at a time, and renews its lease.
+
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use kv_api::{
+    kv::WriteReply,
+    once::KeyChange,
+    uploads::{LEASE_PART, PartSummary, UploadTicket, is_leased},
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep, timeout_at},
+};
+
+use crate::{
+    Batch, Client, Error,
+    content::{IN_FLIGHT_MAX, ValuePart},
+    shared::in_background,
+};
+
+/// Time without a stored part after which a writer renews its lease, at the latest after twice this time.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Limit for the parts that several uploads send at a time. A short write waits behind all bytes that are on their way
+/// to the log, so further parts wait here.
+#[derive(Clone, Debug)]
+pub struct PartWindow {
+    free: Arc<Semaphore>,
+    bytes: u32,
+}
+
+impl PartWindow {
+    /// Returns a window of this many bytes. A longer part is sent alone.
+    #[must_use]
+    pub fn new(bytes: u32) -> Self {
+        let bytes = bytes.clamp(1, 1 << 28);
+        Self { free: Arc::new(Semaphore::new(bytes as usize)), bytes }
+    }
+
+    async fn enter(self, part_bytes: usize, until: Instant) -> Result<OwnedSemaphorePermit, Error> {
+        let entering = self.free.acquire_many_owned(part_bytes.min(self.bytes as usize) as u32);
+        timeout_at(until, entering).await.ok().and_then(Result::ok).ok_or_else(|| Error::Deadline {
+            may_have_happened: false,
+            last: "the parts of other uploads are still being stored".into(),
+        })
+    }
+}
+
+/// The parts of an upload, after all were sent.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredParts {
+    pub(crate) ticket: UploadTicket,
+    pub(crate) count: u32,
+    /// True if there may be further parts: of an earlier, longer content, or of a lease.
+    pub(crate) has_surplus: bool,
+}
+
+/// Reason why a part was not stored.
+pub(crate) enum PartFailure {
+    /// The upload has ended, or has another writer.
+    Gone,
+    Other(Error),
+}
+
+impl From<Error> for PartFailure {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+/// Sends the parts of one upload.
+pub(crate) struct PartSender {
+    client: Client,
+    ticket: UploadTicket,
+    /// Numbers that the parts may have.
+    numbers: Range<u32>,
+    /// Only a server that passes on the content of its clients has one.
+    window: Option<PartWindow>,
+    /// True if a part was stored since the lease was last checked.
+    has_progress: AtomicBool,
+    has_renewed: AtomicBool,
+}
+
+impl PartSender {
+    pub(crate) fn new(
+        client: Client,
+        ticket: UploadTicket,
+        numbers: Range<u32>,
+        window: Option<PartWindow>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            client,
+            ticket,
+            numbers,
+            window,
+            has_progress: false.into(),
+            has_renewed: false.into(),
+        })
+    }
+
+    /// Stores the parts that are not `known`. Receives the next part while the last ones are replicated.
+    pub(crate) async fn send_all(
+        self: &Arc<Self>,
+        parts: impl Stream<Item = Result<ValuePart, Error>>,
+        known: &[PartSummary],
+    ) -> Result<StoredParts, PartFailure> {
+        let sending = parts.enumerate().map(|(number, part)| self.clone().send_missing(number, part, known));
+        let counting = sending
+            .buffer_unordered(IN_FLIGHT_MAX)
+            .try_fold(0, |count, ()| std::future::ready(Ok(count + 1)));
+        let count = tokio::select! {
+            // In a fixed order, so that a simulation is reproducible.
+            biased;
+            count = counting => count?,
+            failure = self.keep_lease(), if is_leased(self.ticket.name.number) => return Err(failure),
+        };
+        let has_surplus =
+            self.has_renewed.load(Ordering::Relaxed) || known.last().is_some_and(|last| last.number >= count);
+        Ok(StoredParts { ticket: self.ticket.clone(), count, has_surplus })
+    }
+
+    async fn send_missing(
+        self: Arc<Self>,
+        number: usize,
+        part: Result<ValuePart, Error>,
+        known: &[PartSummary],
+    ) -> Result<(), PartFailure> {
+        let ValuePart { bytes, reservation, .. } = part?;
+        let Some(number) = self.numbers.clone().nth(number) else {
+            let parts_max = self.numbers.len();
+            let why = format!(
+                "the content has more than {parts_max} parts of this length: see `PutOptions::length`"
+            );
+            return Err(Error::Invalid(why).into());
+        };
+        let known = known.binary_search_by_key(&number, |part| part.number).ok().and_then(|at| known.get(at));
+        if known.is_some_and(|known| is_same(known, &bytes)) {
+            return Ok(());
+        }
+        let sending = async move {
+            let (_reservation, until) = (reservation, self.client.until_for(bytes.len() as u64));
+            let _turn = match self.window.clone() {
+                Some(window) => Some(window.enter(bytes.len(), until).await?),
+                None => None,
+            };
+            let sent = self.send(number, bytes).await;
+            self.has_progress.store(true, Ordering::Relaxed);
+            Ok(sent)
+        };
+        in_background(sending).await?
+    }
+
+    async fn send(&self, number: u32, value: Bytes) -> Result<(), PartFailure> {
+        let Batch(write) =
+            Batch::new().with(KeyChange::PutPart { ticket: self.ticket.clone(), number, value });
+        match self.client.inner.write(&write, None, self.client.until_for(write.payload_bytes())).await?.reply
+        {
+            WriteReply::Done { .. } => Ok(()),
+            WriteReply::Refused { .. } => Err(PartFailure::Gone),
+        }
+    }
+
+    /// Renews the lease while no part is stored. Returns only if the upload cannot succeed any more.
+    async fn keep_lease(&self) -> PartFailure {
+        loop {
+            sleep(RENEWAL_INTERVAL).await;
+            if self.has_progress.swap(false, Ordering::Relaxed) {
+                continue;
+            }
+            self.has_renewed.store(true, Ordering::Relaxed);
+            match self.send(LEASE_PART, Bytes::new()).await {
+                Ok(()) => {}
+                // A new leader gives the lease its full time.
+                Err(PartFailure::Other(error)) if !error.may_concern_one_call() => {}
+                Err(failure) => return failure,
+            }
+        }
+    }
+}
+
+fn is_same(known: &PartSummary, value: &[u8]) -> bool {
+    known.bytes as usize == value.len() && known.hash == xxhash_rust::xxh3::xxh3_128(value)
+}
