@@ -25,7 +25,8 @@ pub use address::{
 pub use kv_api::units::{parse_size, show_size};
 pub use layers::{Args, ConfigFile, Task, manual};
 pub use settings::{
-    ColdSettings, EngineSettings, LimitSettings, RaftSettings, Settings, Spec, TlsSettings, WebSettings, all,
+    ColdSettings, EngineSettings, LimitSettings, RaftSettings, S3Settings, Settings, Spec, TlsSettings,
+    WebSettings, all,
 };
 pub use source::{ConfigError, Origin, Origins};
 pub use validate::Invalid;

@@ -162,6 +162,8 @@ section! {
         limits: LimitSettings,
         /// HTTP on the client port.
         web: WebSettings,
+        /// The S3 API.
+        s3: S3Settings,
         /// The storage engine.
         engine: EngineSettings,
         /// Replication with Raft.
@@ -223,6 +225,16 @@ section! {
     /// Web sites whose pages may use this node, such as `https://app.example`. Without tokens, they can read and change all
     /// keys.
     origins: Option<WebOrigins> = None, SettingKind::Origins;
+}
+
+section! {
+    /// The S3 API on the client port: see `docs/s3.md`.
+    S3Settings at "s3.", |settings| &settings.s3, |settings| &mut settings.s3;
+
+    /// Answer HTTP requests with an AWS signature as S3 does. Needs `web.enabled`.
+    enabled: bool = true, SettingKind::Switch;
+    /// Host names whose subdomains name buckets: with `s3.example`, the host `photos.s3.example` is the bucket `photos`.
+    domains: Option<WebHosts> = None, SettingKind::Hosts;
 }
 
 section! {
@@ -351,6 +363,7 @@ pub fn all() -> impl Iterator<Item = &'static Spec> {
         TlsSettings::SPECS,
         LimitSettings::SPECS,
         WebSettings::SPECS,
+        S3Settings::SPECS,
         EngineSettings::SPECS,
         RaftSettings::SPECS,
         ColdSettings::SPECS,

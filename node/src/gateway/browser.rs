@@ -11,7 +11,10 @@ use super::reply::{HttpError, set};
 use super::request::header;
 use crate::config::Settings;
 
-/// Headers of each answer.
+/// Header that says which sites may embed an answer.
+pub(super) const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+
+/// Headers of each answer, unless it has its own `Cache-Control` or [`RESOURCE_POLICY`].
 const ALWAYS: [(&str, &str); 5] = [
     ("content-security-policy", "sandbox; default-src 'none'"),
     ("x-content-type-options", "nosniff"),
@@ -43,15 +46,19 @@ pub(crate) struct BrowserRules {
     /// With TLS, the browser checks the name of the host.
     has_tls: bool,
     hosts: Vec<String>,
+    /// Names of the S3 API, whose subdomains are known, too.
+    domains: Vec<String>,
     origins: Vec<String>,
 }
 
 impl BrowserRules {
     pub(crate) fn new(settings: &Settings) -> Self {
         let hosts = settings.web.hosts.iter().flat_map(|hosts| hosts.0.clone());
-        let hosts = hosts.chain(["localhost".into(), settings.listen.host().into()]).collect();
+        let domains: Vec<String> = settings.s3.domains.iter().flat_map(|domains| domains.0.clone()).collect();
+        let hosts =
+            hosts.chain(domains.clone()).chain(["localhost".into(), settings.listen.host().into()]).collect();
         let origins = settings.web.origins.iter().flat_map(|origins| origins.0.clone()).collect();
-        Self { has_tls: settings.tls.is_on(), hosts, origins }
+        Self { has_tls: settings.tls.is_on(), hosts, domains, origins }
     }
 
     /// Returns true unless another site may have pointed this host to the node.
@@ -60,6 +67,7 @@ impl BrowserRules {
         self.has_tls
             || name.parse::<IpAddr>().is_ok()
             || self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name))
+            || subdomain(host, &self.domains).is_some()
             || member_addresses().iter().any(|address| name_of(address).eq_ignore_ascii_case(name))
     }
 
@@ -94,22 +102,32 @@ impl BrowserRules {
         ))
     }
 
-    fn listed_origin<'a>(&self, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
+    pub(super) fn listed_origin<'a>(&self, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
         headers.get(ORIGIN).filter(|origin| self.origins.iter().any(|listed| listed == *origin))
-    }
-
-    pub(super) fn add_headers(&self, request: &HeaderMap, answer: &mut HeaderMap) {
-        answer.extend(
-            ALWAYS.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))),
-        );
-        if let Some(origin) = self.listed_origin(request) {
-            answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
-            answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
-        }
     }
 }
 
-/// Returns the answer to `OPTIONS`. It allows nothing without the origin, which [`BrowserRules::add_headers`] adds.
+/// `origin`: the result of [`BrowserRules::listed_origin`].
+pub(super) fn add_headers(origin: Option<HeaderValue>, answer: &mut HeaderMap) {
+    for (name, value) in ALWAYS {
+        answer.entry(HeaderName::from_static(name)).or_insert(HeaderValue::from_static(value));
+    }
+    if let Some(origin) = origin {
+        answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
+    }
+}
+
+/// Returns what a host has before the longest of these domains that it ends with; `None` if that is nothing.
+pub(super) fn subdomain(host: &str, domains: &[String]) -> Option<String> {
+    let name = (!domains.is_empty())
+        .then(|| name_of(host).to_ascii_lowercase())
+        .filter(|name| !domains.contains(name))?;
+    let before = domains.iter().filter_map(|domain| name.strip_suffix(domain)?.strip_suffix('.'));
+    before.min_by_key(|before| before.len()).filter(|before| !before.is_empty()).map(str::to_owned)
+}
+
+/// Returns the answer to `OPTIONS`. It allows nothing without the origin, which [`add_headers`] adds.
 pub(super) fn preflight() -> Response {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::NO_CONTENT;

@@ -1,4 +1,4 @@
-//! HTTP on the client port, as `docs/http.md` describes it.
+//! HTTP on the client port: the native API of `docs/http.md`, and the S3 API.
 //!
 //! The gateway is an ordinary client of the cluster, with the token of each request. So any node accepts writes, and nothing
 //! here can bypass the check of rights.
@@ -16,6 +16,7 @@ mod lists;
 mod pacing;
 mod reply;
 mod request;
+mod s3;
 mod signature;
 mod upload;
 mod values;
@@ -45,6 +46,8 @@ pub(crate) use self::inside::Inside;
 use self::pacing::PacedIo;
 use self::reply::HttpError;
 use self::request::{Action, Resource};
+use self::s3::{S3Api, S3Connection};
+use self::signature::Signature;
 use self::upload::BodyWriter;
 use crate::config::Settings;
 
@@ -65,6 +68,8 @@ pub(crate) struct Gateway {
     replies: ByteBudget,
     downloads: kv_client::PieceMemory,
     writer: BodyWriter,
+    has_s3: bool,
+    s3: S3Api,
 }
 
 /// One connection.
@@ -72,6 +77,7 @@ struct Caller {
     gateway: Arc<Gateway>,
     replies: Account,
     slot: Arc<ConnectionSlot>,
+    s3: S3Connection,
 }
 
 impl Gateway {
@@ -79,6 +85,8 @@ impl Gateway {
         let bytes = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
         Arc::new(Self {
             writer: BodyWriter::new(settings, inside.shared.clone()),
+            has_s3: settings.s3.enabled,
+            s3: S3Api::new(settings, inside.shared.clone()),
             clients: Clients::new(inside),
             rules: BrowserRules::new(settings),
             requires_tokens: settings.require_tokens,
@@ -92,7 +100,8 @@ impl Gateway {
     pub(crate) async fn answer(self: Arc<Self>, Connection { io, stop, slot, peer, .. }: Connection) {
         let replies = self.replies.account();
         let io = TokioIo::new(PacedIo::new(io, replies.clone(), slot.clone()));
-        let caller = Caller { gateway: self, replies, slot };
+        let caller =
+            Caller { gateway: self, s3: S3Connection::new(peer.clone(), replies.clone()), replies, slot };
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
         // So a request runs to its end, even if the other side has left: an interrupted upload must delete its parts.
@@ -118,9 +127,15 @@ impl Caller {
         let busy = self.slot.begin_activity();
         let (head, body) = request.into_parts();
         let mut body = RequestBody::new(&head.headers, body, self.gateway.bodies.clone());
-        let mut response = self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response);
+        let origin = self.gateway.rules.listed_origin(&head.headers).cloned();
+        // A browser asks with the presigned URL of its next request.
+        let may_be_s3 = self.gateway.has_s3 && head.method != Method::OPTIONS;
+        let mut response = match may_be_s3.then(|| Signature::parse(&head).transpose()).flatten() {
+            Some(signature) => Box::pin(self.s3.respond(&self.gateway, head, signature, &mut body)).await,
+            None => self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response),
+        };
         body.skip_rest();
-        self.gateway.rules.add_headers(&head.headers, response.headers_mut());
+        browser::add_headers(origin, response.headers_mut());
         // Events only wait, so their connection may be replaced by a new one.
         if response.body().size_hint().exact().is_some() || lists::has_events(&response) {
             return response;

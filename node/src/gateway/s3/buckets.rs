@@ -1,0 +1,276 @@
+//! Buckets. A bucket exists while any key begins with its name and `/`. Its *marker* is the key that has nothing more.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use axum::http::header::LOCATION;
+use axum::http::{HeaderName, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use kv_api::once::{AtomicWrite, Condition, KeyChange};
+use kv_client::{Batch, Browse, Error, Expect, UserRole, prefix_end};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::conditions::no_such_key;
+use super::error::{S3Code, S3Error};
+use super::lists::{decode_token, encode_token};
+use super::request::FixedSetting;
+use super::xml::{XmlRecord, XmlWriter, read_records, unknown_element};
+use super::{S3Call, empty_response};
+use crate::gateway::body::RequestBody;
+use crate::gateway::coding::BodyRole;
+use crate::gateway::reply::set;
+
+/// Time for which a node remembers that a bucket exists.
+const KNOWN_TIME: Duration = Duration::from_secs(3);
+/// Maximum number of buckets that it remembers.
+const KNOWN_MAX: usize = 1_024;
+/// Maximum length of the name of a remembered bucket. Native clients can make longer ones.
+const KNOWN_NAME_BYTES_MAX: usize = 255;
+/// Maximum number of buckets in a page.
+const LISTED_MAX: u64 = 10_000;
+
+/// Buckets that have existed lately, so that a steady writer pays no read for its bucket.
+#[derive(Default)]
+pub(super) struct KnownBuckets(Mutex<BTreeMap<String, Instant>>);
+
+impl KnownBuckets {
+    fn has(&self, bucket: &str) -> bool {
+        self.0.lock().get(bucket).is_some_and(|seen| seen.elapsed() < KNOWN_TIME)
+    }
+
+    fn add(&self, bucket: &str) {
+        let mut known = self.0.lock();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        if bucket.len() <= KNOWN_NAME_BYTES_MAX {
+            known.insert(bucket.into(), Instant::now());
+        }
+    }
+}
+
+/// Returns true if AWS allows this name for a new bucket.
+fn is_valid_name(name: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.trim_matches('-') == label
+            && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    (3..=63).contains(&name.len()) && name.split('.').all(is_label) && name.parse::<Ipv4Addr>().is_err()
+}
+
+fn no_such_bucket(bucket: &str) -> S3Error {
+    S3Code::NoSuchBucket.because(format!("there is no bucket {bucket}: create it first"))
+}
+
+impl S3Call {
+    /// Refuses a call whose bucket does not exist, so that a misspelt name stores nothing.
+    pub(super) async fn require_bucket(&self, bucket: &str) -> Result<(), S3Error> {
+        let is_known =
+            self.gateway.s3.buckets.has(bucket) && self.may(UserRole::Read, format!("{bucket}/").as_bytes());
+        if is_known || Box::pin(self.find_bucket(bucket)).await? {
+            Ok(())
+        } else {
+            Err(no_such_bucket(bucket))
+        }
+    }
+
+    /// Returns the error for an object that does not exist.
+    pub(super) async fn missing_object(&self, bucket: &str) -> S3Error {
+        self.require_bucket(bucket).await.err().unwrap_or_else(no_such_key)
+    }
+
+    /// Returns true if the bucket exists now. For a user whose prefix is within a bucket, it always does.
+    async fn find_bucket(&self, bucket: &str) -> Result<bool, S3Error> {
+        let marker = Bytes::from(format!("{bucket}/"));
+        let mut own_prefixes = self.user.iter().flat_map(|user| &user.prefixes);
+        if !self.may(UserRole::Read, &marker) && own_prefixes.any(|prefix| prefix.starts_with(&marker)) {
+            return Ok(true);
+        }
+        // Many deleted keys may follow the marker, and a list would look for the next key.
+        let exists = self.client.exists(marker.clone()).await?
+            || self.client.browse_stored(Browse::prefix(marker).limit(1)).try_next().await?.is_some();
+        match exists {
+            true => self.gateway.s3.buckets.add(bucket),
+            false => _ = self.gateway.s3.buckets.0.lock().remove(bucket),
+        }
+        Ok(exists)
+    }
+
+    pub(super) async fn head_bucket(&self) -> Result<Response, S3Error> {
+        if !self.find_bucket(&self.request.bucket).await? {
+            return Err(no_such_bucket(&self.request.bucket));
+        }
+        let mut response = Response::default();
+        set(&mut response, HeaderName::from_static("x-amz-bucket-region"), "us-east-1");
+        Ok(response)
+    }
+
+    /// Succeeds if the bucket exists already, as in the region `us-east-1` of AWS.
+    pub(super) async fn create_bucket(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
+        let document = self.read_document(body, BodyRole::Document).await?;
+        if !document.is_empty() {
+            let is_region = |record: XmlRecord| match &*record.name {
+                "LocationConstraint" => Ok(()),
+                other => Err(unknown_element(other)),
+            };
+            read_records(&document, "CreateBucketConfiguration", is_region)?;
+        }
+        let (bucket, marker) = (&self.request.bucket, self.request.key());
+        // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
+        let exists = self.find_bucket(bucket).await?;
+        if !exists && !is_valid_name(bucket) {
+            return Err(S3Code::InvalidBucketName.because(
+                "the name of a bucket has 3 to 63 lower-case letters, digits, hyphens and dots, with a letter or digit at \
+                 each end and beside each dot, and is no IP address",
+            ));
+        }
+        if !exists || self.may(UserRole::Write, &marker) {
+            match self.client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await
+            {
+                Ok(_) | Err(Error::Refused { .. }) => self.gateway.s3.buckets.add(bucket),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let mut response = Response::default();
+        set(&mut response, LOCATION, format!("/{}", super::lists::url_encoded(bucket)));
+        Ok(response)
+    }
+
+    pub(super) async fn delete_bucket(&self) -> Result<Response, S3Error> {
+        let (bucket, marker) = (&self.request.bucket, self.request.key());
+        self.check_may_write(&marker)?;
+        let not_empty =
+            || S3Code::BucketNotEmpty.because(format!("the bucket {bucket} has objects: delete them first"));
+        let first = self
+            .client
+            .browse_stored(Browse::prefix(marker.clone()).limit(2))
+            .try_collect::<Vec<_>>()
+            .await?;
+        let newest = match &first[..] {
+            [] => return Err(no_such_bucket(bucket)),
+            // A native client may have stored a value there.
+            [only] if only.key == marker && only.value_bytes == 0 => only.revision,
+            _ => return Err(not_empty()),
+        };
+        let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
+        let write =
+            AtomicWrite { conditions: vec![is_only_key], changes: vec![KeyChange::Delete { key: marker }] };
+        let deleted = self.client.commit(Batch::from_write(write)).await;
+        self.gateway.s3.buckets.0.lock().remove(bucket);
+        match deleted {
+            Ok(_) => Ok(empty_response(StatusCode::NO_CONTENT)),
+            Err(Error::Refused { .. }) if self.find_bucket(bucket).await? => Err(not_empty()),
+            Err(Error::Refused { .. }) => Err(no_such_bucket(bucket)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) async fn list_buckets(&self) -> Result<Response, S3Error> {
+        let (limit, wanted) =
+            (self.request.page_limit("max-buckets", LISTED_MAX)?.max(1), self.request.parameter("prefix"));
+        let after =
+            self.request.parameter("continuation-token").map(decode_token).transpose()?.unwrap_or_default();
+        let (memory, wanted_start) = (self.document_memory().await, wanted.unwrap_or_default().as_bytes());
+        let own =
+            self.user.as_ref().map(|user| user.prefixes.clone()).filter(|prefixes| !prefixes.is_empty());
+        // The first markers, each with its write time. A name with a `/` comes from a prefix within the bucket.
+        let (mut found, mut listed) = (BTreeMap::<Bytes, u64>::new(), BTreeSet::new());
+        for prefix in own.unwrap_or_else(|| vec![Bytes::new()]) {
+            match prefix.iter().position(|byte| *byte == b'/') {
+                Some(slash) if slash + 1 < prefix.len() => {
+                    _ = found.entry(prefix.slice(..=slash)).or_default()
+                }
+                _ if prefix.starts_with(wanted_start) => _ = listed.insert(prefix),
+                _ if wanted_start.starts_with(&prefix) => {
+                    _ = listed.insert(Bytes::copy_from_slice(wanted_start))
+                }
+                _ => {}
+            }
+        }
+        let is_shown = |marker: &Bytes| {
+            let name =
+                marker.strip_suffix(b"/").filter(|name| (1..=KNOWN_NAME_BYTES_MAX).contains(&name.len()));
+            let name = name
+                .and_then(|name| str::from_utf8(name).ok())
+                .filter(|name| !name.contains(char::is_control));
+            name.is_some_and(|name| name.as_bytes().starts_with(wanted_start)) && **marker > *after.as_bytes()
+        };
+        found.retain(|marker, _| is_shown(marker));
+        for prefix in listed {
+            let is_marker = prefix.ends_with(b"/");
+            let browse = Browse::prefix(prefix.clone()).after(after.clone());
+            let mut entries =
+                self.client.browse_stored(if is_marker { browse.limit(1) } else { browse.delimiter("/") });
+            let mut count = 0;
+            while count <= limit
+                && let Some(entry) = entries.try_next().await?
+            {
+                let marker = if is_marker { prefix.clone() } else { entry.key };
+                if is_shown(&marker) {
+                    found.insert(marker, entry.written_at.unwrap_or(0));
+                    count += 1;
+                }
+            }
+            while found.len() > limit + 1 {
+                found.pop_last();
+            }
+        }
+        let (mut xml, mut last) = (XmlWriter::new("ListAllMyBucketsResult"), String::new());
+        xml.owner("Owner").element("Buckets", |xml| {
+            for (marker, created) in found.iter().take(limit) {
+                last = String::from_utf8_lossy(marker).into_owned();
+                xml.element("Bucket", |xml| {
+                    _ = xml.field("Name", last.trim_end_matches('/')).time("CreationDate", *created)
+                });
+            }
+        });
+        xml.optional("ContinuationToken", (found.len() > limit).then(|| encode_token(&last)))
+            .optional("Prefix", wanted);
+        Ok(xml.into_long_response(memory))
+    }
+
+    pub(super) async fn get_setting(&self, setting: FixedSetting) -> Result<Response, S3Error> {
+        let (bucket, is_object) = (&self.request.bucket, !self.request.object.is_empty());
+        match is_object {
+            true if !self.client.exists(self.request.key()).await? => {
+                return Err(self.missing_object(bucket).await);
+            }
+            true => {}
+            false => self.require_bucket(bucket).await?,
+        }
+        let mut xml = XmlWriter::new(match setting {
+            FixedSetting::Location => "LocationConstraint",
+            FixedSetting::Versioning => "VersioningConfiguration",
+            FixedSetting::Acl => "AccessControlPolicy",
+            FixedSetting::Tagging if is_object => "Tagging",
+            FixedSetting::Tagging => return Err(S3Code::NoSuchTagSet.because("a bucket has no tags")),
+        });
+        if setting == FixedSetting::Tagging {
+            xml.field("TagSet", "");
+        } else if setting == FixedSetting::Acl {
+            let grantee =
+                r#"Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser""#;
+            let grant = |xml: &mut XmlWriter| _ = xml.owner(grantee).field("Permission", "FULL_CONTROL");
+            xml.owner("Owner").element("AccessControlList", |xml| _ = xml.element("Grant", grant));
+        }
+        Ok(xml.into_response())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_follow_the_rules_of_aws() {
+        assert!(["abc", "0a-b.c9", "1.2.3", &"a".repeat(63)].iter().all(|name| is_valid_name(name)));
+        for name in ["ab", "Abc", "a_b", "-ab", "ab-", "a..b", "a.-b", "a-.b", "10.0.0.1", &"a".repeat(64)] {
+            assert!(!is_valid_name(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! `CopyObject` and `UploadPartCopy`. A copy writes the bytes again, because the checksum of a record covers its key.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::ops::Range;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use kv_client::{Attributes, Download, Ttl};
+use tokio::time::timeout;
+
+use super::S3Call;
+use super::conditions::{ReadConditions, WriteConditions};
+use super::error::{S3Code, S3Error};
+use super::metadata::{ObjectInfo, attributes_of, check_attributes, write_part_checksum};
+use super::request::{COPY_SOURCE, check_version, decode_text};
+use super::write::check_length;
+use super::xml::{DECLARATION, XmlWriter, response_with};
+use crate::gateway::body::RequestBody;
+use crate::gateway::coding::BodyRole;
+use crate::gateway::get::{FirstRead, as_body};
+use crate::gateway::request::AskedRange;
+
+/// Time after which the answer to a copy begins, and between the spaces that show the client that the copy goes on.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// The version that is copied.
+struct CopySource {
+    key: Bytes,
+    object: ObjectInfo,
+    download: Download,
+}
+
+/// Waits for a copy. If it takes long, sends status 200 at once, and later the result or the error as the body.
+async fn answer_in_time(
+    copying: impl Future<Output = Result<XmlWriter, S3Error>> + Send + 'static,
+    request_id: String,
+) -> Result<Response, S3Error> {
+    let mut copying = Box::pin(copying);
+    if let Ok(copied) = timeout(SILENCE_MAX, &mut copying).await {
+        return copied.map(XmlWriter::into_response);
+    }
+    let rest = stream::unfold(Some((copying, request_id)), |running| async move {
+        let (mut copying, request_id) = running?;
+        let Ok(copied) = timeout(SILENCE_MAX, &mut copying).await else {
+            return Some((" ".to_owned(), Some((copying, request_id))));
+        };
+        let document = copied.unwrap_or_else(|error| {
+            tracing::warn!(%error, "a copy over S3 has failed after its answer had begun");
+            error.document(&request_id)
+        });
+        Some((document.finish().split_off(DECLARATION.len()), None))
+    });
+    let text = stream::once(ready(DECLARATION.to_owned())).chain(rest);
+    Ok(response_with(Body::from_stream(text.map(Ok::<_, Infallible>))))
+}
+
+/// The client has sent no body, so an error of the body is one of the source.
+fn of_source(error: S3Error) -> S3Error {
+    if error.is(S3Code::IncompleteBody) || error.is(S3Code::RequestTimeout) {
+        return S3Code::InternalError.because(format!("cannot read the source of the copy: {error}"));
+    }
+    error
+}
+
+impl S3Call {
+    async fn open_source(&self) -> Result<CopySource, S3Error> {
+        let invalid = || {
+            S3Code::InvalidArgument.because(format!("{COPY_SOURCE} must be BUCKET/KEY, encoded as in a URL"))
+        };
+        let text = self.request.header(COPY_SOURCE).unwrap_or_default();
+        let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
+        check_version(query.map(|query| query.strip_prefix("versionId=").ok_or_else(invalid)).transpose()?)?;
+        let path = decode_text(path).map_err(|_| invalid())?;
+        let path = path.strip_prefix('/').unwrap_or(&path);
+        let named = path.split_once('/').filter(|(bucket, object)| !bucket.is_empty() && !object.is_empty());
+        let ((bucket, _), key) = (named.ok_or_else(invalid)?, Bytes::from(path.to_owned()));
+        let Some(download) = FirstRead::Undecided.open(&self.client, key.clone()).await? else {
+            return Err(self.missing_object(bucket).await);
+        };
+        let object = ObjectInfo::new(download.stored_info());
+        if !ReadConditions::of_copy(&self.request.headers).is_wanted(&object)? {
+            return Err(S3Code::PreconditionFailed
+                .because("the source has not changed, and a condition demands that"));
+        }
+        Ok(CopySource { key, object, download })
+    }
+
+    /// Returns a range of the source as if a client sent it.
+    async fn body_from(&self, download: Download, range: Range<u64>) -> Result<RequestBody, S3Error> {
+        let (length, headers) = (range.end - range.start, HeaderMap::new());
+        let content = as_body(download.read(range, &self.gateway.downloads).await?);
+        let mut body = RequestBody::new(&headers, content, self.gateway.bodies.clone());
+        body.decode_as_s3(&headers, None, BodyRole::Object)?;
+        body.length = Some(length);
+        Ok(body)
+    }
+
+    pub(super) async fn copy_object(self) -> Result<Response, S3Error> {
+        let replaced = match self.request.header("x-amz-metadata-directive") {
+            None | Some("COPY") => None,
+            Some("REPLACE") => Some(attributes_of(&self.request.headers)?),
+            Some(_) => {
+                return Err(
+                    S3Code::InvalidArgument.because("x-amz-metadata-directive must be COPY or REPLACE")
+                );
+            }
+        };
+        self.admit_write().await?;
+        let (source, request_id) = (self.open_source().await?, self.id.clone());
+        let changes_something = replaced.is_some()
+            || ["x-amz-storage-class", "x-amz-checksum-algorithm"]
+                .iter()
+                .any(|name| self.request.header(name).is_some());
+        if source.key == self.request.key() && !changes_something {
+            let why =
+                "a copy of an object to itself must change something: send x-amz-metadata-directive: REPLACE";
+            return Err(S3Code::InvalidRequest.because(why));
+        }
+        let attributes =
+            replaced.unwrap_or_else(|| source.object.attributes.clone().with_digests(Bytes::new()));
+        check_attributes(&attributes)?;
+        answer_in_time(async move { self.copy(source, attributes).await.map_err(of_source) }, request_id)
+            .await
+    }
+
+    async fn copy(&self, source: CopySource, attributes: Attributes) -> Result<XmlWriter, S3Error> {
+        let (mut xml, algorithm) = (XmlWriter::new("CopyObjectResult"), self.asked_algorithm()?);
+        let CopySource { key, object, download } = source;
+        if key == self.request.key()
+            && algorithm.is_none()
+            && let Some(touched) = self.replace_attributes(&object, &attributes).await?
+        {
+            xml.field("ETag", touched.quoted_etag()).time("LastModified", touched.modified);
+            touched.digests.iter().for_each(|digests| digests.write_checksum(&mut xml));
+            return Ok(xml);
+        }
+        check_length(object.bytes)?;
+        let mut body = self.body_from(download, 0..object.bytes).await?;
+        let of_source =
+            object.digests.and_then(|digests| digests.checksum).map(|checksum| checksum.algorithm);
+        algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
+        let digests = self.store_object(&mut body, &attributes).await?;
+        digests.write_checksum(
+            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.now()),
+        );
+        Ok(xml)
+    }
+
+    /// Gives the request's object other attributes without a copy. Returns `None` if it is not stored in parts, or has changed.
+    async fn replace_attributes(
+        &self,
+        object: &ObjectInfo,
+        attributes: &Attributes,
+    ) -> Result<Option<ObjectInfo>, S3Error> {
+        WriteConditions::of(&self.request)?.check(Some(object))?;
+        let encoded = object
+            .digests
+            .as_ref()
+            .map_or_else(|| attributes.encode(), |digests| digests.encode_with(attributes));
+        let key = self.request.key();
+        let Some(revision) =
+            self.client.touch_parts(&key, object.revision, Ttl::Never, Some(encoded)).await?
+        else {
+            return Ok(None);
+        };
+        // The ETag of a native value depends on the time that the leader has recorded.
+        let touched =
+            self.client.stored_info(key).await.ok().flatten().filter(|stored| stored.revision == revision);
+        let why = "the metadata were replaced, but the object has changed again, or cannot be read";
+        touched.map(|stored| Some(ObjectInfo::new(&stored))).ok_or_else(|| S3Code::InternalError.because(why))
+    }
+
+    pub(super) async fn upload_part_copy(self) -> Result<Response, S3Error> {
+        let (upload, part) = (self.upload()?, self.required_part_number()?);
+        let CopySource { object, download, .. } = self.open_source().await?;
+        let range = match self.request.header("x-amz-copy-source-range").map(AskedRange::parse) {
+            None => 0..object.bytes,
+            Some(Some(AskedRange::Between(first, last))) if last < object.bytes => first..last + 1,
+            Some(Some(AskedRange::Between(_, last))) if last < u64::MAX => {
+                return Err(S3Error::outside_of(object.bytes));
+            }
+            Some(_) => {
+                return Err(
+                    S3Code::InvalidArgument.because("x-amz-copy-source-range must be bytes=FIRST-LAST")
+                );
+            }
+        };
+        check_length(range.end - range.start)?;
+        let request_id = self.id.clone();
+        let copying = async move {
+            let mut body = self.body_from(download, range).await?;
+            let digests = self.store_part(&upload, part, &mut body).await.map_err(of_source)?;
+            let mut xml = XmlWriter::new("CopyPartResult");
+            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.now());
+            write_part_checksum(&mut xml, digests.checksum.as_ref());
+            Ok(xml)
+        };
+        answer_in_time(copying, request_id).await
+    }
+
+    fn now(&self) -> u64 {
+        self.gateway.s3.shared.store.unix_ms() / 1000
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn answer(seconds: u64, copied: Result<XmlWriter, S3Error>) -> Result<String, &'static str> {
+        let copying = async move {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            copied
+        };
+        let response = answer_in_time(copying, "7".into()).await.map_err(|error| error.code())?;
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        Ok(String::from_utf8(body.into()).unwrap().strip_prefix(DECLARATION).unwrap().into())
+    }
+
+    /// Catches: a long copy whose client gives up, or takes its failure for a success.
+    #[tokio::test(start_paused = true)]
+    async fn long_copy_sends_spaces_and_then_its_result() {
+        let (done, failed) =
+            (|| Ok(XmlWriter::without_namespace("Done")), || Err(S3Code::SlowDown.because("why")));
+        assert_eq!(answer(9, failed()).await, Err("SlowDown"));
+        assert_eq!(answer(35, done()).await.unwrap(), "  <Done></Done>");
+        let error = "<Error><Code>SlowDown</Code><Message>why</Message><RequestId>7</RequestId></Error>";
+        assert_eq!(answer(15, failed()).await.unwrap(), error);
+    }
+}

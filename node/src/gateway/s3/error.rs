@@ -1,0 +1,189 @@
+//! Errors as S3 clients expect them, and the code of each cause.
+
+use std::fmt::{self, Display};
+
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_RANGE, RETRY_AFTER};
+use axum::response::Response;
+use kv_client::{Cause, Error, Limit};
+
+use super::xml::XmlWriter;
+use crate::gateway::body::BodyError;
+use crate::gateway::coding::CodingError;
+use crate::gateway::reply::{HttpError, bounded_message, set};
+use crate::gateway::signature::SignatureError;
+use crate::gateway::upload::StoreBodyError;
+
+/// Declares the codes, each with its status.
+macro_rules! codes {
+    ($($status:ident: $($code:ident)+;)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum S3Code { $($($code,)+)+ }
+
+        impl S3Code {
+            pub(super) fn because(self, why: impl Display) -> S3Error {
+                match self {
+                    $($(Self::$code => S3Error::new(stringify!($code), StatusCode::$status, why),)+)+
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    BAD_REQUEST: BadDigest EntityTooLarge EntityTooSmall IncompleteBody InvalidArgument InvalidBucketName InvalidPart
+        InvalidPartOrder InvalidRequest InvalidURI KeyTooLongError MalformedXML MetadataTooLarge RequestTimeout;
+    FORBIDDEN: AccessDenied InvalidAccessKeyId;
+    NOT_FOUND: NoSuchBucket NoSuchKey NoSuchTagSet NoSuchUpload;
+    CONFLICT: BucketNotEmpty ConditionalRequestConflict;
+    LENGTH_REQUIRED: MissingContentLength;
+    PRECONDITION_FAILED: PreconditionFailed;
+    RANGE_NOT_SATISFIABLE: InvalidRange;
+    INTERNAL_SERVER_ERROR: InternalError;
+    NOT_IMPLEMENTED: NotImplemented;
+    SERVICE_UNAVAILABLE: ServiceUnavailable SlowDown;
+    INSUFFICIENT_STORAGE: InsufficientStorage;
+}
+
+/// Reason why an S3 request has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::gateway) struct S3Error {
+    code: &'static str,
+    status: StatusCode,
+    message: String,
+    /// Length of the object, for a range outside of it.
+    object_bytes: Option<u64>,
+}
+
+impl S3Error {
+    fn new(code: &'static str, status: StatusCode, why: impl Display) -> Self {
+        Self { code, status, message: bounded_message(why), object_bytes: None }
+    }
+
+    pub(super) fn outside_of(object_bytes: u64) -> Self {
+        let error = S3Code::InvalidRange
+            .because(format!("the range is outside of the object, which has {object_bytes} bytes"));
+        Self { object_bytes: Some(object_bytes), ..error }
+    }
+
+    pub(super) fn not_implemented(what: impl Display) -> Self {
+        S3Code::NotImplemented.because(format!("kvnode does not support {what}: see docs/s3.md"))
+    }
+
+    pub(super) fn code(&self) -> &'static str {
+        self.code
+    }
+
+    pub(super) fn is(&self, code: S3Code) -> bool {
+        self.code == code.because("").code
+    }
+
+    pub(super) fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    pub(super) fn write_fields(&self, xml: &mut XmlWriter) {
+        xml.field("Code", self.code).field("Message", &self.message);
+    }
+
+    pub(super) fn document(&self, request_id: &str) -> XmlWriter {
+        // Some clients recognise an error only without a namespace.
+        let mut xml = XmlWriter::without_namespace("Error");
+        self.write_fields(&mut xml);
+        xml.field("RequestId", request_id);
+        xml
+    }
+
+    pub(super) fn into_response(self, request_id: &str) -> Response {
+        let mut response = self.document(request_id).into_response();
+        *response.status_mut() = self.status;
+        if let Some(bytes) = self.object_bytes {
+            set(&mut response, CONTENT_RANGE, format!("bytes */{bytes}"));
+        }
+        if self.status == StatusCode::SERVICE_UNAVAILABLE {
+            set(&mut response, RETRY_AFTER, 1);
+        }
+        response
+    }
+}
+
+impl Display for S3Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.code, self.message)
+    }
+}
+
+impl From<Error> for S3Error {
+    fn from(error: Error) -> Self {
+        let code = match (&error, error.cause()) {
+            _ if error.may_have_happened() => S3Code::InternalError,
+            (_, Some(Cause::UnknownToken)) => S3Code::InvalidAccessKeyId,
+            (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
+                S3Code::InsufficientStorage
+            }
+            (_, Some(Cause::UploadEnded)) => S3Code::NoSuchUpload,
+            (_, Some(Cause::FeatureOff)) => S3Code::ServiceUnavailable,
+            (Error::Protocol { endpoint, .. }, _) => {
+                let why = format!(
+                    "S3 is not available yet: the node at {endpoint} runs an older version of kvnode"
+                );
+                return S3Code::ServiceUnavailable.because(why);
+            }
+            (Error::Refused { .. }, _) => S3Code::PreconditionFailed,
+            (Error::Denied(_), _) => S3Code::AccessDenied,
+            (Error::TooLarge { limit: Limit::Key, .. }, _) => S3Code::KeyTooLongError,
+            (Error::TooLarge { .. }, _) => S3Code::EntityTooLarge,
+            (Error::Invalid(_), _) => S3Code::InvalidArgument,
+            (Error::Content(_), _) => S3Code::IncompleteBody,
+            (Error::Failed(_) | Error::Corrupt(_), _) => S3Code::InternalError,
+            _ => S3Code::SlowDown,
+        };
+        code.because(error)
+    }
+}
+
+/// Converts the refusals that both APIs share.
+impl From<HttpError> for S3Error {
+    fn from(error: HttpError) -> Self {
+        let code = if error.status == StatusCode::BAD_REQUEST {
+            S3Code::InvalidRequest
+        } else {
+            S3Code::AccessDenied
+        };
+        code.because(error.message())
+    }
+}
+
+impl From<SignatureError> for S3Error {
+    fn from(error: SignatureError) -> Self {
+        Self::new(error.code(), error.status(), error)
+    }
+}
+
+impl From<CodingError> for S3Error {
+    fn from(error: CodingError) -> Self {
+        Self::new(error.s3_code(), error.s3_status(), error)
+    }
+}
+
+impl From<BodyError> for S3Error {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::Broken(_) => S3Code::IncompleteBody.because(error),
+            BodyError::Slow(_) => S3Code::RequestTimeout.because(error),
+            BodyError::NoMemory => S3Code::SlowDown.because(error),
+            BodyError::Coding(error) => error.into(),
+        }
+    }
+}
+
+impl From<StoreBodyError> for S3Error {
+    fn from(error: StoreBodyError) -> Self {
+        match error {
+            StoreBodyError::Body(error) => error.into(),
+            StoreBodyError::Call(error) => error.into(),
+            StoreBodyError::AboveLimit { .. } => S3Code::EntityTooLarge.because(error),
+            StoreBodyError::NoSpace { .. } => S3Code::InsufficientStorage.because(error),
+        }
+    }
+}

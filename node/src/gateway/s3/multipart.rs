@@ -1,0 +1,400 @@
+//! Multipart uploads, on [`kv_api::multipart`]. The id of an upload is its ticket, so no gateway keeps any state.
+
+use std::collections::BTreeMap;
+
+use axum::http::{HeaderName, StatusCode};
+use axum::response::Response;
+use kv_api::multipart::{PART_NUMBER_MAX, PartReceipt, multipart_number};
+use kv_api::uploads::{PARTS_MAX, UploadName, UploadTicket};
+use kv_client::{Attributes, Batch, Multipart, Revision};
+use md5::{Digest as _, Md5};
+
+use super::conditions::WriteConditions;
+use super::error::{S3Code, S3Error};
+use super::lists::{LISTED_MAX, url_encoded};
+use super::metadata::{
+    CHECKSUM_TYPE, ChecksumPlan, ContentDigests, ObjectInfo, PartTable, attributes_of, checksum_field,
+    write_part_checksum,
+};
+use super::request::parse_number;
+use super::write::{check_length, digests_of};
+use super::xml::{XmlRecord, XmlWriter, malformed, read_records, unknown_element};
+use super::{S3Call, empty_response};
+use crate::gateway::body::RequestBody;
+use crate::gateway::checksum::{Checksum, ChecksumAlgorithm};
+use crate::gateway::coding::BodyRole;
+use crate::gateway::reply::set;
+
+/// Minimum length of each part but the last.
+const PART_BYTES_MIN: u64 = 5 << 20;
+const CHECKSUM_ALGORITHM: &str = "x-amz-checksum-algorithm";
+
+/// Returns the id of an upload. The token comes first, so that ids sort by the time of their beginning.
+pub(super) fn upload_id(number: u64, token: Revision) -> String {
+    format!("{token:016x}{:08x}", number as u32)
+}
+
+fn no_such_upload() -> S3Error {
+    S3Code::NoSuchUpload
+        .because("the key has no upload with this id: it was completed or aborted, or has expired")
+}
+
+/// Part as the client names it in its completion.
+struct NamedPart {
+    number: u16,
+    /// `None`: the ETag is none of a part.
+    md5: Option<[u8; 16]>,
+    /// `None`: the text is no checksum.
+    checksums: Vec<Option<Checksum>>,
+}
+
+/// Part as the cluster has it.
+struct ReceivedPart {
+    receipt: PartReceipt,
+    digests: ContentDigests,
+}
+
+impl ReceivedPart {
+    fn new(receipt: PartReceipt) -> Option<Self> {
+        Some(Self { digests: ContentDigests::of(&Attributes::decode(&receipt.attributes).ok()?)?, receipt })
+    }
+
+    fn digest(&self, algorithm: ChecksumAlgorithm) -> Option<&[u8]> {
+        self.digests
+            .checksum
+            .as_ref()
+            .filter(|checksum| checksum.algorithm == algorithm)
+            .map(|checksum| &*checksum.digest)
+    }
+}
+
+impl NamedPart {
+    fn parse(mut record: XmlRecord) -> Result<Self, S3Error> {
+        let (number, etag) = record
+            .take("PartNumber")
+            .zip(record.take("ETag"))
+            .ok_or_else(|| malformed("a part needs a PartNumber and an ETag"))?;
+        let digits = Some(etag.trim().trim_matches('"')).filter(|digits| digits.len() == 32);
+        let md5 = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok()).map(u128::to_be_bytes);
+        let named = ChecksumAlgorithm::ALL.iter().filter_map(|algorithm| {
+            let text = record.take(&checksum_field(*algorithm)).filter(|text| !text.is_empty())?;
+            Some(Checksum::parse(*algorithm, text.trim()))
+        });
+        let checksums = named.collect();
+        record.check_is_used()?;
+        Ok(Self { number: valid_part(parse_number("PartNumber", &number)?)?, md5, checksums })
+    }
+
+    fn is(&self, part: &ReceivedPart) -> bool {
+        self.md5 == Some(part.digests.md5)
+            && self.checksums.iter().all(|named| named.is_some() && *named == part.digests.checksum)
+    }
+}
+
+fn valid_part(number: u64) -> Result<u16, S3Error> {
+    let number = u16::try_from(number).ok().filter(|number| (1..=PART_NUMBER_MAX).contains(number));
+    number.ok_or_else(|| {
+        S3Code::InvalidArgument.because(format!("the number of a part must be 1 to {PART_NUMBER_MAX}"))
+    })
+}
+
+fn named_parts(document: &[u8]) -> Result<Vec<NamedPart>, S3Error> {
+    let mut parts: Vec<NamedPart> = Vec::new();
+    read_records(document, "CompleteMultipartUpload", |record| {
+        if record.name != "Part" {
+            return Err(unknown_element(&record.name));
+        }
+        let part = NamedPart::parse(record)?;
+        if parts.last().is_some_and(|last| last.number >= part.number) {
+            return Err(S3Code::InvalidPartOrder.because("the numbers of the parts must ascend"));
+        }
+        parts.push(part);
+        Ok(())
+    })?;
+    if parts.is_empty() { Err(malformed("it names no part")) } else { Ok(parts) }
+}
+
+fn md5_of_parts(parts: &[NamedPart]) -> [u8; 16] {
+    parts
+        .iter()
+        .fold(Md5::new(), |md5, part| md5.chain_update(part.md5.unwrap_or_default()))
+        .finalize()
+        .into()
+}
+
+/// Returns the named parts in order, if they can be one object.
+fn choose(
+    named: &[NamedPart],
+    mut received: BTreeMap<u16, ReceivedPart>,
+) -> Result<Vec<ReceivedPart>, S3Error> {
+    let take = |named: &NamedPart| {
+        let why = || format!("part {} was not uploaded, or has another ETag or checksum", named.number);
+        received
+            .remove(&named.number)
+            .filter(|part| named.is(part))
+            .ok_or_else(|| S3Code::InvalidPart.because(why()))
+    };
+    let parts: Vec<_> = named.iter().map(take).collect::<Result<_, _>>()?;
+    if let Some((named, _)) =
+        named.iter().zip(&parts).rev().skip(1).find(|(_, part)| part.receipt.bytes < PART_BYTES_MIN)
+    {
+        let why = format!(
+            "part {} is too short: each part but the last needs {PART_BYTES_MIN} bytes",
+            named.number
+        );
+        return Err(S3Code::EntityTooSmall.because(why));
+    }
+    if parts.iter().map(|part| u32::from(part.receipt.pieces.count)).sum::<u32>() > PARTS_MAX {
+        return Err(
+            S3Code::EntityTooLarge.because(format!("an object may have {PARTS_MAX} pieces of up to 4 MiB"))
+        );
+    }
+    Ok(parts)
+}
+
+impl S3Call {
+    pub(super) fn upload(&self) -> Result<Multipart, S3Error> {
+        let id = self.request.parameter("uploadId").unwrap_or_default();
+        let both = u128::from_str_radix(id, 16).map_err(|_| no_such_upload())?;
+        let (number, token) = (multipart_number(both as u32), (both >> 32) as u64);
+        if upload_id(number, token) != id {
+            return Err(no_such_upload());
+        }
+        let key = self.request.key();
+        self.check_may_write(&key)?;
+        Ok(Multipart::new(&self.client, UploadTicket { name: UploadName { key, number }, token }))
+    }
+
+    pub(super) fn part_number(&self) -> Result<Option<u16>, S3Error> {
+        self.request.number("partNumber")?.map(valid_part).transpose()
+    }
+
+    pub(super) fn required_part_number(&self) -> Result<u16, S3Error> {
+        self.part_number()?.ok_or_else(|| S3Code::InvalidArgument.because("a part needs a partNumber"))
+    }
+
+    /// Returns the algorithm of the checksum that the node is asked to compute.
+    pub(super) fn asked_algorithm(&self) -> Result<Option<ChecksumAlgorithm>, S3Error> {
+        let known = |name| {
+            ChecksumAlgorithm::parse(name).ok_or_else(|| S3Error::not_implemented("this checksum algorithm"))
+        };
+        self.request.header(CHECKSUM_ALGORITHM).map(known).transpose()
+    }
+
+    pub(super) async fn create_multipart_upload(&self) -> Result<Response, S3Error> {
+        let (request, attributes) = (&self.request, attributes_of(&self.request.headers)?);
+        let plan = match (self.asked_algorithm()?, request.header(CHECKSUM_TYPE)) {
+            (None, Some(_)) => {
+                return Err(
+                    S3Code::InvalidRequest.because(format!("{CHECKSUM_TYPE} needs {CHECKSUM_ALGORITHM}"))
+                );
+            }
+            (algorithm, kind) => algorithm.map(|algorithm| ChecksumPlan::new(algorithm, kind)).transpose()?,
+        };
+        self.admit_write().await?;
+        let record = plan.map_or_else(|| attributes.encode(), |plan| plan.encode_with(&attributes));
+        let upload = Multipart::begin(&self.client, request.key(), record).await?;
+        let mut xml = XmlWriter::new("InitiateMultipartUploadResult");
+        xml.field("Bucket", &request.bucket).field("Key", &request.object);
+        xml.field("UploadId", upload_id(upload.ticket().name.number, upload.ticket().token));
+        let mut response = xml.into_response();
+        if let Some(plan) = plan {
+            set(&mut response, HeaderName::from_static(CHECKSUM_ALGORITHM), plan.algorithm.name());
+            set(&mut response, HeaderName::from_static(CHECKSUM_TYPE), plan.kind());
+        }
+        Ok(response)
+    }
+
+    pub(super) async fn upload_part(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
+        self.prepare_body(body, BodyRole::Object)?;
+        let (upload, part, mut response) =
+            (self.upload()?, self.required_part_number()?, Response::default());
+        self.store_part(&upload, part, body).await?.set_headers(&mut response);
+        response.headers_mut().remove(CHECKSUM_TYPE);
+        Ok(response)
+    }
+
+    /// Makes a body a part. After an error, the part is what it was before.
+    pub(super) async fn store_part(
+        &self,
+        upload: &Multipart,
+        part: u16,
+        body: &mut RequestBody,
+    ) -> Result<ContentDigests, S3Error> {
+        let length = body
+            .length
+            .ok_or_else(|| S3Code::MissingContentLength.because("a part needs a Content-Length"))?;
+        check_length(length)?;
+        let (attempt, record) = upload.claim(part).await?;
+        match (ChecksumPlan::of_record(&record).1, body.checksum_algorithm()) {
+            (Some(plan), None) => body.compute(plan.algorithm),
+            (Some(plan), Some(sent)) if sent != plan.algorithm => {
+                let why = format!(
+                    "the upload was created with the checksum {}, not {}",
+                    plan.algorithm.name(),
+                    sent.name()
+                );
+                return Err(S3Code::InvalidRequest.because(why));
+            }
+            _ => {}
+        }
+        self.gateway.writer.store_part(&attempt, body, length).await?;
+        let digests = digests_of(body)?;
+        attempt.complete(digests.encode_with(&Attributes::new())).await?;
+        Ok(digests)
+    }
+
+    pub(super) async fn complete_multipart_upload(
+        &mut self,
+        body: &mut RequestBody,
+    ) -> Result<Response, S3Error> {
+        let upload = self.upload()?;
+        let named = named_parts(&self.read_document(body, BodyRole::Completion).await?)?;
+        let _memory = self.document_memory().await;
+        let digests = match self.join(&upload, &named).await {
+            Err(error) if error.is(S3Code::NoSuchUpload) => {
+                // An earlier attempt may have succeeded.
+                let object = self.client.stored_info(self.request.key()).await?;
+                let is_own = |digests: &ContentDigests| {
+                    digests.md5 == md5_of_parts(&named)
+                        && digests.parts.as_ref().is_some_and(|parts| parts.token() == upload.ticket().token)
+                };
+                object.and_then(|stored| ObjectInfo::new(&stored).digests).filter(is_own).ok_or(error)?
+            }
+            joined => joined?,
+        };
+        if let Err(error) = upload.end().await {
+            tracing::warn!(%error, "unused parts remain until they expire");
+        }
+        let (request, mut xml) = (&self.request, XmlWriter::new("CompleteMultipartUploadResult"));
+        xml.field("Location", format!("/{}/{}", url_encoded(&request.bucket), url_encoded(&request.object)));
+        xml.field("Bucket", &request.bucket).field("Key", &request.object);
+        digests.write_checksum(xml.field("ETag", format!("\"{}\"", digests.etag())));
+        Ok(xml.into_response())
+    }
+
+    async fn join(&self, upload: &Multipart, named: &[NamedPart]) -> Result<ContentDigests, S3Error> {
+        let conditions = WriteConditions::of(&self.request)?;
+        let (mut received, mut next, mut record) = (BTreeMap::new(), Some(1), bytes::Bytes::new());
+        while let Some(first) = next {
+            let page = upload.receipts(first..=PART_NUMBER_MAX).await?;
+            let parts = page
+                .parts
+                .into_iter()
+                .filter_map(|found| Some((found.part, ReceivedPart::new(found.receipt?)?)));
+            received.extend(parts);
+            (next, record) = (page.next, page.attributes);
+        }
+        let (parts, (attributes, plan)) = (choose(named, received)?, ChecksumPlan::of_record(&record));
+        let bytes: u64 = parts.iter().map(|part| part.receipt.bytes).sum();
+        if self.request.number("x-amz-mp-object-size")?.is_some_and(|expected| expected != bytes) {
+            return Err(S3Code::InvalidRequest
+                .because(format!("the parts have {bytes} bytes, not x-amz-mp-object-size")));
+        }
+        let (plan, checksum) = self.checksum_of(&parts, plan)?.unzip();
+        let of_parts = parts.iter().map(|part| {
+            (part.receipt.bytes, plan.and_then(|plan| part.digest(plan.algorithm)).unwrap_or_default())
+        });
+        let table =
+            PartTable::new(upload.ticket().token, plan.is_some_and(|plan| plan.is_composite), of_parts);
+        let digests = ContentDigests { md5: md5_of_parts(named), checksum, parts: Some(table) };
+        let join = upload.join(Batch::new(), parts.iter().map(|part| part.receipt.pieces).collect());
+        conditions
+            .commit(&self.client, &self.request.key(), join.described(digests.encode_with(&attributes)))
+            .await?;
+        Ok(digests)
+    }
+
+    /// Returns the checksum of the object, if its creation or its completion asks for one. Verifies that of the completion.
+    fn checksum_of(
+        &self,
+        parts: &[ReceivedPart],
+        plan: Option<ChecksumPlan>,
+    ) -> Result<Option<(ChecksumPlan, Checksum)>, S3Error> {
+        let invalid = |why: &str| S3Code::InvalidRequest.because(why);
+        let mut sent = ChecksumAlgorithm::ALL
+            .iter()
+            .filter_map(|algorithm| Some((*algorithm, self.request.header(algorithm.header())?)));
+        let (expected, kind) = (sent.next(), self.request.header(CHECKSUM_TYPE));
+        let plan = match (plan, expected) {
+            (None, None) => return Ok(None),
+            (None, Some((algorithm, _))) => ChecksumPlan::new(algorithm, kind)?,
+            (Some(plan), _) => plan,
+        };
+        if sent.next().is_some()
+            || expected.is_some_and(|(algorithm, _)| algorithm != plan.algorithm)
+            || kind.is_some_and(|kind| kind != plan.kind())
+        {
+            return Err(invalid("the completion names another checksum than the creation of the upload"));
+        }
+        let digests: Option<Vec<_>> =
+            parts.iter().map(|part| Some((part.digest(plan.algorithm)?, part.receipt.bytes))).collect();
+        let checksum = digests.and_then(|digests| match plan.is_composite {
+            true => Some(Checksum::of_parts(plan.algorithm, digests.into_iter().map(|(digest, _)| digest))),
+            false => Checksum::combine(plan.algorithm, digests.into_iter()),
+        });
+        let checksum = checksum.ok_or_else(|| {
+            invalid("a part lacks this checksum: name its algorithm when you create the upload")
+        })?;
+        let suffix = format!("-{}", parts.len());
+        if expected
+            .is_some_and(|(_, text)| text.strip_suffix(&suffix).unwrap_or(text) != checksum.to_base64())
+        {
+            return Err(
+                S3Code::BadDigest.because(format!("the parts have another {}", plan.algorithm.name()))
+            );
+        }
+        Ok(Some((plan, checksum)))
+    }
+
+    pub(super) async fn abort_multipart_upload(&self) -> Result<Response, S3Error> {
+        let upload = self.upload()?;
+        // No part has the number 0, so this reads only the record.
+        upload.receipts(0..=0).await?;
+        upload.end().await?;
+        Ok(empty_response(StatusCode::NO_CONTENT))
+    }
+
+    pub(super) async fn list_parts(&self) -> Result<Response, S3Error> {
+        let (request, upload) = (&self.request, self.upload()?);
+        let (limit, marker) = (
+            request.page_limit("max-parts", LISTED_MAX)?,
+            request.number("part-number-marker")?.unwrap_or(0),
+        );
+        let (memory, mut xml) = (self.document_memory().await, XmlWriter::new("ListPartsResult"));
+        let mut next = Some(marker.min(PART_NUMBER_MAX.into()) as u16 + 1);
+        let (mut count, mut last, mut plan, mut is_truncated) = (0, marker, None, false);
+        while !is_truncated && let Some(first) = next {
+            let page = upload.receipts(first..=PART_NUMBER_MAX).await?;
+            (next, plan) = (page.next, ChecksumPlan::of_record(&page.attributes).1);
+            for (number, part) in page
+                .parts
+                .into_iter()
+                .filter_map(|found| Some((found.part, ReceivedPart::new(found.receipt?)?)))
+            {
+                is_truncated = count == limit;
+                if is_truncated {
+                    break;
+                }
+                (count, last) = (count + 1, number.into());
+                xml.element("Part", |xml| {
+                    xml.field("PartNumber", number).time("LastModified", part.receipt.written_at);
+                    xml.field("ETag", format!("\"{}\"", part.digests.etag()))
+                        .field("Size", part.receipt.bytes);
+                    write_part_checksum(xml, part.digests.checksum.as_ref());
+                });
+            }
+        }
+        xml.field("Bucket", &request.bucket)
+            .field("Key", &request.object)
+            .optional("UploadId", request.parameter("uploadId"));
+        xml.field("PartNumberMarker", marker).field("NextPartNumberMarker", last).field("MaxParts", limit);
+        xml.field("IsTruncated", is_truncated)
+            .field("StorageClass", "STANDARD")
+            .owner("Owner")
+            .owner("Initiator");
+        xml.optional("ChecksumAlgorithm", plan.map(|plan| plan.algorithm.name()));
+        xml.optional("ChecksumType", plan.map(ChecksumPlan::kind));
+        Ok(xml.into_long_response(memory))
+    }
+}
