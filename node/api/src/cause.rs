@@ -191,8 +191,14 @@ pub mod texts {
         match super::Cause::of_failure(&why) {
             // To switch a feature on is a write, which a full disk refuses.
             Some(_) => KvError::Failed(why),
-            None => KvError::Failed(format!("the cluster lacks a feature: {why}")),
+            None => KvError::Failed(without_feature(&why)),
         }
+    }
+
+    /// Returns the text of a failure with [`FeatureOff`](super::Cause::FeatureOff).
+    #[must_use]
+    pub fn without_feature(why: &str) -> String {
+        format!("the cluster lacks a feature: {why}")
     }
 
     /// Returns the error for one upload too many.

@@ -51,7 +51,9 @@ impl Multipart {
     pub async fn begin(client: &Client, key: Bytes, attributes: Bytes) -> Result<Self, Error> {
         let name = UploadName { key, number: multipart_number(client.inner.random() as u32) };
         let begin = Batch::new().with(KeyChange::BeginUpload { name: name.clone() });
-        let token = client.commit(begin.described(attributes)).await?;
+        // Also without attributes, so that a cluster without them refuses the upload before its first part.
+        let token =
+            client.commit(begin.with(KeyChange::Describe { key: name.key.clone(), attributes })).await?;
         Ok(Self::new(client, UploadTicket { name, token }))
     }
 

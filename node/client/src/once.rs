@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use kv_api::{
     KvError, Limit,
+    cause::texts,
     kv::{KvRequest, KvResponse, Revision, WriteReply, WriteRequest},
     limits::BATCH_OPS_MAX,
     once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId},
@@ -129,9 +130,12 @@ impl ClientInner {
         let request = match write.to_plain() {
             Some(request) if !is_open || may_repeat(&request) => request,
             _ if is_open => return Err(Error::Unknown(format!("the write got no answer, and {why}"))),
+            _ if write.changes.iter().any(|change| matches!(change, KeyChange::Describe { .. })) => {
+                return Err(Error::Failed(texts::without_feature(why)));
+            }
             _ => {
                 return Err(Error::Failed(format!(
-                    "additions, attributes, uploads and scans in transactions need a session, but {why}"
+                    "additions, uploads and scans in transactions need a session, but {why}"
                 )));
             }
         };

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, TryStreamExt as _, stream};
 use kv_api::{
     KvError,
+    cause::texts,
     kv::{Expect, KvRequest, KvResponse, Revision},
     once::KeyChange,
     uploads::{
@@ -262,7 +263,7 @@ impl Client {
         let (content, _reservation) = match self.start(&key, reader, options, Some(window)).await? {
             Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
             Started::Stored(parts) => (Content::Parts(parts), None),
-            Started::Unsupported(why, _) => return Err(Error::Failed(why)),
+            Started::Unsupported(why, _) => return Err(Error::Failed(texts::without_feature(&why))),
         };
         Ok(LeasedUpload { upload: Upload { key, content }, _reservation })
     }

@@ -193,7 +193,7 @@ section! {
 
     /// Maximum size of a key.
     key_bytes_max: u32 = 64 << 10, SettingKind::bytes(1, 64 * KIB);
-    /// Maximum size of a value before compression.
+    /// Maximum size of a value in one put, before compression. A streamed value may be longer: it is stored in parts.
     value_bytes_max: u32 = 64 << 20, SettingKind::bytes(1, 511 * MIB);
     /// Maximum size of a batch: all its keys and values.
     batch_bytes_max: u32 = 65 << 20, SettingKind::bytes(1, 512 * MIB);
@@ -219,8 +219,8 @@ section! {
 
     /// Answer HTTP requests for keys at the address `listen`.
     enabled: bool = true, SettingKind::Switch;
-    /// Further names under which HTTP requests without TLS and without a token may reach this node. IP addresses,
-    /// `localhost` and the hosts of the members always may.
+    /// Host names that the node accepts in HTTP requests without TLS and without a token. It always accepts IP addresses,
+    /// `localhost` and the hosts of the members.
     hosts: Option<WebHosts> = None, SettingKind::Hosts;
     /// Web sites whose pages may use this node, such as `https://app.example`. Without tokens, they can read and change all
     /// keys.
@@ -254,8 +254,9 @@ section! {
     segment_bytes_min: u64 = 8 * MIB, SettingKind::bytes(64 * KIB, 2 * GIB);
     /// Maximum size of a segment file. A single larger entry gets a larger file.
     segment_bytes_max: u64 = 128 * MIB, SettingKind::bytes(64 * KIB, 2 * GIB);
-    /// Total size of recycled segment files, which make log writes faster. The limit rises to 1/16 of the stored data,
-    /// and while a few clients write small values one by one. They are deleted when disk space is low. 0: no recycling.
+    /// Total size of obsolete segment files that are kept for reuse, which makes log writes faster. The node may keep more:
+    /// up to 1/16 of the stored data, and some for clients that write small values one by one. It deletes them when disk
+    /// space is low. 0: no reuse.
     recycled_bytes_max: u64 = 32 * MIB, SettingKind::bytes(0, TIB);
     /// Disk space reserved in the data directory, at most 1/32 of the disk. On a full disk, the node uses it
     /// to start, to delete keys and to collect garbage.
@@ -348,8 +349,8 @@ section! {
     disk_percent: u64 = 70, SettingKind::count(0, 100);
     /// Minimum age of a file that moves. At most one hour while the disk is nearly full.
     age_ms: u64 = 7 * 86_400_000, SettingKind::millis(0, 3_650 * 86_400_000);
-    /// A file moves only if values of at least this size have half of its live bytes, or if this is their mean size.
-    /// Each read of a cold value costs a request.
+    /// Keeps files of shorter values on the disk, because each read of a cold value costs a request. A file moves if its mean
+    /// value has this size, or if half of its live bytes are in values of this size or more.
     value_bytes_min: u64 = 16 * KIB, SettingKind::bytes(0, GIB);
     /// Disk space for cold values that were read. 0: a tenth of the disk.
     cache_bytes: u64 = 0, SettingKind::bytes(0, 1 << 50);

@@ -48,6 +48,7 @@ mod repaired;
 mod resets;
 mod restored;
 mod revisions;
+mod s3;
 mod snapshots;
 mod stops;
 mod sync;

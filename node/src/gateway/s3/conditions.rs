@@ -132,7 +132,10 @@ impl WriteConditions {
             ("on the size", self.bytes.is_some_and(|bytes| bytes != object.bytes)),
             ("on the time of the last write", self.modified.is_some_and(|time| time != object.modified)),
         ];
-        broken.iter().find(|(_, is_broken)| *is_broken).map_or(Ok(()), |(name, _)| Err(failed(name)))
+        broken
+            .iter()
+            .find(|(_, is_broken)| *is_broken)
+            .map_or(Ok(()), |(name, _)| Err(failed(name).of_revision(object.revision)))
     }
 
     /// Returns the version of the key, if the conditions hold for it.
@@ -156,7 +159,9 @@ impl WriteConditions {
         for _ in 0..ATTEMPTS_MAX {
             let expect = if needs_absence { Expect::Absent } else { self.look_up(client, key).await? };
             match client.commit(batch.clone().check(key.clone(), expect)).await {
-                Err(Error::Refused { .. }) if needs_absence => return Err(failed("If-None-Match")),
+                Err(Error::Refused { current: Some(current), .. }) if needs_absence => {
+                    return Err(failed("If-None-Match").of_revision(current));
+                }
                 // The new version may have the same content, and so the same ETag.
                 Err(Error::Refused { .. }) => {}
                 written => return Ok(written?),

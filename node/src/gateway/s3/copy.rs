@@ -144,7 +144,7 @@ impl S3Call {
         let of_source =
             object.digests.and_then(|digests| digests.checksum).map(|checksum| checksum.algorithm);
         algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
-        let digests = self.store_object(&mut body, &attributes).await?;
+        let (digests, _) = self.store_object(&mut body, &attributes).await?;
         digests.write_checksum(
             xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.now()),
         );

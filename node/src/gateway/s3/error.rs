@@ -2,11 +2,12 @@
 
 use std::fmt::{self, Display};
 
-use axum::http::StatusCode;
 use axum::http::header::{CONTENT_RANGE, RETRY_AFTER};
+use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
-use kv_client::{Cause, Error, Limit};
+use kv_client::{Cause, Error, Limit, Revision};
 
+use super::REVISION;
 use super::xml::XmlWriter;
 use crate::gateway::body::BodyError;
 use crate::gateway::coding::CodingError;
@@ -51,19 +52,23 @@ pub(in crate::gateway) struct S3Error {
     code: &'static str,
     status: StatusCode,
     message: String,
-    /// Length of the object, for a range outside of it.
-    object_bytes: Option<u64>,
+    header: Option<(HeaderName, String)>,
 }
 
 impl S3Error {
     fn new(code: &'static str, status: StatusCode, why: impl Display) -> Self {
-        Self { code, status, message: bounded_message(why), object_bytes: None }
+        Self { code, status, message: bounded_message(why), header: None }
     }
 
     pub(super) fn outside_of(object_bytes: u64) -> Self {
         let error = S3Code::InvalidRange
             .because(format!("the range is outside of the object, which has {object_bytes} bytes"));
-        Self { object_bytes: Some(object_bytes), ..error }
+        Self { header: Some((CONTENT_RANGE, format!("bytes */{object_bytes}"))), ..error }
+    }
+
+    /// Names the version for which a condition does not hold.
+    pub(super) fn of_revision(self, revision: Revision) -> Self {
+        Self { header: Some((REVISION, revision.to_string())), ..self }
     }
 
     pub(super) fn not_implemented(what: impl Display) -> Self {
@@ -97,8 +102,8 @@ impl S3Error {
     pub(super) fn into_response(self, request_id: &str) -> Response {
         let mut response = self.document(request_id).into_response();
         *response.status_mut() = self.status;
-        if let Some(bytes) = self.object_bytes {
-            set(&mut response, CONTENT_RANGE, format!("bytes */{bytes}"));
+        if let Some((name, value)) = self.header {
+            set(&mut response, name, value);
         }
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             set(&mut response, RETRY_AFTER, 1);

@@ -315,6 +315,7 @@ impl ObjectInfo {
     /// Sets the headers that also the answer "not modified" has.
     pub(super) fn set_cache_headers(&self, response: &mut Response) {
         set(response, ETAG, self.quoted_etag());
+        set(response, super::REVISION, self.revision);
         set(response, LAST_MODIFIED, http_date(self.modified));
         self.set_stored(response, &[ContentHeader::CacheControl, ContentHeader::Expires]);
     }

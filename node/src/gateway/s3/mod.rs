@@ -42,6 +42,8 @@ use super::signature::{ChunkSigner, Signature};
 use crate::config::Settings;
 use crate::service::{Shared, s3_user};
 
+/// Header with the revision of an object, for programs that also use watches or the native API.
+const REVISION: HeaderName = HeaderName::from_static("kvnode-revision");
 /// Memory for an XML answer that grows with the number of keys or parts.
 const DOCUMENT_MEMORY_BYTES: u32 = 4 << 20;
 

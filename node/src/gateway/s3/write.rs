@@ -5,16 +5,17 @@ use axum::http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use kv_client::{Attributes, Batch, Ttl};
+use kv_client::{Attributes, Batch, Revision, Ttl};
 
 use super::conditions::WriteConditions;
 use super::error::{S3Code, S3Error};
 use super::metadata::{ContentDigests, attributes_of};
 use super::request::{check_version, parse_number};
 use super::xml::{XmlRecord, XmlWriter, malformed, read_records, unknown_element};
-use super::{S3Call, empty_response};
+use super::{REVISION, S3Call, empty_response};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
+use crate::gateway::reply::set;
 
 /// Maximum length of the key of a new object in its bucket.
 pub(super) const OBJECT_BYTES_MAX: usize = 1 << 10;
@@ -100,8 +101,10 @@ impl S3Call {
         check_length(body.length.unwrap_or(0))?;
         let attributes = attributes_of(headers)?;
         self.admit_write().await?;
-        let mut response = Response::default();
-        self.store_object(body, &attributes).await?.set_headers(&mut response);
+        let ((digests, revision), mut response) =
+            (self.store_object(body, &attributes).await?, Response::default());
+        digests.set_headers(&mut response);
+        set(&mut response, REVISION, revision);
         Ok(response)
     }
 
@@ -110,7 +113,7 @@ impl S3Call {
         &self,
         body: &mut RequestBody,
         attributes: &Attributes,
-    ) -> Result<ContentDigests, S3Error> {
+    ) -> Result<(ContentDigests, Revision), S3Error> {
         let (client, key, conditions) =
             (&self.client, self.request.key(), WriteConditions::of(&self.request)?);
         if !conditions.is_empty() && body.length.is_none_or(|bytes| bytes > SHORT_BYTES_MAX) {
@@ -123,7 +126,7 @@ impl S3Call {
             let batch = Batch::new()
                 .put_upload(content.upload(), Ttl::Never)
                 .described(digests.encode_with(attributes));
-            conditions.commit(client, &key, batch).await.map(|_| digests)
+            conditions.commit(client, &key, batch).await.map(|revision| (digests, revision))
         };
         let written = writing.await;
         content.end(client, written.is_ok()).await;
@@ -134,12 +137,14 @@ impl S3Call {
         let (key, conditions) = (self.request.key(), WriteConditions::of(&self.request)?);
         self.check_may_write(&key)?;
         self.require_bucket(&self.request.bucket).await?;
-        self.delete_if(key, conditions).await.map(|()| empty_response(StatusCode::NO_CONTENT))
+        let mut response = empty_response(StatusCode::NO_CONTENT);
+        set(&mut response, REVISION, self.delete_if(key, conditions).await?);
+        Ok(response)
     }
 
-    async fn delete_if(&self, key: Bytes, conditions: WriteConditions) -> Result<(), S3Error> {
+    async fn delete_if(&self, key: Bytes, conditions: WriteConditions) -> Result<Revision, S3Error> {
         let conditions = WriteConditions { accepts_missing: true, ..conditions };
-        conditions.commit(&self.client, &key, Batch::new().delete(key.clone())).await.map(drop)
+        conditions.commit(&self.client, &key, Batch::new().delete(key.clone())).await
     }
 
     /// Deletes all objects without a condition in one write, and each other one in a write of its own.
@@ -166,7 +171,7 @@ impl S3Call {
         let delete = |ObjectToDelete { name, conditions }| async move {
             let deleted = match conditions {
                 Ok(conditions) if !conditions.is_empty() => {
-                    this.delete_if(this.request.key_of(&name), conditions).await
+                    this.delete_if(this.request.key_of(&name), conditions).await.map(drop)
                 }
                 done_or_refused => done_or_refused.map(drop),
             };

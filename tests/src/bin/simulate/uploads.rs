@@ -1,10 +1,14 @@
 //! Scenario with values that are joined from parts, under random faults.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _, stream};
-use kv_client::{Batch, Client, Error, Expect, PutOptions, Scan, Ttl};
+use kv_client::{
+    Attributes, Batch, Client, Error, Expect, Multipart, PartReader, PartWindow, PutOptions, Scan, Ttl,
+    ValuePart,
+};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{ScanRange, Store};
 use tokio::task::JoinSet;
@@ -22,7 +26,7 @@ const UPLOAD_TTL: Duration = Duration::from_secs(200);
 /// Parts are as long as a value may be.
 const SETTINGS: &[(&str, &str)] =
     &[("KVNODE_LIMITS_VALUE_BYTES_MAX", "2KiB"), ("KVNODE_LIMITS_UPLOAD_TTL_MS", "200000")];
-const VALUE_BYTES: std::ops::RangeInclusive<usize> = 3_000..=40_000;
+const VALUE_BYTES: RangeInclusive<usize> = 3_000..=40_000;
 
 /// The only writer of a key.
 struct Writer {
@@ -31,30 +35,44 @@ struct Writer {
     rng: Rng,
     /// Revision and number of the key's value.
     current: Option<(u64, ValueId)>,
+    /// Attributes of the key's value.
+    attributes: Attributes,
     /// Value whose upload was interrupted.
     interrupted: Option<ValueId>,
     /// Number of batches that have joined a value.
     batches: i64,
 }
 
-/// Each client uploads, interrupts, continues, touches and deletes a value, and reads those of all. At the end, the nodes
+/// Each client uploads, also in numbered parts, interrupts, continues, touches and deletes a value with attributes, and reads
+/// those of all. At the end, the nodes
 /// keep only parts of live values.
 #[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn upload(seed: u64) {
     settings::OF_SCENARIO.get_or_init(|| SETTINGS);
     let (mut cluster, clients, watching) = start(seed).await;
-    // Switches the feature on, which needs all nodes.
+    // Switches the features on, which needs all nodes.
     clients
         .first()
         .expect("a client")
         .put_stream("long", stream::iter([Ok::<_, &str>(vec![0; 5_000].into())]))
         .await
         .expect("a put");
+    let multipart = Multipart::begin(clients.first().expect("a client"), "long".into(), Bytes::new()).await;
+    multipart.expect("an upload").end().await.expect("its end");
     let (rng, end, mut working) = (Rng::new(seed, "faults"), CancellationToken::new(), JoinSet::new());
     for (number, client) in clients.iter().cloned().enumerate() {
         let (key, rng) = (format!("value/{number}"), Rng::new(seed, &format!("writer{number}")));
         working.spawn(
-            Writer { client, key, rng, current: None, interrupted: None, batches: 0 }.work(end.clone()),
+            Writer {
+                client,
+                key,
+                rng,
+                current: None,
+                attributes: Attributes::new(),
+                interrupted: None,
+                batches: 0,
+            }
+            .work(end.clone()),
         );
     }
     let is_alone = false;
@@ -99,10 +117,52 @@ fn content(id: ValueId) -> impl Stream<Item = Result<Bytes, &'static str>> + Sen
     stream::iter([Ok(values::bytes(id))])
 }
 
+/// Content of a numbered part.
+struct PartContent(Bytes);
+
+impl PartReader for PartContent {
+    async fn read_part(&mut self, bytes: RangeInclusive<usize>) -> Result<ValuePart, Error> {
+        let bytes = self.0.split_to(self.0.len().min(*bytes.end()));
+        Ok(ValuePart { bytes, is_last: self.0.is_empty(), reservation: Box::new(()) })
+    }
+}
+
 impl Writer {
+    fn next_attributes(&self) -> Attributes {
+        Attributes::new().with_metadata("n", "x".repeat(self.rng.range(0..300) as usize))
+    }
+
+    /// Stores a value in three parts with gaps between their numbers, from the last one to the first. Before that, each part
+    /// may get other content, with or without a receipt.
+    async fn upload_numbered(&mut self) -> Result<(), Error> {
+        let (id, attributes, window) = (self.next_value(), self.next_attributes(), PartWindow::new(1 << 20));
+        let (upload, mut rest) =
+            (Multipart::begin(&self.client, self.key.clone().into(), Bytes::new()).await?, values::bytes(id));
+        for part in [9_000, 40, 1] {
+            let content =
+                rest.split_off(if part == 1 { 0 } else { self.rng.range(0..rest.len() as u64 + 1) as usize });
+            let other = self.rng.one_in(2).then(|| (Bytes::from(vec![7; 3_000]), self.rng.one_in(2)));
+            for (content, is_complete) in other.into_iter().chain([(content, true)]) {
+                let (attempt, _) = upload.claim(part).await?;
+                attempt.store(PartContent(content.clone()), content.len() as u64, &window).await?;
+                if is_complete {
+                    attempt.complete(attributes.encode()).await?;
+                }
+            }
+        }
+        let parts = upload.receipts(1..=9_000).await?.parts;
+        let pieces = parts.into_iter().filter_map(|part| Some(part.receipt?.pieces)).collect();
+        self.current =
+            Some((self.client.commit(upload.join(Batch::new(), pieces).attributes(&attributes)).await?, id));
+        self.attributes = attributes;
+        // Otherwise the other pieces expire.
+        _ = upload.end().await;
+        Ok(())
+    }
+
     async fn work(mut self, end: CancellationToken) -> i64 {
         while !end.is_cancelled() {
-            let kind = self.rng.range(0..8);
+            let kind = self.rng.range(0..9);
             let result = self.call(kind).await;
             note!("call {kind} of {} ends: {result:?}", self.key);
             // A full disk ends the attempts of a write, and an outage may last longer than a part lives.
@@ -131,7 +191,10 @@ impl Writer {
             0 | 1 => {
                 let id = self.next_value();
                 let batch = Batch::new().put_upload(client.upload(key, content(id)).await?, Ttl::Never);
-                self.current = Some((client.commit(batch.add("batches", 1)).await?, id));
+                let attributes = self.next_attributes();
+                self.current =
+                    Some((client.commit(batch.attributes(&attributes).add("batches", 1)).await?, id));
+                self.attributes = attributes;
                 self.batches += 1;
             }
             2 => {
@@ -141,6 +204,7 @@ impl Writer {
                     client.put_stream_with(key, content(id), PutOptions::new().expect(expect)).await?,
                     id,
                 ));
+                self.attributes = Attributes::new();
             }
             3 => {
                 let id = self.next_value();
@@ -162,9 +226,13 @@ impl Writer {
                 self.current = None;
             }
             5 | 6 => {
+                if let Some(info) = client.info(&key).await? {
+                    assert!(info.attributes == self.attributes && info.written_at.is_some(), "{info:?}");
+                }
                 let found = client.get(key).await?.map(|found| (found.revision, values::id(&found.bytes)));
                 assert_eq!(found, self.current.map(|(revision, id)| (revision, Some(id))), "{}", self.key);
             }
+            7 => self.upload_numbered().await?,
             _ => {
                 let listed: Vec<_> = client.walk(Scan::prefix("value/").keys_only()).try_collect().await?;
                 for item in listed {

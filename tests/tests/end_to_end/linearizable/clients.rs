@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::history::{Call, Outcome, Record, Seen};
 use super::http::HttpClient;
+use crate::s3::client::S3Client;
 
 /// Number of keys. There are so few that the clients often use the same key at the same time.
 pub const KEYS: usize = 5;
@@ -87,6 +88,14 @@ impl From<Error> for CallError {
     }
 }
 
+/// Way in which a client reaches the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    Native,
+    Http,
+    S3,
+}
+
 /// One client. Its calls do not overlap.
 pub struct Worker {
     number: u32,
@@ -96,8 +105,10 @@ pub struct Worker {
     /// One client for each node, whose reads this node must answer itself. These clients never write: a write
     /// would show them the leader, and then they would read there.
     readers: Vec<Client>,
-    /// Replaces the other clients. Has the addresses of the nodes.
-    http: Option<(HttpClient, Vec<String>)>,
+    protocol: Protocol,
+    http: HttpClient,
+    s3: S3Client,
+    nodes: Vec<String>,
     history: Vec<Record>,
 }
 
@@ -110,12 +121,14 @@ impl Worker {
     pub fn new(number: u32, addresses: &BTreeMap<u64, String>, rng: StdRng, shared: Arc<Shared>) -> Self {
         let writer = client(addresses.values(), WRITE_DEADLINE);
         let readers = addresses.values().map(|address| client([address], READ_DEADLINE)).collect();
-        Self { number, rng, shared, writer, readers, http: None, history: Vec::new() }
+        let (protocol, nodes) = (Protocol::Native, addresses.values().cloned().collect());
+        let (http, s3) = (HttpClient::new(), S3Client::new(kv_tests::NO_NODE));
+        Self { number, rng, shared, writer, readers, protocol, http, s3, nodes, history: Vec::new() }
     }
 
-    /// Makes all calls over HTTP, each to any node.
-    pub fn over_http(self, addresses: &BTreeMap<u64, String>) -> Self {
-        Self { http: Some((HttpClient::new(), addresses.values().cloned().collect())), ..self }
+    /// Makes all calls with this protocol. Those over HTTP and S3 go to any node.
+    pub fn over(self, protocol: Protocol) -> Self {
+        Self { protocol, ..self }
     }
 
     /// Sets deadlines that are as long as those of an application.
@@ -174,13 +187,14 @@ impl Worker {
         };
         let node = self.rng.random_range(0..self.readers.len());
         let called = self.shared.now();
-        let outcome = match (&self.http, call) {
-            (Some((client, nodes)), _) => {
-                let deadline = if call == Call::Get { READ_DEADLINE } else { WRITE_DEADLINE };
-                client.call(&nodes[node], &key_name(key), call, deadline).await
+        let deadline = if call == Call::Get { READ_DEADLINE } else { WRITE_DEADLINE };
+        let outcome = match (self.protocol, call) {
+            (Protocol::Http, _) => self.http.call(&self.nodes[node], &key_name(key), call, deadline).await,
+            (Protocol::S3, _) => {
+                super::s3::call(&self.s3, &self.nodes[node], &key_name(key), call, deadline).await
             }
-            (None, Call::Get) => self.get(node, key).await.map_err(CallError::from),
-            (None, _) => self.write(key, call).await.map_err(CallError::from),
+            (Protocol::Native, Call::Get) => self.get(node, key).await.map_err(CallError::from),
+            (Protocol::Native, _) => self.write(key, call).await.map_err(CallError::from),
         };
         match outcome {
             Ok(outcome) => self.record(key, called, call, outcome),
@@ -233,7 +247,7 @@ impl Worker {
 }
 
 fn key_name(key: usize) -> String {
-    format!("key{key}")
+    format!("keys/{key}")
 }
 
 /// Returns the value with this number: the number itself, followed by incompressible bytes that depend on it.

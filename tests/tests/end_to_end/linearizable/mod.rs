@@ -6,6 +6,7 @@ mod http;
 mod known;
 mod model;
 mod nemesis;
+mod s3;
 
 use std::path::{Path, PathBuf};
 
@@ -15,23 +16,25 @@ use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, block_in_place};
 
-use clients::{Shared, Worker};
+use clients::{Protocol, Shared, Worker};
 use history::{Call, Outcome, Record};
 
 use crate::membership::{joining, wait_for_voters};
 
-const CLIENTS: u32 = 8;
+const CLIENTS: u32 = 9;
 
-fn uses_http(client: u32) -> bool {
-    client % 2 == 1
+const PROTOCOLS: [Protocol; 3] = [Protocol::Native, Protocol::Http, Protocol::S3];
+
+fn protocol_of(client: u32) -> Protocol {
+    PROTOCOLS[client as usize % PROTOCOLS.len()]
 }
 
 /// Catches: a follower or a deposed leader that answers reads from an old state; an acknowledged write that
 /// a new leader does not have; a write that is applied twice; a refused write that takes effect; a killed
 /// node that forgets its vote or its log.
 ///
-/// `KV_LIN_OPS` sets the minimum number of answered calls. Every fault happens at least once. Half of the clients
-/// use HTTP.
+/// `KV_LIN_OPS` sets the minimum number of answered calls. Every fault happens at least once. A third of the
+/// clients use HTTP, and a third S3.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn every_answer_fits_one_order_of_all_calls() {
     let calls = number_from_env("KV_LIN_OPS", 2_000);
@@ -39,13 +42,18 @@ async fn every_answer_fits_one_order_of_all_calls() {
     let mut rng = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = start_cluster_with_short_log(dir.path());
+    // Makes the bucket, and switches the features on that S3 needs.
+    let marker = kv_client::Batch::new()
+        .put("keys/", "")
+        .attributes(&kv_client::Attributes::new().with_metadata("a", "b"));
+    cluster.client().commit(marker).await.unwrap();
     let shared = Shared::new();
     let (stop, stopped) = watch::channel(false);
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
         let rng = StdRng::from_rng(&mut rng);
         let worker = Worker::new(number, &cluster.addresses, rng, shared.clone());
-        let worker = if uses_http(number) { worker.over_http(&cluster.addresses) } else { worker };
+        let worker = worker.over(protocol_of(number));
         clients.spawn(worker.run(stopped.clone()));
     }
     loop {
@@ -59,9 +67,11 @@ async fn every_answer_fits_one_order_of_all_calls() {
     let reader = Worker::new(CLIENTS, &cluster.addresses, StdRng::from_rng(&mut rng), shared.clone());
     history.extend(reader.read_all().await);
     block_in_place(|| cluster.terminate());
-    let (over_http, others): (Vec<_>, Vec<_>) = history.iter().partition(|record| uses_http(record.client));
-    assert_has_each_kind_of_call(&others);
-    assert_has_each_kind_of_call(&over_http);
+    for protocol in PROTOCOLS {
+        assert_has_each_kind_of_call(&Vec::from_iter(
+            history.iter().copied().filter(|record| protocol_of(record.client) == protocol),
+        ));
+    }
     if let Err(why) = model::check(&history) {
         let saved = save(&history, seed);
         let data = dir.keep();
