@@ -1,4 +1,4 @@
-"""kvnode, over HTTP and with its own client."""
+"""kvnode, over HTTP, over S3, and with its own client."""
 
 import json
 import os
@@ -34,6 +34,17 @@ class Kvnode(System):
 
     def list_request(self, name: str) -> tuple[str, str]:
         return f"/{name}/", "list"
+
+
+class KvnodeS3(Kvnode):
+    notes = dict.fromkeys((1, 3), "as kvnode, but S3 with SigV4; MD5 for the ETag")
+    prefix, marker = System.prefix, System.marker
+    list_request = System.list_request
+
+    def start(self) -> None:
+        super().start()
+        until("bucket", self.call, *self.kvadmin("put", "bench/", ""))
+        self.key = ("anonymous", "anonymous", "us-east-1")
 
 
 class KvnodeNative(Kvnode):

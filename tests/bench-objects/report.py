@@ -123,6 +123,18 @@ def print_ratios(results: Results) -> None:
     print_table(f"kvnode over HTTP / the best of {', '.join(PEERS)}:", lines)
 
 
+def print_s3_ratios(results: Results) -> None:
+    lines = [["load", *(cell for name in NODES.values() for cell in (f"S3, {name}", "/ HTTP", "/ minio"))]]
+    for work, systems in results.items():
+        line = []
+        for nodes in NODES:
+            s3, *others = (median(systems.get((nodes, name), []), rate) for name in ("kvnode-s3", "kvnode", "minio"))
+            line += [text(s3), *(text(ratio(s3, other)) for other in others)]
+        if any(line):
+            lines.append([f"{work.title()}, {work.unit()}", *line])
+    print_table("kvnode over S3, and its ratios to kvnode over HTTP and to minio:", lines)
+
+
 def print_multiples(results: Results) -> None:
     lines = [["load", *(cell for name in NODES.values() for cell in (f"HTTP, {name}", "native", "multiple"))]]
     for work, systems in results.items():
@@ -157,4 +169,5 @@ def show(rows: list[Row]) -> None:
     print_details(results)
     print_notes(rows)
     print_ratios(results)
+    print_s3_ratios(results)
     print_multiples(results)

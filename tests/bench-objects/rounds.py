@@ -8,7 +8,7 @@ from argparse import Namespace
 from collections.abc import Iterator
 from pathlib import Path
 
-from kvnode import Kvnode, KvnodeNative
+from kvnode import Kvnode, KvnodeNative, KvnodeS3
 from loads import run_load
 from peers import Garage, GarageNoSync, Minio, MinioNoMd5, Nginx, Seaweed
 from syncs import count_syncs
@@ -16,6 +16,7 @@ from system import Folders, Row, System
 
 SYSTEMS: dict[str, type[System]] = {
     "kvnode": Kvnode,
+    "kvnode-s3": KvnodeS3,
     "kvnode-native": KvnodeNative,
     "minio": Minio,
     "garage": Garage,

@@ -112,3 +112,34 @@ fn the_commands_for_three_nodes_work_in_their_order() {
     let ended: ProcessResult = shell(&format!("{script}wait"), dir.path()).output().unwrap().into();
     assert!(ended.expect_code(0).contains("ready node=4"));
 }
+
+/// Catches: an example for a client of S3 that fails, or needs a missing step.
+#[test]
+fn the_examples_of_s3_clients_work() {
+    let (dir, page) = (tempfile::tempdir().unwrap(), text_of("docs/s3.md"));
+    let node = Node::start(&dir.path().join("kvnode-data"));
+    let section = page.split("\n## ").find(|section| section.starts_with("Clients")).unwrap();
+    let [variables, aws, rclone, restic] = blocks(section, "sh")[..] else { panic!("{section}") };
+    // No client may use the settings of this machine, or ask for credentials anywhere.
+    let alone = "unset ${!AWS_*} ${!RCLONE_*} ${!RESTIC_*}; export XDG_CACHE_HOME=$PWD XDG_CONFIG_HOME=$PWD \
+                 AWS_EC2_METADATA_DISABLED=true AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null";
+    let run = |script: &str| -> ProcessResult {
+        let script = format!("{alone}\n{variables}{script}").replace("127.0.0.1:7400", &node.listen);
+        shell(&script, dir.path()).env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap().into()
+    };
+    run("mkdir photos; head -c 9000000 /dev/urandom > photos/cat.jpg; kvadmin put shop/ ''").expect_code(0);
+    let boto3 = format!("python3 <<'END'\n{}END\n", blocks(section, "python").concat());
+    let has_boto3 = "python3 -c 'import boto3; assert list(map(int, boto3.__version__.split(\".\"))) >= [1, 36]'";
+    for (client, probe, example, check) in [
+        ("AWS CLI", "aws --version", aws, "kvadmin get shop/photos/cat.jpg | cmp - photos/cat.jpg"),
+        ("boto3 1.36", has_boto3, &boto3, "[ $(kvadmin get shop/stock) = 4 ]"),
+        ("rclone", "rclone version", rclone, "kvadmin get shop/copy/cat.jpg | cmp - photos/cat.jpg"),
+        ("restic", "restic version", restic, "restic dump latest /photos/cat.jpg | cmp - photos/cat.jpg"),
+    ] {
+        match run(probe).code {
+            Some(0) => _ = run(&format!("{example}{check}")).expect_code(0),
+            _ => kv_tests::report_skipped(&format!("there is no {client}")),
+        }
+    }
+    node.terminate().expect_code(0);
+}
