@@ -68,7 +68,6 @@ pub(crate) struct Gateway {
     replies: ByteBudget,
     downloads: kv_client::PieceMemory,
     writer: BodyWriter,
-    has_s3: bool,
     s3: S3Api,
 }
 
@@ -85,7 +84,6 @@ impl Gateway {
         let bytes = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
         Arc::new(Self {
             writer: BodyWriter::new(settings, inside.shared.clone()),
-            has_s3: settings.s3.enabled,
             s3: S3Api::new(settings, inside.shared.clone()),
             clients: Clients::new(inside),
             rules: BrowserRules::new(settings),
@@ -129,7 +127,7 @@ impl Caller {
         let mut body = RequestBody::new(&head.headers, body, self.gateway.bodies.clone());
         let origin = self.gateway.rules.listed_origin(&head.headers).cloned();
         // A browser asks with the presigned URL of its next request.
-        let may_be_s3 = self.gateway.has_s3 && head.method != Method::OPTIONS;
+        let may_be_s3 = head.method != Method::OPTIONS;
         let mut response = match may_be_s3.then(|| Signature::parse(&head).transpose()).flatten() {
             Some(signature) => Box::pin(self.s3.respond(&self.gateway, head, signature, &mut body)).await,
             None => self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response),

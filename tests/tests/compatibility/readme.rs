@@ -129,7 +129,8 @@ fn the_examples_of_s3_clients_work() {
     };
     run("mkdir photos; head -c 9000000 /dev/urandom > photos/cat.jpg; kvadmin put shop/ ''").expect_code(0);
     let boto3 = format!("python3 <<'END'\n{}END\n", blocks(section, "python").concat());
-    let has_boto3 = "python3 -c 'import boto3; assert list(map(int, boto3.__version__.split(\".\"))) >= [1, 36]'";
+    let has_boto3 =
+        "python3 -c 'import boto3; assert list(map(int, boto3.__version__.split(\".\"))) >= [1, 36]'";
     for (client, probe, example, check) in [
         ("AWS CLI", "aws --version", aws, "kvadmin get shop/photos/cat.jpg | cmp - photos/cat.jpg"),
         ("boto3 1.36", has_boto3, &boto3, "[ $(kvadmin get shop/stock) = 4 ]"),

@@ -8,9 +8,10 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
-use kv_client::{Batch, Browse, Error, Expect, UserRole, prefix_end};
+use kv_api::uploads::UPLOADS_MAX;
+use kv_client::{Batch, Browse, Error, Expect, Multipart, Scan, UserRole, prefix_end};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -141,11 +142,15 @@ impl S3Call {
         Ok(response)
     }
 
+    /// Also ends the unfinished uploads of the bucket.
     pub(super) async fn delete_bucket(&self) -> Result<Response, S3Error> {
         let (bucket, marker) = (&self.request.bucket, self.request.key());
         self.check_may_write(&marker)?;
-        let not_empty =
-            || S3Code::BucketNotEmpty.because(format!("the bucket {bucket} has objects: delete them first"));
+        let not_empty = || {
+            S3Code::BucketNotEmpty.because(format!(
+                "the bucket has keys, which `kvadmin ls {bucket}/` lists: delete them first"
+            ))
+        };
         let first = self
             .client
             .browse_stored(Browse::prefix(marker.clone()).limit(2))
@@ -160,10 +165,20 @@ impl S3Call {
         let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
         let write =
             AtomicWrite { conditions: vec![is_only_key], changes: vec![KeyChange::Delete { key: marker }] };
+        // Before the delete, so that no upload of a new bucket with this name is among them.
+        let uploads = Multipart::list(&self.client, Scan::prefix(self.request.key())).take(UPLOADS_MAX);
+        let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
         let deleted = self.client.commit(Batch::from_write(write)).await;
         self.gateway.s3.buckets.0.lock().remove(bucket);
         match deleted {
-            Ok(_) => Ok(empty_response(StatusCode::NO_CONTENT)),
+            Ok(_) => {
+                if let Err(error) =
+                    stream::iter(uploads).map(Ok).try_for_each(|name| self.client.end_upload(name)).await
+                {
+                    tracing::warn!(%error, "uploads of a deleted bucket remain until they expire");
+                }
+                Ok(empty_response(StatusCode::NO_CONTENT))
+            }
             Err(Error::Refused { .. }) if self.find_bucket(bucket).await? => Err(not_empty()),
             Err(Error::Refused { .. }) => Err(no_such_bucket(bucket)),
             Err(error) => Err(error.into()),

@@ -126,7 +126,7 @@ impl From<Error> for S3Error {
             (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
                 S3Code::InsufficientStorage
             }
-            (_, Some(Cause::UploadEnded)) => S3Code::NoSuchUpload,
+            (_, Some(Cause::UploadEnded)) => return super::multipart::no_such_upload(),
             (_, Some(Cause::FeatureOff)) => S3Code::ServiceUnavailable,
             (Error::Protocol { endpoint, .. }, _) => {
                 let why = format!(
@@ -143,7 +143,11 @@ impl From<Error> for S3Error {
             (Error::Failed(_) | Error::Corrupt(_), _) => S3Code::InternalError,
             _ => S3Code::SlowDown,
         };
-        code.because(error)
+        match error {
+            // The code says what the start of these texts would.
+            Error::Failed(why) | Error::Invalid(why) | Error::Denied(why) => code.because(why),
+            _ => code.because(error),
+        }
     }
 }
 

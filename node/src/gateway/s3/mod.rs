@@ -50,6 +50,8 @@ const DOCUMENT_MEMORY_BYTES: u32 = 4 << 20;
 /// State of the S3 API that all connections share.
 pub(super) struct S3Api {
     shared: Arc<Shared>,
+    /// The setting `s3.enabled`.
+    is_enabled: bool,
     /// Names whose subdomains are buckets.
     domains: Vec<String>,
     buckets: KnownBuckets,
@@ -82,7 +84,13 @@ struct S3Call {
 impl S3Api {
     pub(super) fn new(settings: &Settings, shared: Arc<Shared>) -> Self {
         let domains = settings.s3.domains.iter().flat_map(|domains| domains.0.clone()).collect();
-        Self { shared, domains, buckets: KnownBuckets::default(), requests: AtomicU64::new(0) }
+        Self {
+            shared,
+            is_enabled: settings.s3.enabled,
+            domains,
+            buckets: KnownBuckets::default(),
+            requests: AtomicU64::new(0),
+        }
     }
 
     fn next_request_id(&self) -> String {
@@ -127,6 +135,10 @@ impl S3Connection {
         let (id, name) = (api.next_request_id(), request.as_ref().map_or("Unknown", |request| request.name));
         let timer = api.shared.requests.begin_s3(name);
         let answer = async {
+            if !api.is_enabled {
+                return Err(S3Code::NotImplemented
+                    .because("S3 is turned off on this node: see the setting s3.enabled"));
+            }
             let signature = signature.as_ref().map_err(S3Error::clone)?;
             let (user, client, signer) =
                 authenticate(gateway, &head, signature, host_bucket.as_deref()).await?;

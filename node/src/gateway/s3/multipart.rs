@@ -34,7 +34,7 @@ pub(super) fn upload_id(number: u64, token: Revision) -> String {
     format!("{token:016x}{:08x}", number as u32)
 }
 
-fn no_such_upload() -> S3Error {
+pub(super) fn no_such_upload() -> S3Error {
     S3Code::NoSuchUpload
         .because("the key has no upload with this id: it was completed or aborted, or has expired")
 }
@@ -249,11 +249,12 @@ impl S3Call {
         body: &mut RequestBody,
     ) -> Result<Response, S3Error> {
         let upload = self.upload()?;
+        self.require_bucket(&self.request.bucket).await?;
         let named = named_parts(&self.read_document(body, BodyRole::Completion).await?)?;
         let _memory = self.document_memory().await;
         let digests = match self.join(&upload, &named).await {
-            Err(error) if error.is(S3Code::NoSuchUpload) => {
-                // An earlier attempt may have succeeded.
+            Err(error) if error.is(S3Code::NoSuchUpload) || error.is(S3Code::PreconditionFailed) => {
+                // Another attempt may have succeeded, and so have ended the upload or broken the condition.
                 let object = self.client.stored_info(self.request.key()).await?;
                 let is_own = |digests: &ContentDigests| {
                     digests.md5 == md5_of_parts(&named)

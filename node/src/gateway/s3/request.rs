@@ -208,8 +208,6 @@ pub(super) struct S3Request {
     pub headers: HeaderMap,
     parameters: BTreeMap<String, String>,
     route: &'static S3Route,
-    /// True if the signature is of version 2, which covers only some parameters.
-    has_unsigned_parameters: bool,
 }
 
 impl S3Request {
@@ -232,13 +230,12 @@ impl S3Request {
             (_, "") => PathLevel::Bucket,
             _ => PathLevel::Object,
         };
-        let (mut parameters, mut has_unsigned_parameters) = (BTreeMap::new(), false);
+        let mut parameters = BTreeMap::new();
         for parameter in
             head.uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty())
         {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
             let (name, value) = (decode_text(name)?, decode_text(&value.replace('+', " "))?);
-            has_unsigned_parameters |= name == "AWSAccessKeyId";
             let is_argument = !is_signature_parameter(&name) && name != "x-id";
             if is_argument && parameters.insert(name.clone(), value).is_some() {
                 return Err(S3Code::InvalidArgument
@@ -254,17 +251,7 @@ impl S3Request {
         let route = ROUTES.iter().find(fits).ok_or_else(|| S3Error::not_implemented("this operation"))?;
         let (operation, name, is_head, headers) =
             (route.operation, route.name, head.method == Method::HEAD, HeaderMap::new());
-        Ok(Self {
-            operation,
-            name,
-            is_head,
-            bucket,
-            object,
-            headers,
-            parameters,
-            route,
-            has_unsigned_parameters,
-        })
+        Ok(Self { operation, name, is_head, bucket, object, headers, parameters, route })
     }
 
     /// Adds the headers, once their signature is verified. Refuses all that the operation does not know.
@@ -274,14 +261,14 @@ impl S3Request {
             if parameters.contains(&&**name) || selectors.contains(&&**name) && name != COPY_SOURCE {
                 continue;
             }
-            // A presigned URL may have headers as parameters.
+            // A presigned URL may have headers as parameters. Each version of the signature covers those of S3.
             let unknown =
                 || S3Error::not_implemented(format!("the parameter {:?} in {}", shortened(name), self.name));
             let (name, value) =
                 HeaderName::from_str(name).ok().zip(HeaderValue::from_str(value).ok()).ok_or_else(unknown)?;
             match headers.get(&name) {
                 Some(sent) if *sent == value => {}
-                None if name.as_str().starts_with("x-amz-") && !self.has_unsigned_parameters => {
+                None if name.as_str().starts_with("x-amz-") => {
                     headers.try_insert(name, value).map_err(|_| unknown())?;
                 }
                 _ => return Err(unknown()),
@@ -298,11 +285,12 @@ impl S3Request {
                 *known == name
                     && values.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(value.as_bytes()))
             };
-            if !ONLY_AS.iter().any(is_harmless) {
-                return Err(S3Error::not_implemented(format!(
-                    "the header {name} with this value in {}",
-                    self.name
-                )));
+            if name == "x-amz-security-token" {
+                return Err(S3Error::not_implemented("session tokens, so unset AWS_SESSION_TOKEN"));
+            } else if !ONLY_AS.iter().any(is_harmless) {
+                let value =
+                    if ONLY_AS.iter().any(|(known, _)| *known == name) { " with this value" } else { "" };
+                return Err(S3Error::not_implemented(format!("the header {name}{value} in {}", self.name)));
             }
         }
         self.headers = headers;
@@ -432,12 +420,12 @@ mod tests {
         assert_eq!(parse("PUT", "/b/k?x-id=PutObject", &harmless).unwrap().name, "PutObject");
     }
 
-    /// Catches: the holder of a presigned PUT of version 2 who adds a parameter, and so copies any object of the user.
     #[test]
-    fn only_signed_parameters_become_headers() {
-        let copy = parse("PUT", "/b/k?x-amz-copy-source=b/secret", &[]).unwrap();
-        assert_eq!((copy.name, copy.header(COPY_SOURCE)), ("CopyObject", Some("b/secret")));
-        assert!(parse("PUT", "/b/k?x-amz-copy-source=b/secret&AWSAccessKeyId=a", &[]).is_err());
-        assert!(parse("PUT", "/b/k?x-amz-meta-a=1&AWSAccessKeyId=a", &[("x-amz-meta-a", "1")]).is_ok());
+    fn parameters_of_a_presigned_url_become_headers() {
+        let copy = parse("PUT", "/b/k?x-amz-copy-source=b/other", &[]).unwrap();
+        assert_eq!((copy.name, copy.header(COPY_SOURCE)), ("CopyObject", Some("b/other")));
+        assert!(parse("PUT", "/b/k?x-amz-meta-a=1", &[("x-amz-meta-a", "1")]).is_ok());
+        assert!(parse("PUT", "/b/k?x-amz-meta-a=1", &[("x-amz-meta-a", "2")]).is_err());
+        assert!(parse("PUT", "/b/k?x-amz-acl=public-read", &[]).is_err());
     }
 }

@@ -80,7 +80,7 @@ impl S3Call {
             self.check_may_write(&self.request.key())?;
         }
         self.prepare_body(body, role)?;
-        let too_long = || malformed(format!("it may have {DOCUMENT_BYTES_MAX} bytes"));
+        let too_long = || malformed(format!("it may have at most {DOCUMENT_BYTES_MAX} bytes"));
         if body.length.is_some_and(|bytes| bytes > DOCUMENT_BYTES_MAX.into()) {
             return Err(too_long());
         }
@@ -155,7 +155,7 @@ impl S3Call {
             match &*record.name {
                 "Quiet" => is_quiet = record.text.trim() == "true",
                 "Object" if objects.len() < DELETES_MAX => objects.push(self.object_to_delete(record)?),
-                "Object" => return Err(malformed(format!("it may name {DELETES_MAX} objects"))),
+                "Object" => return Err(malformed(format!("it may name at most {DELETES_MAX} objects"))),
                 other => return Err(unknown_element(other)),
             }
             Ok(())
@@ -195,10 +195,6 @@ impl S3Call {
             .take("Key")
             .filter(|name| !name.is_empty())
             .ok_or_else(|| malformed("an object has no key"))?;
-        if name.len() > OBJECT_BYTES_MAX {
-            return Err(S3Code::KeyTooLongError
-                .because(format!("a key in this request may have {OBJECT_BYTES_MAX} bytes")));
-        }
         let conditions = WriteConditions {
             matches: record.take("ETag"),
             bytes: record.take("Size").map(|text| parse_number("Size", &text)).transpose()?,

@@ -17,13 +17,22 @@ async fn begin(s3: &S3Client, path: &str) -> String {
 }
 
 async fn complete(s3: &S3Client, upload: &str, parts: &[(u16, &str)]) -> S3Answer {
+    complete_if(s3, upload, parts, &[]).await
+}
+
+async fn complete_if(
+    s3: &S3Client,
+    upload: &str,
+    parts: &[(u16, &str)],
+    conditions: &[(&str, &str)],
+) -> S3Answer {
     let part = |(number, etag): &(u16, &str)| {
         format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>")
     };
     let parts: String = parts.iter().map(part).collect();
     s3.send(
         &format!("POST {upload}"),
-        &[],
+        conditions,
         format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"),
     )
     .await
@@ -128,4 +137,29 @@ async fn uploads_and_copies_work_beside_native_calls() {
     s3.ask(&format!("DELETE {aborted}")).await.ok();
     s3.ask(&format!("GET {aborted}")).await.fails(404, "NoSuchUpload");
     assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
+}
+
+/// Catches: a client whose repeated completion makes it believe that it has lost a race; an upload that outlasts its bucket.
+#[tokio::test(flavor = "multi_thread")]
+async fn completion_can_be_repeated_at_any_time_but_needs_its_bucket() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, s3) = node_with_bucket(Launch::new(dir.path())).await;
+    let (first, second) = (begin(&s3, "/shop/a").await, begin(&s3, "/shop/a").await);
+    let mut etag = String::new();
+    for upload in [&first, &second] {
+        etag = s3.send(&format!("PUT {upload}&partNumber=1"), &[], "same").await.ok().etag();
+    }
+    let (parts, absent) = ([(1, &*etag)], [("if-none-match", "*")]);
+    for answer in join_all((0..8).map(|_| complete_if(&s3, &first, &parts, &absent))).await {
+        answer.ok();
+    }
+    complete_if(&s3, &second, &parts, &absent).await.fails(412, "PreconditionFailed");
+    // A native client has written a key that S3 could not.
+    let long = "k".repeat(2_000);
+    node.client().put(format!("shop/{long}"), "").await.unwrap();
+    let both = format!("<Delete><Object><Key>a</Key></Object><Object><Key>{long}</Key></Object></Delete>");
+    s3.send("POST /shop?delete", &[], both).await.ok();
+    s3.ask("DELETE /shop").await.ok();
+    complete(&s3, &second, &parts).await.fails(404, "NoSuchBucket");
+    assert_eq!(node.client().uploads(Scan::all()).await, Ok(vec![]));
 }
