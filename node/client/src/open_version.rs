@@ -150,8 +150,8 @@ impl OpenVersion {
         // Before the call, whose answer may never arrive.
         self.record(endpoint, true);
         let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max };
-        let found = match call_if_known(connection, KvRequest::Open { request }, until).await {
-            Ok(KvResponse::Open(found)) => found.map_err(AttemptFailure::from),
+        let found = match call_if_known(connection, KvRequest::Read { request }, until).await {
+            Ok(KvResponse::Read(found)) => found.map_err(AttemptFailure::from),
             Ok(_) => Err(mismatch(&connection.endpoint)),
             Err(failure) if is_unknown_call(&failure) => Err(failure),
             Err(failure) => return Err(failure),

@@ -100,7 +100,7 @@ macro_rules! replies {
 }
 
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
-    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts);
+    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
@@ -243,10 +243,10 @@ impl ServiceRequests {
 
     /// Counts the value or the items of a reply that passes no connection.
     pub(crate) fn count_response(&self, response: &KvResponse) {
-        use KvResponse::{Get, Open, Piece, Preview, Reverse, Scan};
+        use KvResponse::{Get, Piece, Preview, Read, Reverse, Scan};
         let bytes = match response {
             Get(Ok(Some(found))) | Piece(Ok(Some(found))) => found.value.len() as u64,
-            Open(Ok(Some(opened))) => opened.found.value.len() as u64,
+            Read(Ok(Some(opened))) => opened.found.value.len() as u64,
             KvResponse::List(Ok(page)) => page.entries.iter().map(|entry| entry.page_bytes()).sum(),
             Scan(Ok(page)) | Preview(Ok(page)) | Reverse(Ok(page)) => {
                 page.items.iter().map(|item| item.page_bytes()).sum()
@@ -270,7 +270,7 @@ impl Call {
         let name = match request.name() {
             // One label for all writes and one for all gets, whichever version the client has.
             "Kv.write_once" => "Kv.write",
-            "Kv.open" => "Kv.get",
+            "Kv.open" | "Kv.read" => "Kv.get",
             name => name,
         };
         Self::of_method(service, name, Some(context.deadline))

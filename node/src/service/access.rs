@@ -378,6 +378,7 @@ methods! {
         Receipts { name } needs Write, Keys::One(&name.key), "the key";
         Multiparts { request } needs Write,
             Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() }), "the range";
+        Read { request } needs Read, Keys::One(&request.get.key), "the key";
     }
 }
 

@@ -142,7 +142,11 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(watch::keys(&call, request)).await
     }
 
-    async fn open(self, _: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
+    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+        Ok(self.read(context, request).await?.map(|opened| opened.found))
+    }
+
+    async fn read(self, _: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
         let call = self.0.into();
         admit_get(&call, &request.get).await?;
         downloads::open(&call, request).await.inspect(|_| call.requests.count_reads(1))

@@ -103,7 +103,11 @@ impl Kv for Services {
         Ok(KeysPage::default())
     }
 
-    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
+    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
+        Ok(self.read(context, request).await?.map(|opened| opened.found))
+    }
+
+    async fn read(self, context: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
         Ok(self.get(context, request.get).await?.map(OpenReply::from))
     }
 

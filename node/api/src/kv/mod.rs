@@ -60,7 +60,7 @@ pub trait Kv {
     /// Lists the first keys of a range, as of [`WatchRequest::after`] or later. Does not wait.
     async fn watched_keys(request: WatchRequest) -> Result<KeysPage, KvError>;
     /// Begins a download; `None`: the key does not exist. Older nodes do not know this call, nor the following ones.
-    async fn open(request: OpenRequest) -> Result<Option<OpenReply>, KvError>;
+    async fn open(request: OpenRequest) -> Result<Option<GetReply>, KvError>;
     /// Reads at most 1 MiB of the version of a download; `None`: the node does not keep it.
     async fn piece(key: Bytes, download: u64, range: ByteRange) -> Result<Option<GetReply>, KvError>;
     /// Ends a download, if the node still keeps its version.
@@ -71,4 +71,6 @@ pub trait Kv {
     async fn receipts(name: UploadName, first: u16, last: u16) -> Result<Option<ReceiptsPage>, KvError>;
     /// Lists the next multipart uploads; none at the end. [`Kv::uploads`] leaves them out, so that no writer takes one over.
     async fn multiparts(request: UploadsRequest) -> Result<Vec<OpenMultipart>, KvError>;
+    /// [`Kv::open`] that also returns write time and attributes.
+    async fn read(request: OpenRequest) -> Result<Option<OpenReply>, KvError>;
 }

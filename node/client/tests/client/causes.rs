@@ -37,6 +37,7 @@ async fn each_cause_survives_the_wire() {
         (texts::few_inodes(3), Cause::DiskFull),
         (texts::disks_nearly_full(&[2, 3]), Cause::DiskFull),
         (texts::too_many_uploads(), Cause::TooManyUploads),
+        (texts::feature_off("node 3 does not answer".into()), Cause::FeatureOff),
         (texts::too_many_upload_bytes(2, 1), Cause::TooManyUploadBytes),
         (failed(texts::UPLOAD_ENDED), Cause::UploadEnded),
     ];

@@ -190,7 +190,12 @@ impl ArgumentPools {
     }
 
     pub fn upload_of(&mut self, key: Bytes) -> UploadName {
-        let number = self.rarely(30, |pools| pools.pick(&[1, u64::MAX])).unwrap_or(0);
+        let usual = if key.last().is_some_and(|byte| byte % 2 == 1) {
+            kv_api::multipart::multipart_number(0)
+        } else {
+            0
+        };
+        let number = self.rarely(30, |pools| pools.pick(&[1, u64::MAX])).unwrap_or(usual);
         UploadName { key, number }
     }
 

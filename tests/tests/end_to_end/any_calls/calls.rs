@@ -4,15 +4,18 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::attributes::Attributes;
 use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{
     ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
     PreviewRequest, ScanRequest, WriteOp, WriteRequest,
 };
+use kv_api::listing::ListRequest;
 use kv_api::members::MemberChange;
+use kv_api::multipart::{PieceRun, is_multipart};
 use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl};
 use kv_api::uploads::UploadsRequest;
-use kv_api::users::{Token, User, UserRole};
+use kv_api::users::{SecretKey, Token, User, UserRole};
 use kv_api::watch::{WAIT_MS_MAX, WatchRequest};
 use tarpc::RequestName;
 
@@ -21,6 +24,9 @@ use super::tally::kind_of;
 
 /// Number of the learner, the only other member that runs. No call changes its role.
 pub const LEARNER: u64 = 2;
+
+/// Number of the first piece of the first part of a multipart upload.
+const FIRST_PIECE: u32 = 1 << 18;
 
 /// Returns the token that added users get.
 pub fn token() -> Token {
@@ -55,7 +61,7 @@ impl AnyCall for KvRequest {
             p.upload_of(key)
         };
         let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
-        match p.below(43) {
+        match p.below(47) {
             0..4 => Self::Get { request: get(p) },
             4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
             5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
@@ -91,6 +97,29 @@ impl AnyCall for KvRequest {
                 Self::Piece { key, download: p.small(2).into(), range }
             }
             23 => Self::Close { key: p.key(), download: p.small(4).into() },
+            24 => {
+                let (get, download) = (get(p), p.small(2).into());
+                Self::Read { request: OpenRequest { get, download, whole_bytes_max: p.small(3) } }
+            }
+            25 => {
+                let (prefix, from) = (p.range().0, p.range().0);
+                let delimiter =
+                    if p.one_in(3) { p.key() } else { Bytes::from_static(p.pick(&[b"/", b"\xff", b"k"])) };
+                Self::List {
+                    request: ListRequest {
+                        prefix,
+                        from,
+                        delimiter,
+                        limit: p.small(12),
+                        consistency: consistency(p),
+                    },
+                }
+            }
+            26 => Self::Receipts { name: upload(p), first: p.small(3) as u16, last: p.small(5) as u16 },
+            27 => {
+                let (from, to) = p.range();
+                Self::Multiparts { request: UploadsRequest { from, to, after: p.rarely(3, upload) } }
+            }
             _ => Self::WriteOnce { request: once(p) },
         }
     }
@@ -113,16 +142,17 @@ impl AnyCall for KvRequest {
         match response {
             KvResponse::WriteOnce(Ok(OnceReply::Done { revision, .. })) => {
                 p.newest = p.newest.max(*revision);
-                for (revision, change) in (*revision..).zip(changes) {
+                let numbered = changes.iter().filter(|change| !matches!(change, KeyChange::Describe { .. }));
+                for (revision, change) in (*revision..).zip(numbered) {
                     let key = change.key().clone();
                     match change {
                         KeyChange::BeginUpload { .. } => _ = p.uploads.insert(key, (revision, 0)),
-                        KeyChange::PutPart { number, .. } => {
-                            p.uploads
-                                .entry(key)
-                                .and_modify(|(_, parts)| *parts += u64::from(*parts == u64::from(*number)));
+                        KeyChange::PutPart { number, .. } | KeyChange::ClaimPiece { number, .. } => {
+                            p.uploads.entry(key).and_modify(|(_, parts)| {
+                                *parts += u64::from(*parts == u64::from(number % FIRST_PIECE))
+                            });
                         }
-                        KeyChange::Join { .. } => {
+                        KeyChange::Join { .. } | KeyChange::JoinPieces { .. } => {
                             p.uploads.remove(&key);
                             p.revisions.insert(key.clone(), revision);
                             p.joined = key;
@@ -235,8 +265,24 @@ fn change(p: &mut ArgumentPools, key: Option<&Bytes>) -> KeyChange {
 /// Returns a step of an upload, mostly one that can be the next.
 fn upload_step(p: &mut ArgumentPools, key: Bytes, ttl: PutTtl) -> KeyChange {
     let known = p.uploads.get(&key).map(|(_, parts)| *parts);
+    let has_pieces = is_multipart(p.upload_of(key.clone()).number);
     match p.rarely(10, |p| p.pick(&[None, Some(0), Some(1), Some(2)])).unwrap_or(known) {
         None => KeyChange::BeginUpload { name: p.upload_of(key) },
+        Some(parts) if has_pieces => {
+            let (ticket, number) = (p.ticket_of(key), p.mostly(u64::from(FIRST_PIECE) + parts) as u32);
+            let run = |p: &mut ArgumentPools| PieceRun {
+                first: p.mostly(FIRST_PIECE.into()) as u32,
+                count: p.mostly(parts) as u16,
+            };
+            match p.below(if parts == 0 { 2 } else { 4 }) {
+                0 => KeyChange::ClaimPiece { ticket, number },
+                1 => KeyChange::PutPart { ticket, number, value: p.value() },
+                _ => KeyChange::JoinPieces {
+                    ticket,
+                    runs: if p.one_in(8) { p.list(run) } else { vec![run(p)] },
+                },
+            }
+        }
         Some(parts) if parts == 0 || p.one_in(2) => {
             KeyChange::PutPart { ticket: p.ticket_of(key), number: p.mostly(parts) as u32, value: p.value() }
         }
@@ -246,7 +292,17 @@ fn upload_step(p: &mut ArgumentPools, key: Bytes, ttl: PutTtl) -> KeyChange {
 
 fn once(p: &mut ArgumentPools) -> OnceRequest {
     let key = p.key();
-    let changes = if p.one_in(2) { vec![change(p, Some(&key))] } else { p.list(|p| change(p, Some(&key))) };
+    let mut changes =
+        if p.one_in(2) { vec![change(p, Some(&key))] } else { p.list(|p| change(p, Some(&key))) };
+    if changes.len() < 100 && p.one_in(4) {
+        let at = p.below(changes.len() as u32 + 1) as usize;
+        let key = at.checked_sub(1).map_or(key, |before| changes[before].key().clone());
+        let valid = Attributes::new().with_metadata("a", "x".repeat(p.pick(&[0, 1, 8_184, 8_185]))).encode();
+        changes.insert(
+            at,
+            KeyChange::Describe { key, attributes: p.rarely(8, ArgumentPools::value).unwrap_or(valid) },
+        );
+    }
     let mut conditions = p.rarely(6, |p| p.list(condition)).unwrap_or_default();
     if let Some(keeping) = changes.iter().find(|change| change.ttl() == Some(PutTtl::Keep))
         && conditions.len() < 100
@@ -269,7 +325,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(46) {
+        match p.below(48) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 => Self::Verify {},
@@ -294,6 +350,11 @@ impl AnyCall for AdminRequest {
                 let role = p.pick(&[UserRole::Read, UserRole::Write, UserRole::Admin]);
                 let prefixes = p.rarely(2, |p| p.list(ArgumentPools::key)).unwrap_or_default();
                 Self::AddUser { user: User { name: name(p), role, prefixes }, token: token().hash() }
+            }
+            37 | 38 => {
+                let (role, prefixes) = (p.pick(&[UserRole::Write, UserRole::Admin]), vec![p.key()]);
+                let user = User { name: p.pick(&["s3", "s3", "anonymous", "a/b"]).into(), role, prefixes };
+                Self::AddS3User { user, secret: SecretKey::new(&Token::new([8; 32])) }
             }
             18 => Self::Users {},
             19 => Self::RemoveUser { name: name(p) },

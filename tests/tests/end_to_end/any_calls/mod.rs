@@ -189,6 +189,7 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
         if run == 1 {
             let content = futures::stream::iter([Ok::<_, std::io::Error>("part".into())]);
             drop(node.client().upload("first", content).await.unwrap());
+            kv_client::Multipart::begin(&node.client(), "first".into(), Default::default()).await.unwrap();
         }
         let learner = has_learner.then(|| start(search, dir, cluster, LEARNER));
         make_calls(search, &node, calls.div_ceil(8) * eighths).await;

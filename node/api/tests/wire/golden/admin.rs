@@ -32,6 +32,13 @@ fn requests() -> Vec<Sample> {
         request_of("trust clock", &AdminRequest::TrustClock {}),
         request_of("members", &AdminRequest::Members {}),
         request_of("add a user", &AdminRequest::AddUser { user: user(), token: Token::new([0; 32]).hash() }),
+        request_of(
+            "add an S3 user",
+            &AdminRequest::AddS3User {
+                user: user(),
+                secret: kv_api::users::SecretKey::new(&Token::new([9; 32])),
+            },
+        ),
         request_of("users", &AdminRequest::Users {}),
         request_of("remove a user", &AdminRequest::RemoveUser { name: user().name }),
         request_of("notices", &AdminRequest::Notices {}),

@@ -274,12 +274,76 @@ fn downloads() -> Vec<Sample> {
     let opened =
         kv_api::downloads::OpenReply { found: found(""), written_at: Some(300), attributes: "at".into() };
     vec![
-        request_of("open", &KvRequest::Open { request }),
-        reply_of("open", &KvResponse::Open(Ok(Some(opened)))),
+        request_of("open", &KvRequest::Open { request: request.clone() }),
+        reply_of("open", &KvResponse::Open(Ok(Some(found(""))))),
+        request_of("read", &KvRequest::Read { request }),
+        reply_of("read", &KvResponse::Read(Ok(Some(opened)))),
         request_of("piece", &KvRequest::Piece { key: key.clone(), download, range }),
         reply_of("piece", &KvResponse::Piece(Ok(Some(found("defg"))))),
         reply_of("piece, not kept", &KvResponse::Piece(Ok(None))),
         request_of("close", &KvRequest::Close { key, download }),
         reply_of("close", &KvResponse::Close(Ok(()))),
+    ]
+    .into_iter()
+    .chain(of_s3())
+    .collect()
+}
+
+/// Attributes, lists with folders, and multipart uploads.
+fn of_s3() -> Vec<Sample> {
+    use kv_api::listing::{ListRequest, ListedKey, ListedPage};
+    use kv_api::multipart::{OpenMultipart, PartAttempts, PartReceipt, PieceRun, ReceiptsPage};
+    use kv_api::once::{AtomicWrite, KeyChange};
+    use kv_api::uploads::{UnfinishedUpload, UploadName, UploadTicket, UploadsRequest};
+
+    let (name, attributes) = (UploadName { key: "key".into(), number: 300 }, Bytes::from("at"));
+    let (ticket, pieces) =
+        (UploadTicket { name: name.clone(), token: 7 }, PieceRun { first: 1 << 18, count: 2 });
+    let changes = vec![
+        KeyChange::ClaimPiece { ticket: ticket.clone(), number: 301 },
+        KeyChange::JoinPieces { ticket, runs: vec![pieces] },
+        KeyChange::Describe { key: "key".into(), attributes: attributes.clone() },
+    ];
+    let (prefix, from, delimiter) = ("a/".into(), "a/b".into(), "/".into());
+    let request = ListRequest { prefix, from, delimiter, limit: 5, consistency: Consistency::Stale };
+    let entry = ListedKey {
+        key: "a/c".into(),
+        is_folder: false,
+        revision: 70_001,
+        value_bytes: 9,
+        expires_at: Some(400),
+        written_at: Some(300),
+        attributes: attributes.clone(),
+    };
+    let receipt = Some(PartReceipt { pieces, bytes: 9, written_at: 300, attributes: attributes.clone() });
+    let parts = vec![PartAttempts { part: 1, claimed: 2, receipt }];
+    let upload = UnfinishedUpload {
+        name: name.clone(),
+        user: "u".into(),
+        parts: 2,
+        bytes: 9,
+        revision: 8,
+        idle_seconds: 3,
+    };
+    vec![
+        request_of(
+            "changes of S3",
+            &KvRequest::Verify { write: AtomicWrite { conditions: vec![], changes } },
+        ),
+        request_of("list", &KvRequest::List { request }),
+        reply_of(
+            "list",
+            &KvResponse::List(Ok(ListedPage { entries: vec![entry], next: Some("a/d".into()) })),
+        ),
+        request_of("receipts", &KvRequest::Receipts { name, first: 1, last: 300 }),
+        reply_of(
+            "receipts",
+            &KvResponse::Receipts(Ok(Some(ReceiptsPage { token: 7, attributes, parts, next: Some(2) }))),
+        ),
+        request_of("multiparts", &KvRequest::Multiparts { request: UploadsRequest::default() }),
+        reply_of(
+            "multiparts",
+            &KvResponse::Multiparts(Ok(vec![OpenMultipart { upload, token: 7, begun_at: 300 }])),
+        ),
     ]
 }
