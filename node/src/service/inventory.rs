@@ -115,14 +115,16 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
     let read = move |node: &Shared, _: &Attempt| {
         let store = &node.store;
         let mut history = KeyHistory { keep: node.keep_settings(), ..KeyHistory::default() };
-        store.visit_versions(range.clone(), |KeptVersion { revision, value, usage, .. }| {
+        store.visit_versions(range.clone(), |KeptVersion { revision, value, metadata, usage, .. }| {
             if *usage != VersionUse::Dead {
                 history.count += 1;
                 history.value_bytes += value.value_bytes();
                 history.revisions.extend((history.count <= limit.min(ROWS_MAX).into()).then(|| {
+                    // Versions without a write time have that of their log entry, while it is known.
+                    let logged_at = || store.time_of(*revision).map(|time| node.raft.wall_clock_at(time));
                     KeyRevision {
                         revision: *revision,
-                        written_at: store.time_of(*revision).map(|time| node.raft.wall_clock_at(time)),
+                        written_at: metadata.written_at().map(u64::from).or_else(logged_at),
                         value_bytes: (*value != InternalValue::Tombstone).then(|| value.value_bytes()),
                         current: *usage == VersionUse::Live,
                     }
