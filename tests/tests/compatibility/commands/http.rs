@@ -72,13 +72,22 @@ const REQUESTS: &[&str] = &[
     "PUT /b?ttl=keep | If-Match: {etag} | =new",
     r#"POST /?batch | Content-Type: application/json | ={"ops":[{"add":"hits","by":"3","ttl":"1h"}]}"#,
     "GET /hits",
+    "GET /?list&delimiter=/&limit=2",
 ];
 
 /// Requests to the monitoring port.
 const MONITORING: &[&str] = &["GET /livez", "GET /readyz", "GET /metrics", "GET /", "GET /status.json"];
 
 /// Headers and JSON fields whose values differ between runs or versions.
-const CHANGING: [&str; 5] = ["date", "kvnode-expires-at", "expires_at", "error", "content-security-policy"];
+const CHANGING: [&str; 7] = [
+    "date",
+    "last-modified",
+    "written_at",
+    "kvnode-expires-at",
+    "expires_at",
+    "error",
+    "content-security-policy",
+];
 
 /// Facts of the answers so far.
 #[derive(Default)]
