@@ -196,6 +196,10 @@ pub enum User {
         /// Write the token to a new file that only you can read, instead of printing it.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
+        /// Also allow S3 clients: the access key is the name, and the secret key is the token. The cluster and
+        /// its backups then store the token itself, so the role cannot be admin.
+        #[arg(long)]
+        s3: bool,
     },
     /// List the users with their roles and prefixes.
     List,

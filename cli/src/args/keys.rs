@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use kv_api::units::parse_size;
+use kv_client::{Attributes, ContentHeader};
 
 use crate::keys::{self, BadEscape};
 use crate::workload::CoreWorkload;
@@ -81,6 +82,17 @@ pub struct Put {
     /// Write only if there is no such key. Otherwise change nothing, and exit 1.
     #[arg(long)]
     pub if_absent: bool,
+    /// Store this content type with the value, for instance image/png. S3 clients see it as Content-Type.
+    #[arg(long, value_name = "TYPE", value_parser = content_type)]
+    pub content_type: Option<Attributes>,
+}
+
+/// Returns the attributes with this content type. A node would refuse an invalid one only after the whole upload.
+fn content_type(text: &str) -> Result<Attributes, String> {
+    if text.trim().is_empty() {
+        return Err("give a type, for instance image/png".into());
+    }
+    Attributes::decode(&Attributes::new().with_header(ContentHeader::ContentType, text).encode())
 }
 
 /// Add to a counter.
@@ -191,6 +203,23 @@ pub struct Scan {
     /// List the keys at this past revision, if the node keeps it.
     #[arg(long, value_name = "N")]
     pub revision: Option<u64>,
+    /// Show the time of the last write and the content type, instead of the value.
+    #[arg(short, long, conflicts_with_all = OF_SNAPSHOT, conflicts_with = "plain")]
+    pub long: bool,
+    /// List all keys that have a slash after the prefix as one folder, which ends with this slash. Leaves out the
+    /// values.
+    #[arg(long, conflicts_with_all = OF_SNAPSHOT)]
+    pub folders: bool,
+}
+
+/// Options of `scan` that a list with attributes or folders lacks.
+const OF_SNAPSHOT: [&str; 7] = ["from", "to", "values", "parts", "reverse", "count", "revision"];
+
+impl Scan {
+    /// Returns the prefix, which the user may give with or without `--prefix`.
+    pub fn prefix(&self) -> &[u8] {
+        self.prefix.as_ref().or(self.below.as_ref()).map_or(&[], |prefix| &prefix.0)
+    }
 }
 
 /// Options of `du`.
@@ -213,6 +242,9 @@ pub struct History {
     /// Maximum number of revisions, up to 1000.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = rows())]
     pub limit: u32,
+    /// Also show the content types.
+    #[arg(short, long)]
+    pub long: bool,
 }
 
 fn rows() -> impl clap::builder::TypedValueParser<Value = u32> {
@@ -270,6 +302,9 @@ pub struct Import {
     /// Maximum number of concurrent requests.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
+    /// Store the modification time of each file, as rclone does: in the metadata mtime.
+    #[arg(long)]
+    pub times: bool,
 }
 
 /// Write a directory tree.
@@ -286,6 +321,10 @@ pub struct Export {
     /// Maximum number of concurrent requests.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
+    /// Set the modification time of each file: to the metadata mtime, which import and rclone store, or else to
+    /// the time of the last write.
+    #[arg(long)]
+    pub times: bool,
 }
 
 fn ttl(text: &str) -> Result<Duration, String> {

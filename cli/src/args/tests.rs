@@ -97,6 +97,9 @@ fn an_invalid_command_line_fails_with_a_hint() {
         assert_eq!(error.exit_code(), 2, "{line}");
         assert!(error.to_string().contains(hint), "{line}: {error}");
     }
+    assert!(
+        parse("put k v --content-type a\x07").expect_err("bell").to_string().contains("control characters")
+    );
     assert_eq!(parse("--help").expect_err("help").kind(), ErrorKind::DisplayHelp);
     assert_eq!(parse("--help").expect_err("help").exit_code(), 0);
 }

@@ -11,6 +11,7 @@ use kv_api::overview::short_size;
 use kv_client::{Item, Scan};
 use serde::Serialize;
 
+use super::node::require_attributes;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{self, AtomicFile, TargetDirectory};
@@ -23,6 +24,8 @@ use crate::{args, keys, offline, views};
 #[derive(Debug, Default, Serialize)]
 struct Summary {
     files: u64,
+    /// Keys that mark a bucket or folder of S3.
+    directories: u64,
     bytes: u64,
     seconds: f64,
     mb_per_second: f64,
@@ -50,6 +53,9 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     let client = context.patient_client()?;
     // Only checks the right to read, before the directory is created. The result does not matter.
     keys::none_with_prefix(&client, &args.prefix.0).await?;
+    if args.times {
+        require_attributes(&client, &args.prefix.0).await?;
+    }
     prepare(&root, args.yes).await?;
     let hint = keys::wildcard_hint(&args.prefix.0);
     if hint.is_empty() && args.prefix.0.last().is_some_and(|last| *last != b'/') {
@@ -60,7 +66,7 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     }
     let progress = Arc::new(ProgressLine::start(context.progress(), "export", Unit::Bytes, None));
     let budget = Budget::new(usize::from(args.concurrency), BYTES_MAX);
-    let downloader = Downloader { client, budget, progress: Arc::clone(&progress) };
+    let downloader = Downloader { client, budget, keeps_times: args.times, progress: Arc::clone(&progress) };
 
     let started = Instant::now();
     let mut summary = Summary::default();
@@ -158,7 +164,7 @@ impl Export {
     }
 
     /// Creates the directory for the file of a key, and returns the path of the file; `None` if the key is
-    /// not exported.
+    /// not exported, or stands for a directory.
     async fn prepare_file(&self, item: &Item, layout: &mut Layout, summary: &mut Summary) -> Option<PathBuf> {
         let name = item.key.strip_prefix(&self.prefix[..])?;
         if kv_client::object::object_of_part(&item.key).is_some() {
@@ -169,7 +175,8 @@ impl Export {
             );
             return None;
         }
-        let relative = match tree::relative_path(name) {
+        let directory = tree::marked_directory(&item.key, name, item.value_bytes);
+        let relative = match directory.map_or_else(|| tree::relative_path(name), Ok) {
             Ok(relative) => relative,
             Err(why) => {
                 self.note(&item.key, &format!("skipped: {why}"));
@@ -183,23 +190,24 @@ impl Export {
             summary.skipped.below_files += 1;
             return None;
         }
-        if let Err(error) = self.make_parent(relative, layout).await {
+        if let Err(error) = self.make_directory(directory.or(relative.parent())?, layout).await {
             self.note(&item.key, &error.to_string());
             summary.failed += 1;
             return None;
         }
-        Some(self.root.join(relative))
+        summary.directories += u64::from(directory.is_some());
+        directory.is_none().then(|| self.root.join(relative))
     }
 
-    /// Creates the directory of a file. Skips this for the directory of the last file: keys arrive in order,
-    /// so many neighbours share a directory.
-    async fn make_parent(&self, relative: &Path, layout: &mut Layout) -> std::io::Result<()> {
-        let Some(parent) = relative.parent().filter(|parent| *parent != layout.last_parent) else {
+    /// Creates a directory. Skips this for the directory of the last key: keys arrive in order, so many
+    /// neighbours share a directory.
+    async fn make_directory(&self, relative: &Path, layout: &mut Layout) -> std::io::Result<()> {
+        if relative == layout.last_directory {
             return Ok(());
-        };
-        let (root, directory) = (self.root.clone(), parent.to_owned());
+        }
+        let (root, directory) = (self.root.clone(), relative.to_owned());
         local::blocking(move || local::make_directories(&root, &directory)).await?;
-        layout.last_parent = parent.to_owned();
+        layout.last_directory = relative.to_owned();
         Ok(())
     }
 
@@ -237,8 +245,8 @@ impl Export {
 struct Layout {
     /// Finds keys that need a directory with the name of another key's file.
     ancestors: Ancestors,
-    /// Directory of the last file; it exists.
-    last_parent: PathBuf,
+    /// Directory of the last key; it exists.
+    last_directory: PathBuf,
 }
 
 impl Summary {
@@ -265,7 +273,7 @@ impl Summary {
 }
 
 fn print(summary: &Summary, context: &mut Context) -> Result<(), Failure> {
-    let Summary { files, bytes, seconds, mb_per_second, skipped, damaged, failed } = summary;
+    let Summary { files, bytes, seconds, mb_per_second, skipped, damaged, failed, .. } = summary;
     let Skipped { unsafe_keys, below_files } = skipped;
     let (files, size) = (views::count(*files, "file"), short_size(*bytes));
     let text = format!(

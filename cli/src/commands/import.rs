@@ -8,9 +8,11 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::short_size;
+use kv_client::Cause;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+use super::node::require_attributes;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::progress::{ProgressLine, Style, TOTAL_FOLLOWS, Unit, mb_per_second, message};
@@ -66,6 +68,9 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
     let limits = context.client()?.limits().await?;
     let client = context.patient_client()?;
     let has_no_old_parts = keys::none_with_prefix(&client, &prefix).await?;
+    if args.times {
+        require_attributes(&client, &prefix).await?;
+    }
     let style = context.progress();
     let progress = Arc::new(ProgressLine::start(style, "import", Unit::Bytes, TOTAL_FOLLOWS));
     if style == Style::Bar {
@@ -73,7 +78,14 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
     }
     let budget = Budget::new(usize::from(args.concurrency), BYTES_MAX);
     let part_bytes = kv_client::PutOptions::PART_BYTES.min(limits.value_bytes_max.into());
-    let uploader = Uploader { client, part_bytes, budget, has_no_old_parts, progress: Arc::clone(&progress) };
+    let uploader = Uploader {
+        client,
+        part_bytes,
+        budget,
+        has_no_old_parts,
+        keeps_times: args.times,
+        progress: Arc::clone(&progress),
+    };
 
     let started = Instant::now();
     let mut summary = Summary::default();
@@ -129,7 +141,7 @@ struct Import {
 }
 
 impl Import {
-    /// Imports all files. Stops early only if no node answers, or if the user lacks a right.
+    /// Imports all files. Stops early only if no node answers, the user lacks a right, or the cluster cannot store times.
     async fn run(&self, summary: &mut Summary) -> Result<(), Failure> {
         let concurrency = self.uploader.budget.requests_max();
         let results = walk(self.root.clone()).map(|found| self.import(found)).buffer_unordered(concurrency);
@@ -163,7 +175,9 @@ impl Import {
             }
             Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(name(&path))),
             // The other files would fail, too.
-            Err(failure) if failure.exit == Exit::Refused => Err(failure),
+            Err(failure) if failure.exit == Exit::Refused || failure.cause == Some(Cause::FeatureOff) => {
+                Err(failure)
+            }
             Err(failure) => {
                 self.progress.note(&failure.of(name(&path)).to_string());
                 Ok(Done::Failed)

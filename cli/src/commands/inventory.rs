@@ -1,9 +1,12 @@
 //! `du`: sizes of the keys below a prefix. `history`: revisions of a key.
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, short_size};
+use kv_client::{Client, Error};
+use serde::Serialize;
 use serde_json::json;
 
-use super::node::failure_of_new_call;
+use super::node::{failure_of_new_call, require_attributes};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, TextTable};
@@ -12,6 +15,8 @@ use crate::views::{self, count};
 use crate::{args, keys};
 
 const NOT_KEPT: &str = "this node keeps no past revisions: set engine.keep_versions or engine.keep_age_ms";
+/// Maximum number of revisions whose content types are read at the same time.
+const PARALLEL: usize = 16;
 
 /// Runs `du`.
 ///
@@ -63,31 +68,78 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
     Ok(Exit::Ok)
 }
 
+/// The document of `history -o json`.
+#[derive(Serialize)]
+struct HistoryJson<'a> {
+    revisions: Vec<HistoryRow<'a>>,
+    count: u64,
+    value_bytes: u64,
+    keep: &'a Option<String>,
+}
+
+#[derive(Serialize)]
+struct HistoryRow<'a> {
+    #[serde(flatten)]
+    revision: &'a KeyRevision,
+    /// Omitted without `--long`.
+    #[serde(flatten)]
+    details: Option<RevisionDetails>,
+}
+
+#[derive(Serialize)]
+struct RevisionDetails {
+    content_type: Option<String>,
+}
+
+impl RevisionDetails {
+    async fn read(client: &Client, key: &[u8], wanted: &KeyRevision) -> Result<Self, Error> {
+        let found = match client.get_stream_at(key, wanted.revision, 0..0).await {
+            // The node may have dropped the revision since it has listed it.
+            Err(Error::Compacted { .. }) => None,
+            found => found?.filter(|value| value.revision == wanted.revision),
+        };
+        Ok(Self {
+            content_type: found.and_then(|value| value.info().attributes.content_type().map(Into::into)),
+        })
+    }
+}
+
 /// Runs `history`.
 ///
 /// # Errors
 /// No node answers, the user lacks the right, or the key has no revision that can be read.
 pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit, Failure> {
-    let history = context.client()?.admin().key_history(&args.key.0, args.limit).await;
-    let history = history.map_err(failure_of_new_call)?;
+    let (client, key) = (context.client()?, &args.key.0);
+    if args.long {
+        require_attributes(&client, key).await?;
+    }
+    let history = client.admin().key_history(key, args.limit).await.map_err(failure_of_new_call)?;
     let KeyHistory { revisions, count: all, value_bytes, keep } = &history;
     if revisions.is_empty() {
         let why = if keep.is_some() { "no past revision of it is kept" } else { NOT_KEPT };
-        let key = keys::format(&args.key.0);
+        let key = keys::format(key);
         return Err(Failure::new(Exit::NotFound, format!("no such key: {key}; {why}")));
     }
+    let rows = stream::iter(revisions).map(async |revision| {
+        let details =
+            if args.long { Some(RevisionDetails::read(&client, key, revision).await?) } else { None };
+        Ok::<_, Error>(HistoryRow { revision, details })
+    });
+    let rows: Vec<_> = rows.buffered(PARALLEL).try_collect().await?;
     if context.out.is_json() {
-        context.out.json(&history)?;
+        context.out.json(&HistoryJson { revisions: rows, count: *all, value_bytes: *value_bytes, keep })?;
         return Ok(Exit::Ok);
     }
-    let columns = [
+    let mut columns = vec![
         ("REVISION", Align::Right),
         ("WRITTEN", Align::Left),
         ("SIZE", Align::Right),
         ("STATE", Align::Left),
     ];
+    columns.extend(args.long.then_some(("TYPE", Align::Left)));
     let mut table = TextTable::new(&columns);
-    for (age, KeyRevision { revision, written_at, value_bytes, current }) in revisions.iter().enumerate() {
+    for (age, row) in rows.into_iter().enumerate() {
+        let KeyRevision { revision, written_at, value_bytes, current } = row.revision;
         let state = match (current, age, value_bytes) {
             (true, ..) => "current",
             (false, 0, Some(_)) => "expired",
@@ -95,7 +147,12 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
         };
         let written = written_at.map_or("-".into(), views::seconds);
         let size = value_bytes.map_or("deleted".into(), short_size);
-        table.row(&mut context.out, vec![revision.to_string(), written, size, state.into()])?;
+        let mut cells = vec![revision.to_string(), written, size, state.into()];
+        cells.extend(
+            row.details
+                .map(|details| keys::format(details.content_type.as_deref().unwrap_or("-").as_bytes())),
+        );
+        table.row(&mut context.out, cells)?;
     }
     table.end(&mut context.out)?;
     let sum =

@@ -2,6 +2,7 @@
 
 mod backup;
 mod bench;
+mod browse;
 mod certs;
 mod check;
 mod cluster;
@@ -61,6 +62,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Delete(args) => put::delete(args, context).await,
         Command::Add(args) => put::add(&args, context).await,
         Command::Touch(args) => put::touch(&args, context).await,
+        Command::Scan(args) if args.long || args.folders => browse::run(&args, context).await,
         Command::Scan(args) => scan::run(args, context).await,
         Command::History(args) => inventory::history(&args, context).await,
         Command::Du(args) => inventory::du(&args, context).await,

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures::TryStreamExt as _;
 use kv_api::admin::{CheckpointReport, CompactReport, NodeStatus, Role, ScrubReport, TableSum};
 use kv_api::overview::short_size;
-use kv_client::{Admin, Error};
+use kv_client::{Admin, Browse, Client, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -39,6 +40,14 @@ pub fn failure_of_new_call(error: Error) -> Failure {
         }
         error => error.into(),
     }
+}
+
+/// Checks that the node knows attributes, before a command does work in vain. Needs the right to read `prefix`.
+///
+/// # Errors
+/// The node is older, or does not answer.
+pub async fn require_attributes(client: &Client, prefix: &[u8]) -> Result<(), Failure> {
+    client.browse(Browse::prefix(prefix).limit(1)).try_next().await.map(drop).map_err(failure_of_new_call)
 }
 
 /// Runs a command on the first endpoint that answers, or on each member. The command gets the number of the node.

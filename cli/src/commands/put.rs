@@ -7,11 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kv_api::multipart::is_multipart;
 use kv_api::uploads::is_leased;
-use kv_client::{Error, Expect, PutOptions, Scan, Ttl};
+use kv_client::{Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload};
 use serde::Serialize;
 
-use super::node::failure_with_advice;
+use super::node::{failure_with_advice, require_attributes};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{self, PIECE_BYTES, Source};
@@ -37,6 +38,9 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     client.limits().await?;
     let (key, file) = (Bytes::from(args.key.0), args.file.filter(|file| file != Path::new("-")));
+    if args.content_type.is_some() {
+        require_attributes(&client, &key).await?;
+    }
     let source = file.as_ref().map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
     // The value `-` and the file `-` stand for standard input.
     let (content, length) = match args.value.filter(|value| value != "-") {
@@ -70,7 +74,7 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
             .with_deadline(HINT_TIME_MAX)
             .uploads(Scan::range(key.to_vec()..[&key[..], b"\0"].concat()))
             .await
-        && let Some(last) = uploads.iter().rfind(|upload| upload.parts > 0 && !is_leased(upload.name.number))
+        && let Some(last) = uploads.iter().rfind(|upload| can_continue(upload))
     {
         message(&format!(
             "an unfinished upload has {} bytes: it is continued once it has been idle for 10 s",
@@ -80,7 +84,8 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
     let progress = is_long.then(|| ProgressLine::start(context.progress(), "put", Unit::Bytes, length));
     let content =
         content.inspect_ok(|piece| progress.iter().for_each(|line| line.advance(piece.len() as u64)));
-    let stored = client.put_stream_with(key.clone(), content, options).await;
+    let attributes = args.content_type.unwrap_or_default().encode();
+    let stored = client.put_described(key.clone(), content, options, attributes).await;
     drop(progress);
     match stored {
         Ok(revision) => print(revision, context),
@@ -94,6 +99,11 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
         Err(error) if is_long => Err(upload_failure(error, length).of(source)),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Returns true if `put` takes an upload over. It leaves those over HTTP and S3 alone.
+fn can_continue(UnfinishedUpload { name, parts, .. }: &UnfinishedUpload) -> bool {
+    *parts > 0 && !is_leased(name.number) && !is_multipart(name.number)
 }
 
 /// The pieces of a value, and its length if that is known.

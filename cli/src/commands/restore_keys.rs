@@ -9,13 +9,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
-use kv_client::{Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
+use kv_client::{Attributes, Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot, StoreError};
 use kv_vfs::RealVfs;
 use serde_json::json;
 use tokio::sync::mpsc;
 
+use super::node::failure_of_new_call;
 use super::restore::{check_space, chosen, fill};
 use crate::args::Restore;
 use crate::backup::Catalogue;
@@ -43,11 +44,11 @@ const ATTEMPTS: u32 = 10;
 struct Summary {
     /// The cluster did not have them.
     written: u64,
-    /// They had another value.
+    /// They had another value, or other attributes.
     replaced: u64,
-    /// They had the same value.
+    /// They had the same value and attributes.
     unchanged: u64,
-    /// They have another value, and were kept.
+    /// They have another value or other attributes, and were kept.
     different: u64,
     /// Their time to live has ended since the backup.
     expired: u64,
@@ -173,6 +174,8 @@ async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) 
 /// First bytes of a value in a backup.
 struct BackupHead {
     found: Found,
+    /// The attributes as they are stored, with the ETag of S3.
+    attributes: Bytes,
     /// `None` unless the value is an object.
     header: Option<Header>,
 }
@@ -225,15 +228,18 @@ impl Copier {
 
     fn read_head(&self, key: &[u8]) -> Result<Option<BackupHead>, StoreError> {
         let Some(found) = self.contents.get(key, Some(0..HEADER_BYTES as u64))? else { return Ok(None) };
-        let mut header =
-            Header::decode(&found.value).ok().flatten().filter(|_| found.value_bytes == HEADER_BYTES as u64);
+        let version = self.contents.find(&Bytes::copy_from_slice(key))?;
+        let attributes = version.map(|version| version.attributes()).unwrap_or_default();
+        // No object has attributes.
+        let may_be_header = found.value_bytes == HEADER_BYTES as u64 && attributes.is_empty();
+        let mut header = Header::decode(&found.value).ok().flatten().filter(|_| may_be_header);
         if let Some(valid) = header.filter(|header| !header.follows_its_checks(found.revision)) {
             let range = ScanRange::prefix(upload_prefix(key, valid.upload));
             // Without parts, the value only looks like a header.
             header =
                 self.contents.iter(IterOptions { range, ..IterOptions::default() }).next()?.then_some(valid);
         }
-        Ok(Some(BackupHead { found, header }))
+        Ok(Some(BackupHead { found, attributes, header }))
     }
 
     /// Copies a key, and returns the length of its value.
@@ -249,7 +255,7 @@ impl Copier {
                 None => (Done::Written, Expect::Absent),
                 Some(current) => {
                     let expect = Expect::Revision(current.revision);
-                    match Self::is_same(current, self.content(key, &head), bytes).await? {
+                    match Self::is_same(current, self.content(key, &head), bytes, &head.attributes).await? {
                         None => continue,
                         Some(true) => return Ok((Done::Unchanged, bytes)),
                         Some(false) if self.overwrite => (Done::Replaced, expect),
@@ -269,23 +275,28 @@ impl Copier {
             if head.header.is_none() || self.client.can_join_parts(key.clone()).await? {
                 options = options.expect(expect);
             }
-            match self.client.put_stream_with(key.clone(), self.content(key, &head), options).await {
+            let (content, attributes) = (self.content(key, &head), head.attributes.clone());
+            match self.client.put_described(key.clone(), content, options, attributes).await {
                 Ok(_) => return Ok((done, bytes)),
                 // Another client has changed the key, or the outcome is unknown: compare again.
                 Err(Error::Refused { .. } | Error::Unknown(_)) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) if head.attributes.is_empty() => return Err(error.into()),
+                Err(error) => return Err(failure_of_new_call(error)),
             }
         }
         Err(Failure::error("other clients change this key all the time"))
     }
 
-    /// Compares a value with content of this length. Returns `None` if the value is replaced meanwhile.
+    /// Compares a value with content of this length and these attributes. Returns `None` if the value is replaced meanwhile.
     async fn is_same(
         mut value: ValueStream,
         content: impl Stream<Item = Result<Bytes, Failure>>,
         bytes: u64,
+        attributes: &[u8],
     ) -> Result<Option<bool>, Failure> {
-        if value.value_bytes != bytes {
+        // The ETag does not count: the same content has another one if it was uploaded in other parts.
+        let attributes = Attributes::decode(attributes).unwrap_or_default().with_digests(Bytes::new());
+        if value.value_bytes != bytes || value.info().attributes != attributes {
             return Ok(Some(false));
         }
         let (mut content, mut received) = (std::pin::pin!(content), Bytes::new());

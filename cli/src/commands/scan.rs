@@ -42,7 +42,7 @@ pub async fn run(mut args: args::Scan, context: &mut Context) -> Result<Exit, Fa
     }
     listing.end(&mut context.out)?;
     if is_empty && !context.out.is_json() {
-        message(&format!("no keys found{}", keys::wildcard_hint(prefix(&args))));
+        message(&format!("no keys found{}", keys::wildcard_hint(args.prefix())));
     }
     Ok(Exit::Ok)
 }
@@ -61,7 +61,7 @@ async fn count(client: &Client, args: &args::Scan, context: &mut Context) -> Res
         }
         None => 0,
     };
-    let hint = keys::wildcard_hint(prefix(args));
+    let hint = keys::wildcard_hint(args.prefix());
     if keys == 0 && !hint.is_empty() {
         message(&format!("no keys found{hint}"));
     }
@@ -74,14 +74,9 @@ fn items(client: &Client, scan: Scan, args: &args::Scan) -> BoxStream<'static, R
     if args.parts { client.walk(scan).boxed() } else { client.list(scan).boxed() }
 }
 
-fn prefix(args: &args::Scan) -> &[u8] {
-    // `below` is the prefix if the user gives it without `--prefix`.
-    args.prefix.as_ref().or(args.below.as_ref()).map_or(&[], |prefix| &prefix.0)
-}
-
 fn range(args: &args::Scan) -> Range {
     let bytes = |key: &Option<args::Key>| key.as_ref().map(|key| key.0.clone());
-    Range::prefix(prefix(args)).within(bytes(&args.from), bytes(&args.to))
+    Range::prefix(args.prefix()).within(bytes(&args.from), bytes(&args.to))
 }
 
 /// Adds the options of the user to a scan.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kv_api::multipart::is_multipart;
 use kv_api::overview::short_size;
 use kv_client::{Conversion, Error, Scan, UnfinishedUpload};
 use serde_json::{Value, json};
@@ -59,7 +60,7 @@ pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Fa
 fn upload_json(UnfinishedUpload { name, user, parts, bytes, idle_seconds, .. }: &UnfinishedUpload) -> Value {
     json!({
         "key": Base64(&name.key), "upload": format!("{:016x}", name.number), "user": user, "parts": parts,
-        "bytes": bytes, "idle_seconds": idle_seconds,
+        "bytes": bytes, "idle_seconds": idle_seconds, "multipart": is_multipart(name.number),
     })
 }
 

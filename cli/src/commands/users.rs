@@ -3,11 +3,11 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use kv_client::{Client, User, UserRole};
+use kv_client::{Client, Error, User, UserRole};
 use serde::Serialize;
 use serde_json::json;
 
-use super::node::failure_with_advice;
+use super::node::{failure_of_new_call, failure_with_advice};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::SecretFile;
@@ -26,12 +26,20 @@ struct UserJson<'a> {
     /// File with the token of a new user.
     #[serde(skip_serializing_if = "Option::is_none")]
     token_file: Option<String>,
+    /// Access key of a new user of S3, whose secret key is the token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access_key: Option<&'a str>,
 }
 
 impl<'a> UserJson<'a> {
     fn new(user: &'a User) -> Self {
         let prefixes = user.prefixes.iter().map(|prefix| Base64(prefix)).collect();
-        Self { name: &user.name, role: user.role.to_string(), prefixes, token: None, token_file: None }
+        let (name, role) = (&user.name, user.role.to_string());
+        Self { name, role, prefixes, token: None, token_file: None, access_key: None }
+    }
+
+    fn added(user: &'a User, s3: bool) -> Self {
+        Self { access_key: s3.then_some(&user.name), ..Self::new(user) }
     }
 }
 
@@ -42,12 +50,12 @@ impl<'a> UserJson<'a> {
 pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     match command {
-        args::User::Add { name, role, prefixes, out } => {
+        args::User::Add { name, role, prefixes, out, s3 } => {
             let prefixes = prefixes.into_iter().map(|prefix| prefix.0.into()).collect();
             let user = User { name, role: role.into(), prefixes };
             match out.filter(|path| path.as_os_str() != "-") {
-                Some(path) => add_with_file(&client, &user, &path, context).await,
-                None => add(&client, &user, context).await,
+                Some(path) => add_with_file(&client, &user, s3, &path, context).await,
+                None => add(&client, &user, s3, context).await,
             }
         }
         args::User::List => list(&client, context).await,
@@ -56,17 +64,25 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
 }
 
 /// Adds a user, and returns the token.
-async fn add_user(client: &Client, user: &User) -> Result<String, Failure> {
-    let added = client.admin().add_user(user).await;
+async fn add_user(client: &Client, user: &User, s3: bool) -> Result<String, Failure> {
+    let added = if s3 { client.admin().add_s3_user(user).await } else { client.admin().add_user(user).await };
     let advice = "if `kvadmin user list` shows the user, remove it, and add it again";
-    Ok(added.map_err(|error| failure_with_advice(error, advice))?.reveal())
+    let token = added.map_err(|error| match error {
+        Error::Protocol { .. } if s3 => failure_of_new_call(error),
+        error => failure_with_advice(error, advice),
+    })?;
+    if s3 {
+        message(&format!("for S3 clients, the access key is {}, and the secret key is the token", user.name));
+        message("the cluster and its backups store this token: protect their files");
+    }
+    Ok(token.reveal())
 }
 
 /// Adds a user, and prints the token.
-async fn add(client: &Client, user: &User, context: &mut Context) -> Result<Exit, Failure> {
-    let token = add_user(client, user).await?;
+async fn add(client: &Client, user: &User, s3: bool, context: &mut Context) -> Result<Exit, Failure> {
+    let token = add_user(client, user, s3).await?;
     if context.out.is_json() {
-        context.out.json(&UserJson { token: Some(token), ..UserJson::new(user) })?;
+        context.out.json(&UserJson { token: Some(token), ..UserJson::added(user, s3) })?;
     } else {
         message("store this token in a file that only its user can read: it is not shown again");
         context.out.line(&token)?;
@@ -78,6 +94,7 @@ async fn add(client: &Client, user: &User, context: &mut Context) -> Result<Exit
 async fn add_with_file(
     client: &Client,
     user: &User,
+    s3: bool,
     path: &Path,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
@@ -89,7 +106,7 @@ async fn add_with_file(
         };
         Failure::from(error).of(path.display()).and(hint)
     })?;
-    let token = add_user(client, user).await?;
+    let token = add_user(client, user, s3).await?;
     if let Err(error) = file.write(&format!("{token}\n")) {
         let removed = client.admin().remove_user(&user.name).await;
         let state = match removed {
@@ -100,7 +117,7 @@ async fn add_with_file(
     }
     let file = path.display().to_string();
     let text = format!("added user {}; the token is in {file}", user.name);
-    context.out.result(&UserJson { token_file: Some(file), ..UserJson::new(user) }, &text)?;
+    context.out.result(&UserJson { token_file: Some(file), ..UserJson::added(user, s3) }, &text)?;
     Ok(Exit::Ok)
 }
 

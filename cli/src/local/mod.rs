@@ -272,6 +272,11 @@ impl Source {
         self.length
     }
 
+    /// Returns the modification time that the file had when it was opened.
+    pub fn modified(&self) -> Option<SystemTime> {
+        self.modified
+    }
+
     /// Returns the content piece by piece. Ends with an error if the file has changed since it was opened.
     pub fn pieces(self: &Arc<Self>) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
         let source = Arc::clone(self);

@@ -8,6 +8,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _, cho
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 /// A file that appears under its name only when it is complete. Dropping it before [`Self::commit`] deletes
 /// the temporary file.
@@ -98,6 +99,14 @@ impl AtomicFile {
     /// The file cannot be written.
     pub fn clear(&self) -> io::Result<()> {
         self.file.set_len(0)
+    }
+
+    /// Sets the modification time. A later write changes it again.
+    ///
+    /// # Errors
+    /// The file system refuses.
+    pub fn set_modified(&self, time: SystemTime) -> io::Result<()> {
+        self.file.set_modified(time)
     }
 
     /// Makes the content durable.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use kv_client::{Cause, Client, Error};
 
-use super::{Budget, STREAM_BYTES};
+use super::{Budget, STREAM_BYTES, mtime};
 use crate::exit::Failure;
 use crate::local::{self, AtomicFile};
 use crate::progress::ProgressLine;
@@ -20,6 +20,8 @@ pub struct Downloader {
     pub client: Client,
     /// Limit of requests in flight.
     pub budget: Budget,
+    /// True if the files get the modification times of their values.
+    pub keeps_times: bool,
     /// Counts the bytes written.
     pub progress: Arc<ProgressLine>,
 }
@@ -39,10 +41,18 @@ impl Downloader {
         let (sink, _share) = (Arc::new(sink), self.budget.take(listed_bytes.min(STREAM_BYTES)).await);
         for _ in 0..ATTEMPTS {
             let Some(value) = self.client.get_stream(key.clone()).await? else { return Ok(None) };
-            let bytes = value.value_bytes;
+            let (bytes, time) =
+                (value.value_bytes, self.keeps_times.then(|| mtime::of(&value.info())).flatten());
             match write_all(&sink, value.inspect_ok(|piece| self.progress.advance(piece.len() as u64))).await
             {
-                Ok(()) => return Ok(local::blocking(move || sink.commit()).await.map(|()| Some(bytes))?),
+                Ok(()) => {
+                    let end = move || {
+                        time.map_or(Ok(()), |time| sink.set_modified(time))?;
+                        sink.commit()
+                    };
+                    local::blocking(end).await?;
+                    return Ok(Some(bytes));
+                }
                 Err(failure) if is_replaced(&failure) => {}
                 Err(failure) => return Err(failure),
             }

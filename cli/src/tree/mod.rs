@@ -4,6 +4,7 @@
 //! `docs/format/objects.md` describes the layout for users.
 
 pub mod download;
+mod mtime;
 pub mod upload;
 
 use std::ffi::OsStr;
@@ -57,6 +58,16 @@ pub fn relative_path(name: &[u8]) -> Result<&Path, Unsafe> {
         return Err(Unsafe::Component);
     }
     Ok(Path::new(OsStr::from_bytes(name)))
+}
+
+/// Returns the path of the directory that a key stands for; `None` if it stands for a file. S3 clients mark a bucket or
+/// folder with an empty value whose key ends with a slash. `name` is the key without the prefix.
+pub fn marked_directory<'a>(key: &[u8], name: &'a [u8], value_bytes: u64) -> Option<&'a Path> {
+    if value_bytes > 0 || !key.ends_with(b"/") {
+        return None;
+    }
+    // Without a name, the key is the prefix, and stands for the target itself.
+    name.strip_suffix(b"/").map_or(Some(Path::new("")), |directory| relative_path(directory).ok())
 }
 
 /// Returns the key of a file: the prefix, and the path below the imported directory.

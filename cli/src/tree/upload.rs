@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_client::{Client, Error, PutOptions};
+use kv_client::{Batch, Client, Error, PutOptions};
 
-use super::{Budget, STREAM_BYTES};
+use super::{Budget, STREAM_BYTES, mtime};
 use crate::exit::Failure;
 use crate::local::{self, FileKind, PIECE_BYTES, Source};
 use crate::progress::ProgressLine;
@@ -34,6 +34,8 @@ pub struct Uploader {
     pub budget: Budget,
     /// True if no key had the prefix when the import began. Then there are no objects whose parts must be deleted.
     pub has_no_old_parts: bool,
+    /// True if the modification times of the files are stored.
+    pub keeps_times: bool,
     /// Counts the bytes stored.
     pub progress: Arc<ProgressLine>,
 }
@@ -48,14 +50,20 @@ impl Uploader {
         let (bytes, in_parts) = (source.length(), source.length() >= self.part_bytes);
         let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
         let content = source.pieces().inspect_ok(|piece| self.progress.advance(piece.len() as u64));
+        let time = source.modified().filter(|_| self.keeps_times);
+        let attributes = time.map(mtime::attributes).unwrap_or_default();
         if self.has_no_old_parts && !in_parts && bytes <= PIECE_BYTES {
             // Saves the request that looks for old parts.
             let value = Box::pin(source.pieces()).try_next().await?.unwrap_or_default();
-            self.client.put(key, value).await?;
+            self.client.commit(Batch::new().put(key, value).attributes(&attributes)).await?;
             self.progress.advance(bytes);
             return Ok(Stored { bytes, in_parts });
         }
-        match self.client.put_stream_with(key, content, PutOptions::new().length(bytes)).await {
+        match self
+            .client
+            .put_described(key, content, PutOptions::new().length(bytes), attributes.encode())
+            .await
+        {
             Ok(_) => Ok(Stored { bytes, in_parts }),
             Err(error) => Err(upload_failure(error, Some(bytes))),
         }

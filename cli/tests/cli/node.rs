@@ -9,14 +9,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kv_api::admin::Admin;
-use kv_api::kv::{Kv, Revision, WriteOp};
+use kv_api::admin::{Admin, AdminRequest};
+use kv_api::kv::{Kv, KvRequest, Revision, WriteOp};
 use kv_api::members::MemberChange;
 use kv_api::once::SessionGrant;
 use kv_api::transport::{ListenOptions, ServeOptions, Service, Welcome, listen, serve};
 use kv_api::users::User;
 use kv_api::{KvError, Limits};
 use kv_lsm::FilesExport;
+use tarpc::ServerError;
 use tarpc::server::Serve as _;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -28,13 +29,20 @@ pub fn small_limits() -> Limits {
     limits
 }
 
+/// Write time of all values: 2023-11-14T22:13:20Z.
+pub const WRITTEN_AT: u64 = 1_700_000_000;
+
 /// Contents and faults of the node.
 #[derive(Default)]
 pub struct State {
     /// Address at which the node listens.
     address: String,
     pub map: BTreeMap<Bytes, (Revision, Bytes)>,
+    /// Encoded attributes of the keys that have some.
+    pub attributes: BTreeMap<Bytes, Bytes>,
     revision: Revision,
+    /// If true, the node cannot decode requests for lists with attributes, and for users of S3.
+    pub is_old: bool,
     pub limits: Limits,
     pub leaderless: bool,
     /// Requested changes of the members, each with its `dry_run`.
@@ -128,12 +136,14 @@ fn start_serving(address: &str, state: &Arc<Mutex<State>>) -> (Runtime, String) 
         async move {
             if connection.service == Service::ADMIN {
                 serve(connection, options, move |context, request| {
-                    Admin::serve(services.clone()).serve(context, request)
+                    let is_new = matches!(request, AdminRequest::AddS3User { .. });
+                    services.clone().if_known(is_new, Admin::serve(services.clone()).serve(context, request))
                 })
                 .await;
             } else {
                 serve(connection, options, move |context, request| {
-                    Kv::serve(services.clone()).serve(context, request)
+                    let is_new = matches!(request, KvRequest::List { .. });
+                    services.clone().if_known(is_new, Kv::serve(services.clone()).serve(context, request))
                 })
                 .await;
             }
@@ -151,6 +161,20 @@ pub struct Node {
 
 #[derive(Clone)]
 struct Services(Arc<Mutex<State>>);
+
+impl Services {
+    /// Answers a request, unless it is too new for the node.
+    async fn if_known<T>(
+        self,
+        is_new: bool,
+        answer: impl Future<Output = Result<T, ServerError>>,
+    ) -> Result<T, ServerError> {
+        if is_new && self.0.lock().unwrap().is_old {
+            return Err(ServerError::new(ErrorKind::InvalidData, "unknown request".into()));
+        }
+        answer.await
+    }
+}
 
 impl Node {
     pub fn start(limits: Limits) -> Self {
@@ -201,6 +225,7 @@ impl State {
     fn put(&mut self, key: Bytes, value: Bytes) {
         self.revision += 1;
         self.user_bytes += (key.len() + value.len()) as u64;
+        self.attributes.remove(&key);
         self.map.insert(key, (self.revision, value));
     }
 

@@ -8,12 +8,13 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
+use kv_client::Attributes;
 use serde_json::{Value, json};
 
-use crate::node::{Meddler, Node, small_limits};
+use crate::node::{Meddler, Node, WRITTEN_AT, small_limits};
 use crate::run::{Run, command, kvadmin, without_node};
 
 fn write(root: &Path, name: &[u8], content: &[u8]) {
@@ -306,6 +307,44 @@ fn keys_that_are_no_safe_path_are_named_and_skipped() {
     let written = ["f", "f!", "good"].map(|name| name.as_bytes().to_vec());
     assert_eq!(files(&dirs.to).into_keys().collect::<Vec<_>>(), written);
     assert!(files(&outside).is_empty());
+}
+
+/// Catches: an export of a bucket that fails because of its marker; a folder that leads out of the target.
+#[test]
+fn markers_of_buckets_and_folders_become_directories() {
+    let (node, dirs) = (Node::start(small_limits()), dirs());
+    for key in ["b/", "b/empty/", "b/full/", "b/full/file", "c/../", "c//", "c/file", "c/file/"] {
+        node.put(key, "");
+    }
+    let summary = export(&node, &dirs.to, &["--prefix", "b/"]).json(0);
+    assert_eq!((&summary["files"], &summary["directories"]), (&json!(1), &json!(3)));
+    assert!(dirs.to.join("empty").is_dir() && dirs.to.join("full/file").is_file());
+
+    let summary = export(&node, &dirs.to, &["--yes"]).json(1);
+    assert_eq!(summary["skipped"], json!({ "unsafe_keys": 2, "below_files": 1 }));
+    assert!(dirs.to.join("b/empty").is_dir() && summary["failed"] == 0, "{summary}");
+}
+
+/// Catches: a time that is rounded, or that is stored or set without the flag.
+#[test]
+fn modification_times_are_kept_on_request() {
+    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let time = UNIX_EPOCH + Duration::new(1_600_000_000, 123_456_780);
+    write(&dirs.from, b"a", b"1");
+    std::fs::File::open(dirs.from.join("a")).unwrap().set_modified(time).unwrap();
+    kvadmin(&node, ["import", "--times", dirs.from.to_str().unwrap()]).stdout(0);
+    import(&node, &dirs.from, "plain/").json(0);
+    let mtime = |text: &str| Attributes::new().with_metadata("mtime", text).encode();
+    assert_eq!(node.state().attributes, BTreeMap::from([("a".into(), mtime("1600000000.12345678"))]));
+    node.put("invalid", "1");
+    node.state().attributes.insert("invalid".into(), mtime("yesterday"));
+
+    let modified = |name| dirs.to.join(name).metadata().unwrap().modified().unwrap();
+    let written = UNIX_EPOCH + Duration::from_secs(WRITTEN_AT);
+    export(&node, &dirs.to, &[]).json(0);
+    assert!(modified("a") > written);
+    export(&node, &dirs.to, &["--times", "--yes"]).json(0);
+    assert_eq!(["a", "plain/a", "invalid"].map(modified), [time, written, written]);
 }
 
 #[test]

@@ -50,6 +50,13 @@ const NODE: &[&str] = &[
     "delete fruit/pear",
     "delete --prefix fruit/",
     "delete --prefix fruit/ --yes",
+    "put photos/2024/dog.jpg woof",
+    "put photos/cat.jpg meow --content-type image/jpeg",
+    "ls --long",
+    "ls photos/ --folders",
+    "ls photos/ --folders --long --limit 1",
+    "ls --folders --plain",
+    "history fruit/apple --long",
     "import tree --prefix tree/",
     "export NEW --prefix tree/",
     "bench --ops 20 --value-size 100 --clients 2",
@@ -105,6 +112,8 @@ const NODE: &[&str] = &[
     "vlog gc pause",
     "vlog gc explain 18",
     "vlog gc resume",
+    "user add shop --role write --s3",
+    "user add shop --role write --s3 --out NEW",
     "completions bash",
 ];
 
@@ -175,6 +184,17 @@ const NODE_FAILURES: &[&str] = &[
     "put photo @tree/one",
 ];
 
+/// Commands that a node without attributes cannot serve.
+const OLD_NODE_FAILURES: &[&str] = &[
+    "put fruit/apple green --content-type text/plain",
+    "ls --long",
+    "ls --folders",
+    "history fruit/apple --long",
+    "import tree --times",
+    "export NEW --times",
+    "user add shop --role write --s3",
+];
+
 /// Failures of commands for data directories.
 const FILES_FAILURES: &[&str] = &[
     "check --data-dir nowhere",
@@ -210,6 +230,8 @@ const USAGE: &[&str] = &[
     "put fruit/apple --colour green",
     "put fruit/apple green --ttl 5M",
     "put fruit/apple --help",
+    "put fruit/apple green --content-type=",
+    "ls --folders --reverse",
     "delete",
     "scan --limit many",
     "scan --limit 99999999999999999999",
@@ -332,5 +354,8 @@ fn failures_print_what_is_recorded() {
         ["check", "vlog verify", "vlog inspect 1"].map(|line| home.both(&format!("{line} --data-dir data"))),
     );
     text.extend(USAGE.iter().map(|line| home.both(line)));
+    let home = Home::new();
+    home.node().is_old = true;
+    text.extend(OLD_NODE_FAILURES.iter().map(|line| home.both(line)));
     assert_recorded("failures.txt", &text);
 }

@@ -4,12 +4,13 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::*;
+use kv_api::listing::{ListRequest, ListedKey, ListedPage};
 use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::watch::{Change, ChangedValue, KeysPage, WatchPage, WatchRequest};
 use tarpc::context::Context;
 
-use super::{Right, Services};
+use super::{Right, Services, WRITTEN_AT};
 
 impl Kv for Services {
     async fn get(self, _: Context, request: GetRequest) -> Result<Option<GetReply>, KvError> {
@@ -66,10 +67,16 @@ impl Kv for Services {
         Ok(WriteReply::Done { revision })
     }
 
-    /// Answers an addition as if its key were missing. Other writes go without a session.
+    /// Answers an addition as if its key were missing, and makes a put with attributes. Other writes go without a session.
     async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
-        Ok(match request.write.changes[..] {
-            [KeyChange::Add { summand, .. }] => OnceReply::Done { revision: 1, sums: vec![summand] },
+        Ok(match &request.write.changes[..] {
+            [KeyChange::Add { summand, .. }] => OnceReply::Done { revision: 1, sums: vec![*summand] },
+            [KeyChange::Put { key, value, .. }, KeyChange::Describe { attributes, .. }] => {
+                let mut state = self.0.lock().unwrap();
+                state.put(key.clone(), value.clone());
+                state.attributes.insert(key.clone(), attributes.clone());
+                OnceReply::Done { revision: state.revision, sums: vec![] }
+            }
             _ => OnceReply::Off("a fake".into()),
         })
     }
@@ -108,15 +115,28 @@ impl Kv for Services {
     }
 
     async fn read(self, context: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
-        Ok(self.get(context, request.get).await?.map(OpenReply::from))
+        let attributes = self.0.lock().unwrap().attributes.get(&request.get.key).cloned().unwrap_or_default();
+        let found = self.get(context, request.get).await?;
+        Ok(found.map(|found| OpenReply { found, written_at: Some(WRITTEN_AT), attributes }))
     }
 
-    async fn list(
-        self,
-        _: Context,
-        _: kv_api::listing::ListRequest,
-    ) -> Result<kv_api::listing::ListedPage, KvError> {
-        Err(KvError::Failed("this node has no lists".into()))
+    /// Returns all entries in one page.
+    async fn list(self, _: Context, request: ListRequest) -> Result<ListedPage, KvError> {
+        let state = self.0.lock().unwrap();
+        let keys = state.map.iter().filter(|(key, _)| key.starts_with(&request.prefix));
+        let entries = keys.map(|(key, (revision, value))| ListedKey {
+            key: request.folder_of(key).map_or_else(|| key.clone(), Bytes::copy_from_slice),
+            is_folder: request.folder_of(key).is_some(),
+            revision: *revision,
+            value_bytes: value.len() as u64,
+            expires_at: None,
+            written_at: Some(WRITTEN_AT),
+            attributes: state.attributes.get(key).cloned().unwrap_or_default(),
+        });
+        let mut entries: Vec<_> = entries.collect();
+        entries.dedup_by_key(|entry| entry.key.clone());
+        entries.truncate(request.limit as usize);
+        Ok(ListedPage { entries, next: None })
     }
 
     async fn receipts(

@@ -122,6 +122,12 @@ const KVADMIN: &[&str] = &[
     "cold prune --unused-for 7d --yes",
     "check --data-dir D --cold URL",
     "repair DIR --into D --cold URL",
+    "put KEY VALUE --content-type image/png",
+    "ls PREFIX -l --folders",
+    "history KEY -l",
+    "import DIR --times",
+    "export DIR --times",
+    "user add NAME --role write --s3",
 ];
 
 /// The same for kvnode.
