@@ -4,6 +4,7 @@
 
 mod alerts;
 mod any_calls;
+mod attributes;
 mod backup;
 mod bad_clients;
 mod bad_directory;
