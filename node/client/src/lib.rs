@@ -90,7 +90,7 @@ mod watch;
 mod writes;
 
 pub use admin::Admin;
-pub use browse::{Browse, BrowseEntry, KeyInfo};
+pub use browse::{Browse, BrowseEntry};
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
 #[doc(hidden)]
@@ -127,7 +127,9 @@ pub use pieces::PieceMemory;
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
 pub use upload::{PutOptions, Upload};
-pub use values::{Borrowed, CasOutcome, IntoBytes, IntoEndpoints, OneText, Owned, ScanBounds, Ttl, Value};
+pub use values::{
+    Borrowed, CasOutcome, IntoBytes, IntoEndpoints, KeyInfo, OneText, Owned, ScanBounds, Ttl, Value,
+};
 pub use watch::Watch;
 pub use writes::Batch;
 #[doc(hidden)]

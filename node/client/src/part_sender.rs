@@ -57,7 +57,7 @@ impl PartWindow {
 
 /// The parts of an upload, after all were sent.
 #[derive(Clone, Debug)]
-pub(crate) struct StoredParts {
+pub(crate) struct SentParts {
     pub(crate) ticket: UploadTicket,
     pub(crate) count: u32,
     /// True if there may be further parts: of an earlier, longer content, or of a lease.
@@ -112,7 +112,7 @@ impl PartSender {
         self: &Arc<Self>,
         parts: impl Stream<Item = Result<ValuePart, Error>>,
         known: &[PartSummary],
-    ) -> Result<StoredParts, PartFailure> {
+    ) -> Result<SentParts, PartFailure> {
         let sending = parts.enumerate().map(|(number, part)| self.clone().send_missing(number, part, known));
         let counting = sending
             .buffer_unordered(IN_FLIGHT_MAX)
@@ -125,7 +125,7 @@ impl PartSender {
         };
         let has_surplus =
             self.has_renewed.load(Ordering::Relaxed) || known.last().is_some_and(|last| last.number >= count);
-        Ok(StoredParts { ticket: self.ticket.clone(), count, has_surplus })
+        Ok(SentParts { ticket: self.ticket.clone(), count, has_surplus })
     }
 
     async fn send_missing(

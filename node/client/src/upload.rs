@@ -24,7 +24,7 @@ use crate::{
     content::{PART_BYTES, PartReader, StreamParts, ValuePart, ValueParts},
     endpoints::{Endpoint, Route, Size},
     error::mismatch,
-    part_sender::{PartFailure, PartSender, PartWindow, StoredParts},
+    part_sender::{PartFailure, PartSender, PartWindow, SentParts},
     retry::Repeat,
     writes::{put, upload_is_gone},
 };
@@ -96,7 +96,7 @@ pub struct Upload {
 enum Content {
     /// Shorter than a part, so it travels with the batch.
     Short(Bytes),
-    Parts(StoredParts),
+    Parts(SentParts),
 }
 
 impl Batch {
@@ -106,7 +106,7 @@ impl Batch {
     pub fn put_upload(self, upload: Upload, ttl: impl Into<Ttl>) -> Self {
         self.with(match upload.content {
             Content::Short(value) => put(upload.key, value, ttl.into()),
-            Content::Parts(StoredParts { ticket, count: parts, .. }) => {
+            Content::Parts(SentParts { ticket, count: parts, .. }) => {
                 KeyChange::Join { ticket, parts, ttl: ttl.into().into() }
             }
         })
@@ -140,7 +140,7 @@ impl LeasedUpload {
 enum Started<R> {
     /// The content is shorter than a part.
     Short(ValuePart),
-    Stored(StoredParts),
+    Stored(SentParts),
     /// The cluster cannot join parts, for this reason.
     Unsupported(String, ValueParts<R>),
 }
@@ -278,13 +278,14 @@ impl Client {
         window: Option<&PartWindow>,
     ) -> Result<Revision, Error> {
         let (PutOptions { ttl, expect, length, is_last_try }, mut batch) = (options, Batch::new());
-        // A wrong time to live must not cost a whole upload.
+        // A wrong time to live or attribute must not cost a whole upload.
         let ttl = ttl.unwrap_or(Ttl::Never);
         kv_api::limits::check_ttl(kv_api::once::PutTtl::from(ttl).ms()).map_err(|error| match error {
             KvError::TooLarge { limit, max, actual } => Error::TooLarge { limit, max, actual },
             KvError::Invalid(why) => Error::Invalid(why),
             other => Error::Invalid(other.to_string()),
         })?;
+        kv_api::attributes::Attributes::decode(&attributes).map_err(Error::Invalid)?;
         match expect {
             Some(expect) => batch = batch.check(key.clone(), expect),
             None if ttl == Ttl::Keep => {
@@ -321,7 +322,7 @@ impl Client {
             .put_upload(Upload { key: key.clone(), content: content.clone() }, ttl)
             .described(attributes);
         let written = Box::pin(self.commit_over_object(&key, batch, Expect::Revision)).await;
-        if let Content::Parts(StoredParts { ticket, has_surplus, .. }) = content {
+        if let Content::Parts(SentParts { ticket, has_surplus, .. }) = content {
             match &written {
                 Ok(_) if !has_surplus => {}
                 // Another writer may have continued the upload.

@@ -9,7 +9,9 @@ use std::{
 
 use bytes::Bytes;
 use kv_api::{
+    attributes::Attributes,
     kv::{Revision, WriteReply},
+    listing::ListedKey,
     once::PutTtl,
 };
 
@@ -205,6 +207,34 @@ impl std::fmt::Debug for Value {
             .field("value_bytes", &self.value_bytes)
             .field("expires_at", &self.expires_at)
             .finish()
+    }
+}
+
+/// Description of the value of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyInfo {
+    /// The key.
+    pub key: Bytes,
+    /// Revision of the key.
+    pub revision: Revision,
+    /// Length of the value in bytes.
+    pub value_bytes: u64,
+    /// Time at which the key expires, by the clock of the node, in seconds since 1970; `None`: never.
+    pub expires_at: Option<u64>,
+    /// Time of the write, by the clock of its leader, in seconds since 1970; `None`: a node ran an older version then.
+    pub written_at: Option<u64>,
+    /// Attributes that were written with the value.
+    pub attributes: Attributes,
+}
+
+impl From<ListedKey> for KeyInfo {
+    fn from(
+        ListedKey { key, revision, value_bytes, expires_at, written_at, attributes, .. }: ListedKey,
+    ) -> Self {
+        // Without the ETag, so that a program can write these attributes with another value.
+        let attributes = Attributes::decode(&attributes).unwrap_or_default().with_digests(Bytes::new());
+        Self { key, revision, value_bytes, expires_at, written_at, attributes }
     }
 }
 

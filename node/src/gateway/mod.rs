@@ -16,6 +16,7 @@ mod lists;
 mod pacing;
 mod reply;
 mod request;
+mod resources;
 mod s3;
 mod signature;
 mod upload;
@@ -36,19 +37,18 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kv_api::transport::budget::{Account, SMALL_BYTES};
-use kv_api::transport::{ByteBudget, Connection, ConnectionSlot};
+use kv_api::transport::{Connection, ConnectionSlot};
 use kv_client::Ttl;
 
-use self::body::{BodyMemory, RequestBody};
+use self::body::RequestBody;
 pub(crate) use self::browser::BrowserRules;
-use self::inside::Clients;
 pub(crate) use self::inside::Inside;
 use self::pacing::PacedIo;
 use self::reply::HttpError;
 use self::request::{Action, Resource};
+use self::resources::GatewayResources;
 use self::s3::{S3Api, S3Connection};
 use self::signature::Signature;
-use self::upload::BodyWriter;
 use crate::config::Settings;
 
 /// Maximum size of request line and headers together, in bytes.
@@ -60,15 +60,9 @@ const DRAIN_TIME_MAX: Duration = Duration::from_millis(4_500);
 
 /// What all HTTP connections share.
 pub(crate) struct Gateway {
-    clients: Clients,
-    rules: BrowserRules,
+    resources: Arc<GatewayResources>,
     requires_tokens: bool,
-    /// Memory for the bodies of requests. With the budget of other clients, a request could wait for its own memory.
-    bodies: BodyMemory,
-    replies: ByteBudget,
-    downloads: kv_client::PieceMemory,
-    writer: BodyWriter,
-    s3: S3Api,
+    s3: Arc<S3Api>,
 }
 
 /// One connection.
@@ -81,25 +75,21 @@ struct Caller {
 
 impl Gateway {
     pub(crate) fn new(settings: &Settings, inside: Inside) -> Arc<Self> {
-        let bytes = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
-        Arc::new(Self {
-            writer: BodyWriter::new(settings, inside.shared.clone()),
-            s3: S3Api::new(settings, inside.shared.clone()),
-            clients: Clients::new(inside),
-            rules: BrowserRules::new(settings),
-            requires_tokens: settings.require_tokens,
-            bodies: BodyMemory::new(ByteBudget::new(bytes / 2)),
-            replies: ByteBudget::new(bytes),
-            downloads: get::download_memory(bytes / 2),
-        })
+        let (shared, resources) = (inside.shared.clone(), Arc::new(GatewayResources::new(settings, inside)));
+        let s3 = Arc::new(S3Api::new(settings, shared, resources.clone()));
+        Arc::new(Self { resources, requires_tokens: settings.require_tokens, s3 })
     }
 
     /// Answers the requests of one connection until it ends.
     pub(crate) async fn answer(self: Arc<Self>, Connection { io, stop, slot, peer, .. }: Connection) {
-        let replies = self.replies.account();
+        let replies = self.resources.replies.account();
         let io = TokioIo::new(PacedIo::new(io, replies.clone(), slot.clone()));
-        let caller =
-            Caller { gateway: self, s3: S3Connection::new(peer.clone(), replies.clone()), replies, slot };
+        let caller = Caller {
+            s3: S3Connection::new(self.s3.clone(), peer.clone(), replies.clone()),
+            gateway: self,
+            replies,
+            slot,
+        };
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
         // So a request runs to its end, even if the other side has left: an interrupted upload must delete its parts.
@@ -124,12 +114,12 @@ impl Caller {
     async fn respond(&self, request: Request<Incoming>) -> Response {
         let busy = self.slot.begin_activity();
         let (head, body) = request.into_parts();
-        let mut body = RequestBody::new(&head.headers, body, self.gateway.bodies.clone());
-        let origin = self.gateway.rules.listed_origin(&head.headers).cloned();
+        let mut body = RequestBody::new(&head.headers, body, self.gateway.resources.bodies.clone());
+        let origin = self.gateway.resources.rules.listed_origin(&head.headers).cloned();
         // A browser asks with the presigned URL of its next request.
         let may_be_s3 = head.method != Method::OPTIONS;
         let mut response = match may_be_s3.then(|| Signature::parse(&head).transpose()).flatten() {
-            Some(signature) => Box::pin(self.s3.respond(&self.gateway, head, signature, &mut body)).await,
+            Some(signature) => Box::pin(self.s3.respond(head, signature, &mut body)).await,
             None => self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response),
         };
         body.skip_rest();
@@ -142,7 +132,7 @@ impl Caller {
     }
 
     async fn route(&self, head: &Parts, body: &mut RequestBody) -> Result<Response, HttpError> {
-        let Gateway { clients, rules, requires_tokens, .. } = &*self.gateway;
+        let GatewayResources { clients, rules, .. } = &*self.gateway.resources;
         request::check_host(head.version, &head.headers)?;
         let token = request::token(&head.headers)?;
         rules.check(&head.headers, token.is_some(), || clients.member_addresses())?;
@@ -158,15 +148,17 @@ impl Caller {
             Action::Batch | Action::List(_) => true,
             _ => false,
         };
-        if takes_memory && (token.is_some() || *requires_tokens) {
+        if takes_memory && (token.is_some() || self.gateway.requires_tokens) {
             client.check_token().await?;
         }
         match action {
-            Action::Get => get::get(client, key, head, &self.gateway.downloads).await,
+            Action::Get => get::get(client, key, head, &self.gateway.resources.downloads).await,
             Action::Put { ttl: Some(Ttl::Keep) } if request::condition(headers)?.is_none() => {
                 Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
             }
-            Action::Put { ttl } => values::put(&client, key, ttl, headers, body, &self.gateway.writer).await,
+            Action::Put { ttl } => {
+                values::put(&client, key, ttl, headers, body, &self.gateway.resources.writer).await
+            }
             Action::Touch { ttl } => values::touch(&client, key, ttl, headers, body.length).await,
             Action::Delete => values::delete(&client, key, headers).await,
             Action::List(page) => lists::list(&client, key, page, &self.replies).await,

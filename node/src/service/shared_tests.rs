@@ -23,6 +23,10 @@ fn token_leads_to_its_user_only() {
     let token = |number| kv_api::users::Token::new([number; 32]).hash();
     let ann = Arc::new(user("ann", UserRole::Read, vec![]));
     let ben = Arc::new(user("ben", UserRole::Admin, vec!["a/".into()]));
-    let users = Users { users: vec![(token(1), ann.clone()), (token(2), ben.clone())], changes: 0 };
+    let users = Users {
+        with_secret: Default::default(),
+        users: vec![(token(1), ann.clone()), (token(2), ben.clone())],
+        changes: 0,
+    };
     assert_eq!([1, 2, 3].map(|number| users.with_token(&token(number))), [Some(ann), Some(ben), None]);
 }

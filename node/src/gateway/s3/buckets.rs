@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use axum::http::header::LOCATION;
 use axum::http::{HeaderName, StatusCode};
@@ -12,47 +11,20 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::uploads::UPLOADS_MAX;
 use kv_client::{Batch, Browse, Error, Expect, Multipart, Scan, UserRole, prefix_end};
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
+use super::api::KNOWN_NAME_BYTES_MAX;
+use super::call::{S3Call, empty_response};
 use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
-use super::lists::{decode_token, encode_token};
-use super::request::FixedSetting;
-use super::xml::{XmlRecord, XmlWriter, read_records, unknown_element};
-use super::{S3Call, empty_response};
+use super::request::{FixedSetting, decode_token, encode_token, url_encoded};
+use super::xml_reader::{XmlRecord, read_records, unknown_element};
+use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
 
-/// Time for which a node remembers that a bucket exists.
-const KNOWN_TIME: Duration = Duration::from_secs(3);
-/// Maximum number of buckets that it remembers.
-const KNOWN_MAX: usize = 1_024;
-/// Maximum length of the name of a remembered bucket. Native clients can make longer ones.
-const KNOWN_NAME_BYTES_MAX: usize = 255;
 /// Maximum number of buckets in a page.
 const LISTED_MAX: u64 = 10_000;
-
-/// Buckets that have existed lately, so that a steady writer pays no read for its bucket.
-#[derive(Default)]
-pub(super) struct KnownBuckets(Mutex<BTreeMap<String, Instant>>);
-
-impl KnownBuckets {
-    fn has(&self, bucket: &str) -> bool {
-        self.0.lock().get(bucket).is_some_and(|seen| seen.elapsed() < KNOWN_TIME)
-    }
-
-    fn add(&self, bucket: &str) {
-        let mut known = self.0.lock();
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        if bucket.len() <= KNOWN_NAME_BYTES_MAX {
-            known.insert(bucket.into(), Instant::now());
-        }
-    }
-}
 
 /// Returns true if AWS allows this name for a new bucket.
 fn is_valid_name(name: &str) -> bool {
@@ -72,7 +44,7 @@ impl S3Call {
     /// Refuses a call whose bucket does not exist, so that a misspelt name stores nothing.
     pub(super) async fn require_bucket(&self, bucket: &str) -> Result<(), S3Error> {
         let is_known =
-            self.gateway.s3.buckets.has(bucket) && self.may(UserRole::Read, format!("{bucket}/").as_bytes());
+            self.api.buckets.has(bucket) && self.may(UserRole::Read, format!("{bucket}/").as_bytes());
         if is_known || Box::pin(self.find_bucket(bucket)).await? {
             Ok(())
         } else {
@@ -96,8 +68,8 @@ impl S3Call {
         let exists = self.client.exists(marker.clone()).await?
             || self.client.browse_stored(Browse::prefix(marker).limit(1)).try_next().await?.is_some();
         match exists {
-            true => self.gateway.s3.buckets.add(bucket),
-            false => _ = self.gateway.s3.buckets.0.lock().remove(bucket),
+            true => self.api.buckets.add(bucket),
+            false => self.api.buckets.remove(bucket),
         }
         Ok(exists)
     }
@@ -130,15 +102,15 @@ impl S3Call {
                  each end and beside each dot, and is no IP address",
             ));
         }
-        if !exists || self.may(UserRole::Write, &marker) {
+        if !exists || self.may(UserRole::Write, &marker) && !self.client.exists(marker.clone()).await? {
             match self.client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await
             {
-                Ok(_) | Err(Error::Refused { .. }) => self.gateway.s3.buckets.add(bucket),
+                Ok(_) | Err(Error::Refused { .. }) => self.api.buckets.add(bucket),
                 Err(error) => return Err(error.into()),
             }
         }
         let mut response = Response::default();
-        set(&mut response, LOCATION, format!("/{}", super::lists::url_encoded(bucket)));
+        set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));
         Ok(response)
     }
 
@@ -169,7 +141,7 @@ impl S3Call {
         let uploads = Multipart::list(&self.client, Scan::prefix(self.request.key())).take(UPLOADS_MAX);
         let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
         let deleted = self.client.commit(Batch::from_write(write)).await;
-        self.gateway.s3.buckets.0.lock().remove(bucket);
+        self.api.buckets.remove(bucket);
         match deleted {
             Ok(_) => {
                 if let Err(error) =

@@ -13,13 +13,13 @@ use futures::{StreamExt as _, stream};
 use kv_client::{Attributes, Download, Ttl};
 use tokio::time::timeout;
 
-use super::S3Call;
+use super::call::S3Call;
 use super::conditions::{ReadConditions, WriteConditions};
 use super::error::{S3Code, S3Error};
 use super::metadata::{ObjectInfo, attributes_of, check_attributes, write_part_checksum};
 use super::request::{COPY_SOURCE, check_version, decode_text};
 use super::write::check_length;
-use super::xml::{DECLARATION, XmlWriter, response_with};
+use super::xml_writer::{DECLARATION, XmlWriter, response_with};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::get::{FirstRead, as_body};
@@ -93,8 +93,8 @@ impl S3Call {
     /// Returns a range of the source as if a client sent it.
     async fn body_from(&self, download: Download, range: Range<u64>) -> Result<RequestBody, S3Error> {
         let (length, headers) = (range.end - range.start, HeaderMap::new());
-        let content = as_body(download.read(range, &self.gateway.downloads).await?);
-        let mut body = RequestBody::new(&headers, content, self.gateway.bodies.clone());
+        let content = as_body(download.read(range, &self.api.resources.downloads).await?);
+        let mut body = RequestBody::new(&headers, content, self.api.resources.bodies.clone());
         body.decode_as_s3(&headers, None, BodyRole::Object)?;
         body.length = Some(length);
         Ok(body)
@@ -146,7 +146,7 @@ impl S3Call {
         algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
         let (digests, _) = self.store_object(&mut body, &attributes).await?;
         digests.write_checksum(
-            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.now()),
+            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.api.now()),
         );
         Ok(xml)
     }
@@ -196,15 +196,11 @@ impl S3Call {
             let mut body = self.body_from(download, range).await?;
             let digests = self.store_part(&upload, part, &mut body).await.map_err(of_source)?;
             let mut xml = XmlWriter::new("CopyPartResult");
-            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.now());
+            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.api.now());
             write_part_checksum(&mut xml, digests.checksum.as_ref());
             Ok(xml)
         };
         answer_in_time(copying, request_id).await
-    }
-
-    fn now(&self) -> u64 {
-        self.gateway.s3.shared.store.unix_ms() / 1000
     }
 }
 

@@ -7,13 +7,15 @@ use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use kv_client::{Cause, Error, Limit, Revision};
 
-use super::REVISION;
-use super::xml::XmlWriter;
+use super::xml_writer::XmlWriter;
 use crate::gateway::body::BodyError;
 use crate::gateway::coding::CodingError;
 use crate::gateway::reply::{HttpError, bounded_message, set};
 use crate::gateway::signature::SignatureError;
 use crate::gateway::upload::StoreBodyError;
+
+/// Header with the revision of an object, for programs that also use watches or the native API.
+pub(super) const REVISION: HeaderName = HeaderName::from_static("kvnode-revision");
 
 /// Declares the codes, each with its status.
 macro_rules! codes {
@@ -112,6 +114,11 @@ impl S3Error {
     }
 }
 
+pub(super) fn no_such_upload() -> S3Error {
+    S3Code::NoSuchUpload
+        .because("the key has no upload with this id: it was completed or aborted, or has expired")
+}
+
 impl Display for S3Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.code, self.message)
@@ -126,7 +133,7 @@ impl From<Error> for S3Error {
             (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
                 S3Code::InsufficientStorage
             }
-            (_, Some(Cause::UploadEnded)) => return super::multipart::no_such_upload(),
+            (_, Some(Cause::UploadEnded)) => return no_such_upload(),
             (_, Some(Cause::FeatureOff)) => S3Code::ServiceUnavailable,
             (Error::Protocol { endpoint, .. }, _) => {
                 let why = format!(

@@ -5,36 +5,18 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use axum::response::Response;
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use futures::TryStreamExt as _;
 use kv_client::{Browse, Multipart, Scan};
-use percent_encoding::utf8_percent_encode;
 
-use super::S3Call;
+use super::call::S3Call;
 use super::error::{S3Code, S3Error};
 use super::metadata::ObjectInfo;
 use super::multipart::upload_id;
-use super::request::{ListForm, S3Request};
-use super::xml::XmlWriter;
+use super::request::{
+    LISTED_MAX, ListForm, OBJECT_BYTES_MAX, S3Request, decode_token, encode_token, url_encoded,
+};
+use super::xml_writer::XmlWriter;
 use crate::gateway::lists::LIST_BYTES;
-use crate::gateway::request::ENCODED;
-
-/// Maximum number of entries in a page.
-pub(super) const LISTED_MAX: u64 = 1_000;
-
-pub(super) fn url_encoded(name: &str) -> Cow<'_, str> {
-    utf8_percent_encode(name, ENCODED).into()
-}
-
-pub(super) fn encode_token(last: &str) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(last)
-}
-
-pub(super) fn decode_token(token: &str) -> Result<String, S3Error> {
-    let last = BASE64_URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    last.ok_or_else(|| S3Code::InvalidArgument.because("this continuation token is not from an earlier page"))
-}
 
 /// Parameters that all lists have.
 struct ListParameters<'a> {
@@ -170,9 +152,7 @@ impl S3Call {
         let mut first = BTreeMap::new();
         let mut uploads = pin!(Multipart::list(&self.client, Scan::prefix(request.key_of(list.prefix))));
         while let Some(found) = uploads.try_next().await? {
-            let name = self
-                .object_name(&found.upload.name.key)
-                .filter(|name| name.len() <= super::write::OBJECT_BYTES_MAX);
+            let name = self.object_name(&found.upload.name.key).filter(|name| name.len() <= OBJECT_BYTES_MAX);
             let Some((name, rest)) = name.and_then(|name| Some((name, name.strip_prefix(list.prefix)?)))
             else {
                 continue;

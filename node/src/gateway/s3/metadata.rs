@@ -12,8 +12,8 @@ use kv_api::listing::ListedKey;
 use kv_client::{Attributes, ContentHeader, Revision};
 use serde::{Deserialize, Serialize};
 
-use super::error::{S3Code, S3Error};
-use super::xml::XmlWriter;
+use super::error::{REVISION, S3Code, S3Error};
+use super::xml_writer::XmlWriter;
 use crate::gateway::browser::content_type;
 use crate::gateway::checksum::{Checksum, ChecksumAlgorithm};
 use crate::gateway::coding::BodyDigests;
@@ -315,7 +315,7 @@ impl ObjectInfo {
     /// Sets the headers that also the answer "not modified" has.
     pub(super) fn set_cache_headers(&self, response: &mut Response) {
         set(response, ETAG, self.quoted_etag());
-        set(response, super::REVISION, self.revision);
+        set(response, REVISION, self.revision);
         set(response, LAST_MODIFIED, http_date(self.modified));
         self.set_stored(response, &[ContentHeader::CacheControl, ContentHeader::Expires]);
     }

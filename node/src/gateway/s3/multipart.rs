@@ -9,17 +9,17 @@ use kv_api::uploads::{PARTS_MAX, UploadName, UploadTicket};
 use kv_client::{Attributes, Batch, Multipart, Revision};
 use md5::{Digest as _, Md5};
 
+use super::call::{S3Call, empty_response};
 use super::conditions::WriteConditions;
-use super::error::{S3Code, S3Error};
-use super::lists::{LISTED_MAX, url_encoded};
+use super::error::{S3Code, S3Error, no_such_upload};
 use super::metadata::{
     CHECKSUM_TYPE, ChecksumPlan, ContentDigests, ObjectInfo, PartTable, attributes_of, checksum_field,
     write_part_checksum,
 };
-use super::request::parse_number;
+use super::request::{LISTED_MAX, parse_number, url_encoded};
 use super::write::{check_length, digests_of};
-use super::xml::{XmlRecord, XmlWriter, malformed, read_records, unknown_element};
-use super::{S3Call, empty_response};
+use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
+use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
 use crate::gateway::checksum::{Checksum, ChecksumAlgorithm};
 use crate::gateway::coding::BodyRole;
@@ -32,11 +32,6 @@ const CHECKSUM_ALGORITHM: &str = "x-amz-checksum-algorithm";
 /// Returns the id of an upload. The token comes first, so that ids sort by the time of their beginning.
 pub(super) fn upload_id(number: u64, token: Revision) -> String {
     format!("{token:016x}{:08x}", number as u32)
-}
-
-pub(super) fn no_such_upload() -> S3Error {
-    S3Code::NoSuchUpload
-        .because("the key has no upload with this id: it was completed or aborted, or has expired")
 }
 
 /// Part as the client names it in its completion.
@@ -238,7 +233,7 @@ impl S3Call {
             }
             _ => {}
         }
-        self.gateway.writer.store_part(&attempt, body, length).await?;
+        self.api.resources.writer.store_part(&attempt, body, length).await?;
         let digests = digests_of(body)?;
         attempt.complete(digests.encode_with(&Attributes::new())).await?;
         Ok(digests)

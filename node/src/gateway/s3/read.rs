@@ -7,12 +7,12 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use kv_client::ContentHeader;
 
-use super::S3Call;
+use super::call::S3Call;
 use super::conditions::{ReadConditions, parse_time};
 use super::error::{S3Code, S3Error};
-use super::lists::LISTED_MAX;
 use super::metadata::{ContentDigests, ObjectInfo, set_checksum, write_part_checksum};
-use super::xml::XmlWriter;
+use super::request::LISTED_MAX;
+use super::xml_writer::XmlWriter;
 use crate::gateway::get::{FirstRead, as_body, set_partial};
 use crate::gateway::reply::set;
 use crate::gateway::request::AskedRange;
@@ -76,7 +76,7 @@ impl S3Call {
         set(&mut response, CONTENT_LENGTH, range.end - range.start);
         response.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         let content =
-            download.read(if request.is_head { 0..0 } else { range }, &self.gateway.downloads).await?;
+            download.read(if request.is_head { 0..0 } else { range }, &self.api.resources.downloads).await?;
         *response.body_mut() = as_body(content);
         Ok(response)
     }

@@ -1,19 +1,27 @@
 //! Chooses the operation of a request. Each parameter and each header of S3 is honoured or refused: to ignore one would
 //! report success for something that was not done.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use percent_encoding::utf8_percent_encode;
 
 use super::error::{S3Code, S3Error};
 use crate::gateway::reply::shortened;
-use crate::gateway::request::{decode, header};
+use crate::gateway::request::{ENCODED, decode, header};
 use crate::gateway::signature::is_signature_parameter;
 
 pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
+/// Maximum length of the key of a new object in its bucket.
+pub(super) const OBJECT_BYTES_MAX: usize = 1 << 10;
+/// Maximum number of entries in a page.
+pub(super) const LISTED_MAX: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum S3Operation {
@@ -358,6 +366,19 @@ pub(super) fn decode_text(encoded: &str) -> Result<String, S3Error> {
     let bytes = decode(encoded).map_err(|error| S3Code::InvalidURI.because(error.message()))?;
     String::from_utf8(bytes.into())
         .map_err(|_| S3Code::InvalidURI.because("keys and parameters must be UTF-8"))
+}
+
+pub(super) fn url_encoded(name: &str) -> Cow<'_, str> {
+    utf8_percent_encode(name, ENCODED).into()
+}
+
+pub(super) fn encode_token(last: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(last)
+}
+
+pub(super) fn decode_token(token: &str) -> Result<String, S3Error> {
+    let last = BASE64_URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    last.ok_or_else(|| S3Code::InvalidArgument.because("this continuation token is not from an earlier page"))
 }
 
 #[cfg(test)]

@@ -7,18 +7,17 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use kv_client::{Attributes, Batch, Revision, Ttl};
 
+use super::call::{S3Call, empty_response};
 use super::conditions::WriteConditions;
-use super::error::{S3Code, S3Error};
+use super::error::{REVISION, S3Code, S3Error};
 use super::metadata::{ContentDigests, attributes_of};
-use super::request::{check_version, parse_number};
-use super::xml::{XmlRecord, XmlWriter, malformed, read_records, unknown_element};
-use super::{REVISION, S3Call, empty_response};
+use super::request::{OBJECT_BYTES_MAX, check_version, parse_number};
+use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
+use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
 
-/// Maximum length of the key of a new object in its bucket.
-pub(super) const OBJECT_BYTES_MAX: usize = 1 << 10;
 /// Maximum length of a put, a part or a copy.
 const CONTENT_BYTES_MAX: u64 = 5 << 30;
 /// Maximum length of an XML body.
@@ -119,7 +118,7 @@ impl S3Call {
         if !conditions.is_empty() && body.length.is_none_or(|bytes| bytes > SHORT_BYTES_MAX) {
             conditions.look_up(client, &key).await?;
         }
-        let content = self.gateway.writer.upload(client, key.clone(), body).await?;
+        let content = self.api.resources.writer.upload(client, key.clone(), body).await?;
         let digests = digests_of(body);
         let writing = async {
             let digests = digests?;

@@ -1,0 +1,146 @@
+//! State of the S3 API on one node, and the check of access keys and signatures.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use axum::http::Method;
+use axum::http::request::Parts;
+use kv_api::users::SecretKey;
+use kv_client::{Client, User};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::error::{S3Code, S3Error};
+use crate::config::Settings;
+use crate::gateway::browser::subdomain;
+use crate::gateway::request::{check_host, header};
+use crate::gateway::resources::GatewayResources;
+use crate::gateway::signature::{ChunkSigner, Signature};
+use crate::service::{Shared, s3_user};
+
+/// Time for which a node remembers that a bucket exists.
+const KNOWN_TIME: Duration = Duration::from_secs(3);
+/// Maximum number of buckets that it remembers.
+const KNOWN_MAX: usize = 1_024;
+/// Maximum length of the name of a remembered bucket. Native clients can make longer ones.
+pub(super) const KNOWN_NAME_BYTES_MAX: usize = 255;
+
+/// State of the S3 API that all connections share.
+pub(in crate::gateway) struct S3Api {
+    pub shared: Arc<Shared>,
+    pub resources: Arc<GatewayResources>,
+    /// The setting `s3.enabled`.
+    is_enabled: bool,
+    /// Names whose subdomains are buckets.
+    domains: Vec<String>,
+    pub(super) buckets: KnownBuckets,
+    /// Number of requests so far.
+    requests: AtomicU64,
+}
+
+impl S3Api {
+    pub(in crate::gateway) fn new(
+        settings: &Settings,
+        shared: Arc<Shared>,
+        resources: Arc<GatewayResources>,
+    ) -> Self {
+        let domains = settings.s3.domains.iter().flat_map(|domains| domains.0.clone()).collect();
+        Self {
+            shared,
+            resources,
+            is_enabled: settings.s3.enabled,
+            domains,
+            buckets: KnownBuckets::default(),
+            requests: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn next_request_id(&self) -> String {
+        format!("{:04X}{:012X}", self.shared.raft.id(), self.requests.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns the user of an access key, and the secret key.
+    async fn find_user(&self, access_key: &str) -> Result<(Option<Arc<User>>, String), S3Error> {
+        const ADVICE: &str = "an administrator creates one with `kvadmin user add NAME --s3`";
+        if access_key == SecretKey::ANONYMOUS {
+            return match self.shared.requires_tokens() {
+                true => Err(S3Code::AccessDenied
+                    .because(format!("this node requires the access key of a user: {ADVICE}"))),
+                false => Ok((None, access_key.into())),
+            };
+        }
+        match s3_user(&self.shared, access_key).await {
+            Ok(Some((user, secret))) => Ok((Some(user), secret.token().reveal())),
+            Ok(None) => Err(S3Code::InvalidAccessKeyId.because(format!(
+                "no S3 user has this access key: {ADVICE}; without tokens, access key and secret key are `anonymous`"
+            ))),
+            Err(error) => Err(S3Code::SlowDown.because(format!("cannot look up the access key: {error}"))),
+        }
+    }
+
+    /// Returns the bucket that the header `Host` names.
+    pub(super) fn host_bucket(&self, head: &Parts) -> Option<String> {
+        subdomain(header(&head.headers, "host")?, &self.domains)
+    }
+
+    /// Verifies a signature. Returns its user, and a client with the rights of this user.
+    pub(super) async fn authenticate(
+        &self,
+        head: &Parts,
+        signature: &Signature,
+    ) -> Result<(Option<Arc<User>>, Client, Option<ChunkSigner>), S3Error> {
+        if !self.is_enabled {
+            return Err(
+                S3Code::NotImplemented.because("S3 is turned off on this node: see the setting s3.enabled")
+            );
+        }
+        let GatewayResources { rules, clients, .. } = &*self.resources;
+        check_host(head.version, &head.headers)?;
+        let (user, secret) = self.find_user(signature.access_key()).await?;
+        let signer = signature.verify(head, &secret, self.now(), self.host_bucket(head).as_deref())?;
+        // Any page can sign as `anonymous`.
+        if !is_link_of_user(head, signature) {
+            rules.check(&head.headers, user.is_some(), || clients.member_addresses())?;
+        }
+        let client = clients.with_token(user.is_some().then_some(&*secret))?;
+        Ok((user, client, signer))
+    }
+
+    /// Returns the time in seconds since 1970.
+    pub(super) fn now(&self) -> u64 {
+        self.shared.store.unix_ms() / 1000
+    }
+}
+
+/// Returns true for a read with a presigned URL of a user. Any web site may link or embed it.
+pub(super) fn is_link_of_user(head: &Parts, signature: &Signature) -> bool {
+    signature.is_presigned()
+        && signature.access_key() != SecretKey::ANONYMOUS
+        && matches!(head.method, Method::GET | Method::HEAD)
+}
+
+/// Buckets that have existed lately, so that a steady writer pays no read for its bucket.
+#[derive(Default)]
+pub(super) struct KnownBuckets(Mutex<BTreeMap<String, Instant>>);
+
+impl KnownBuckets {
+    pub(super) fn has(&self, bucket: &str) -> bool {
+        self.0.lock().get(bucket).is_some_and(|seen| seen.elapsed() < KNOWN_TIME)
+    }
+
+    pub(super) fn add(&self, bucket: &str) {
+        let mut known = self.0.lock();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        if bucket.len() <= KNOWN_NAME_BYTES_MAX {
+            known.insert(bucket.into(), Instant::now());
+        }
+    }
+
+    pub(super) fn remove(&self, bucket: &str) {
+        self.0.lock().remove(bucket);
+    }
+}
