@@ -87,9 +87,7 @@ pub(crate) fn make_current(vfs: &dyn Vfs, dir: &Path, number: u64, file: &dyn Fi
     // The file's contents and its name must be durable before `CURRENT` names the file. Otherwise a power
     // loss could leave a `CURRENT` that names a truncated or missing file. After a crash before the rename,
     // the old `CURRENT` is still in use, and the new file is an orphan.
-    //
-    // Only tests can make `planted_bug::unless` skip its step, to prove that they notice a missing sync.
-    planted_bug::unless("manifest not synced before CURRENT names it", || file.sync_data())?;
+    file.sync_data()?;
     planted_bug::unless("name of a manifest not synced before CURRENT", || vfs.sync_dir(dir))?;
     write_current(vfs, dir, number)
 }
@@ -116,10 +114,9 @@ pub fn replace_file(vfs: &dyn Vfs, dir: &Path, name: &str, contents: &[u8]) -> i
     let file = vfs.create(&temporary, IoMode::Buffered)?;
     file.write_at(contents, 0)?;
     // The contents must be durable before the rename. Otherwise the file could be empty after a power loss.
-    let renamed_early = format!("{name} renamed before its content is synced");
-    planted_bug::unless(&renamed_early, || file.sync_data())?;
+    file.sync_data()?;
     vfs.rename(&temporary, &dir.join(name))?;
-    planted_bug::unless(&format!("name of {name} not synced"), || vfs.sync_dir(dir))
+    planted_bug::unless("name of a replaced file not synced", || vfs.sync_dir(dir))
 }
 
 /// Returns the error for a missing `CURRENT`: `Missing` if the directory contains no data yet, `LostCurrent`

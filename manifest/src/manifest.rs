@@ -414,7 +414,7 @@ impl Manifest {
         // One write and one sync. A crash between them may leave any part of the frame. The next open
         // recognises such a torn frame by its wrong CRC, and because no valid frame follows it.
         self.file.write_at(bytes, self.end)?;
-        planted_bug::unless("change-set not synced", || self.file.sync_data())
+        self.file.sync_data()
     }
 
     /// Returns true if most of the file is history: the file is longer than `max(rewrite_bytes_min,

@@ -33,6 +33,12 @@ pub fn example(name: &str) -> PathBuf {
     executable(&build(&["--example", name]), name)
 }
 
+/// Builds a program of integration tests of any crate, and returns its path.
+#[must_use]
+pub fn test_program(name: &str) -> PathBuf {
+    executable(&build(&["--test", name]), name)
+}
+
 /// Returns a cargo command that runs in the workspace directory.
 #[must_use]
 pub fn cargo() -> Command {

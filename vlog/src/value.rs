@@ -17,7 +17,6 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_vfs::planted_bug;
 
 use crate::parts::PartList;
 
@@ -221,7 +220,7 @@ impl StoredValue {
     pub fn verify(&self, key: &[u8]) -> Result<(), String> {
         let covered = if self.codec == Codec::Chunked { &self.head } else { &self.body };
         let crc = value_crc(key, self.codec, self.value_bytes, self.expires, covered);
-        if crc != self.crc && !planted_bug::is("checksum of a value not verified") {
+        if crc != self.crc {
             return Err("value checksum does not match".into());
         }
         // The chunk count in the head determines where a later read splits the stored bytes into head and

@@ -236,7 +236,7 @@ impl Transfer {
         files.discard(&path);
         let stub = files.vfs.create(&path, IoMode::Buffered)?;
         stub.write_at(&contents, 0).inspect_err(|_| files.discard(&path))?;
-        planted_bug::unless("stub not synced", || stub.sync_data()).map_err(sync_failed)?;
+        stub.sync_data().map_err(sync_failed)?;
         files.vfs.sync_dir(&files.dir).map_err(sync_failed)
     }
 }

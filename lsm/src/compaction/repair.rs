@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_vfs::{Latch, planted_bug};
+use kv_vfs::Latch;
 use kv_vlog::{Expiry, PartList, UploadId, ValueReader};
 
 use super::damage::{RequestedRepair, TableDamage, TableRepair};
@@ -147,10 +147,7 @@ impl Store {
                 let is_known = listed.get(key).is_some_and(|listed| listed.seq <= *seq);
                 if is_known || *seq >= seq_max {
                     listed.remove(key);
-                } else if *exists
-                    && !listed.contains_key(key)
-                    && !planted_bug::is("lost deletes not repaired")
-                {
+                } else if *exists && !listed.contains_key(key) {
                     versions.insert(key, seq_max, InternalValue::Tombstone);
                 }
                 if *seq > oldest_snapshot && damage.may_hold(key) {

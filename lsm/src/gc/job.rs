@@ -339,11 +339,7 @@ impl GcJob {
             Some(RemapEntry { segment: reference.segment, from: reference.from, to })
         };
         // Each reference has its value in `values`, so none is left out.
-        let mut moves: Vec<RemapEntry> = self.located_references.iter().filter_map(remap_entry).collect();
-        if planted_bug::is("a moved value left out of the remap") {
-            moves.pop();
-        }
-        moves
+        self.located_references.iter().filter_map(remap_entry).collect()
     }
 
     /// Cancels the job if a table points to a value that was not copied. No new pointers into eligible files
@@ -361,12 +357,8 @@ impl GcJob {
         let shared = self.shared.clone();
         let _file_set = shared.file_set_lock.lock();
         shared.check()?;
-        let outcome = if planted_bug::is("collection not checked again") {
-            self.outcome_at_start()
-        } else {
-            self.check_all_copied(&shared.tree.view().tables)?;
-            shared.manifest.with_state(|state| self.outcome(state))
-        };
+        self.check_all_copied(&shared.tree.view().tables)?;
+        let outcome = shared.manifest.with_state(|state| self.outcome(state));
         if outcome.deleted.is_empty() {
             return Err(StoreError::Cancelled("the files have been dropped already".into()));
         }
@@ -455,20 +447,6 @@ impl GcJob {
             tree.view().active.insert(&head.key, tree.newest_read_point().seq, value);
         }
         Ok(())
-    }
-
-    /// Fault for tests: the outcome as of the start of the job.
-    fn outcome_at_start(&self) -> Outcome {
-        let mut outcome = Outcome::default();
-        for victim in &self.victims {
-            for segment in &victim.segments {
-                let is_live = self.located_references.iter().any(|reference| reference.segment == *segment);
-                let segments = if is_live { &mut outcome.moved } else { &mut outcome.dropped };
-                segments.push(*segment);
-            }
-            outcome.deleted.push((victim.file, victim.segments.clone()));
-        }
-        outcome
     }
 }
 

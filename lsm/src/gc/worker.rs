@@ -36,9 +36,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// files.
 const CANCELLED_MAX: u32 = 8;
 
-/// Planted bug: GC treats cold files like local ones.
-const WAITS_FOR_OBJECTS: &str = "GC thread waits for the store";
-
 /// Worker that runs value GC.
 pub(crate) struct Collector {
     pub shared: Arc<StoreInner>,
@@ -164,8 +161,11 @@ impl Collector {
     fn advance(&mut self, mut running: RunningJob) -> Result<Step, StoreError> {
         let before = running.job.read_bytes();
         let mut copy = || running.job.step(self.step_bytes(running.is_urgent));
-        let has_more =
-            if planted_bug::is(WAITS_FOR_OBJECTS) { waiting(Patience::Background, copy) } else { copy() };
+        let has_more = if planted_bug::is("GC thread waits for the store") {
+            waiting(Patience::Background, copy)
+        } else {
+            copy()
+        };
         let step = self.pace(running.job.read_bytes() - before, running.is_urgent);
         match has_more {
             Ok(true) => {
@@ -496,8 +496,10 @@ impl StoreInner {
         let is_cold = |usage: &FileUsage| self.cold.files.is_cold(usage.file);
         let candidate = |usage: FileUsage| Candidate {
             age: file_ages.age(usage.file),
-            obstacle: gc_state
-                .ineligible_reason(&usage, is_cold(&usage) && !planted_bug::is(WAITS_FOR_OBJECTS)),
+            obstacle: gc_state.ineligible_reason(
+                &usage,
+                is_cold(&usage) && !planted_bug::is("GC thread waits for the store"),
+            ),
             usage,
         };
         let candidates: Vec<Candidate> = files.into_iter().map(candidate).collect();

@@ -177,8 +177,7 @@ impl DeletionPacer {
                 planted_bug::unless("file cut before its name is durable", || self.vfs.sync_dir(dir))
                     .map_err(TableError::SyncFailed)?;
             }
-            if self.vfs.link_count(&deleting.path)? > 1 && !planted_bug::is("file cut that has another name")
-            {
+            if self.vfs.link_count(&deleting.path)? > 1 {
                 return Ok(None);
             }
             deleting.file = Some(self.vfs.open(&deleting.path, IoMode::Buffered)?);

@@ -53,11 +53,7 @@ impl Flusher {
         if first_not_durable <= oldest.last_entry.index && !planted_bug::is("flush ahead of the log") {
             return Some(if self.shared.is_stopping() { Step::Done } else { Step::After(RETRY) });
         }
-        let first_unflushed = if planted_bug::is("replay skips entries that are in no table") {
-            u64::MAX
-        } else {
-            oldest.last_entry.index + 1
-        };
+        let first_unflushed = oldest.last_entry.index + 1;
         let replay_from = Edit::ReplayFrom { segment: self.shared.log.replay_segment(first_unflushed) };
         let (manifest, counters) = (&self.shared.manifest, &self.shared.counters);
         counters.is_flushing.store(true, Ordering::Relaxed);
@@ -207,7 +203,7 @@ fn write_versions(
     cursor.seek_first()?;
     let horizon = tree.horizon_at(frozen.last_entry.index);
     // All tombstones stay, because older tables may hold versions that they hide.
-    let may_drop_tombstone = |_: &[u8]| planted_bug::is("tombstones dropped by a flush");
+    let may_drop_tombstone = |_: &[u8]| false;
     let mut filter = VersionFilter::new(horizon, may_drop_tombstone);
     let mut versions = 0;
     while cursor.valid() {

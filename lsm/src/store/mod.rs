@@ -42,7 +42,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kv_vfs::{Clock, Executor, Latch, Vfs, WorkerHandle, planted_bug};
+use kv_vfs::{Clock, Executor, Latch, Vfs, WorkerHandle};
 use kv_vlog::{Entry, LogTime, Position, Vlog};
 use parking_lot::Mutex;
 
@@ -155,10 +155,6 @@ impl StoreInner {
     /// Also stops the log: it must not acknowledge writes that the store cannot apply.
     pub(crate) fn poison(&self, error: &StoreError) {
         let why = self.poisoned.lock().get_or_insert_with(|| error.to_string()).clone();
-        if planted_bug::is("log goes on after a failed flush") {
-            self.compactions.lock().cancel_manual();
-            return self.wake_waiters();
-        }
         // Report the failure before waiting callers see it.
         (self.tree.options.on_fatal)(&why);
         self.log.fail(&why);

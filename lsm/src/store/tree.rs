@@ -14,7 +14,6 @@ use parking_lot::{Mutex, RwLock};
 
 use super::change_list::ChangeList;
 use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert};
-use super::join::joined_keys;
 use super::log_checksum::{self, KeptChecksums};
 use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manifest};
 use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTracker, visible_after};
@@ -23,7 +22,7 @@ use super::view::{ImmutableMemtable, Levels, Pin, Table, TreeView};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
-use crate::key::{InternalValue, ReadPoint, Seq};
+use crate::key::{ReadPoint, Seq};
 use crate::memtable::{Disposal, Memtable};
 use crate::options::{Options, check_recorded};
 use crate::table::{TableCaches, TableIdentity, TableOptions, TableReader, TableSummary, can_open_by_data};
@@ -535,8 +534,6 @@ impl LsmTree {
         };
         if let WriteOutcome::Done { .. } = evaluation.outcome {
             insert(&view, entry, &evaluation.sums)?;
-        } else if planted_bug::is("parts deleted by a refused join") {
-            joined_keys(entry).for_each(|(key, seq)| view.active.insert(&key, seq, InternalValue::Tombstone));
         }
         if let Some((id, number)) = session {
             self.sessions.lock().record(id, number, time, &evaluation);

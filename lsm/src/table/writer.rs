@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv_manifest::{SegmentRef, TableMeta, names};
-use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, Yielder, planted_bug};
+use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, Yielder};
 
 use super::block::BlockBuilder;
 use super::damage::{encode_gap_filter, encode_gap_reference};
@@ -278,7 +278,7 @@ impl TableWriter {
         assert!(self.properties_builder.properties.entries > 0, "a table without a version");
         self.write_sections()?;
         let bytes = self.write_rest()?;
-        planted_bug::unless("table not synced", || self.file.sync_data()).map_err(TableError::SyncFailed)?;
+        self.file.sync_data().map_err(TableError::SyncFailed)?;
         let refs = self.properties_builder.refs.totals();
         let properties = self.properties_builder.properties;
         Ok(TableSummary {

@@ -11,7 +11,7 @@ use kv_manifest::cross_check;
 use kv_vfs::{MemVfs, OpKind, PendingOperation, Survival, Vfs};
 use parking_lot::Mutex;
 
-use crate::world::*;
+use super::world::*;
 
 /// Contents that can exist after a crash: all acknowledged writes, with or without the write in progress
 /// (`begun`).

@@ -9,7 +9,7 @@ use kv_lsm::{Db, Expect, Options, ScanRange};
 use kv_vfs::OpKind;
 use kv_vfs::fault::{Fault, Rule, Times};
 
-use crate::world::{Contents, Dice, World, check_shape, contents, key, small, write};
+use super::world::{Contents, Dice, World, check_shape, contents, key, small, write};
 
 const KEYS: u64 = 2_000;
 /// Lengths of the values, in bytes. Only the longest ones are stored in segments.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kv_lsm::{Options, ScanRange};
 
-use crate::world::{World, contents, key, small, write};
+use super::world::{World, contents, key, small, write};
 
 /// Name of an option, and a function that sets it to a number.
 type Setter = (&'static str, fn(&mut Options, u64));

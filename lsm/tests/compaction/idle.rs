@@ -9,7 +9,7 @@ use kv_lsm::{Db, Options, ScanRange};
 use kv_manifest::{Edit, Manifest};
 use kv_vfs::Vfs;
 
-use crate::world::*;
+use super::world::*;
 
 /// Value of `idle_after` with which a store never counts as idle.
 const NEVER: Duration = Duration::from_secs(1 << 30);

@@ -11,7 +11,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-use crate::world::*;
+use super::world::*;
 
 /// Collects the log lines about compaction jobs, separately for each thread that calls [`log_of`].
 struct Log;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv_lsm::{Options, ScanRange, Snapshot};
 
-use crate::world::*;
+use super::world::*;
 
 const KEYS: u64 = 300;
 

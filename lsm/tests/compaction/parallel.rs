@@ -2,7 +2,7 @@
 
 use kv_lsm::{CompactionStats, Options, ScanRange, WriteBatch};
 
-use crate::world::*;
+use super::world::*;
 
 /// Overwrites random keys, so that many compactions run. Returns their statistics.
 fn churn(options: Options) -> CompactionStats {

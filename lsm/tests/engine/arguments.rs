@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kv_lsm::{Batch, Db, Expect, Options, ScanRange, StoreError, WriteBatch, WriteOutcome};
 
-use crate::world::keys;
+use super::world::keys;
 
 /// Catches: a borrowed key or value that must be `'static`.
 #[test]

@@ -7,7 +7,7 @@ use kv_lsm::{Batch, Db, Environment, Expect, Options, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, OpKind, Survival};
 
-use crate::world::{DIR, World};
+use super::world::{DIR, World};
 
 fn options() -> Options {
     Options { change_list_bytes: 1 << 20, ..Options::default() }

@@ -11,7 +11,7 @@ use kv_vfs::Vfs as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, RngCore as _, SeedableRng as _};
 
-use crate::world::{DIR, World};
+use super::world::{DIR, World};
 
 fn options(keep_versions: u64) -> Options {
     Options { keep_versions, part_bytes: 10_000, segment_bytes: 64 << 10..=64 << 10, ..Options::default() }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kv_lsm::{Db, Durability, Options};
 use kv_vfs::{Clock, Survival};
 
-use crate::world::World;
+use super::world::World;
 
 /// Environment variable with the directory of the child process, which runs the same test.
 const CHILD: &str = "KV_WRITTEN_DIR";
@@ -50,7 +50,7 @@ fn written_writes_survive_a_killed_process() {
     let mut acknowledged = [0; WRITERS];
     for kill_after in [1, 20, 150, 400] {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "durability::written_writes_survive_a_killed_process", "--nocapture"])
+            .args(["--exact", "engine::durability::written_writes_survive_a_killed_process", "--nocapture"])
             .env(CHILD, dir.path())
             .stdout(Stdio::piped())
             .spawn()

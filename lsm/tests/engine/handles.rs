@@ -97,7 +97,7 @@ fn a_relative_path_survives_a_change_of_the_working_directory() {
     // The working directory belongs to the process, so a child changes it.
     let dir = tempfile::tempdir().unwrap();
     let output = std::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "handles::a_relative_path_survives_a_change_of_the_working_directory"])
+        .args(["--exact", "engine::handles::a_relative_path_survives_a_change_of_the_working_directory"])
         .env(CHILD, "1")
         .current_dir(dir.path())
         .output()

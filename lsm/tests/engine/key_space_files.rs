@@ -8,7 +8,7 @@ use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{Batch, Compression, Db, Durability, Expect, Options, ScanRange, offline};
 use kv_vfs::{Survival, Vfs};
 
-use crate::world::{DIR, World, keys};
+use super::world::{DIR, World, keys};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

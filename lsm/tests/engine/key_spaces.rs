@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv_lsm::{Batch, Db, Expect, IterOptions, Options, ScanOrder, ScanRange, ScanStep, StoreError};
 use kv_vlog::{Op, OpValue, StoredValue};
 
-use crate::world::{World, keys};
+use super::world::{World, keys};
 
 /// Stored form of the key `k` of the first key space.
 const STORED: &[u8] = b"\0kv/space/\0\0\0\x01k";

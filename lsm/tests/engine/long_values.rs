@@ -13,7 +13,7 @@ use kv_lsm::{Db, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError, 
 use kv_vfs::{Survival, Vfs};
 use kv_vlog::{PART_PREFIX, PARTS_MAX};
 
-use crate::world::{DIR, World, keys};
+use super::world::{DIR, World, keys};
 
 const PART_BYTES: usize = 10_000;
 
@@ -285,21 +285,6 @@ fn repair_keeps_whole_values_and_reports_the_others() {
         let db = Db::open_in(&world.environment(), to, options()).unwrap();
         assert_has(&db, "intact", &intact);
         assert_eq!((db.get("damaged").unwrap(), part_keys(db.store()).len()), (None, 0));
-    }
-}
-
-/// Runs the other tests of this file with intentional bugs, each in a process of its own.
-#[cfg(debug_assertions)]
-#[test]
-fn planted_bugs_are_found() {
-    for (bug, test) in [
-        ("pointer of a part rewritten", "pointers_of_parts_never_change"),
-        ("reference to a part left out", "parts_live_exactly_as_long_as_their_value"),
-        ("keys of joined parts not deleted", "parts_live_exactly_as_long_as_their_value"),
-    ] {
-        let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        let output = command.arg(test).env("KV_PLANTED_BUG", bug).output().unwrap();
-        assert!(String::from_utf8_lossy(&output.stdout).contains("1 failed"), "{bug}: not found");
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kv_lsm::{Db, Options, ScanRange, StoreError};
 use kv_vfs::{RealVfs, Survival, Vfs};
 
-use crate::world::{DIR, World, keys};
+use super::world::{DIR, World, keys};
 
 /// Returns name and contents of each file.
 fn files(dir: &Path) -> Vec<(String, Vec<u8>)> {

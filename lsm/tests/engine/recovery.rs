@@ -7,7 +7,7 @@ use kv_lsm::{Db, Options};
 use kv_vfs::Survival;
 use parking_lot::Mutex;
 
-use crate::world::World;
+use super::world::World;
 
 const MEMTABLE_ENTRIES: usize = 10;
 

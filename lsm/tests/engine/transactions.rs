@@ -12,7 +12,7 @@ use kv_vfs::{
     WorkerHandle,
 };
 
-use crate::world::World;
+use super::world::World;
 
 const THREADS: i64 = 8;
 const MINUTE: Duration = Duration::from_secs(60);

@@ -3,8 +3,8 @@
 use kv_lsm::gc::{Eligibility, file_usage};
 use kv_lsm::{ScanRange, StoreError};
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 #[test]
 fn moved_values_are_read_from_their_new_location() {

@@ -3,8 +3,8 @@
 use kv_lsm::ScanRange;
 use kv_lsm::key::InternalValue;
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 #[test]
 fn a_compaction_rewrites_pointers_to_moved_values() {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use kv_lsm::StoreError;
 use kv_vfs::{MemVfs, Vfs};
 
-use crate::crash_helpers::{PanicContext, check_after_power_loss, for_each, operations_to_test};
-use crate::node::*;
-use crate::support::*;
+use super::crash_helpers::{PanicContext, check_after_power_loss, for_each, operations_to_test};
+use super::node::*;
+use super::support::*;
 
 /// Progress of a run of the script.
 #[derive(Clone, Default)]

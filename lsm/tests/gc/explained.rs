@@ -10,8 +10,8 @@ use kv_lsm::{GcReport, Options, PinOwner, ScanRange, StoreError};
 use kv_vfs::{FaultVfs, MemVfs, OpKind};
 use parking_lot::Mutex;
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 const KEYS: u64 = 400;
 /// Length of each value, in bytes.

@@ -7,9 +7,9 @@ use kv_lsm::{GcStats, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
 
-use crate::crash_helpers::PanicContext;
-use crate::node::*;
-use crate::support::*;
+use super::crash_helpers::PanicContext;
+use super::node::*;
+use super::support::*;
 
 /// Index of the last entry before the collection.
 const LAST: u64 = 100;

@@ -12,7 +12,7 @@ use kv_lsm::gc::GcOptions;
 use kv_lsm::{Db, Environment, Options, ScanRange, StoreError};
 use kv_vfs::{MemVfs, Survival, SystemClock, ThreadExecutor, Vfs};
 
-use crate::node::{self, assert_intact, dir, value};
+use super::node::{self, assert_intact, dir, value};
 
 pub const WRITERS: u64 = 4;
 /// Keys of each writer.

@@ -8,8 +8,8 @@ use kv_lsm::gc::GcOptions;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{MemVfs, Vfs};
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 /// Approximate size of the test data on the disk, in bytes, when half of it is garbage.
 const BYTES: u64 = 48 << 20;

@@ -9,8 +9,8 @@ use kv_manifest::names;
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 /// Returns a rule for a full disk: the `nth` operation of this kind on tables fails, and all later ones.
 fn disk_full(op: OpKind, nth: u64) -> Rule {

@@ -22,7 +22,7 @@ use kv_lsm::offline::check;
 use kv_lsm::{Db, IterOptions, Options, StoreError};
 use kv_vfs::{RealVfs, Vfs};
 
-use crate::fire::{self, KEYS, Turns, WRITERS, assert_one_of, key, position, turn_of};
+use super::fire::{self, KEYS, Turns, WRITERS, assert_one_of, key, position, turn_of};
 
 const READERS: u64 = 4;
 /// Number of kills if `KV_FIRE_SECONDS` is not set.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv_lsm::gc::{GcOptions, Priority, file_usage};
 use kv_lsm::{Census, Db, DiskPart, GcReport, Options, ScanRange, list_segments, offline};
 
-use crate::node::*;
+use super::node::*;
 
 const VALUE_BYTES: u64 = 100_000;
 

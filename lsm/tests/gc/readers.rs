@@ -6,8 +6,8 @@ use kv_lsm::key::InternalValue;
 use kv_lsm::{PinOwner, ScanRange, StoreError};
 use kv_manifest::names;
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 /// A reader has looked up pointers, but not yet read the values. Meanwhile all keys are deleted, compactions
 /// drop their versions, and GC collects the files of their values.

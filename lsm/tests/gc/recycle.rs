@@ -9,8 +9,8 @@ use kv_lsm::{Environment, SegmentInfo, Store};
 use kv_manifest::names;
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 const COPY: &str = "/copies/one";
 

@@ -7,8 +7,8 @@ use kv_manifest::names;
 use kv_vfs::Vfs as _;
 use kv_vlog::Vote;
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 /// Catches: a damaged value that stays an error although another replica has it; a copy of another version, or a damaged
 /// one, that is accepted; a file that stays damaged.

@@ -1,5 +1,5 @@
 //! Runs the commands of `store.txt` on an embedded database, and compares its readable state with the recorded one.
-//! `KV_RECORD=1 cargo test -p kv-lsm --test gc script` records it anew: read the difference before you commit it.
+//! `KV_RECORD=1 cargo test -p kv-lsm --test lsm gc::script` records it anew: read the difference before you commit it.
 #![expect(clippy::disallowed_methods, reason = "the script is not in a data directory")]
 
 use std::fmt::Write as _;

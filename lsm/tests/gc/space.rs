@@ -6,8 +6,8 @@ use kv_lsm::gc::{FileDecision, GcOptions, IneligibleReason, Priority};
 use kv_lsm::{Options, ScanRange};
 use kv_vfs::{MemVfs, Vfs};
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 const KEYS: u64 = 600;
 /// Length of each value, in bytes.

@@ -9,7 +9,7 @@ use kv_lsm::{GcRun, GcStats, Store, StoreError};
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{MemVfs, Vfs};
 
-use crate::node::*;
+use super::node::*;
 
 /// Returns the numbers of all files that can be collected.
 pub fn collectable_files(store: &Store) -> Vec<u64> {

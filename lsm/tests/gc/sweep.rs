@@ -12,8 +12,8 @@ use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
 use parking_lot::Mutex;
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 /// Size of a step: 1/8 of a segment.
 const PIECE_BYTES: u64 = 8 << 10;
@@ -97,7 +97,7 @@ fn a_file_with_another_hard_link_is_not_truncated() {
     collect_all(&node.store).unwrap();
     advance_steps(&world, 1_000);
     assert_eq!(being_deleted(&disk), BTreeMap::new());
-    let copy = crate::recycle::open(&disk, copy);
+    let copy = super::recycle::open(&disk, copy);
     assert_eq!(copy.contents(), contents_after(LAST));
     copy.store.verify().unwrap();
 }

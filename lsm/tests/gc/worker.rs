@@ -10,8 +10,8 @@ use kv_lsm::{Db, Environment, Options};
 use kv_manifest::names;
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 
-use crate::node::*;
-use crate::support::*;
+use super::node::*;
+use super::support::*;
 
 const KEYS: u64 = 300;
 

@@ -11,7 +11,7 @@ use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
 use parking_lot::Mutex;
 
-use crate::world::{contents, fill, open, small};
+use super::world::{contents, fill, open, small};
 
 const DATA: &str = "/above/data";
 const COPY: &str = "/copies/one";

@@ -9,7 +9,7 @@ use kv_lsm::restore::make_independent;
 use kv_lsm::{Db, Environment, FilesExport, ScanRange};
 use kv_vfs::{IoMode, ManualClock, MemVfs, SteppedExecutor, Vfs};
 
-use crate::world::{contents, fill, open, small};
+use super::world::{contents, fill, open, small};
 
 const DATA: &str = "/data";
 const COPY: &str = "/copy";

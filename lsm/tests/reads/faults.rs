@@ -8,7 +8,7 @@ use kv_lsm::{Iter, IterOptions, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 
-use crate::world::{Contents, fill, open};
+use super::world::{Contents, fill, open};
 
 type Step = fn(&mut Iter) -> Result<bool, StoreError>;
 

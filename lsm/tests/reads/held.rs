@@ -7,7 +7,7 @@ use kv_lsm::{Db, HeldValue, Options};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 use parking_lot::Mutex;
 
-use crate::world::{open_with, small};
+use super::world::{open_with, small};
 
 const CHUNK: u64 = 256 << 10;
 

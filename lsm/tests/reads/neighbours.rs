@@ -11,7 +11,7 @@ use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 use kv_vlog::Compression;
 
-use crate::world::{open_with, small};
+use super::world::{open_with, small};
 
 const COUNT: usize = 100;
 

@@ -9,7 +9,7 @@ use kv_lsm::{Db, Environment, IterOptions, Options};
 use kv_vfs::{DirEntry, DirLock, File, IoMode, LockError, MemVfs, Space, SystemClock, ThreadExecutor, Vfs};
 use parking_lot::{Condvar, Mutex};
 
-use crate::world::{fill, small};
+use super::world::{fill, small};
 
 /// Makes reads of segments wait until a required number of them run in parallel.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use kv_lsm::{Db, IterOptions, Options, ScanRange, Stats};
 use kv_vfs::{CountingVfs, MemVfs, RealVfs, Tally, Vfs};
 use kv_vlog::Compression;
 
-use crate::world::{contents, fill, open_with, small};
+use super::world::{contents, fill, open_with, small};
 
 fn options() -> Options {
     let gc = GcOptions { automatic: false, ..GcOptions::default() };

@@ -10,7 +10,7 @@ use kv_manifest::names;
 use kv_vfs::{MemVfs, Vfs};
 use kv_vlog::Compression;
 
-use crate::world::{contents, fill, open_with, small};
+use super::world::{contents, fill, open_with, small};
 
 /// Key whose value is in a segment: 3,000 bytes, each of them 3.
 const KEY: &[u8] = b"key0003";

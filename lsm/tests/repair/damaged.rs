@@ -10,7 +10,7 @@ use kv_lsm::repair::{RepairOptions, RepairedKeys};
 use kv_lsm::{Db, ScanRange};
 use kv_manifest::{SegmentKind, names};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// Damages a copy of `old` and repairs it. The check and the repair must both report a problem in `file`.
 #[track_caller]

@@ -11,7 +11,7 @@ use kv_vfs::mem::Survival;
 use kv_vfs::{FaultVfs, ManualClock, MemVfs, OpKind, RealVfs, SteppedExecutor, Vfs};
 use parking_lot::Mutex;
 
-use crate::fixture::{CLOSED, COLLECTED, Fixture, listing, small};
+use super::fixture::{CLOSED, COLLECTED, Fixture, listing, small};
 
 fn old_dir() -> &'static Path {
     Path::new("/above/old")

@@ -5,8 +5,8 @@ use kv_lsm::repair::RepairOptions;
 use kv_vfs::RealVfs;
 use kv_vlog::{Record, SegmentScanner};
 
-use crate::fixture::*;
-use crate::log::newest_segment;
+use super::fixture::*;
+use super::log::newest_segment;
 
 /// Catches: a repair that takes the first readable entry for the first one of the log, and reports no loss.
 #[test]

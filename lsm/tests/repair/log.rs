@@ -9,7 +9,7 @@ use kv_manifest::names;
 use kv_vfs::RealVfs;
 use kv_vlog::{Compression, Entry, GroupHeader, Op, Payload, Position, Record, SegmentScanner};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 /// Returns the name and the length of the newest segment file.
 pub fn newest_segment(dir: &Path) -> (String, u64) {

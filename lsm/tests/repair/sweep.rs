@@ -13,7 +13,7 @@ use kv_lsm::{Db, ScanRange};
 use kv_manifest::{Edit, LoggedChangeSet, dump_manifest, names};
 use kv_vfs::{MemVfs, Vfs};
 
-use crate::histories::*;
+use super::histories::*;
 
 /// One in this many pairs is tried by default.
 const PAIRS_STEP: usize = 11;

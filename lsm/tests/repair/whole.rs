@@ -6,7 +6,7 @@ use std::time::Duration;
 use kv_lsm::Db;
 use kv_lsm::repair::{RepairOptions, repair};
 
-use crate::fixture::*;
+use super::fixture::*;
 
 #[test]
 fn an_undamaged_directory_is_repaired_without_changes() {

@@ -9,8 +9,8 @@ use kv_lsm::{ExportRecord, StoreError};
 use kv_vfs::{MemVfs, Vfs};
 use kv_vlog::Position;
 
-use crate::crash_helpers::{PanicContext, check_after_power_loss, for_each, operations_to_test};
-use crate::node::*;
+use super::crash_helpers::{PanicContext, check_after_power_loss, for_each, operations_to_test};
+use super::node::*;
 
 /// Index of the last entry of each installed snapshot.
 const INSTALLS: [u64; 2] = [60, 130];

@@ -8,7 +8,7 @@ use std::thread;
 
 use kv_vfs::{MemVfs, Survival};
 
-use crate::node::World;
+use super::node::World;
 
 /// Returns the numbers of the disk operations to test: every `stride`-th one up to `last`, and all of
 /// `always`. `KV_CRASH_ALL=1` selects all up to `last`, `KV_CRASH_AT=<number>` only this one.

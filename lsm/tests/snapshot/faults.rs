@@ -7,8 +7,8 @@ use kv_lsm::{ExportRecord, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
 
-use crate::crash_helpers::PanicContext;
-use crate::node::*;
+use super::crash_helpers::PanicContext;
+use super::node::*;
 
 /// Index of the last entry before the install.
 const OLD: u64 = 25;

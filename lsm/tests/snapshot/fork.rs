@@ -9,8 +9,8 @@ use kv_vfs::{FaultVfs, IoMode, MemVfs, OpKind, Survival, Vfs};
 use kv_vlog::seq_of;
 use parking_lot::Mutex;
 
-use crate::crash_helpers::PanicContext;
-use crate::node::*;
+use super::crash_helpers::PanicContext;
+use super::node::*;
 
 /// Index of the last entry of the copy.
 const LAST: u64 = 20;

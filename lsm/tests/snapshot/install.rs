@@ -3,7 +3,7 @@
 use kv_lsm::{ScanRange, StoreError};
 use kv_vlog::{LogState, Payload};
 
-use crate::node::*;
+use super::node::*;
 
 /// Creates the store that sends the snapshot. It has 120 entries: 70 in term 1, then 50 in term 2, the first
 /// of which is a membership.

@@ -8,7 +8,7 @@ use kv_lsm::{Environment, Options, StateImport, Store};
 use kv_manifest::names;
 use kv_vfs::{FaultVfs, MemVfs, SystemClock, ThreadExecutor, Vfs};
 
-use crate::node::*;
+use super::node::*;
 
 /// Returns a world with real time, in which background work runs in threads.
 fn threaded(vfs: Arc<dyn Vfs>) -> World {

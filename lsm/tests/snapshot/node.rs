@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -68,10 +68,14 @@ pub fn key(number: u64) -> Bytes {
 /// By their lengths, values are stored in tables, in the log, or in the log as several chunks. Some changes
 /// are overwrites or deletes.
 pub fn change(index: u64) -> Change {
+    /// Values of the first entries. Most tests write them, and making them takes longer than storing them.
+    static MADE: [OnceLock<Bytes>; 1024] = [const { OnceLock::new() }; 1024];
     const LENGTHS: [usize; 8] = [100, 1 << 10, 0, 3_000, 1_500, 300_000, 40, 9_000];
     let random = index.wrapping_mul(2_654_435_761) >> 7;
     let length = LENGTHS[(index % 8) as usize];
-    (key(random % 90), (!random.is_multiple_of(5)).then(|| value(index, length)))
+    let make = || value(index, length);
+    let value = || MADE.get(index as usize).map_or_else(make, |made| made.get_or_init(make).clone());
+    (key(random % 90), (!random.is_multiple_of(5)).then(value))
 }
 
 /// A disk and the environment of one process. The disk outlives the process.

@@ -3,7 +3,7 @@
 use kv_lsm::StoreError;
 use kv_vlog::VlogError;
 
-use crate::node::*;
+use super::node::*;
 
 #[test]
 fn only_flushed_entries_can_be_purged() {

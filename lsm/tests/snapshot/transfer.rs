@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv_lsm::{ExportRecord, ExportValue, ScanRange, StoreError};
 use kv_vlog::{Codec, Compression, StoredValue};
 
-use crate::node::*;
+use super::node::*;
 
 #[test]
 fn a_state_can_be_copied_to_another_store() {

@@ -4,8 +4,7 @@
 //! - [`corruption`]: damaged files: flipped bits, truncation, swapped sectors and files;
 //! - [`errors`]: a failing file operation at every call site in the engine;
 //! - [`cold`]: cold files, and faults of their object store;
-//! - [`scenarios`]: faults that broke other systems, one test each;
-//! - [`planted`]: intentional bugs, which the other tests must find.
+//! - [`scenarios`]: faults that broke other systems, one test each.
 //!
 //! A [`crash::Subject`] is a program under test: the engine as a [`node`] uses it, or the [`embedded`]
 //! database. Add each new engine operation to the `script.rs` of one of them, and to
@@ -30,8 +29,8 @@ pub mod embedded;
 pub mod errors;
 pub mod full;
 pub mod healing;
+mod lying_disk;
 pub mod node;
-pub mod planted;
 pub mod scenarios;
 pub mod share;
 pub mod world;

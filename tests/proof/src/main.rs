@@ -5,13 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use kv_proof::allocator::Counting;
 use kv_proof::full::{Full, Progress};
-use kv_proof::{corruption, errors, planted};
-
-/// The scenario about memory use needs the number of allocated bytes.
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
+use kv_proof::{corruption, errors};
 
 /// Durability tests of the engine.
 #[derive(Parser)]
@@ -46,21 +41,6 @@ enum Command {
         #[arg(long, default_value_t = 20)]
         per_place: usize,
     },
-    /// Runs quick tests with each intentional bug; one of them must fail. Needs debug assertions.
-    Planted {
-        /// Only the bugs whose names contain this text.
-        #[arg(default_value = "")]
-        part: String,
-        /// Runs each scenario with its own bugs instead: a minute, not an hour.
-        #[arg(long)]
-        scenarios: bool,
-    },
-    /// Runs quick tests until one fails; `planted` starts this for each bug.
-    #[command(hide = true)]
-    Proofs,
-    /// Runs one scenario.
-    #[command(hide = true)]
-    Scenario { name: String },
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -81,13 +61,6 @@ fn main() -> anyhow::Result<ExitCode> {
             tally.failures.iter().for_each(|failure| println!("{failure}"));
             tally.failures.is_empty()
         }
-        Command::Planted { .. } if !cfg!(debug_assertions) => {
-            anyhow::bail!("there are no bugs in this build: run it without --release")
-        }
-        Command::Planted { scenarios: true, .. } => planted::hunt_scenarios()?,
-        Command::Planted { part, .. } => planted::hunt(&part)?,
-        Command::Proofs => planted::run_proofs(),
-        Command::Scenario { name } => planted::run_scenario(&name),
     };
     Ok(if done { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

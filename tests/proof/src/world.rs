@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Options};
-use kv_vfs::{Clock, ManualClock, MemObjects, MemVfs, SteppedExecutor, Vfs};
+use kv_vfs::{Clock, ManualClock, MemObjects, MemVfs, SteppedExecutor, Vfs, planted_bug};
 use parking_lot::{Mutex, MutexGuard};
+
+use crate::lying_disk::LyingDisk;
 
 /// Data directory.
 #[must_use]
@@ -199,8 +201,11 @@ impl<K> TestProcess<K> {
     }
 }
 
-/// Returns the disk as a file system for the engine.
+/// Returns the disk as a file system for the engine. With some planted bugs, it skips syncs.
 #[must_use]
 pub fn shared(vfs: &MemVfs) -> Arc<dyn Vfs> {
+    if std::env::var_os(planted_bug::VARIABLE).is_some() {
+        return Arc::new(LyingDisk::new(vfs.clone(), dir()));
+    }
     Arc::new(vfs.clone())
 }

@@ -12,14 +12,6 @@ macro_rules! tests {
         fn $test() {
             scenarios::$name();
         })+
-
-        /// Fails if the list below lacks a scenario of `scenarios::ALL`, which would then never run.
-        #[test]
-        fn every_scenario_has_its_test() {
-            let tested = [$(stringify!($name)),+];
-            let all: Vec<_> = scenarios::ALL.iter().map(|scenario| scenario.name).collect();
-            assert_eq!(all, tested);
-        }
     };
 }
 

@@ -17,9 +17,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tarpc::ServerError;
 
-use crate::check;
-use crate::decoder::{Check, Decoder, NO_HEAD};
-use crate::generate::Generator;
+use super::check;
+use super::decoder::{Check, Decoder, NO_HEAD};
+use super::generate::Generator;
 
 /// Bytes before the message of a request: kind, call number, deadline, length of the message.
 const REQUEST_HEAD_BYTES: usize = 1 + 8 + 4 + 4;

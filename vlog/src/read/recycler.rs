@@ -16,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, planted_bug};
+use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs};
 use parking_lot::Mutex;
 
 use crate::error::VlogError;
@@ -142,7 +142,7 @@ impl FileRecycler {
     /// Returns true if the file has one hard link. A file that a checkpoint has linked must not be reused, or
     /// the checkpoint would change. No checkpoint links an obsolete file, so the answer stays valid.
     fn has_one_name(&self, path: &Path) -> io::Result<bool> {
-        Ok(self.vfs.link_count(path)? == 1 || planted_bug::is("recycled while linked"))
+        Ok(self.vfs.link_count(path)? == 1)
     }
 
     /// Returns a recycled file of about `bytes` bytes, renamed to `to`; `None` if there is none. `ours` names
@@ -209,8 +209,7 @@ impl FileRecycler {
         if (previous.cluster_id, previous.incarnation) != (ours.cluster_id, ours.incarnation) {
             return Ok(None);
         }
-        let step = if planted_bug::is("generation not advanced") { 0 } else { 1 };
-        Ok(previous.generation.checked_add(step))
+        Ok(previous.generation.checked_add(1))
     }
 
     fn remove(&self, path: &Path) {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kv_vfs::{OpenFiles, RecordRead, SharedFile, Vfs, planted_bug};
+use kv_vfs::{OpenFiles, RecordRead, SharedFile, Vfs};
 
 use crate::entry::{Entry, Op, OpValue, Pointer, ValueRecord};
 use crate::error::VlogError;
@@ -82,9 +82,6 @@ impl SegmentFile {
     /// Marks the file as obsolete. When its last reader is done, the file is recycled or deleted. Until then,
     /// it must not be overwritten.
     pub(crate) fn mark_obsolete(&self, recycler: &Arc<FileRecycler>) {
-        if planted_bug::is("recycled while it is read") {
-            return recycler.recycle_or_delete(&self.path);
-        }
         self.obsolete.get_or_init(|| recycler.clone());
     }
 
@@ -144,9 +141,7 @@ impl SegmentFile {
     /// copied from another node: it may have the same keys and versions at the same offsets, but other
     /// values. `open` does not do this, because the start of a node would then read every segment.
     fn identify(&self) -> Result<(), VlogError> {
-        if self.identified.load(Ordering::Acquire)
-            || planted_bug::is("identity in a segment header not checked")
-        {
+        if self.identified.load(Ordering::Acquire) {
             return Ok(());
         }
         let mut header = [0; SEGMENT_HEADER_BYTES as usize];
@@ -450,7 +445,7 @@ impl SegmentFile {
         let bad = |why: &str| self.corruption(end, why.to_string());
         let group = self.read(end, GROUP_HEADER_BYTES as usize)?;
         let group = GroupHeader::decode(&group).map_err(bad)?;
-        if !self.identity.matches(&group) && !planted_bug::is("groups of an earlier use believed") {
+        if !self.identity.matches(&group) {
             return Err(bad("the footer belongs to an earlier use of the file"));
         }
         let body_at = end + u64::from(GROUP_HEADER_BYTES + RECORD_HEADER_BYTES);

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, planted_bug};
+use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs};
 
 use crate::entry::{Entry, ValueRecord, Vote};
 use crate::error::{VlogError, file_name};
@@ -217,7 +217,7 @@ impl SegmentScanner {
         let SegmentHeader { identity, names_owner, .. } = &self.header;
         // Groups contain the incarnation of their data directory, except in segments of the oldest version.
         let is_owned = !names_owner || header.owner == identity.incarnation;
-        is_owned && (identity.matches(header) || planted_bug::is("groups of an earlier use believed"))
+        is_owned && identity.matches(header)
     }
 
     /// Returns true if there are zeroes where a group could begin. The writer writes zeroes ahead of small groups.

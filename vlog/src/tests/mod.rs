@@ -5,7 +5,6 @@ mod crash;
 mod durable_tail;
 mod example;
 mod floor;
-mod planted;
 mod recycle;
 mod stats;
 mod values;

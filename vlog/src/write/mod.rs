@@ -112,7 +112,7 @@ impl LogWriter {
             last_write: Duration::ZERO,
             batch_deadline: None,
         };
-        writer.record_and_publish_segment(sealed.filter(|_| !planted_bug::is("cut not recorded")))?;
+        writer.record_and_publish_segment(sealed)?;
         Ok(writer)
     }
 

@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use crate::file::Vfs;
-use crate::planted_bug;
 
 /// Creates the directory and its missing parents, and makes their names durable. Otherwise a power loss could
 /// remove the directory with all acknowledged data in it.
@@ -63,11 +62,11 @@ pub fn is_inside(vfs: &dyn Vfs, path: &Path, dir: &Path) -> bool {
 }
 
 fn sync_parent(vfs: &dyn Vfs, dir: &Path) -> io::Result<()> {
-    planted_bug::unless("name of the data directory not synced", || match dir.parent() {
+    match dir.parent() {
         Some(parent) if parent.as_os_str().is_empty() => vfs.sync_dir(Path::new(".")),
         Some(parent) => vfs.sync_dir(parent),
         None => Ok(()),
-    })
+    }
 }
 
 #[cfg(test)]

@@ -15,11 +15,11 @@ use kv_vfs::{
     Clock, ManualClock, MemVfs, Patience, SteppedExecutor, Survival, SystemClock, ThreadExecutor, Vfs,
 };
 
-use crate::dice::Dice;
-use crate::iterators::{self, Walked};
-use crate::model::{Contents, Model, State, in_range, is_equal};
-use crate::options;
-use crate::watch::Watch;
+use crate::model::dice::Dice;
+use crate::model::iterators::{self, Walked};
+use crate::model::map::{Contents, Model, State, in_range, is_equal};
+use crate::model::options;
+use crate::model::watch::Watch;
 
 const STEPS: u64 = 250;
 /// Directory of the database. The first open also creates its parent.

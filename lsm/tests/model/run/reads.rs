@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use kv_lsm::{LogTime, ScanRange, Snapshot, StoreError};
 
-use crate::iterators::{self, Walked};
-use crate::model::{Contents, in_range, is_equal};
+use crate::model::iterators::{self, Walked};
+use crate::model::map::{Contents, in_range, is_equal};
 
 use super::Run;
 

@@ -113,7 +113,7 @@ const EXPLAINED: [(&str, &str); 40] = [
     // These lines are reached, but the optimiser removes their stack frames. The lines of their callers are
     // recorded.
     ("vlog/vfs/src/dirs.rs", "vfs.sync_dir("),
-    ("manifest/src/manifest.rs", "planted_bug::unless(\"change-set not synced\""),
+    ("manifest/src/manifest.rs", "self.file.sync_data()"),
 ];
 
 /// Returns the lines of the engine that do a file operation, but are neither in `sites` nor in `EXPLAINED`.

@@ -17,7 +17,7 @@ use kv_proof::cold::ColdStep::{
 use kv_proof::world::{dir, shared};
 use kv_vfs::{ManualClock, MemVfs, ObjectService, Objects, Patience, Survival, Vfs};
 
-use crate::{FILL, cold_node, empty_node};
+use super::{FILL, cold_node, empty_node};
 
 /// Returns true if a program without cold files would accept the directory.
 fn is_for_older_programs(disk: &MemVfs) -> bool {

@@ -5,7 +5,7 @@ use kv_lsm::cold::waiting;
 use kv_proof::cold::ColdStep::{Put, Recall, Settle, Thin, Wait};
 use kv_vfs::Patience;
 
-use crate::{FILL, empty_node};
+use super::{FILL, empty_node};
 
 /// Catches: a held value that reads a local file which has moved, or an object that is deleted; an object that stays
 /// after the last download.

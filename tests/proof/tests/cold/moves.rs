@@ -8,7 +8,7 @@ use kv_proof::cold::ColdNode;
 use kv_proof::cold::ColdStep::{Put, Read, Settle};
 use kv_vfs::{ObjectErrorKind, ObjectFaults, ObjectService, Vfs as _};
 
-use crate::{FILL, cold_node, empty_node};
+use super::{FILL, cold_node, empty_node};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -15,7 +15,7 @@ use kv_vfs::{
     File, IoMode, MemObjects, ObjectErrorKind, ObjectFaults, ObjectService, Patience, is_bad_sector,
 };
 
-use crate::{FILL, cold_node, empty_node};
+use super::{FILL, cold_node, empty_node};
 
 fn get(node: &ColdNode, number: u64) -> Result<Bytes, StoreError> {
     waiting(Patience::Client, || Ok(node.store.get(&key(number), None)?.unwrap().value))

@@ -13,7 +13,7 @@ use kv_proof::world::{TestProcess, shared};
 use kv_vfs::{FaultVfs, MemVfs, ObjectService, OpKind, Vfs};
 use kv_vlog::{Compression, StoredValue};
 
-use crate::{FILL, cold_node, empty_node};
+use super::{FILL, cold_node, empty_node};
 
 const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 16 * MIB;

@@ -106,7 +106,7 @@ fn reads_backups_and_checkpoints_work_while_files_move_both_ways() {
         });
         let changes = scope.spawn(|| {
             let mut dice = Dice(1);
-            for round in 1..=crate::number_from_env("KV_COLD_ROUNDS").unwrap_or(20) {
+            for round in 1..=super::number_from_env("KV_COLD_ROUNDS").unwrap_or(20) {
                 fill(&db, (0..5).map(|_| dice.below(KEYS)));
                 let (path, files) = (format!("/copies/{round}"), store.cold_report().unwrap());
                 let file = files[dice.below(files.len() as u64) as usize].file;

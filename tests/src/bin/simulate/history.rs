@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::values::{self, ValueId};
+use super::values::{self, ValueId};
 
 /// Maximum time after its time to live until a value expires. Log time has whole seconds. It also falls behind by some
 /// seconds when the leader changes, or when all machines lose their power.

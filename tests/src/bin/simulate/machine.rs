@@ -5,7 +5,6 @@
 //! waiting. This works for the node, tokio and all their libraries without a change to them. One process is
 //! one simulation, on one thread.
 #![expect(unsafe_code, reason = "stands in for functions of the C library")]
-#![cfg_attr(test, expect(dead_code, reason = "unit tests run on the real clock"))]
 
 use std::ffi::{c_int, c_long, c_uint, c_void};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,7 +57,7 @@ pub fn advance(time: Duration) {
     NOW_NS.fetch_add(u64::try_from(time.as_nanos()).unwrap_or_default(), Ordering::Relaxed);
 }
 
-#[cfg_attr(not(test), unsafe(no_mangle))]
+#[unsafe(no_mangle)]
 extern "C" fn clock_gettime(clock: c_int, time: *mut Timespec) -> c_int {
     let now = NOW_NS.load(Ordering::Relaxed);
     let (seconds, nanos) = (now / 1_000_000_000, now % 1_000_000_000);
@@ -68,7 +67,7 @@ extern "C" fn clock_gettime(clock: c_int, time: *mut Timespec) -> c_int {
     0
 }
 
-#[cfg_attr(not(test), unsafe(no_mangle))]
+#[unsafe(no_mangle)]
 extern "C" fn getrandom(buffer: *mut c_void, length: usize, _flags: c_uint) -> isize {
     for at in 0..length {
         // SAFETY: the caller passes a buffer of `length` bytes.
@@ -86,7 +85,7 @@ fn splitmix() -> u64 {
 }
 
 /// Returns the events that are ready. If there are none, advances the simulated time by `timeout_ms`.
-#[cfg_attr(not(test), unsafe(no_mangle))]
+#[unsafe(no_mangle)]
 extern "C" fn epoll_wait(epoll: c_int, events: *mut c_void, events_max: c_int, timeout_ms: c_int) -> c_int {
     // Only a wake-up by a task can be ready, because there are no real sockets.
     let do_not_wait: c_int = 0;

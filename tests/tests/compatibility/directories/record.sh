@@ -22,7 +22,7 @@ fi
 mkdir -p "$tree/tests/tests/directories"
 cp "$here"/{list,record,stores}.rs "$tree/tests/tests/directories/"
 cat >"$tree/tests/tests/directories/main.rs" <<'END'
-#![allow(deprecated, dead_code, clippy::unwrap_used, clippy::panic, reason = "as in main.rs of this version")]
+#![allow(deprecated, dead_code, clippy::unwrap_used, clippy::panic, reason = "as in the tests of this version")]
 mod list;
 mod record;
 mod stores;

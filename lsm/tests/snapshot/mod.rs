@@ -11,11 +11,11 @@
 )]
 
 mod crash;
-mod crash_helpers;
+pub mod crash_helpers;
 mod faults;
 mod fork;
 mod install;
 mod interleave;
-mod node;
+pub mod node;
 mod purge;
 mod transfer;

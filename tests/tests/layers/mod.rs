@@ -31,7 +31,7 @@ const LAYERS: [(&str, &[&str], &[&str]); 10] = [
 
 /// Files that may name openraft, the Raft library: the facade around it, the file that sets its log level,
 /// and this file.
-const OPENRAFT: [&str; 3] = ["node/src/raft/", "node/src/main.rs", "tests/tests/layers.rs"];
+const OPENRAFT: [&str; 3] = ["node/src/raft/", "node/src/main.rs", "tests/tests/layers/"];
 
 /// Files that may use the standard file system functions instead of kv-vfs: kv-vfs itself, tests, and code
 /// that does not work in a data directory.

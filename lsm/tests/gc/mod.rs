@@ -12,11 +12,6 @@
 mod collect;
 mod compaction;
 mod crash;
-#[path = "../snapshot/crash_helpers.rs"]
-mod crash_helpers;
-#[expect(dead_code, reason = "shared with the tests of the model")]
-#[path = "../model/dice.rs"]
-mod dice;
 mod explained;
 mod faults;
 mod fire;
@@ -24,11 +19,7 @@ mod foreseen;
 mod full;
 mod held;
 mod killed;
-#[path = "../snapshot/node.rs"]
-mod node;
 mod parts;
-#[cfg(debug_assertions)]
-mod planted;
 mod readers;
 mod recycle;
 mod repairs;
@@ -37,3 +28,6 @@ mod space;
 mod support;
 mod sweep;
 mod worker;
+
+use crate::model::dice;
+use crate::snapshot::{crash_helpers, node};

@@ -6,9 +6,9 @@
 //! - `KV_MODEL_SEED`: runs only the sequence with this seed. A failed test prints its seed.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests may panic")]
 
-mod dice;
+pub mod dice;
 mod iterators;
-mod model;
+mod map;
 mod options;
 mod run;
 mod watch;

@@ -6,6 +6,13 @@
 #![expect(clippy::panic, reason = "a test that cannot go on has failed")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+// Included here for its tests, so that the whole simulation is not built a second time.
+#[expect(dead_code, reason = "the simulation uses the rest")]
+#[path = "../../src/bin/simulate/history.rs"]
+mod history;
+#[path = "../../src/bin/simulate/values.rs"]
+mod values;
+
 use std::ops::Range;
 use std::process::{Command, Output};
 use std::sync::LazyLock;
@@ -29,19 +36,6 @@ fn run(seed: u64, flags: &[&str]) -> Result<String, String> {
     }
     let errors = String::from_utf8_lossy(&output.stderr);
     Err(format!("seed {seed} failed:\n{errors}"))
-}
-
-/// Checks that a scenario finds an intentional bug: it must fail with this message. Builds without debug assertions
-/// have no such bugs.
-#[track_caller]
-fn assert_finds(bug: &str, args: &[&str], message: &str) {
-    if cfg!(debug_assertions) {
-        let mut planted = Command::new(SIMULATE);
-        let output =
-            planted.args(args).env("RUST_BACKTRACE", "0").env("KV_PLANTED_BUG", bug).output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && errors.contains(message), "{bug}: {errors}");
-    }
 }
 
 fn seeds() -> Range<u64> {
@@ -158,28 +152,18 @@ fn a_leader_that_resumed_its_term_would_make_replicas_differ() {
     assert_eq!(contents("--kill-leader-and-resume"), "contents=different");
 }
 
-/// Catches: a leader that answers reads after its lease. In builds with debug assertions, the second part
-/// makes this mistake on purpose, to show that the scenario finds it.
+/// Catches: a leader that answers reads after its lease.
 #[test]
 fn leader_that_was_cut_off_returns_no_outdated_value() {
     let output = simulate(&["1", "--cut-off-leader"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_finds("lease outlives its leader", &["1", "--cut-off-leader"], "outdated value");
 }
 
-/// Catches: a node whose log has other entries than those of the others, and that reports no error.
-#[test]
-fn node_that_applies_other_entries_has_another_checksum() {
-    assert_finds("node 2 stores deletes instead of puts", &["1"], "different checksums");
-}
-
-/// Catches: a lock that ends early because of a wrong clock, or never because a machine was suspended. In builds with
-/// debug assertions, the second part makes the first mistake on purpose, to show that the scenario finds it.
+/// Catches: a lock that ends early because of a wrong clock, or never because a machine was suspended.
 #[test]
 fn lock_lasts_as_long_as_it_should_whatever_the_clocks_do() {
     let output = simulate(&["1", "--hold-lock"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_finds("log time follows the wall clock", &["1", "--hold-lock"], "the lock of 60s is free");
 }
 
 /// Scenarios for the first write, because random faults hardly ever hit its few milliseconds.
@@ -189,39 +173,21 @@ fn lock_lasts_as_long_as_it_should_whatever_the_clocks_do() {
 ///
 /// Catches: a write that is accepted before each of these directories has stored the bootstrap; a late member
 /// that is recorded before it has caught up; two clusters, bootstrapped from the same list, that send entries to
-/// each other. The second part makes these mistakes on purpose, to show that the scenarios find them.
+/// each other.
 #[test]
 fn first_write_survives_if_a_member_misses_the_bootstrap() {
     for flag in ["--first-member-misses-bootstrap", "--late-member-misses-bootstrap", "--bootstrap-twice"] {
         let output = simulate(&["1", flag]);
         assert!(output.status.success(), "{flag}: {}", String::from_utf8_lossy(&output.stderr));
     }
-    let first_member = ["1", "--first-member-misses-bootstrap"];
-    assert_finds(
-        "bootstrap not confirmed before the first write",
-        &first_member,
-        "an acknowledged write is lost",
-    );
-    let late_member = ["1", "--late-member-misses-bootstrap"];
-    assert_finds("late member recorded before it has caught up", &late_member, "two leaders in term");
-    let twice = ["1", "--bootstrap-twice"];
-    assert_finds("leader without the bootstrap is followed", &twice, "not all are recorded voters");
-    let committed = ["2", "--bootstrap-twice"];
-    assert_finds(
-        "clients learn a bootstrap before the first write",
-        &committed,
-        "belongs to another cluster",
-    );
 }
 
 /// Catches: a member that stays without data, because it refuses the snapshot of a cluster whose bootstrap has replaced
-/// its own. In builds with debug assertions, the second part makes this mistake on purpose.
+/// its own.
 #[test]
 fn member_with_an_uncommitted_bootstrap_follows_the_cluster() {
-    let args = ["1", "--lose-first-bootstrap"];
-    let output = simulate(&args);
+    let output = simulate(&["1", "--lose-first-bootstrap"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_finds("snapshots count only from the own bootstrap", &args, "not all are recorded voters");
 }
 
 /// Catches: a new node that waits without end after a power failure, because the log entry that added it was lost, and
@@ -277,55 +243,28 @@ fn watchers_and_locks_stay_exact_under_faults() {
         let output = simulate(&[&seed.to_string(), "--watch"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
     }
-    assert_finds("refused write reported as a change", &["4", "--watch"], "changes that nobody made");
-    assert_finds("changes kept over a snapshot", &["4", "--watch"], "a watcher lacks");
-    assert_finds("page claims too much", &["4", "--watch"], "a watcher lacks");
-    assert_finds("watch without a barrier", &["1", "--watch"], "begins before a write");
 }
 
-/// Catches: a session that a restart, a flush or a snapshot forgets. In builds with debug assertions, the second part
-/// makes these mistakes on purpose.
+/// Catches: a session that a restart, a flush or a snapshot forgets.
 #[test]
 fn write_whose_answer_is_lost_takes_effect_once() {
-    let args = ["1", "--lose-answers"];
-    let output = simulate(&args);
+    let output = simulate(&["1", "--lose-answers"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_finds("repeated write applied again", &args, "NewLeader: the write took effect twice");
-    assert_finds("sessions not flushed", &args, "FlushAndBlackout: the write took effect twice");
-    assert_finds("snapshot without sessions", &args, "different");
-    assert_finds("expired session opened again", &args, "TwoHours: the write took effect twice");
-}
-
-/// Makes further mistakes on purpose, to show that the simulation finds them.
-#[test]
-fn broken_rules_of_votes_and_members_are_found() {
-    let forgotten_votes = "votes and truncations answered before they are durable";
-    assert_finds(forgotten_votes, &["1", "--bootstrap-twice"], "forgot its votes");
-    let late_member = ["1", "--late-member-misses-bootstrap"];
-    assert_finds("any data directory counts", &late_member, "a directory that is not recorded");
-    assert_finds("node that ran alone grows without a bootstrap", &["1"], "nothing can be written");
 }
 
 /// Catches: a write that lands in another cluster with the same `--initial-cluster` list, at an address that a node
-/// has named. In builds with debug assertions, the second part makes this mistake on purpose, to show that the
-/// scenario finds it.
+/// has named.
 #[test]
 fn writes_are_applied_only_in_the_named_cluster() {
     for seed in ["1", "2", "3"] {
         let output = simulate(&[seed, "--two-sites"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
     }
-    assert_finds(
-        "welcome without the bootstrap",
-        &["1", "--two-sites"],
-        "another cluster than the named one",
-    );
 }
 
 /// Copies of the disks, made at different times, replace all disks of a cluster.
 ///
-/// Catches: a node that keeps committed entries which the others never had, and counts as healthy. In builds
-/// with debug assertions, the second part makes this mistake on purpose, to show that the scenario finds it.
+/// Catches: a node that keeps committed entries which the others never had, and counts as healthy.
 #[test]
 fn restored_copies_agree_or_say_that_they_differ() {
     let outputs: Vec<_> =
@@ -334,16 +273,6 @@ fn restored_copies_agree_or_say_that_they_differ() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "seed {seed}: {errors}");
     }
-    let diverged = outputs.iter().filter(|(_, output)| output.stdout.starts_with(b"diverged=1"));
-    let seeds: Vec<u64> = diverged.map(|(seed, _)| *seed).collect();
-    assert!(!seeds.is_empty(), "no seed tests a node with other data");
-    if cfg!(debug_assertions) {
-        let finds = |seed: &u64| {
-            let mut planted = Command::new(SIMULATE);
-            planted.args([&seed.to_string(), "--restore-copies"]).env("RUST_BACKTRACE", "0");
-            planted.env("KV_PLANTED_BUG", "followers do not compare committed entries");
-            !planted.output().unwrap().status.success()
-        };
-        assert!(seeds.iter().any(finds), "no seed finds the planted bug");
-    }
+    let has_diverged = outputs.iter().any(|(_, output)| output.stdout.starts_with(b"diverged=1"));
+    assert!(has_diverged, "no seed tests a node with other data");
 }

@@ -8,8 +8,7 @@ fn check(name: &str, argument: &str) {
     let dir = tempfile::tempdir().unwrap();
     let model = dir.path().join(name);
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin").join(name).join("main.rs");
-    // Built with optimisation, because a model is ten times slower if cargo builds it for tests. It needs
-    // no other crate.
+    // Cargo builds no model for the tests: without optimisation, it is ten times slower. It needs no other crate.
     let rustc = std::env::var_os("RUSTC").unwrap_or("rustc".into());
     let built =
         Command::new(rustc).args(["--edition=2024", "-O", "-o"]).args([&model, &source]).output().unwrap();

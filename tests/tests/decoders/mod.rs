@@ -24,7 +24,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedMutRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::generate::Generator;
+use self::generate::Generator;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;

@@ -1,0 +1,9 @@
+//! Integration tests of the engine. They are one program, so that they are linked once and share the processors.
+
+mod compaction;
+mod engine;
+mod gc;
+mod model;
+mod reads;
+mod repair;
+mod snapshot;

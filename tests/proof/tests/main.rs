@@ -1,0 +1,4 @@
+//! Short runs of the tests of this crate. `scenarios.rs` is a program of its own, because it counts allocations.
+
+mod cold;
+mod sweeps;

@@ -1,0 +1,8 @@
+//! Tests of the whole workspace. `end_to_end` is a program of its own, because its tests have deadlines.
+
+mod compatibility;
+mod decoders;
+mod layers;
+mod models;
+mod planted;
+mod simulation;

@@ -1,0 +1,116 @@
+//! Table of all planted bugs.
+
+use super::Finder::{self, LongProof, Lsm, Proof, Scenario, Simulation};
+
+const NODE_CRASHES: &str = "sweeps::crash::no_crash_of_a_node_loses_an_acknowledged_write";
+const EMBEDDED_CRASHES: &str = "sweeps::crash::no_crash_of_an_embedded_database_loses_an_acknowledged_write";
+const CORRUPTION: &str = "sweeps::corruption::damaged_files_cause_errors_and_never_wrong_values";
+const ERRORS: &str = "sweeps::errors::failing_file_operations_lose_no_acknowledged_write";
+const PARTS_LIVE: &str = "engine::long_values::parts_live_exactly_as_long_as_their_value";
+
+/// Each bug, with the tests that must find it.
+#[rustfmt::skip]
+pub const BUGS: &[(&str, &[Finder])] = &[
+    // The log.
+    ("group not synced", &[Scenario(12), Scenario(13), LongProof(NODE_CRASHES)]),
+    ("callbacks before the sync", &[Scenario(12), Scenario(13), LongProof(NODE_CRASHES)]),
+    ("acknowledgement out of order", &[Proof(NODE_CRASHES)]),
+    ("vote acknowledged before it is durable", &[Scenario(12), LongProof(NODE_CRASHES)]),
+    ("vote not carried into the next segment", &[Scenario(17), LongProof(NODE_CRASHES)]),
+    ("failed write acknowledged", &[Scenario(10), LongProof(ERRORS)]),
+    ("failed sync retried", &[Scenario(10), LongProof(ERRORS)]),
+    ("segment header not synced", &[Scenario(6), LongProof(NODE_CRASHES)]),
+    ("name of a segment not synced", &[Scenario(6), LongProof(NODE_CRASHES)]),
+    ("name of the data directory not synced", &[Proof(NODE_CRASHES)]),
+    ("recovered end of the log not synced", &[Proof(NODE_CRASHES)]),
+    ("recovered end of the log read from the page cache", &[Scenario(11)]),
+    ("log cut at any bad checksum", &[Scenario(8), LongProof(CORRUPTION)]),
+    ("truncation not replayed", &[Scenario(14), LongProof(NODE_CRASHES)]),
+    ("truncation in a header not replayed", &[Scenario(14), LongProof(NODE_CRASHES)]),
+    ("offsets of sealed segments kept", &[Scenario(30)]),
+
+    // The manifest.
+    ("change-set not synced", &[Proof(NODE_CRASHES)]),
+    ("change-set after a half-written one", &[Scenario(9)]),
+    ("old manifest continued after a torn end", &[Scenario(11)]),
+    ("manifest not synced before CURRENT names it", &[Scenario(7), LongProof(NODE_CRASHES)]),
+    ("name of a manifest not synced before CURRENT", &[Scenario(7), LongProof(NODE_CRASHES)]),
+    ("file renamed before its content is synced", &[Scenario(7), LongProof(NODE_CRASHES)]),
+    ("name of a replaced file not synced", &[Scenario(7), LongProof(NODE_CRASHES)]),
+
+    // Flushes, compactions, purges and snapshots.
+    ("flush ahead of the log", &[Scenario(4), LongProof(NODE_CRASHES)]),
+    ("position of a flush ahead of its table", &[Scenario(20), LongProof(NODE_CRASHES)]),
+    ("table not synced", &[Proof(NODE_CRASHES)]),
+    ("name of a flushed table not synced", &[Proof(NODE_CRASHES)]),
+    ("name of a compacted table not synced", &[Proof(NODE_CRASHES)]),
+    ("inputs of a compaction removed too early", &[Proof(NODE_CRASHES)]),
+    ("purge not recorded", &[Proof(NODE_CRASHES)]),
+    ("segment files removed before the manifest drops them", &[Scenario(16), LongProof(NODE_CRASHES)]),
+    ("file cut before its name is durable",
+        &[Lsm("gc::sweep::a_file_with_the_name_of_a_segment_is_complete_after_a_power_loss")]),
+    ("floor of a snapshot not recorded", &[Scenario(15), LongProof(NODE_CRASHES)]),
+    ("membership of a snapshot not installed", &[Scenario(19), LongProof(NODE_CRASHES)]),
+    ("snapshot installed in two change-sets", &[Scenario(18), LongProof(NODE_CRASHES)]),
+
+    // GC, and the parts of long values.
+    ("moved values not synced", &[Scenario(3), LongProof(EMBEDDED_CRASHES)]),
+    ("name of a file of moved values not synced", &[Scenario(3), LongProof(EMBEDDED_CRASHES)]),
+    ("collected files removed too early", &[Scenario(3), LongProof(EMBEDDED_CRASHES)]),
+    ("collected files removed under their readers", &[Scenario(2)]),
+    ("moved values written back", &[Scenario(1), Scenario(5)]),
+    ("codec of a moved value lost", &[Scenario(26), LongProof(EMBEDDED_CRASHES)]),
+    ("collections take the last room", &[Scenario(28)]),
+    ("files that are still read are not reported", &[Scenario(29)]),
+    ("pointer of a part rewritten", &[Lsm("engine::long_values::pointers_of_parts_never_change")]),
+    ("reference to a part left out", &[Lsm(PARTS_LIVE)]),
+    ("keys of joined parts not deleted", &[Lsm(PARTS_LIVE)]),
+
+    // Cold files.
+    ("local file removed before its object is verified", &[Scenario(31)]),
+    ("stub not synced", &[Scenario(32)]),
+    ("object deleted under a reader", &[Scenario(33)]),
+    ("hold ignored", &[Scenario(34)]),
+    ("copy deletes objects of its original", &[Scenario(35)]),
+    ("manifest read before the listing", &[Scenario(36)]),
+    ("GC thread waits for the store", &[Scenario(37)]),
+
+    // Raft, and log time.
+    ("votes and truncations answered before they are durable",
+        &[Simulation(1..=1, &["--bootstrap-twice"], "forgot its votes")]),
+    ("lease outlives its leader", &[Simulation(1..=1, &["--cut-off-leader"], "outdated value")]),
+    ("node 2 stores deletes instead of puts", &[Simulation(1..=1, &[], "different checksums")]),
+    ("followers do not compare committed entries", &[Simulation(1..=6, &["--restore-copies"], "simulate: failed")]),
+    ("log time follows the wall clock", &[Simulation(1..=1, &["--hold-lock"], "the lock of 60s is free")]),
+
+    // Members and their data directories.
+    ("bootstrap not confirmed before the first write",
+        &[Simulation(1..=1, &["--first-member-misses-bootstrap"], "an acknowledged write is lost")]),
+    ("late member recorded before it has caught up",
+        &[Simulation(1..=1, &["--late-member-misses-bootstrap"], "two leaders in term")]),
+    ("any data directory counts",
+        &[Simulation(1..=1, &["--late-member-misses-bootstrap"], "a directory that is not recorded")]),
+    ("leader without the bootstrap is followed",
+        &[Simulation(1..=1, &["--bootstrap-twice"], "not all are recorded voters")]),
+    ("clients learn a bootstrap before the first write",
+        &[Simulation(2..=2, &["--bootstrap-twice"], "belongs to another cluster")]),
+    ("snapshots count only from the own bootstrap",
+        &[Simulation(1..=1, &["--lose-first-bootstrap"], "not all are recorded voters")]),
+    ("node that ran alone grows without a bootstrap", &[Simulation(1..=1, &[], "nothing can be written")]),
+    ("welcome without the bootstrap", &[Simulation(1..=1, &["--two-sites"], "another cluster than the named one")]),
+
+    // Sessions.
+    ("repeated write applied again",
+        &[Simulation(1..=1, &["--lose-answers"], "NewLeader: the write took effect twice")]),
+    ("sessions not flushed",
+        &[Simulation(1..=1, &["--lose-answers"], "FlushAndBlackout: the write took effect twice")]),
+    ("snapshot without sessions", &[Simulation(1..=1, &["--lose-answers"], "different")]),
+    ("expired session opened again",
+        &[Simulation(1..=1, &["--lose-answers"], "TwoHours: the write took effect twice")]),
+
+    // Watches.
+    ("refused write reported as a change", &[Simulation(4..=4, &["--watch"], "changes that nobody made")]),
+    ("changes kept over a snapshot", &[Simulation(4..=4, &["--watch"], "a watcher lacks")]),
+    ("page claims too much", &[Simulation(4..=4, &["--watch"], "a watcher lacks")]),
+    ("watch without a barrier", &[Simulation(1..=1, &["--watch"], "begins before a write")]),
+];
