@@ -42,12 +42,16 @@ impl Dice {
     /// Returns `length` bytes. Each random byte is repeated `step` times, so a large step makes them
     /// compressible.
     pub fn bytes(&mut self, length: usize, step: usize) -> Bytes {
-        let mut bytes = Vec::with_capacity(length + step);
-        while bytes.len() < length {
-            let byte = self.roll() as u8;
-            bytes.extend(std::iter::repeat_n(byte, step));
+        let mut bytes = vec![0; length];
+        // Without iterators, which are many times slower in a build without optimisation.
+        let (out, mut at, mut byte) = (bytes.as_mut_slice(), 0, 0);
+        while at < length {
+            if at.is_multiple_of(step) {
+                byte = self.roll() as u8;
+            }
+            out[at] = byte;
+            at += 1;
         }
-        bytes.truncate(length);
         bytes.into()
     }
 }

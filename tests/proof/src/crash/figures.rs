@@ -5,7 +5,7 @@
 pub struct Figures {
     /// Operations of workloads at which the power was cut.
     pub operations: u64,
-    /// States of the disk that were opened and compared with the model.
+    /// States of the disk that were compared with the model. Equal states of one operation are opened only once.
     pub states: u64,
     /// States that were left by a second crash, during recovery. `states` includes them.
     pub recoveries: u64,
@@ -17,6 +17,15 @@ impl Figures {
         self.operations += other.operations;
         self.states += other.states;
         self.recoveries += other.recoveries;
+    }
+
+    /// Returns the growth since the earlier figures `before`.
+    pub(super) fn since(&self, before: &Self) -> Self {
+        Self {
+            operations: self.operations - before.operations,
+            states: self.states - before.states,
+            recoveries: self.recoveries - before.recoveries,
+        }
     }
 }
 

@@ -5,9 +5,13 @@
 //! that time. The state before an operation is also the state after the previous one, so one check covers
 //! both.
 //!
+//! Crash models often leave the same disk, such as all that differ only in names while no name is unsynced. The engine
+//! is deterministic, so such a disk is opened only once.
+//!
 //! Each copy must open, even if the crash interrupted the creation of the data directory.
 
 mod figures;
+mod image;
 mod subject;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,6 +24,8 @@ use parking_lot::Mutex;
 use crate::coverage::Coverage;
 use crate::share::{PanicContext, for_each};
 use crate::world::{TestProcess, shared};
+
+use image::Image;
 
 pub use figures::Figures;
 pub use subject::{Known, Subject};
@@ -136,16 +142,27 @@ impl<S: Subject> Enumeration<S> {
                 pending.op()
             ));
             let crash_recovery = (n / self.share.operations).is_multiple_of(self.share.recoveries);
-            for (model, survival) in (0..).zip(survivals(n)) {
+            // Disks that were tested, each with the figures that its test has added.
+            let mut tested: Vec<(Image, Figures)> = Vec::new();
+            // Check one of the eight crash models thoroughly, each in turn. It comes first, so that it is never
+            // skipped. The number of the operation is also the seed.
+            let mut survivals = survivals(n);
+            survivals.rotate_left(n as usize % 8);
+            for survival in survivals {
                 let _doing = PanicContext(format!("{survival:?}"));
                 let crashed_disk = pending.crash_clone(&survival);
+                let image = Image::of(&crashed_disk);
+                if let Some((_, figures)) = tested.iter().find(|(tested, _)| *tested == image) {
+                    self.figures.lock().add(figures);
+                    continue;
+                }
+                let before = *self.figures.lock();
                 if crash_recovery {
                     let same_disk = crashed_disk.crash_clone(&Survival::Everything);
                     self.crash_again(&same_disk, process, n);
                 }
-                // Check one of the eight crash models thoroughly, each in turn. The number of the operation
-                // is also the seed.
-                self.check(&crashed_disk, process, (n % 8 == model).then_some(n));
+                self.check(&crashed_disk, process, tested.is_empty().then_some(n));
+                tested.push((image, self.figures.lock().since(&before)));
             }
             let _doing = PanicContext("the process killed, not the machine".into());
             self.kill(pending, process, crash_recovery);
