@@ -32,6 +32,11 @@ enum Finder {
     Simulation(RangeInclusive<u64>, &'static [&'static str], &'static str),
 }
 
+/// Time limit of a test, because a bug can cause an endless loop. The simulation has a limit of its own.
+const SECONDS_MAX: &str = "600";
+/// Exit code of `timeout` at the limit. The bug then counts as missed.
+const TIMED_OUT: i32 = 124;
+
 static SCENARIOS: LazyLock<PathBuf> = LazyLock::new(|| test_program("scenarios"));
 static LSM: LazyLock<PathBuf> = LazyLock::new(|| test_program("lsm"));
 static PROOF: LazyLock<PathBuf> = LazyLock::new(|| test_program("proof"));
@@ -60,9 +65,13 @@ impl Finder {
             }
         };
         // A program that has no test of this name succeeds.
-        let output = run(Command::new(&**program).args(["--exact", &test]));
+        let output = run(Command::new("timeout").arg(SECONDS_MAX).arg(&**program).args(["--exact", &test]));
         let has_begun = text(&output).contains("running 1 test");
-        if has_begun && !output.status.success() { Ok(()) } else { Err(text(&output)) }
+        if has_begun && !output.status.success() && output.status.code() != Some(TIMED_OUT) {
+            Ok(())
+        } else {
+            Err(text(&output))
+        }
     }
 }
 

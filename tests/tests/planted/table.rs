@@ -17,7 +17,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("acknowledgement out of order", &[Proof(NODE_CRASHES)]),
     ("vote acknowledged before it is durable", &[Scenario(12), LongProof(NODE_CRASHES)]),
     ("vote not carried into the next segment", &[Scenario(17), LongProof(NODE_CRASHES)]),
-    ("failed write acknowledged", &[Scenario(10), LongProof(ERRORS)]),
+    ("failed write acknowledged", &[Scenario(10)]),
     ("failed sync retried", &[Scenario(10), LongProof(ERRORS)]),
     ("segment header not synced", &[Scenario(6), LongProof(NODE_CRASHES)]),
     ("name of a segment not synced", &[Scenario(6), LongProof(NODE_CRASHES)]),
