@@ -1,5 +1,7 @@
 //! Model of a node's data.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -132,16 +134,35 @@ impl Log {
         }
     }
 
-    /// Applies the entries below this index.
-    fn replica(&self, next: u64) -> Replica {
-        let mut replica = Replica::default();
-        self.entries.iter().take(next as usize).for_each(|entry| replica.apply(entry));
-        replica
+    /// Returns the state after each entry below this index.
+    fn replicas(&self, next: u64) -> Vec<Rc<Replica>> {
+        thread_local! {
+            /// Entries of the last log, each with the state after it. The next log usually begins with the same ones.
+            static APPLIED: RefCell<Vec<(Arc<Entry>, Rc<Replica>)>> = RefCell::default();
+        }
+        APPLIED.with_borrow_mut(|applied| {
+            let entries = self.entries.iter().take(next as usize);
+            for (index, entry) in entries.clone().enumerate() {
+                if applied.get(index).is_none_or(|(known, _)| !Arc::ptr_eq(known, entry)) {
+                    applied.truncate(index);
+                    let mut replica =
+                        applied.last().map(|(_, before)| Replica::clone(before)).unwrap_or_default();
+                    replica.apply(entry);
+                    applied.push((entry.clone(), Rc::new(replica)));
+                }
+            }
+            applied.iter().take(entries.len()).map(|(_, replica)| replica.clone()).collect()
+        })
+    }
+
+    /// Returns the state after the entries below this index.
+    fn replica(&self, next: u64) -> Rc<Replica> {
+        self.replicas(next).pop().unwrap_or_default()
     }
 
     /// Returns the keys and values after the entries below this index are applied.
     pub fn contents(&self, next: u64) -> Contents {
-        self.replica(next).contents
+        self.replica(next).contents.clone()
     }
 
     /// Returns the encoded sessions after the entries below this index.
@@ -156,9 +177,8 @@ impl Log {
 
     /// Returns the running checksum of the entries below this index; `None`: it has not begun.
     pub fn checksum(&self, next: u64) -> Option<u64> {
-        let (mut checksum, mut replica) = (None, Replica::default());
-        for entry in self.entries.iter().take(next as usize) {
-            replica.apply(entry);
+        let mut checksum = None;
+        for (entry, replica) in self.entries.iter().zip(self.replicas(next)) {
             let refused_by = replica.refused_by.map_or(0, |op| op as u32 + 1);
             let begins = |op: &Op| matches!(op, Op::Put { key, .. } if key == CHECKSUM_KEY);
             let before = if entry.payload.ops().iter().any(begins) { Some(0) } else { checksum };

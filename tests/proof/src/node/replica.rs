@@ -11,7 +11,7 @@ use kv_vlog::{Entry, Expect, Expiry, LogTime, Op, OpValue, PartSource, with_seqs
 pub type Contents = BTreeMap<Bytes, (u64, Bytes, Expiry, VersionMetadata)>;
 
 /// State after some entries. No session expires, because scripts last less than an hour.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Replica {
     pub contents: Contents,
     /// Number of the operation that has refused the last entry.
