@@ -28,8 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::http::header::CONNECTION;
 use axum::http::request::Parts;
-use axum::http::{Method, Request};
+use axum::http::{HeaderValue, Method, Request};
 use axum::response::Response;
 use futures::StreamExt as _;
 use hyper::body::{Body as _, Incoming};
@@ -122,6 +123,11 @@ impl Caller {
             Some(signature) => Box::pin(self.s3.respond(head, signature, &mut body)).await,
             None => self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response),
         };
+        // The client got no `100 Continue`: its body may still come. After an empty body, botocore would also take this
+        // status for that of its next request.
+        if body.is_held_back {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         body.skip_rest();
         browser::add_headers(origin, response.headers_mut());
         // Events only wait, so their connection may be replaced by a new one.

@@ -130,6 +130,21 @@ async fn refused_upload_leaves_nothing_and_its_status_can_be_read() {
     assert_eq!(Caller::new(&node.listen).begin_put("a", asks, 8_700_000_000_000).status(), 507);
 }
 
+/// Catches: the AWS CLI waits for a minute at the upload that follows an empty file.
+#[test]
+fn connection_ends_if_its_client_got_no_permission_to_send() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(dir.path()).start();
+    for (condition, length, status) in [("", 0, "200"), ("If-None-Match: *\r\n", 1, "412")] {
+        let mut caller = Caller::new(&node.listen);
+        caller.begin_put("a", &format!("{condition}Expect: 100-continue\r\n"), length);
+        let mut answer = String::new();
+        caller.0.read_to_string(&mut answer).unwrap();
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
+        assert!(answer.contains("\r\nconnection: close\r\n"), "{answer}");
+    }
+}
+
 /// Catches: parts that stay for days, because the node that received their body has died; a lease that ends the upload of
 /// a slow client, or one that a Rust client may continue.
 #[tokio::test(flavor = "multi_thread")]
