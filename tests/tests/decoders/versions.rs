@@ -4,8 +4,8 @@ use bytes::Bytes;
 use kv_lsm::VersionMetadata;
 use kv_vlog::{PartList, PartName, PartSource, UploadId};
 
-use crate::check;
-use crate::decoder::{Decoder, NO_HEAD};
+use super::check;
+use super::decoder::{Decoder, NO_HEAD};
 
 /// Returns the decoders of metadata and lists.
 pub fn decoders() -> Vec<Decoder> {
