@@ -21,7 +21,7 @@ use crate::tls::{Certificates, HOST, start_tls_node};
 
 const RULES_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/prometheus/alerts.yaml");
 /// Longer than any step takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(120);
 /// Number of a node that runs alone.
 const ALONE: u64 = 1;
 /// Ends of the names of metrics that grow while a node works. The series continue their growth.
@@ -368,7 +368,7 @@ fn cluster(dir: &Path) -> Vec<Case> {
     let other = next_node(slow);
     let bytes_per_second = 1 << 20;
     cluster.link(leader, slow).set_distance(Distance { delay: Duration::ZERO, bytes_per_second });
-    let bench = ["bench", "--value-size=64KiB", "--clients=8", "--seconds=3"];
+    let bench = ["bench", "--value-size=256KiB", "--clients=8", "--seconds=3"];
     kvadmin(&cluster.addresses[&leader], bench).expect_code(0);
     let now = read_until(
         || Samples::of_cluster(&cluster),

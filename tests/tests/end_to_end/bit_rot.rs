@@ -157,14 +157,16 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
         assert!(matches!(changed, CasOutcome::Done { .. }), "{changed:?}");
     };
     join_all((0..keys.len() / 2).map(change)).await;
-    // After its restart, the node reads the same conditions from its log.
+    let has_asked =
+        |cluster: &Cluster| cluster.nodes[&ill].process.stderr().contains("another node must say");
+    let asked_before_restart = has_asked(&cluster);
+    // After its restart, the node reads the same conditions from its log, unless it has repaired the table by then.
     block_in_place(|| {
         cluster.kill(ill);
         cluster.launch(ill);
     });
     join_all((keys.len() / 2..keys.len()).map(change)).await;
-    let asked = cluster.nodes[&ill].process.stderr().matches("another node must say").count();
-    assert!(asked > 0, "the node could read all keys");
+    assert!(asked_before_restart || has_asked(&cluster), "the node could read all keys");
     block_in_place(|| cluster.nodes[&ill].kvadmin(["--timeout", "5m", "scrub", "run"])).expect_code(0);
     cluster.terminate_as_equals().await;
 }
