@@ -170,7 +170,8 @@ try_boto3() {
 try_rclone() {
     export RCLONE_CONFIG_KV_TYPE=s3 RCLONE_CONFIG_KV_PROVIDER=Other RCLONE_CONFIG_KV_ENV_AUTH=true
     export RCLONE_CONFIG_KV_ENDPOINT=$AWS_ENDPOINT_URL
-    local rclone=(rclone --config "" --quiet --retries 1 --low-level-retries 1)
+    # rclone 1.60 does not start if AWS_CA_BUNDLE is set.
+    local rclone=(env -u AWS_CA_BUNDLE rclone --config "" --quiet --retries 1 --low-level-retries 1)
     [ -z "$ca" ] || rclone+=(--ca-cert "$ca")
     kvadmin put shop/rclone/tree/stale x >/dev/null
     "${rclone[@]}" sync tree kv:shop/rclone/tree
