@@ -15,14 +15,15 @@
 
 pub(crate) mod access;
 mod cache;
+mod commands;
 mod decide;
 pub(crate) mod fetch;
 pub(crate) mod files;
 mod full_disk;
 pub(crate) mod homes;
 mod link;
+mod mover;
 pub(crate) mod options;
-mod recall;
 pub(crate) mod report;
 pub(crate) mod restore;
 mod short_values;
@@ -39,6 +40,8 @@ pub use options::ColdOptions;
 #[doc(hidden)]
 pub use access::ColdFailure;
 #[doc(hidden)]
+pub use commands::ColdRecall;
+#[doc(hidden)]
 pub use decide::{ColdCandidate, ColdDecision, ColdSituation, decide};
 #[doc(hidden)]
 pub use files::ColdCounters;
@@ -46,8 +49,6 @@ pub use files::ColdCounters;
 pub use full_disk::why_no_file_moves;
 #[doc(hidden)]
 pub use homes::{ColdHold, ColdHome, delete_home, holds, homes, release_claim, release_hold};
-#[doc(hidden)]
-pub use recall::ColdRecall;
 #[doc(hidden)]
 pub use report::{ColdStats, ColdVerdict};
 #[doc(hidden)]

@@ -135,35 +135,25 @@ pub(crate) fn verdicts(
     candidates.iter().zip(decisions).map(verdict).collect()
 }
 
-impl StoreInner {
-    pub(super) fn cold_report(&self) -> Result<Vec<ColdVerdict>, StoreError> {
-        let Self { tree, cold, clock, .. } = self;
-        let (report, space) = (self.gc_report(Priority::Normal)?, tree.vfs.space(&tree.dir)?);
-        let (notes, now_ms) = (cold.notes.lock(), clock.unix_ms());
-        let history = |file: u64| {
-            let (written_ms, reads) =
-                notes.local.get(&file).map_or((now_ms, 0), |seen| (seen.written_ms, seen.reads));
-            (
-                Some(Duration::from_millis(now_ms.saturating_sub(written_ms))),
-                reads,
-                notes.recalled.contains(&file),
-            )
-        };
-        let uptime = Some(clock.monotonic().saturating_sub(cold.started));
-        let short_bytes = &|file| notes.local.get(&file).and_then(|seen| seen.short_bytes);
-        let (is_on, collects) = (cold.is_on(), self.collects());
-        let facts = LiveFacts { is_on, collects, uptime, history: &history, short_bytes };
-        Ok(verdicts(report, &cold.files, &tree.options, space, &facts))
-    }
-
-    /// Returns true if a received file should move to the object store at once, because the disk is nearly full.
-    pub(crate) fn must_move_at_once(&self) -> Result<bool, StoreError> {
-        if !self.cold.is_on() {
-            return Ok(false);
-        }
-        let space = self.tree.vfs.space(&self.tree.dir)?;
-        Ok(space.available < self.tree.options.nearly_full_bytes(self.manifest.live_bytes(), space))
-    }
+/// Decides on the files of a running store.
+pub(super) fn live_verdicts(store: &StoreInner) -> Result<Vec<ColdVerdict>, StoreError> {
+    let StoreInner { tree, cold, clock, .. } = store;
+    let (report, space) = (store.gc_report(Priority::Normal)?, tree.vfs.space(&tree.dir)?);
+    let (notes, now_ms) = (cold.notes.lock(), clock.unix_ms());
+    let history = |file: u64| {
+        let (written_ms, reads) =
+            notes.local.get(&file).map_or((now_ms, 0), |seen| (seen.written_ms, seen.reads));
+        (
+            Some(Duration::from_millis(now_ms.saturating_sub(written_ms))),
+            reads,
+            notes.recalled.contains(&file),
+        )
+    };
+    let uptime = Some(clock.monotonic().saturating_sub(cold.started));
+    let short_bytes = &|file| notes.local.get(&file).and_then(|seen| seen.short_bytes);
+    let (is_on, collects) = (cold.is_on(), store.collects());
+    let facts = LiveFacts { is_on, collects, uptime, history: &history, short_bytes };
+    Ok(verdicts(report, &cold.files, &tree.options, space, &facts))
 }
 
 impl Store {
@@ -172,7 +162,7 @@ impl Store {
     /// # Errors
     /// The free disk space cannot be read.
     pub fn cold_report(&self) -> Result<Vec<ColdVerdict>, StoreError> {
-        self.shared.cold_report()
+        live_verdicts(&self.shared)
     }
 
     /// Returns true if moves to the object store are about to free disk space. Does not block.

@@ -13,24 +13,41 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_manifest::{ColdCatalog, ColdClaim, ColdObjectState, Edit, names};
-use kv_vfs::{Objects, planted_bug};
+use kv_vfs::{Clock, Objects, planted_bug};
 
 use super::access::{if_found, wrong_answer};
 use super::files::ColdFile;
 use super::homes::{claim_name, holds, list_claims, list_objects};
+use super::state::ColdState;
 use super::stub::object_name;
 use crate::error::StoreError;
-use crate::store::StoreInner;
+use crate::gc::state::GcState;
+use crate::store::manifest::SharedManifest;
+use crate::store::{RunState, StoreInner};
 
 /// Maximum number of objects that one round deletes, so that moves need not wait for long.
 const DELETIONS_MAX: usize = 1000;
 
-impl StoreInner {
+/// Parts of a store that the daily round uses.
+pub(super) struct DailyRound<'a> {
+    cold: &'a ColdState,
+    manifest: &'a SharedManifest,
+    clock: &'a dyn Clock,
+    gc_state: &'a GcState,
+    running: &'a RunState,
+}
+
+impl<'a> DailyRound<'a> {
+    pub(super) fn of(store: &'a StoreInner) -> Self {
+        let StoreInner { cold, manifest, clock, gc_state, running, .. } = store;
+        Self { cold, manifest, clock: &**clock, gc_state, running }
+    }
+
     /// Runs one round, with this deletion delay. Returns true if more objects can be deleted at once. Only one round may
     /// run at a time.
-    pub(super) fn tidy(&self, delay: Duration) -> Result<bool, StoreError> {
-        let Self { cold, manifest, .. } = self;
-        self.check_running()?;
+    pub(super) fn run(&self, delay: Duration) -> Result<bool, StoreError> {
+        let Self { cold, manifest, .. } = *self;
+        self.running.check()?;
         manifest.commit_with("cold tidy", |state| cold.edits_for_abandoned(state))?;
         let catalog = || manifest.with_state(|state| state.cold.clone());
         // These objects were complete before the listing began, so it must show them.
@@ -64,7 +81,7 @@ impl StoreInner {
     }
 
     /// Returns the objects that were released at least `delay` ago, and whose stubs are gone.
-    pub(super) fn unread_objects(&self, catalog: &ColdCatalog, delay: Duration) -> BTreeSet<u128> {
+    fn unread_objects(&self, catalog: &ColdCatalog, delay: Duration) -> BTreeSet<u128> {
         let (read, now_s) = (self.cold.files.objects(), self.clock.unix_ms() / 1000);
         let is_due = |(object, state): &(u128, ColdObjectState)| {
             matches!(state, ColdObjectState::Released { unix_s } if now_s.saturating_sub(*unix_s) >= delay.as_secs())
@@ -75,7 +92,7 @@ impl StoreInner {
 
     /// Lists the home, and notes lost objects and damaged stubs. Changes nothing in the object store.
     pub(super) fn look_for_lost(&self) -> Result<(), StoreError> {
-        let Self { cold, gc_state, .. } = self;
+        let Self { cold, gc_state, .. } = *self;
         let files = cold.files.all();
         for file in &files {
             if let Err(why) = &file.stub {
@@ -87,7 +104,7 @@ impl StoreInner {
 
     /// Marks the files whose objects are missing, archived, or of a wrong length as lost, and lists them for healing.
     fn find_lost(&self, files: &[Arc<ColdFile>], listed: &BTreeMap<u128, u64>) -> Result<(), StoreError> {
-        let cold = &self.cold;
+        let cold = self.cold;
         let (mut lost, mut found_again) = (Vec::new(), BTreeSet::new());
         // A listing also shows archived objects. Only a read tells them apart, and rules archive the oldest ones first.
         let mut reads_all = false;
@@ -125,7 +142,7 @@ impl StoreInner {
     /// A clone deletes the claim of its running original, too. The original writes it again in its next round, long
     /// before the deletion delay of any object that only one of the two has released.
     fn claim_home(&self) -> Result<bool, StoreError> {
-        let Self { cold, manifest, .. } = self;
+        let Self { cold, manifest, .. } = *self;
         let objects = &cold.files.access;
         let record = |claim| manifest.commit("cold claim", vec![Edit::ColdClaim(claim)]).map(|_| claim);
         let delete_previous = |claim: ColdClaim| match claim.previous {
@@ -156,7 +173,7 @@ impl StoreInner {
 
     /// Deletes objects, and then forgets them. After a crash in between, a later round deletes them again.
     fn delete_objects(&self, mut objects: impl Iterator<Item = u128>) -> Result<(), StoreError> {
-        let Self { cold, manifest, .. } = self;
+        let Self { cold, manifest, .. } = *self;
         let mut gone = Vec::new();
         let deleted = objects.try_for_each(|object| {
             cold.files.access.delete(&object_name(cold.home, object))?;
@@ -166,5 +183,32 @@ impl StoreInner {
         cold.files.counters.lock().deleted_objects += gone.len() as u64;
         manifest.commit_with("cold delete", |_| gone)?;
         deleted
+    }
+
+    /// Deletes the claim, and removes all about cold files from the manifest. Returns the number of objects that stay in
+    /// the object store.
+    pub(super) fn leave_home(&self) -> Result<u64, StoreError> {
+        let Self { cold, manifest, .. } = *self;
+        let catalog = manifest.with_state(|state| state.cold.clone());
+        let kept = self.unread_objects(&catalog, Duration::ZERO);
+        let in_use = catalog.objects().count() - kept.len();
+        if in_use > 0 {
+            return Err(StoreError::Invalid(format!(
+                "a download, a scan, a backup or a snapshot still uses {in_use} objects: recall all files again when it \
+                 has ended"
+            )));
+        }
+        if catalog.is_empty() {
+            return Ok(0);
+        }
+        cold.files.access.delete(&claim_name(cold.home, catalog.claim().current))?;
+        let gone =
+            kept.iter().map(|object| Edit::ColdObject { object: *object, state: ColdObjectState::Gone });
+        manifest.commit("cold recall", gone.chain([Edit::ColdClaim(ColdClaim::default())]).collect())?;
+        for slot in [&cold.files.read_failure, &cold.move_failure, &cold.tidy_failure] {
+            slot.set(None, self.clock.unix_ms());
+        }
+        cold.notes.lock().foreign_claims.clear();
+        Ok(kept.len() as u64)
     }
 }

@@ -1,7 +1,7 @@
 //! The worker for cold files: moves files, collects cold ones, and runs the daily round. It is the only worker that waits
 //! for the object store. While it waits, it keeps no file but the one that it works on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,22 +9,22 @@ use std::time::Duration;
 
 use kv_manifest::{SegmentMeta, names};
 use kv_vfs::{Patience, Step, Worker};
-use kv_vlog::{SegmentDescriptor, ValueReader};
 
 use super::access::{FailureSlot, waiting};
 use super::decide::{ColdDecision, has_long_values, upload_time};
+use super::mover::{FileMover, ReservedFile};
 use super::options::DAY;
+use super::report::live_verdicts;
 use super::short_values::short_bytes;
 use super::state::FileHistory;
-use super::transfer::{Transfer, TransferredFile};
+use super::tidy::DailyRound;
+use super::transfer::Transfer;
 use crate::error::StoreError;
 use crate::gc::job::GcJob;
 use crate::gc::repairs::is_lost;
-use crate::gc::state::FileReservation;
 use crate::gc::{Eligibility, eligibility, file_usage};
-use crate::store::manifest::segment_input;
+use crate::store::StoreInner;
 use crate::store::progress::WorkProgress;
-use crate::store::{Store, StoreInner};
 
 /// Bytes that one step of a GC job copies.
 const COLLECT_STEP_BYTES: u64 = 1 << 20;
@@ -34,13 +34,6 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(16);
 /// Longest delay of moves after a whole file was uploaded in vain.
 const WASTED_DELAY_MAX: Duration = Duration::from_secs(256);
-
-/// A complete segment file that no other job can take, and that is not deleted.
-pub(super) struct ReservedFile {
-    pub segment: SegmentDescriptor,
-    pub reader: ValueReader,
-    _reservation: FileReservation,
-}
 
 enum Job {
     Move(Box<(ReservedFile, Transfer)>, Arc<WorkProgress>),
@@ -119,8 +112,8 @@ impl ColdWorker {
 
     fn tidy(&mut self) -> Step {
         let (shared, options) = (&self.shared, &self.shared.tree.options.cold);
-        let result = shared.tidy(options.deletion_delay);
-        shared.note_result(&shared.cold.tidy_failure, result.as_ref().err());
+        let result = DailyRound::of(shared).run(options.deletion_delay);
+        self.note_result(&shared.cold.tidy_failure, result.as_ref().err());
         let delay = match result {
             Ok(false) => options.tidy_interval,
             Ok(true) | Err(_) => RETRY_DELAY_MAX.min(options.tidy_interval),
@@ -135,7 +128,7 @@ impl ColdWorker {
         let (cold, options) = (&shared.cold, &shared.tree.options);
         self.probe_reads(now);
         self.update_histories(now);
-        let verdicts = shared.cold_report()?;
+        let verdicts = live_verdicts(&shared)?;
         let chosen =
             |wanted| verdicts.iter().find(|verdict| verdict.decision == wanted).map(|verdict| verdict.file);
         // With a wrong URL, the only copy of a value would be where nobody looks for it.
@@ -151,19 +144,19 @@ impl ColdWorker {
         let to_move = self.unverified.as_ref().map(Transfer::file).or(chosen(ColdDecision::Move));
         let to_move = to_move.filter(|_| is_home);
         if to_move.is_none() {
-            shared.note_result(&cold.move_failure, None);
+            self.note_result(&cold.move_failure, None);
         }
         let has_failed = !is_home || cold.move_failure.get().is_some();
         cold.can_free_space
             .store(!has_failed && (to_move.is_some() || self.moves_after_purge()), Ordering::Release);
         self.limit_cache()?;
         if let Some(file) = to_move.filter(|_| now >= self.move_at) {
-            self.begin_move(file, has_failed, now).inspect_err(|error| shared.note_damage(file, error))?;
+            self.begin_move(file, has_failed, now).inspect_err(|error| self.note_damage(file, error))?;
         } else if let Some(file) = chosen(ColdDecision::Collect).filter(|_| shared.collects()) {
             let job = match GcJob::begin(&shared, &[file]) {
                 // The file was dropped since the report.
                 Err(StoreError::Invalid(why)) => Err(StoreError::Cancelled(why)),
-                begun => begun.inspect_err(|error| shared.note_damage(file, error)),
+                begun => begun.inspect_err(|error| self.note_damage(file, error)),
             }?;
             self.job = Some(Job::Collect(file, Box::new(job)));
         } else {
@@ -180,7 +173,7 @@ impl ColdWorker {
         let shared = self.shared.clone();
         let cold = &shared.cold;
         if self.unverified.is_none() {
-            if shared.has_long_values(file).is_none() {
+            if self.has_long_values(file).is_none() {
                 return self.measure(file, now);
             }
             if has_failed {
@@ -188,7 +181,7 @@ impl ColdWorker {
                 cold.probe(Patience::Background)?;
             }
         }
-        let reserved = shared.reserve_file(file)?;
+        let reserved = FileMover::of(&shared).reserve_file(file)?;
         let transfer = match self.unverified.take() {
             Some(transfer) => transfer,
             None => Transfer::begin(cold, &shared.manifest, &reserved.segment)?,
@@ -201,7 +194,7 @@ impl ColdWorker {
     /// Reads a file to count the bytes of its short values.
     fn measure(&mut self, file: u64, now: Duration) -> Result<(), StoreError> {
         let shared = &self.shared;
-        let reserved = shared.reserve_file(file)?;
+        let reserved = FileMover::of(shared).reserve_file(file)?;
         let short_bytes = short_bytes(&*shared.cold.files.vfs, &reserved.segment, &shared.tree.options)?;
         shared
             .cold
@@ -210,10 +203,10 @@ impl ColdWorker {
             .local
             .entry(file)
             .and_modify(|history| history.short_bytes = Some(short_bytes));
-        self.was_last_measured_long = shared.has_long_values(file) == Some(true);
+        self.was_last_measured_long = self.has_long_values(file) == Some(true);
         if !self.was_last_measured_long {
             // No upload limits the rate of these reads.
-            self.move_at = now + shared.upload_time(reserved.reader.file_bytes()?)?;
+            self.move_at = now + self.upload_time(reserved.reader.file_bytes()?)?;
         }
         Ok(())
     }
@@ -247,19 +240,19 @@ impl ColdWorker {
                 };
                 progress.advance(bytes);
                 if is_upload {
-                    self.resume_at = now + shared.upload_time(bytes)?;
+                    self.resume_at = now + self.upload_time(bytes)?;
                 }
                 self.job = Some(Job::Move(running, progress));
             }
             Job::Move(running, _) => {
                 let (reserved, transfer) = *running;
-                shared.make_cold(&reserved, &transfer.finish(&shared.cold)?)?;
-                shared.note_result(&shared.cold.move_failure, None);
+                FileMover::of(&shared).make_cold(&reserved, &transfer.finish(&shared.cold)?)?;
+                self.note_result(&shared.cold.move_failure, None);
                 (self.retry_delay, self.wasted_delay) = (RETRY_DELAY_MIN, RETRY_DELAY_MIN);
             }
             Job::Collect(file, mut job) => {
                 let has_more = waiting(Patience::Background, || job.step(COLLECT_STEP_BYTES));
-                if has_more.inspect_err(|error| shared.note_damage(file, error))? {
+                if has_more.inspect_err(|error| self.note_damage(file, error))? {
                     self.job = Some(Job::Collect(file, job));
                 } else {
                     job.finish()?;
@@ -277,7 +270,7 @@ impl ColdWorker {
             tracing::debug!(why, "a job on a cold file was cancelled");
             return Step::After(shared.tree.options.gc.interval.min(RETRY_DELAY_MAX) / 8);
         }
-        shared.note_result(&shared.cold.move_failure, Some(error));
+        self.note_result(&shared.cold.move_failure, Some(error));
         shared.cold.can_free_space.store(false, Ordering::Release);
         self.resume_at = shared.clock.monotonic() + self.retry_delay;
         self.retry_delay = RETRY_DELAY_MAX.min(2 * self.retry_delay);
@@ -292,9 +285,9 @@ impl ColdWorker {
         if now < self.probe_at || self.has_listed && slot.get().is_none() {
             return;
         }
-        let listing = if self.has_listed { Ok(()) } else { shared.look_for_lost() };
+        let listing = if self.has_listed { Ok(()) } else { DailyRound::of(shared).look_for_lost() };
         self.has_listed = listing.is_ok();
-        shared.note_result(slot, listing.and_then(|()| shared.cold.probe_reads()).as_ref().err());
+        self.note_result(slot, listing.and_then(|()| shared.cold.probe_reads()).as_ref().err());
         self.probe_at = shared.clock.monotonic() + RETRY_DELAY_MAX;
     }
 
@@ -349,111 +342,43 @@ impl ColdWorker {
         }
         Ok(())
     }
-}
-
-impl StoreInner {
-    /// Returns an error if the store has failed, or is being closed.
-    pub(super) fn check_running(&self) -> Result<(), StoreError> {
-        self.check()?;
-        if self.is_stopping() { Err(StoreError::Closed) } else { Ok(()) }
-    }
-
-    /// Stops the store if the error is a failed sync or change-set.
-    pub(crate) fn poison_if_not_durable(&self, error: &StoreError) {
-        if matches!(error, StoreError::Poisoned { .. } | StoreError::Manifest(_)) && self.check().is_ok() {
-            self.poison(error);
-        }
-    }
 
     /// Records how some work has ended.
-    pub(super) fn note_result(&self, slot: &FailureSlot, error: Option<&StoreError>) {
-        slot.set(error.and_then(StoreError::object_error), self.clock.unix_ms());
-        let Some(error) = error.filter(|_| !self.is_stopping()) else { return };
-        self.poison_if_not_durable(error);
+    fn note_result(&self, slot: &FailureSlot, error: Option<&StoreError>) {
+        slot.set(error.and_then(StoreError::object_error), self.shared.clock.unix_ms());
+        let Some(error) = error.filter(|_| !self.shared.is_stopping()) else { return };
+        self.shared.poison_if_not_durable(error);
         tracing::warn!(%error, "work on cold files has failed");
-        let mut notes = self.cold.notes.lock();
+        let mut notes = self.shared.cold.notes.lock();
         (notes.last_error, notes.is_error_of_store) =
             (Some(error.to_string()), error.object_error().is_some());
     }
 
     /// Returns the minimum duration of an upload of so many bytes.
     fn upload_time(&self, bytes: u64) -> Result<Duration, StoreError> {
-        let (options, space) = (&self.tree.options, self.tree.vfs.space(&self.tree.dir)?);
+        let (options, space) =
+            (&self.shared.tree.options, self.shared.tree.vfs.space(&self.shared.tree.dir)?);
         Ok(upload_time(
             bytes,
             &options.cold,
             space,
-            options.nearly_full_bytes(self.manifest.live_bytes(), space),
+            options.nearly_full_bytes(self.shared.manifest.live_bytes(), space),
         ))
     }
 
     /// Returns the result of [`has_long_values`] for a local file; `None` also if there is no such file.
     fn has_long_values(&self, file: u64) -> Option<bool> {
-        let usage = self.manifest.with_state(file_usage).into_iter().find(|usage| usage.file == file)?;
-        let short_bytes = self.cold.notes.lock().local.get(&file).and_then(|history| history.short_bytes);
-        has_long_values(&usage, short_bytes, &self.tree.options.cold)
+        let usage =
+            self.shared.manifest.with_state(file_usage).into_iter().find(|usage| usage.file == file)?;
+        let short_bytes =
+            self.shared.cold.notes.lock().local.get(&file).and_then(|history| history.short_bytes);
+        has_long_values(&usage, short_bytes, &self.shared.tree.options.cold)
     }
 
     /// Lists a file as damaged if the error says so. Jobs then leave it to healing.
     fn note_damage(&self, file: u64, error: &StoreError) {
         if is_lost(error) || matches!(error, StoreError::Io(error) if error.kind() == ErrorKind::NotFound) {
-            self.gc_state.note_damage(&names::segment_name(file), &error.to_string());
+            self.shared.gc_state.note_damage(&names::segment_name(file), &error.to_string());
         }
-    }
-
-    /// Reserves a complete segment file for a move or a recall.
-    pub(super) fn reserve_file(&self, file: u64) -> Result<ReservedFile, StoreError> {
-        // Compactions may redirect pointers to the file meanwhile: its number and its offsets do not change.
-        let _reservation = self.gc_state.reservations.reserve([file].into(), &BTreeSet::new())?;
-        let _file_set = self.file_set_lock.lock();
-        self.check_running()?;
-        let segment = self.manifest.with_state(|state| {
-            let owner =
-                state.owner_of(file).filter(|owner| eligibility(state, owner) == Eligibility::Complete);
-            owner.map(|owner| segment_input(&self.tree.dir, state, owner))
-        });
-        let segment = segment
-            .ok_or_else(|| StoreError::Cancelled(format!("file {file} is no complete segment file")))?;
-        Ok(ReservedFile { reader: self.log.value_reader(segment.identity.segment)?, segment, _reservation })
-    }
-
-    /// Records that a file is cold, and deletes its local copy.
-    fn make_cold(&self, reserved: &ReservedFile, transferred: &TransferredFile) -> Result<(), StoreError> {
-        let Self { cold, manifest, .. } = self;
-        let file = reserved.segment.identity.file;
-        let _switch = cold.switch.lock();
-        {
-            let _file_set = self.file_set_lock.lock();
-            self.check_running()?;
-            if manifest.with_state(|state| state.owner_of(file).is_none()) {
-                cold.files.discard(&cold.files.stub_path(file));
-                return Err(StoreError::Cancelled(format!("file {file} was dropped during its move")));
-            }
-            // A crash before the change-set leaves the stub as an orphan, a crash after it the local file.
-            manifest.commit("cold move", vec![transferred.edit()])?;
-            transferred.publish(cold);
-        }
-        reserved.reader.reopen();
-        transferred.remove_local(cold);
-        Ok(())
-    }
-}
-
-impl Store {
-    /// Moves a complete segment file to the object store now, whatever its age and contents are. Does nothing if it is
-    /// cold.
-    ///
-    /// # Errors
-    /// [`StoreError::Cancelled`] if the file is not complete, or another job has it. A failure of the object store or of
-    /// the disk. The file is then still local.
-    pub fn move_to_cold(&self, file: u64) -> Result<(), StoreError> {
-        let shared = &self.shared;
-        let reserved = shared.reserve_file(file)?;
-        if shared.cold.files.is_cold(file) {
-            return Ok(());
-        }
-        TransferredFile::of(&shared.cold, &shared.manifest, &reserved.segment)
-            .and_then(|transferred| shared.make_cold(&reserved, &transferred))
-            .inspect_err(|error| shared.poison_if_not_durable(error))
     }
 }

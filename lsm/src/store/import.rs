@@ -264,9 +264,13 @@ impl StateImport {
 
     /// Moves the last complete segment to the object store if the disk is nearly full.
     fn move_if_disk_is_full(&mut self) -> Result<(), StoreError> {
-        let StoreInner { cold, manifest, .. } = &*self.shared;
+        let StoreInner { cold, manifest, tree, .. } = &*self.shared;
         let Some(Segment { identity, path, summary }) = self.segments.last() else { return Ok(()) };
-        if !self.shared.must_move_at_once()? {
+        if !cold.is_on() {
+            return Ok(());
+        }
+        let space = tree.vfs.space(&tree.dir)?;
+        if space.available >= tree.options.nearly_full_bytes(manifest.live_bytes(), space) {
             return Ok(());
         }
         let (kind, sealed) = (SegmentKind::Values, Some(summary.clone()));

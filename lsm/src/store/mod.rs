@@ -141,20 +141,40 @@ pub(crate) struct StoreInner {
     /// Index + 1 of the last entry that changed data, stored after `Options::idle_after` without writes. The
     /// store is idle while this is still the last such entry.
     pub idle_at: AtomicU64,
-    pub stopping: AtomicBool,
+    pub running: RunState,
+}
+
+/// Reasons for which a store no longer works.
+pub(crate) struct RunState {
+    stopping: AtomicBool,
     /// Error that has stopped the store permanently; `None`: it works.
-    pub poisoned: Mutex<Option<String>>,
+    poisoned: Mutex<Option<String>>,
+}
+
+impl RunState {
+    fn check_poisoned(&self) -> Result<(), StoreError> {
+        match &*self.poisoned.lock() {
+            Some(why) => Err(StoreError::Poisoned { why: why.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns an error if the store has failed, or is being closed.
+    pub(crate) fn check(&self) -> Result<(), StoreError> {
+        self.check_poisoned()?;
+        if self.stopping.load(Ordering::Acquire) { Err(StoreError::Closed) } else { Ok(()) }
+    }
 }
 
 impl StoreInner {
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Acquire)
+        self.running.stopping.load(Ordering::Acquire)
     }
 
     /// Stops the store permanently after a failed write of a table or of the manifest, or a failed apply.
     /// Also stops the log: it must not acknowledge writes that the store cannot apply.
     pub(crate) fn poison(&self, error: &StoreError) {
-        let why = self.poisoned.lock().get_or_insert_with(|| error.to_string()).clone();
+        let why = self.running.poisoned.lock().get_or_insert_with(|| error.to_string()).clone();
         // Report the failure before waiting callers see it.
         (self.tree.options.on_fatal)(&why);
         self.log.fail(&why);
@@ -162,20 +182,24 @@ impl StoreInner {
         self.wake_waiters();
     }
 
+    /// Stops the store if the error is a failed sync or change-set.
+    pub(crate) fn poison_if_not_durable(&self, error: &StoreError) {
+        if matches!(error, StoreError::Poisoned { .. } | StoreError::Manifest(_)) && self.check().is_ok() {
+            self.poison(error);
+        }
+    }
+
     /// Stops the store permanently if the log has failed. The log has already called `on_fatal`.
     pub(crate) fn poison_if_log_failed(&self) {
         if let Err(error) = self.log.check() {
-            self.poisoned.lock().get_or_insert_with(|| error.to_string());
+            self.running.poisoned.lock().get_or_insert_with(|| error.to_string());
             self.compactions.lock().cancel_manual();
             self.wake_waiters();
         }
     }
 
     pub(crate) fn check(&self) -> Result<(), StoreError> {
-        match &*self.poisoned.lock() {
-            Some(why) => Err(StoreError::Poisoned { why: why.clone() }),
-            None => Ok(()),
-        }
+        self.running.check_poisoned()
     }
 
     pub(crate) fn begin_work(&self, kind: &str, total_bytes: u64) -> Arc<WorkProgress> {
@@ -399,7 +423,7 @@ impl Store {
     }
 
     fn stop_workers(&self) {
-        self.shared.stopping.store(true, Ordering::Release);
+        self.shared.running.stopping.store(true, Ordering::Release);
         self.shared.cold.files.access.stop();
         let compactors = self.shared.compactors.get().into_iter().flatten();
         let others = compactors.chain(self.shared.cold.worker.get());

@@ -23,7 +23,7 @@ use super::flush::Flusher;
 use super::manifest::{SharedManifest, from_manifest, segment_input};
 use super::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use super::tree::{Applier, LsmTree};
-use super::{Store, StoreInner, flush, purge};
+use super::{RunState, Store, StoreInner, flush, purge};
 use crate::cold::files::ColdFiles;
 use crate::cold::state::ColdState;
 use crate::cold::worker::ColdWorker;
@@ -181,8 +181,10 @@ impl Store {
             changed_at_ns: 0.into(),
             idle_at: 0.into(),
             work: super::progress::WorkList::default(),
-            stopping: is_read_only.into(),
-            poisoned: Mutex::new(is_read_only.then(|| StoreError::ReadOnly.to_string())),
+            running: RunState {
+                stopping: is_read_only.into(),
+                poisoned: Mutex::new(is_read_only.then(|| StoreError::ReadOnly.to_string())),
+            },
         });
         shared.note_change();
         shared.update_write_pressure();
