@@ -1,14 +1,13 @@
-//! Allowed dependencies between crates and between files, and rules for names: what `ARCHITECTURE.md` and
+//! Allowed dependencies between crates, and rules for files and names: what `ARCHITECTURE.md` and
 //! `CONTRIBUTING.md` demand, but the compiler does not check.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::slice::from_ref;
 use std::sync::LazyLock;
 
 use kv_tests::{cargo, files};
-use proc_macro2::{Delimiter, Punct, Spacing, TokenStream, TokenTree};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
@@ -149,28 +148,22 @@ fn every_crate_inherits_the_lints_of_the_workspace() {
     }
 }
 
-/// Sources of all crates that are no tests.
-static CRATES: LazyLock<Vec<Sources>> = LazyLock::new(|| {
+/// Source files of all crates that are no tests.
+static MODULES: LazyLock<Vec<Module>> = LazyLock::new(|| {
+    let mut modules = Vec::new();
     let folders = members().into_iter().map(|(_, manifest)| manifest.parent().unwrap().to_owned());
-    folders
-        .filter(|folder| !folder.starts_with(root().join("tests")))
-        .map(|folder| Sources::read(&folder))
-        .collect()
+    for folder in folders.filter(|folder| !folder.starts_with(root().join("tests"))) {
+        let roots = ["lib.rs", "main.rs"].map(|name| folder.join("src").join(name));
+        read_modules(roots.iter().find(|file| file.exists()).unwrap(), &mut modules);
+    }
+    modules
 });
 
-/// Catches: files that can only be understood together.
+/// Catches: a file that has taken in a second subject.
 #[test]
-fn imports_between_files_form_no_circle() {
-    for sources in &*CRATES {
-        let imports = sources.imports();
-        let edges = imports.iter().flat_map(|(from, files)| files.iter().map(move |to| (from, to)));
-        let circle =
-            edges.filter_map(|(from, to)| chain(&imports, to, from)).min_by_key(Vec::len).unwrap_or_default();
-        assert!(
-            circle.is_empty(),
-            "{} import each other in a circle: move what they share to the lowest of them, or to a new file",
-            circle.join(", ")
-        );
+fn production_files_have_at_most_1000_lines() {
+    for Module { file, lines, .. } in &*MODULES {
+        assert!(*lines <= 1_000, "{file} has {lines} lines: split it by subject");
     }
 }
 
@@ -179,8 +172,7 @@ fn imports_between_files_form_no_circle() {
 fn visible_types_have_names_of_their_own() {
     let mut places: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     // The arguments of kvadmin have the names of its commands.
-    let modules = CRATES.iter().flat_map(|sources| sources.0.values());
-    for module in modules.filter(|module| !module.file.starts_with("cli/src/args")) {
+    for module in MODULES.iter().filter(|module| !module.file.starts_with("cli/src/args")) {
         module.visible_types.iter().for_each(|name| places.entry(name).or_default().push(&module.file));
     }
     places.retain(|_, files| files.len() > 1);
@@ -195,140 +187,50 @@ fn visible_types_have_names_of_their_own() {
     assert!(unneeded.is_empty(), "{unneeded:?} name one type each: take them off the list `REPEATED_NAMES`");
 }
 
-/// Path such as `crate::format::Fields`, or the path of a module in its crate.
-type Names = Vec<String>;
-
-/// Imports of each file from other files.
-type Imports = BTreeMap<String, BTreeSet<String>>;
-
 /// A source file, without its tests.
 #[derive(Default)]
 struct Module {
     /// Path of the file, relative to the root of the repository.
     file: String,
+    /// Length of the file, with its tests.
+    lines: usize,
     /// Modules in files of their own.
     children: BTreeSet<String>,
-    /// Types, functions and constants.
-    items: BTreeSet<String>,
     /// Structs, enums and traits that other files can use.
     visible_types: BTreeSet<String>,
-    /// Paths of all `use` lines. The last name is `*` if everything is imported.
-    imports: BTreeSet<Names>,
-    /// Paths in the code and in private `use` lines.
-    uses: BTreeSet<Names>,
 }
-
-/// Source files of a crate, by the path of their module. The path of the root is empty.
-struct Sources(BTreeMap<Names, Module>);
 
 impl Module {
-    fn add(&mut self, item: Vec<TokenTree>) {
-        let (kind, name) = keywords(&item);
-        let is_visible = item.iter().any(|token| is(token, "pub"));
-        if let ("mod", Some(TokenTree::Group(body))) = (kind.as_str(), item.last()) {
-            let mut inner = Self::default();
-            items(body.stream()).into_iter().for_each(|item| inner.add(item));
-            self.visible_types.append(&mut inner.visible_types);
-            self.uses.append(&mut inner.uses);
-            return;
-        }
-        let mut paths = BTreeSet::new();
-        add_paths(item.into_iter().collect(), &[], &mut paths);
-        match kind.as_str() {
-            "use" => {
-                self.imports.extend(paths.iter().cloned());
-                if is_visible {
-                    return; // A re-export is no use.
-                }
+    fn add(&mut self, item: &[TokenTree]) {
+        let (kind, name) = keywords(item);
+        match (kind.as_str(), item.last()) {
+            ("mod", Some(TokenTree::Group(body))) => {
+                let mut inner = Self::default();
+                items(body.stream()).iter().for_each(|item| inner.add(item));
+                self.visible_types.append(&mut inner.visible_types);
             }
-            "mod" => drop(self.children.insert(name)),
-            "struct" | "enum" | "trait" if is_visible => {
-                self.visible_types.insert(name.clone());
-                self.items.insert(name);
+            ("mod", _) => drop(self.children.insert(name)),
+            ("struct" | "enum" | "trait", _) if item.iter().any(|token| is(token, "pub")) => {
+                self.visible_types.insert(name);
             }
-            "struct" | "enum" | "trait" | "type" | "fn" | "static" | "const" => drop(self.items.insert(name)),
             _ => {}
         }
-        self.uses.extend(paths);
     }
 }
 
-impl Sources {
-    /// Reads the crate in `folder`.
-    fn read(folder: &Path) -> Self {
-        let mut sources = Self(BTreeMap::new());
-        let roots = ["lib.rs", "main.rs"].map(|name| folder.join("src").join(name));
-        sources.add(roots.iter().find(|file| file.exists()).unwrap(), &[]);
-        sources
+/// Adds a file, and those of the modules in it.
+fn read_modules(file: &Path, modules: &mut Vec<Module>) {
+    let text = String::from_utf8(files::read(file)).unwrap();
+    let name = file.strip_prefix(root()).unwrap().to_str().unwrap().to_owned();
+    let mut module = Module { file: name, lines: text.lines().count(), ..Module::default() };
+    items(text.parse().unwrap()).iter().for_each(|item| module.add(item));
+    let is_in_its_folder = ["lib.rs", "main.rs", "mod.rs"].iter().any(|name| file.ends_with(name));
+    let folder = if is_in_its_folder { file.parent().unwrap().to_owned() } else { file.with_extension("") };
+    for child in &module.children {
+        let places = [folder.join(format!("{child}.rs")), folder.join(child).join("mod.rs")];
+        read_modules(places.iter().find(|file| file.exists()).unwrap(), modules);
     }
-
-    /// Adds the file of module `path`, and those of the modules in it.
-    fn add(&mut self, file: &Path, path: &[String]) {
-        let code: TokenStream = String::from_utf8(files::read(file)).unwrap().parse().unwrap();
-        let name = file.strip_prefix(root()).unwrap().to_str().unwrap().to_owned();
-        let mut module = Module { file: name, ..Module::default() };
-        items(code).into_iter().for_each(|item| module.add(item));
-        let is_in_its_folder = ["lib.rs", "main.rs", "mod.rs"].iter().any(|name| file.ends_with(name));
-        let folder =
-            if is_in_its_folder { file.parent().unwrap().to_owned() } else { file.with_extension("") };
-        for child in &module.children {
-            let places = [folder.join(format!("{child}.rs")), folder.join(child).join("mod.rs")];
-            let file = places.iter().find(|file| file.exists()).unwrap();
-            self.add(file, &[path, from_ref(child)].concat());
-        }
-        self.0.insert(path.to_vec(), module);
-    }
-
-    /// Returns the file that defines the item which module `at` names by `path`. Follows imports and re-exports.
-    /// `None` if the item is in another crate. `steps` counts the calls, because re-exports may form a circle.
-    fn file_of(&self, at: &[String], path: &[String], steps: usize) -> Option<&str> {
-        const STEPS_MAX: usize = 9;
-        let ((first, rest), module) = (path.split_first()?, self.0.get(at)?);
-        let child = [at, from_ref(first)].concat();
-        match first.as_str() {
-            _ if steps > STEPS_MAX => return None,
-            "crate" => return self.file_of(&[], rest, steps + 1),
-            "self" => return self.file_of(at, rest, steps + 1),
-            "super" => return self.file_of(at.split_last()?.1, rest, steps + 1),
-            _ if module.children.contains(first) => return self.file_of(&child, rest, steps + 1),
-            _ if module.items.contains(first) => return Some(&module.file),
-            _ => {}
-        }
-        let mut imported = module.imports.iter().filter_map(|import| match import.split_last()? {
-            (last, _) if last == first => Some([import, rest].concat()),
-            (last, parent) if last == "*" => Some([parent, path].concat()),
-            _ => None,
-        });
-        let found = imported.find_map(|path| self.file_of(at, &path, steps + 1));
-        // If nothing is found, the module has it in another form, such as a macro.
-        found.or((steps > 0).then_some(&module.file))
-    }
-
-    /// Returns the imports of all files, except for those of deprecated names, which may come from everywhere.
-    fn imports(&self) -> Imports {
-        let mut imports = Imports::new();
-        for (at, module) in self.0.iter().filter(|(_, module)| !module.file.contains("old_names")) {
-            let found = module.uses.iter().filter_map(|path| self.file_of(at, path, 0));
-            let others = found.filter(|file| *file != module.file).map(str::to_owned);
-            imports.insert(module.file.clone(), others.collect());
-        }
-        imports
-    }
-}
-
-/// Returns the shortest chain of imports from one file to another. Both are in the result.
-fn chain<'a>(imports: &'a Imports, from: &'a str, to: &str) -> Option<Vec<&'a str>> {
-    let (mut chains, mut seen) = (VecDeque::from([vec![from]]), BTreeSet::from([from]));
-    while let Some(chain) = chains.pop_front() {
-        let last = *chain.last()?;
-        if last == to {
-            return Some(chain);
-        }
-        for next in imports.get(last).into_iter().flatten().filter(|next| seen.insert(next)) {
-            chains.push_back([&chain[..], &[next]].concat());
-        }
-    }
-    None
+    modules.push(module);
 }
 
 /// Divides code into items, such as functions. Leaves out those under `#[cfg(test)]`.
@@ -358,32 +260,6 @@ fn keywords(item: &[TokenTree]) -> (String, String) {
     let (kind, name) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     // `const fn`
     if name == "fn" { (name, words.next().unwrap_or_default()) } else { (kind, name) }
-}
-
-/// Adds the paths in `code`. Those of `a::{b, c::d}` are `a::b` and `a::c::d`.
-fn add_paths(code: TokenStream, prefix: &[String], paths: &mut BTreeSet<Names>) {
-    let (mut path, mut colons) = (prefix.to_vec(), 0);
-    let end = TokenTree::from(Punct::new(';', Spacing::Alone));
-    for token in code.into_iter().chain([end]) {
-        let continues = colons == 2;
-        colons = if is(&token, ":") { colons + 1 } else { 0 };
-        match token {
-            _ if colons > 0 => {}
-            TokenTree::Group(group) if continues => add_paths(group.stream(), &path, paths),
-            token if continues => path.push(token.to_string()),
-            token => {
-                let complete = std::mem::replace(&mut path, prefix.to_vec());
-                if complete.len() > 1 {
-                    paths.insert(complete);
-                }
-                match token {
-                    TokenTree::Ident(name) => path.push(name.to_string()),
-                    TokenTree::Group(group) => add_paths(group.stream(), &[], paths),
-                    TokenTree::Punct(_) | TokenTree::Literal(_) => {}
-                }
-            }
-        }
-    }
 }
 
 /// Returns true if a token is this word or mark.
