@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use tarpc::{RequestName, ServerError};
 use tokio_util::sync::CancellationToken;
 
-use super::call::{ClientCall, Threads};
+use super::call::ClientCall;
 use super::kv::remaining_range;
 use super::shared::{Shared, UserRecord, Users};
 use super::stopping::{self, Continues};
@@ -545,8 +545,7 @@ pub(super) async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, Kv
         return Ok(users);
     }
     let call = ClientCall::without_request(shared.clone());
-    let users =
-        Arc::new(call.read(Threads::Blocking, move |shared, _| Users::read(&shared.store, changes)).await?);
+    let users = Arc::new(call.read_store(move |store| Users::read(store, changes)).await?);
     *access.users.lock() = Some(users.clone());
     Ok(users)
 }
@@ -624,14 +623,14 @@ pub(super) async fn add_user(
 }
 
 /// Returns all users.
-pub(super) async fn list_users(shared: Arc<Shared>) -> Result<Vec<User>, KvError> {
+pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<User>, KvError> {
     shared.raft.read_barrier().await?;
-    Ok(current_users(&shared).await?.users.iter().map(|(_, user)| (**user).clone()).collect())
+    Ok(current_users(shared).await?.users.iter().map(|(_, user)| (**user).clone()).collect())
 }
 
 /// Removes a user. Returns false if there is none with this name.
 pub(super) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
-    if !list_users(Arc::clone(&call)).await?.iter().any(|user| user.name == name) {
+    if !list_users(&call).await?.iter().any(|user| user.name == name) {
         return Ok(false);
     }
     let ops = vec![WriteOp::Delete { key: key_of(name) }];

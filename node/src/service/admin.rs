@@ -19,25 +19,15 @@ use tarpc::context::Context;
 use super::call::ClientCall;
 use super::maintenance::{self, WithoutLinks};
 use super::shared::Shared;
-use super::{access, cold, convert, inventory, scrub};
+use super::{access, cold, inventory, reports, scrub};
 
 /// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
 pub struct AdminService<C = Arc<Shared>>(pub C);
 
-impl<C: Into<ClientCall>> AdminService<C> {
-    fn call(self) -> ClientCall {
-        self.0.into()
-    }
-
-    fn node(self) -> Arc<Shared> {
-        Arc::clone(&self.call())
-    }
-}
-
 impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn cluster_status(self, _: Context) -> Result<ClusterStatus, KvError> {
-        let raft = &self.node().raft;
+        let raft = &self.0.into().raft;
         let cluster_id = raft.cluster_id();
         Ok(ClusterStatus {
             cluster_id: cluster_id.iter().map(|byte| format!("{byte:02x}")).collect(),
@@ -47,7 +37,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn segments(self, _: Context) -> Result<Vec<SegmentStatus>, KvError> {
-        let segments = self.node().blocking(|shared| shared.store.segments()).await?;
+        let segments = self.0.into().blocking(|shared| shared.store.segments()).await?;
         let status = |info: kv_lsm::SegmentInfo| SegmentStatus {
             segment: info.segment,
             file: info.file,
@@ -63,40 +53,40 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn verify(self, _: Context) -> Result<VerifyReport, KvError> {
-        self.node().blocking(|shared| cold::verify_segments(&shared.store)).await
+        self.0.into().blocking(|shared| cold::verify_segments(&shared.store)).await
     }
 
     async fn verify_cold(self, _: Context) -> Result<VerifyReport, KvError> {
-        cold::verify(self.node()).await
+        cold::verify(&self.0.into()).await
     }
 
     async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
-        cold::status(&self.call(), with_files).await
+        cold::status(&self.0.into(), with_files).await
     }
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {
-        cold::recall(self.node(), files).await
+        cold::recall(&self.0.into(), files).await
     }
 
     async fn transfer_leader(self, _: Context, to: u64) -> Result<(), KvError> {
-        self.node().raft.transfer_leader(to).await
+        self.0.into().raft.transfer_leader(to).await
     }
 
     async fn flush(self, _: Context) -> Result<(), KvError> {
-        maintenance::flush(self.node()).await
+        maintenance::flush(&self.0.into()).await
     }
 
     async fn gc_status(self, _: Context, any_garbage: bool) -> Result<GcStatus, KvError> {
-        self.node().blocking(move |shared| convert::gc_status(&shared.store, any_garbage)).await
+        self.0.into().blocking(move |shared| reports::gc_status(&shared.store, any_garbage)).await
     }
 
     async fn gc_run(self, _: Context) -> Result<Vec<GcRun>, KvError> {
-        let runs = self.node().blocking(|shared| shared.store.gc_run()).await?;
-        Ok(runs.into_iter().map(convert::gc_run).collect())
+        let runs = self.0.into().blocking(|shared| shared.store.gc_run()).await?;
+        Ok(runs.into_iter().map(reports::gc_run).collect())
     }
 
     async fn gc_pause(self, _: Context, paused: bool) -> Result<(), KvError> {
-        let store = &self.node().store;
+        let store = &self.0.into().store;
         if paused {
             store.gc_pause()
         } else {
@@ -106,75 +96,75 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn stats(self, _: Context) -> Result<Stats, KvError> {
-        self.node().blocking(|shared| Ok(convert::stats(shared.raft.id(), &shared.store.stats()?))).await
+        self.0.into().blocking(|shared| Ok(reports::stats(shared.raft.id(), &shared.store.stats()?))).await
     }
 
     async fn compact(self, _: Context, from: Bytes, to: Option<Bytes>) -> Result<CompactReport, KvError> {
-        maintenance::compact(self.node(), ScanRange { from, to }).await
+        maintenance::compact(&self.0.into(), ScanRange { from, to }).await
     }
 
     async fn checkpoint(self, _: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        maintenance::checkpoint(self.node(), dir, WithoutLinks::Refuse).await
+        maintenance::checkpoint(&self.0.into(), dir, WithoutLinks::Refuse).await
     }
 
     async fn copy_checkpoint(self, _: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        maintenance::checkpoint(self.node(), dir, WithoutLinks::Copy).await
+        maintenance::checkpoint(&self.0.into(), dir, WithoutLinks::Copy).await
     }
 
     async fn verify_tables(self, _: Context) -> Result<TablesReport, KvError> {
-        maintenance::verify_tables(self.node()).await
+        maintenance::verify_tables(&self.0.into()).await
     }
 
     async fn cluster_health(self, _: Context) -> Result<ClusterHealth, KvError> {
-        Ok(self.node().raft.cluster_health().await)
+        Ok(self.0.into().raft.cluster_health().await)
     }
 
     async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
-        Ok(self.node().raft.notices())
+        Ok(self.0.into().raft.notices())
     }
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {
-        self.node().blocking(|shared| convert::kept_data(&shared.store)).await
+        self.0.into().blocking(|shared| reports::kept_data(&shared.store)).await
     }
 
     async fn overview(self, _: Context, recount: bool) -> Result<String, KvError> {
-        Ok(self.node().overview_json(recount).await)
+        Ok(self.0.into().overview_json(recount).await)
     }
 
     async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {
-        inventory::prefix_usage(&self.call(), prefix, limit).await
+        inventory::prefix_usage(&self.0.into(), prefix, limit).await
     }
 
     async fn key_history(self, _: Context, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
-        inventory::key_history(&self.call(), key, limit).await
+        inventory::key_history(&self.0.into(), key, limit).await
     }
 
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
         match run {
-            true => scrub::run(self.node()).await,
-            false => self.node().blocking(|shared| Ok(shared.scrub_report())).await,
+            true => scrub::run(&self.0.into()).await,
+            false => self.0.into().blocking(|shared| Ok(shared.scrub_report())).await,
         }
     }
 
     async fn compare_contents(self, _: Context) -> Result<ContentsReport, KvError> {
-        self.node().raft.compare_contents().await
+        self.0.into().raft.compare_contents().await
     }
 
     async fn rebuild_node(self, _: Context, id: u64) -> Result<(), KvError> {
-        self.node().raft.rebuild_member(id).await
+        self.0.into().raft.rebuild_member(id).await
     }
 
     async fn trust_clock(self, _: Context) -> Result<(), KvError> {
-        self.node().raft.trust_clock().await
+        self.0.into().raft.trust_clock().await
     }
 
     async fn replace_node(self, _: Context, old: u64, new: u64, address: String) -> Result<(), KvError> {
         let (change, dry_run) = (MemberChange::Replace { old, new, addr: address }, false);
-        self.node().raft.change_members(change, dry_run).await.map(drop)
+        self.0.into().raft.change_members(change, dry_run).await.map(drop)
     }
 
     async fn members(self, _: Context) -> Result<Vec<Member>, KvError> {
-        Ok(self.node().raft.members())
+        Ok(self.0.into().raft.members())
     }
 
     async fn change_members(
@@ -183,32 +173,32 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         change: MemberChange,
         dry_run: bool,
     ) -> Result<MembersChange, KvError> {
-        self.node().raft.change_members(change, dry_run).await
+        self.0.into().raft.change_members(change, dry_run).await
     }
 
     async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
         let secret = None;
-        access::add_user(self.call(), user, token, secret).await
+        access::add_user(self.0.into(), user, token, secret).await
     }
 
     async fn add_s3_user(self, _: Context, user: User, secret: SecretKey) -> Result<(), KvError> {
-        access::add_s3_user(self.call(), user, secret).await
+        access::add_s3_user(self.0.into(), user, secret).await
     }
 
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {
-        access::list_users(self.node()).await
+        access::list_users(&self.0.into()).await
     }
 
     async fn remove_user(self, _: Context, name: String) -> Result<bool, KvError> {
-        access::remove_user(self.call(), &name).await
+        access::remove_user(self.0.into(), &name).await
     }
 
     async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
-        maintenance::begin_backup(self.call()).await
+        maintenance::begin_backup(self.0.into()).await
     }
 
     async fn backup_files(self, _: Context, backup: u64, after: String) -> Result<Vec<BackupFile>, KvError> {
-        maintenance::backup_files(&self.call(), backup, &after)
+        maintenance::backup_files(&self.0.into(), backup, &after)
     }
 
     async fn read_backup(
@@ -219,7 +209,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         offset: u64,
         length: u32,
     ) -> Result<BackupPart, KvError> {
-        maintenance::read_backup(&self.call(), backup, file, offset, length).await
+        maintenance::read_backup(&self.0.into(), backup, file, offset, length).await
     }
 
     async fn end_backup(self, _: Context, backup: u64) -> Result<(), KvError> {
@@ -227,6 +217,6 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
             shared.kept.backups.end(backup);
             Ok(())
         };
-        self.node().blocking(end).await
+        self.0.into().blocking(end).await
     }
 }

@@ -32,7 +32,7 @@ pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Opti
     let (written_at, attributes) = (item.written_at().map(u64::from), item.attributes());
     let bytes = part.end - part.start;
     if bytes > whole_bytes_max.min(PIECE_BYTES_MAX).into() {
-        call.kept.downloads.open((get.key, download), HeldValue::new(&call.store, item), call.memory());
+        call.kept.downloads.open((get.key, download), HeldValue::new(&call.store, item), &call.memory);
     } else if bytes > 0 {
         let read = move |shared: &Shared| Ok(shared.store.read(&item, Some(part.clone()))?.value);
         reply.value = read_bytes(call, bytes, read).await?;
@@ -51,7 +51,7 @@ pub(super) async fn piece(
             "a piece may have at most {PIECE_BYTES_MAX} bytes: ask for a shorter range"
         )));
     }
-    let Some(held) = call.kept.downloads.get(&name, call.memory()) else { return Ok(None) };
+    let Some(held) = call.kept.downloads.get(&name, &call.memory) else { return Ok(None) };
     let (revision, value_bytes, expires_at) =
         (held.revision(), held.value_bytes(), call.raft.expires_at(held.expires()));
     let part = range.offsets_in(value_bytes);
@@ -65,7 +65,7 @@ async fn read_bytes(
     bytes: u64,
     read: impl Fn(&Shared) -> Result<Bytes, StoreError> + Send + Sync + 'static,
 ) -> Result<Bytes, KvError> {
-    call.memory().reserve(bytes + FRAME_BYTES_EXTRA).await;
+    call.memory.reserve(bytes + FRAME_BYTES_EXTRA).await;
     // Passing a read to another thread and back takes longer than such a read does.
     if let Some(value) =
         (bytes <= AT_ONCE_BYTES_MAX).then(|| kv_vfs::without_waiting(|| read(call)).ok()).flatten()

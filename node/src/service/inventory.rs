@@ -11,7 +11,8 @@ use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
 use tokio_util::sync::CancellationToken;
 
 use super::call::{Attempt, ClientCall, Threads};
-use super::shared::{Shared, check_keys, hidden};
+use super::hidden_keys::{check_keys, hidden};
+use super::shared::Shared;
 
 /// Number of the largest keys in an answer.
 const LARGEST_KEYS: usize = 3;
@@ -27,7 +28,7 @@ pub(super) async fn prefix_usage(
     call.raft.read_barrier().await?;
     let (_turn, given_up) = (call.inventory_turn.lock().await, CancellationToken::new());
     let _gives_up = given_up.clone().drop_guard();
-    call.read(Threads::Blocking, move |shared, _| count(&shared.store, &prefix, limit, &given_up)).await
+    call.read_store(move |store| count(store, &prefix, limit, &given_up)).await
 }
 
 fn count(

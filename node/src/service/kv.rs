@@ -20,9 +20,10 @@ use kv_vfs::planted_bug;
 use tarpc::context::Context;
 
 use super::call::ClientCall;
-use super::convert::to_wire;
+use super::errors::to_wire;
+use super::hidden_keys::check_keys;
 use super::reading::{self, PageRead};
-use super::shared::{Shared, check_keys};
+use super::shared::Shared;
 use super::{downloads, listing, receipts, uploads, watch, writing};
 
 /// Implementation of [`Kv`] for one request, or for any number of requests without a user.
@@ -44,34 +45,28 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
-        let call = self.0.into();
-        writing::write_once(call, request).await
+        writing::write_once(self.0.into(), request).await
     }
 
     async fn find_write(self, _: Context, id: WriteId) -> Result<Option<OnceReply>, KvError> {
-        let call = self.0.into();
-        writing::find_write(&call, &id).await
+        writing::find_write(&self.0.into(), &id).await
     }
 
     async fn verify(self, _: Context, write: AtomicWrite) -> Result<WriteReply, KvError> {
-        let call = self.0.into();
-        writing::verify(&call, write).await
+        writing::verify(&self.0.into(), write).await
     }
 
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {
-        let call = self.0.into();
         let value_bytes_max = u64::MAX;
-        scan(&call, request, value_bytes_max, ScanOrder::Ascending).await
+        scan(&self.0.into(), request, value_bytes_max, ScanOrder::Ascending).await
     }
 
     async fn preview(self, _: Context, request: PreviewRequest) -> Result<ScanPage, KvError> {
-        let call = self.0.into();
-        scan(&call, request.scan, request.value_bytes_max, ScanOrder::Ascending).await
+        scan(&self.0.into(), request.scan, request.value_bytes_max, ScanOrder::Ascending).await
     }
 
     async fn reverse(self, _: Context, request: PreviewRequest) -> Result<ScanPage, KvError> {
-        let call = self.0.into();
-        scan(&call, request.scan, request.value_bytes_max, ScanOrder::Descending).await
+        scan(&self.0.into(), request.scan, request.value_bytes_max, ScanOrder::Descending).await
     }
 
     async fn release(self, _: Context, snapshot: u64) -> Result<(), KvError> {
@@ -108,25 +103,22 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
 
     // These calls are rare. Their futures are in boxes, because the future of each call is as large as the largest one.
     async fn uploads(self, _: Context, request: UploadsRequest) -> Result<UploadsReply, KvError> {
-        let call = self.0.into();
-        Box::pin(uploads::list(&call, request)).await
+        Box::pin(uploads::list(&self.0.into(), request)).await
     }
 
     async fn parts(self, _: Context, name: UploadName, first: u32) -> Result<Vec<PartSummary>, KvError> {
-        let call = self.0.into();
-        Box::pin(uploads::parts(&call, name, first)).await
+        Box::pin(uploads::parts(&self.0.into(), name, first)).await
     }
 
     async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
-        let call = self.0.into();
-        Box::pin(uploads::end(&call, name)).await
+        Box::pin(uploads::end(&self.0.into(), name)).await
     }
 
     async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
         let call = self.0.into();
         watch::check(&call, &request)?;
         if !planted_bug::is("watch without a barrier") {
-            barrier(&call, request.consistency).await?;
+            call.barrier(request.consistency).await?;
         }
         let page = Box::pin(watch::changes(&call, request)).await;
         if let Err(KvError::Compacted { .. }) = page {
@@ -138,7 +130,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     async fn watched_keys(self, _: Context, request: WatchRequest) -> Result<KeysPage, KvError> {
         let call = self.0.into();
         watch::check(&call, &request)?;
-        barrier(&call, request.consistency).await?;
+        call.barrier(request.consistency).await?;
         Box::pin(watch::keys(&call, request)).await
     }
 
@@ -170,7 +162,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     async fn list(self, _: Context, request: ListRequest) -> Result<ListedPage, KvError> {
         let call = self.0.into();
         call.limits.check_list(&request)?;
-        barrier(&call, request.consistency).await?;
+        call.barrier(request.consistency).await?;
         Box::pin(listing::page(&call, request)).await.inspect(|_| call.requests.count_reads(1))
     }
 
@@ -190,27 +182,27 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
 }
 
 /// Checks a get, and returns once this node can answer it.
-async fn admit_get(shared: &Shared, request: &GetRequest) -> Result<(), KvError> {
+async fn admit_get(call: &ClientCall, request: &GetRequest) -> Result<(), KvError> {
     check_keys([&request.key])?;
-    shared.limits.check_stored_key(&request.key)?;
-    barrier(shared, request.consistency).await
+    call.limits.check_stored_key(&request.key)?;
+    call.barrier(request.consistency).await
 }
 
 /// Counts the gets that are answered. The client repeats the others.
-fn counted(shared: &Shared, reads: Vec<ShortRead>) -> Vec<ShortRead> {
-    shared.requests.count_reads(reads.iter().filter(|read| !matches!(read, ShortRead::NotRead)).count());
+fn counted(call: &ClientCall, reads: Vec<ShortRead>) -> Vec<ShortRead> {
+    call.requests.count_reads(reads.iter().filter(|read| !matches!(read, ShortRead::NotRead)).count());
     reads
 }
 
 /// Checks the gets of a request, and returns them once this node can answer them.
-async fn admit_gets(shared: &Shared, request: MultiGetRequest) -> Result<Vec<GetRequest>, KvError> {
+async fn admit_gets(call: &ClientCall, request: MultiGetRequest) -> Result<Vec<GetRequest>, KvError> {
     let mut gets = request.gets;
     gets.truncate(MULTI_GET_MAX);
     check_keys(gets.iter().map(|get| &get.key))?;
-    gets.iter().try_for_each(|get| shared.limits.check_stored_key(&get.key))?;
+    gets.iter().try_for_each(|get| call.limits.check_stored_key(&get.key))?;
     for consistency in [Consistency::Linearizable, Consistency::Stale] {
         if gets.iter().any(|get| get.consistency == consistency) {
-            barrier(shared, consistency).await?;
+            call.barrier(consistency).await?;
         }
     }
     Ok(gets)
@@ -237,9 +229,9 @@ async fn scan(
     call.limits.check_scan(&request)?;
     let range = remaining_range(&request, order);
     let snapshot = match &request.cursor {
-        Some(cursor) => call.kept.scans.get(cursor.snapshot, call.memory())?,
+        Some(cursor) => call.kept.scans.get(cursor.snapshot, &call.memory)?,
         None => {
-            barrier(call, request.consistency).await?;
+            call.barrier(request.consistency).await?;
             Arc::new(snapshot(call, request.at_revision)?.without_uploads())
         }
     };
@@ -250,7 +242,7 @@ async fn scan(
     let next = match (next, scan_number) {
         (Some(from), Some(scan_number)) => Some(Cursor { snapshot: scan_number, from }),
         (Some(from), None) => {
-            Some(Cursor { snapshot: call.kept.scans.open(&call.store, snapshot, call.memory()), from })
+            Some(Cursor { snapshot: call.kept.scans.open(&call.store, snapshot, &call.memory), from })
         }
         (None, Some(scan_number)) => {
             call.kept.scans.close(scan_number);
@@ -266,13 +258,5 @@ fn snapshot(shared: &Shared, at: Option<Revision>) -> Result<Snapshot, KvError> 
     match at {
         None => Ok(shared.store.snapshot()),
         Some(revision) => shared.store.snapshot_at(revision).map_err(|error| to_wire(&error)),
-    }
-}
-
-/// Returns once this node can answer a read with this consistency.
-async fn barrier(shared: &Shared, consistency: Consistency) -> Result<(), KvError> {
-    match consistency {
-        Consistency::Linearizable => shared.raft.read_barrier().await,
-        Consistency::Stale => shared.raft.wait_recovered().await,
     }
 }

@@ -7,8 +7,9 @@ use kv_api::listing::{ListRequest, ListedKey, ListedPage, PAGE_ENTRIES_MAX};
 use kv_lsm::{ScanRange, ScanStep, StoreError};
 
 use super::call::{ClientCall, Threads};
+use super::hidden_keys::hidden;
 use super::reading::PAGE_VERSIONS_MAX;
-use super::shared::{Shared, hidden};
+use super::shared::Shared;
 
 /// Length of the entries after which a page ends.
 const PAGE_BYTES: u64 = 512 << 10;
@@ -16,7 +17,7 @@ const PAGE_BYTES: u64 = 512 << 10;
 /// Returns a page. The caller has passed the barrier.
 pub(super) async fn page(call: &ClientCall, request: ListRequest) -> Result<ListedPage, KvError> {
     // The last entry and the next position may each have a key of the maximum length.
-    call.memory().reserve(PAGE_BYTES + 3 * u64::from(KEY_BYTES_MAX) + FRAME_BYTES_EXTRA).await;
+    call.memory.reserve(PAGE_BYTES + 3 * u64::from(KEY_BYTES_MAX) + FRAME_BYTES_EXTRA).await;
     call.read(Threads::Blocking, move |shared, _| fill(shared, &request)).await
 }
 

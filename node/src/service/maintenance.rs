@@ -16,20 +16,19 @@ use kv_vfs::{Patience, Vfs};
 use kv_vlog::seq_of;
 use tokio::sync::Semaphore;
 
-use super::call::ClientCall;
-use super::long_work::yield_processor;
+use super::call::{ClientCall, yield_processor};
 use super::shared::Shared;
 
 /// Delay after which a refused caller may try again.
 const RETRY_AFTER_MS: u32 = 1_000;
 
 /// Flushes the memtables.
-pub(super) async fn flush(shared: Arc<Shared>) -> Result<(), KvError> {
+pub(super) async fn flush(shared: &Arc<Shared>) -> Result<(), KvError> {
     run_job(shared, "flush".into(), |shared| shared.store.flush()).await
 }
 
 /// Compacts a range of keys.
-pub(super) async fn compact(shared: Arc<Shared>, range: ScanRange) -> Result<CompactReport, KvError> {
+pub(super) async fn compact(shared: &Arc<Shared>, range: ScanRange) -> Result<CompactReport, KvError> {
     run_job(shared, "compaction of a range".into(), move |shared| {
         let store = &shared.store;
         // Flush before the tables are counted. Otherwise the flush that is part of the compaction would
@@ -53,7 +52,7 @@ pub(super) enum WithoutLinks {
 
 /// Makes a checkpoint.
 pub(super) async fn checkpoint(
-    shared: Arc<Shared>,
+    shared: &Arc<Shared>,
     dir: String,
     without_links: WithoutLinks,
 ) -> Result<CheckpointReport, KvError> {
@@ -79,7 +78,7 @@ pub(super) async fn checkpoint(
 }
 
 /// Reads and checks all tables.
-pub(super) async fn verify_tables(shared: Arc<Shared>) -> Result<TablesReport, KvError> {
+pub(super) async fn verify_tables(shared: &Arc<Shared>) -> Result<TablesReport, KvError> {
     run_job(shared, "verification of tables".into(), |shared| {
         let mut report = TablesReport::default();
         for (bytes, found) in shared.store.verify_tables() {
@@ -94,11 +93,11 @@ pub(super) async fn verify_tables(shared: Arc<Shared>) -> Result<TablesReport, K
 
 /// Runs a job to its end, if a slot is free.
 pub(super) async fn run_job<T: Send + 'static>(
-    shared: Arc<Shared>,
+    shared: &Arc<Shared>,
     what: String,
     work: impl FnOnce(&Shared) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, KvError> {
-    let slots = shared.maintenance.0.clone();
+    let (slots, shared) = (shared.maintenance.0.clone(), shared.clone());
     run_in_slot(slots, what, move || work(&shared)).await
 }
 
@@ -198,7 +197,7 @@ const FILES_MAX: usize = 10_000;
 /// follower.
 pub(super) async fn begin_backup(call: ClientCall) -> Result<PinnedBackup, KvError> {
     call.raft.read_barrier().await?;
-    let files = run_job(Arc::clone(&call), "pin of all files for a backup".into(), |shared| {
+    let files = run_job(&call, "pin of all files for a backup".into(), |shared| {
         shared.store.export_files().map(Arc::new)
     })
     .await?;
@@ -208,7 +207,7 @@ pub(super) async fn begin_backup(call: ClientCall) -> Result<PinnedBackup, KvErr
         call.raft.wait_applied(index).await?;
     }
     let (number_of_files, bytes) = files.size();
-    let request = call.memory().clone();
+    let request = call.memory.clone();
     let backup = call.blocking(move |shared| Ok(shared.kept.backups.begin(files, &request))).await?;
     Ok(PinnedBackup {
         backup,
@@ -226,7 +225,7 @@ pub(super) async fn begin_backup(call: ClientCall) -> Result<PinnedBackup, KvErr
 
 /// Returns the files whose names follow `after`.
 pub(super) fn backup_files(call: &ClientCall, backup: u64, after: &str) -> Result<Vec<BackupFile>, KvError> {
-    let files = call.kept.backups.get(backup, call.memory())?.files_after(after, FILES_MAX);
+    let files = call.kept.backups.get(backup, &call.memory)?.files_after(after, FILES_MAX);
     let file = |file: kv_lsm::ExportedFile| BackupFile {
         name: file.name,
         bytes: file.bytes,
@@ -243,11 +242,11 @@ pub(super) async fn read_backup(
     offset: u64,
     length: u32,
 ) -> Result<BackupPart, KvError> {
-    let files = call.kept.backups.get(backup, call.memory())?;
+    let files = call.kept.backups.get(backup, &call.memory)?;
     if length > READ_BYTES_MAX {
         return Err(KvError::Invalid(format!("a read of {length} bytes; the maximum is {READ_BYTES_MAX}")));
     }
-    call.memory().reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
+    call.memory.reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
     let slot = call.kept.backups.read_slot().await;
     let read = move |_: &Shared| {
         let _slot = slot;

@@ -131,7 +131,7 @@ impl Shared {
         };
         Ok(DiskFigures {
             disk: DiskOverview { keep: self.keep_settings(), counted_ms, ..disk },
-            levels: (0..).zip(&self.store.levels()).map(super::convert::level).collect(),
+            levels: (0..).zip(&self.store.levels()).map(super::reports::level).collect(),
             segments: SegmentOverview::merged(&map.files.into_iter().map(segment).collect::<Vec<_>>()),
         })
     }

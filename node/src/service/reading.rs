@@ -13,10 +13,9 @@ use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::StreamedValue;
 use kv_lsm::{ColdReadAhead, HeldValue, ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, StoreError};
 
-use super::call::{Attempt, ClientCall, Threads};
-use super::cold::reads::unless_cold;
-use super::long_work::yield_processor;
-use super::shared::{Shared, hidden};
+use super::call::{Attempt, ClientCall, Threads, unless_cold, yield_processor};
+use super::hidden_keys::hidden;
+use super::shared::Shared;
 
 /// Maximum length of a value that is read before its reply is sent. Longer values are read while they are
 /// sent.
@@ -174,7 +173,7 @@ async fn within_memory<T: Send + 'static>(
             Read::Long(found, item, part) => {
                 return Box::pin(send_after_reply(call, item, part)).await.map(|()| found);
             }
-            Read::Refused(bytes) => call.memory().reserve(bytes).await,
+            Read::Refused(bytes) => call.memory.reserve(bytes).await,
         }
     }
 }
@@ -272,7 +271,7 @@ async fn send_after_reply(call: &ClientCall, item: ScanItem, part: Range<u64>) -
         };
         reader.read(Threads::LongWork, verify).await?;
     }
-    call.memory().send_streamed(StreamedValue::new(bytes, move |piece| {
+    call.memory.send_streamed(StreamedValue::new(bytes, move |piece| {
         let (reader, value) = (reader.clone(), value.clone());
         let piece = start + piece.start..start + piece.end;
         async move {
@@ -305,7 +304,7 @@ impl Page<'_> {
         let mut items_max = if self.request.limit == 0 { usize::MAX } else { self.request.limit as usize };
         let bytes_max = u64::from(shared.limits.page_bytes_max);
         let mut read_ahead = None;
-        if self.attempt.cold_since().is_some() {
+        if self.attempt.cold_since.is_some() {
             let items = self.cold_items(snapshot, items_max, bytes_max)?;
             items_max = items.len().max(1);
             let is_read_here = |item: &ScanItem| self.wanted_bytes(item) <= WHOLE_BYTES_MAX;
@@ -343,7 +342,7 @@ impl Page<'_> {
             let has_value = !self.request.keys_only && !is_too_long;
             let read_bytes = if has_value { wanted_bytes } else { 0 };
             let bytes = self.bytes + item.page_bytes() + read_bytes;
-            let is_late = self.attempt.cold_since().is_some_and(|since| {
+            let is_late = self.attempt.cold_since.is_some_and(|since| {
                 let is_ahead = ColdReadAhead::reads_whole(&found, read_bytes);
                 since.elapsed() >= if is_ahead { READ_AHEAD_PAGE_TIME } else { COLD_PAGE_TIME }
             });

@@ -1,6 +1,7 @@
 //! Reads the parts of a multipart upload from the keys of its pieces and receipts: see [`kv_api::multipart`].
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use kv_api::KvError;
 use kv_api::kv::Revision;
@@ -8,12 +9,12 @@ use kv_api::multipart::{
     PART_NUMBER_MAX, PartAttempts, PartReceipt, PiecePlace, PieceRun, RECEIPT, ReceiptsPage,
 };
 use kv_api::uploads::UploadName;
-use kv_lsm::{ScanItem, ScanRange, StoreError};
+use kv_lsm::{ScanItem, ScanRange, Store, StoreError};
 use kv_vlog::UploadId;
 
-use super::call::{ClientCall, Threads};
+use super::call::ClientCall;
+use super::hidden_keys::check_keys;
 use super::reading::PAGE_VERSIONS_MAX;
-use super::shared::{Shared, check_keys};
 use super::uploads::{part_key, record_key};
 
 /// Length of the parts after which a page ends.
@@ -29,15 +30,15 @@ pub(super) async fn page(
 ) -> Result<Option<ReceiptsPage>, KvError> {
     check_keys([&name.key])?;
     call.raft.read_barrier().await?;
-    call.read(Threads::Blocking, move |shared, _| fill(shared, &name, &parts)).await
+    call.read_store(move |store| fill(store, &name, &parts)).await
 }
 
 fn fill(
-    shared: &Shared,
+    store: &Arc<Store>,
     name: &UploadName,
     parts: &RangeInclusive<u16>,
 ) -> Result<Option<ReceiptsPage>, StoreError> {
-    let snapshot = shared.store.snapshot();
+    let snapshot = store.snapshot();
     let Some(record) = snapshot.find(&record_key(name))? else { return Ok(None) };
     let mut page = ReceiptsPage {
         token: record.revision,

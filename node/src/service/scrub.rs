@@ -64,9 +64,9 @@ fn is_due(file: VerifiableFile, now: Duration, elapsed: Duration, period: Durati
 }
 
 /// Verifies all files now, and repairs what is damaged.
-pub(super) async fn run(shared: Arc<Shared>) -> Result<ScrubReport, KvError> {
+pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
     let node_id = shared.raft.id();
-    let verified = run_job(shared.clone(), "scrub".into(), move |shared| {
+    let verified = run_job(shared, "scrub".into(), move |shared| {
         let mut report = ScrubReport { node_id, ..ScrubReport::default() };
         for file in shared.store.files() {
             let verified = shared.store.verify_file(file);
@@ -84,7 +84,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<ScrubReport, KvError> {
         Ok(report)
     });
     let mut report = verified.await?;
-    repair(&shared).await;
+    repair(shared).await;
     report.days = shared.scrubbed.lock().days;
     report.damages.extend(shared.store.damages());
     Ok(report)

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_api::Limits;
 use kv_api::admin::{Problem, ScrubReport};
 use kv_api::stats::Stats;
 use kv_api::users::{SecretKey, TokenHash, User, UserRole};
-use kv_api::{KvError, Limits};
 use kv_lsm::cold::ColdStats;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::USER_PREFIX;
@@ -20,19 +20,18 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+use super::call::{ColdReads, LongWork};
 use super::cold::problems::problems;
-use super::cold::reads::ColdReads;
-use super::convert;
 use super::figures::Overviews;
 use super::kept::KeptForClients;
-use super::long_work::LongWork;
+use super::reports;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
 use super::watchers::Watchers;
 use crate::disk::{DiskGuard, Keeps};
 use crate::metrics::requests::Requests;
-use crate::raft::{RaftNode, features};
-use crate::tasks::{self, OwnThread};
+use crate::raft::RaftNode;
+use crate::tasks::OwnThread;
 
 /// Interval of [`Shared::housekeeping`].
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(250);
@@ -179,7 +178,7 @@ impl Shared {
         self.raft.set_problems("cold", problems(self.raft.id(), &cold, self.store.unix_ms()));
         *self.cached_cold.lock() = cold;
         match self.store.stats() {
-            Ok(stats) => *self.cached_stats.lock() = Some(convert::stats(self.raft.id(), &stats)),
+            Ok(stats) => *self.cached_stats.lock() = Some(reports::stats(self.raft.id(), &stats)),
             Err(error) => tracing::warn!(%error, "cannot collect storage statistics; /metrics keeps the \
                  previous values"),
         }
@@ -216,15 +215,6 @@ impl Shared {
     pub fn stats(&self) -> Option<Stats> {
         self.cached_stats.lock().clone()
     }
-
-    /// Runs work that reads from disk on a separate thread, so that it does not block the async runtime.
-    pub(super) async fn blocking<T: Send + 'static>(
-        self: &Arc<Self>,
-        work: impl FnOnce(&Shared) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, KvError> {
-        let shared = self.clone();
-        convert::read_result(tasks::run_blocking(move || work(&shared)).await)
-    }
 }
 
 /// Maximum number of maintenance jobs at a time. Each one uses a thread, and reads or writes much data.
@@ -238,36 +228,6 @@ impl Default for MaintenanceSlots {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(JOBS_MAX)))
     }
-}
-
-/// Returns what a key contains, if it belongs to the cluster itself. Clients cannot read or change such a key.
-pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
-    if key.starts_with(USER_PREFIX) {
-        Some("a user of the cluster: see `kvadmin user`")
-    } else if key.starts_with(features::PREFIX) {
-        Some("a feature that the cluster has switched on, and cannot be read or changed")
-    } else if key.starts_with(kv_vlog::PART_PREFIX) {
-        Some("a part of an unfinished upload: see `kvadmin uploads`")
-    } else if key.starts_with(kv_lsm::Fork::KEY_PREFIX) {
-        Some("a record of the revisions that a restore has skipped, and cannot be read or changed")
-    } else {
-        None
-    }
-}
-
-/// Refuses empty and hidden keys.
-pub(super) fn check_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), KvError> {
-    for key in keys {
-        if key.is_empty() {
-            return Err(KvError::Invalid("a key must not be empty".into()));
-        }
-        if let Some(what) = hidden(key) {
-            // The key may fill a whole frame.
-            let (start, more) = key.get(..200).map_or((&key[..], ""), |start| (start, "..."));
-            return Err(KvError::Invalid(format!("{}{more} is {what}", start.escape_ascii())));
-        }
-    }
-    Ok(())
 }
 
 /// User as the store contains it, without the name, which is in the key. Each variant is a version of the

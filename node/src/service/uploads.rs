@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::call::{Attempt, ClientCall, Threads};
-use super::shared::{Shared, check_keys};
+use super::hidden_keys::check_keys;
+use super::shared::Shared;
 use super::upload_limits::{CountedWrite, UploadSums};
 use crate::raft::features::PARTS;
 
@@ -93,9 +94,7 @@ pub(super) async fn admit(call: &ClientCall, write: &AtomicWrite) -> Result<Opti
         match change {
             KeyChange::BeginUpload { name } => {
                 let key = record_key(name);
-                let is_new = call
-                    .read(Threads::Blocking, move |Shared { store, .. }, _| Ok(store.find(&key)?.is_none()))
-                    .await?;
+                let is_new = call.read_store(move |store| Ok(store.find(&key)?.is_none())).await?;
                 added.uploads += usize::from(is_new);
             }
             KeyChange::PutPart { value, .. } => added.stored_bytes += value.len() as u64,
@@ -116,10 +115,7 @@ pub(super) async fn admit(call: &ClientCall, write: &AtomicWrite) -> Result<Opti
         None => {
             // The new sums would lack the writes that were admitted, but are not applied yet.
             drop(call.uploads.counted.write().await);
-            known.insert((
-                Instant::now(),
-                call.read(Threads::Blocking, |shared, _| sums_by_user(&shared.store)).await?,
-            ))
+            known.insert((Instant::now(), call.read_store(|store| sums_by_user(store)).await?))
         }
     };
     check(sums)?;
@@ -242,7 +238,7 @@ async fn list_some(
         .from
         .max(after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default());
     let ttl = call.uploads.limits.ttl.as_secs();
-    let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
+    let read = move |store: &Arc<Store>| {
         let (mut listed, mut key_bytes) = (Vec::new(), 0);
         each_upload(
             store,
@@ -274,7 +270,7 @@ async fn list_some(
         )?;
         Ok(listed)
     };
-    call.read(Threads::Blocking, read).await
+    call.read_store(read).await
 }
 
 /// Returns the next parts of an upload, from the number `first` on; none at the end.
@@ -323,12 +319,12 @@ pub(super) async fn delete_keys(call: &ClientCall, id: UploadId) -> Result<(), K
     let range = ScanRange::of_upload(id);
     let delete_some = async || {
         let range = range.clone();
-        let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
+        let read = move |store: &Arc<Store>| {
             let deletes =
                 store.scan(range.clone())?.take(DELETES_MAX).map(|item| Ok(Op::Delete { key: item?.key }));
             deletes.collect::<Result<Vec<_>, StoreError>>()
         };
-        let deletes = call.read(Threads::Blocking, read).await?;
+        let deletes = call.read_store(read).await?;
         if deletes.is_empty() {
             return Ok(false);
         }

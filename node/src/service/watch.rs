@@ -15,13 +15,13 @@ use kv_api::watch::{
     Change, ChangedValue, KeysPage, WAIT_MS_MAX, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchRequest,
 };
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{ScanRange, ScanStep, Snapshot, StoredChange};
+use kv_lsm::{ScanRange, ScanStep, Snapshot, Store, StoredChange};
 use kv_vfs::planted_bug;
 use kv_vlog::Expiry;
 use tokio::time::{Instant, sleep_until};
 
-use super::call::{Attempt, ClientCall, Threads};
-use super::convert::to_wire;
+use super::call::ClientCall;
+use super::errors::to_wire;
 use super::shared::Shared;
 use super::watchers::{EXAMINED_MAX, Woken};
 use crate::metrics::Metrics;
@@ -151,7 +151,7 @@ pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<Key
         return Err(KvError::Unavailable("this node has not received the requested revision yet".into()));
     }
     let scanned = snapshot.clone();
-    let list = move |_: &Shared, _: &Attempt| {
+    let list = move |_: &Arc<Store>| {
         let mut scan = scanned.scan(ScanRange { from: from.clone(), to: to.clone() })?;
         let (mut found, mut page, mut versions_left) = (Vec::new(), PageSize::default(), PAGE_VERSIONS_MAX);
         loop {
@@ -169,7 +169,7 @@ pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<Key
             found.push(change);
         }
     };
-    let (found, next) = call.read(Threads::Blocking, list).await?;
+    let (found, next) = call.read_store(list).await?;
     let revision = snapshot.seq();
     Ok(KeysPage { puts: with_values(call, snapshot, found, value_bytes_max).await?, next, revision })
 }
@@ -186,18 +186,18 @@ async fn with_values(
     if found.iter().any(|change| wanted_bytes(change, value_bytes_max).is_some()) {
         let mut page = PageSize::default();
         found.iter().for_each(|change| _ = page.add(change, value_bytes_max));
-        call.memory().reserve(page.bytes + FRAME_BYTES_EXTRA).await;
+        call.memory.reserve(page.bytes + FRAME_BYTES_EXTRA).await;
         let found = found.clone();
-        let read = move |shared: &Shared, _: &Attempt| {
+        let read = move |store: &Arc<Store>| {
             let value = |change: &StoredChange| {
                 let item =
                     wanted_bytes(change, value_bytes_max).map(|_| snapshot.find(&change.key)).transpose()?;
                 let item = item.flatten().filter(|item| item.revision == change.revision);
-                item.map(|item| Ok(shared.store.read(&item, None)?.value)).transpose()
+                item.map(|item| Ok(store.read(&item, None)?.value)).transpose()
             };
             found.iter().map(value).collect()
         };
-        values = call.read(Threads::Blocking, read).await?;
+        values = call.read_store(read).await?;
     }
     let mut values = values.into_iter();
     let change = |StoredChange { key, revision, put }: &StoredChange| {

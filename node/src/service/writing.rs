@@ -24,10 +24,11 @@ use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 
-use super::call::{Attempt, ClientCall, Threads};
+use super::call::ClientCall;
+use super::hidden_keys::check_keys;
 use super::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
 use super::range_checks::check_cost;
-use super::shared::{Shared, check_keys};
+use super::shared::Shared;
 use super::upload_limits::CountedWrite;
 use super::uploads;
 use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS};
@@ -148,10 +149,9 @@ pub(super) async fn verify(call: &ClientCall, write: AtomicWrite) -> Result<Writ
     check_conditions(&call.limits, &write)?;
     let checks = to_checks(&write.conditions)?;
     call.raft.read_barrier().await?;
-    let evaluate = move |Shared { store, .. }: &Shared, _: &Attempt| {
-        check_cost(store, &checks).and_then(|()| store.evaluate(&checks))
-    };
-    Ok(match call.read(Threads::Blocking, evaluate).await? {
+    let evaluate =
+        move |store: &Arc<Store>| check_cost(store, &checks).and_then(|()| store.evaluate(&checks));
+    Ok(match call.read_store(evaluate).await? {
         (_, WriteOutcome::Refused { check, current }) => WriteReply::Refused { check, current },
         (revision, _) => WriteReply::Done { revision },
     })
@@ -255,9 +255,7 @@ async fn prepare_parts(
                     )));
                 }
                 let change = change.clone();
-                let list = call
-                    .read(Threads::Blocking, move |Shared { store, .. }, _| list_of(store, &change))
-                    .await?;
+                let list = call.read_store(move |store| list_of(store, &change)).await?;
                 if let Some((list, attributes)) = list {
                     context.lists.insert(number, list);
                     context.attributes.insert(number, attributes);
@@ -266,15 +264,12 @@ async fn prepare_parts(
             // As for a condition: no node could apply an entry that none can evaluate.
             KeyChange::PutPart { ticket, .. } => {
                 let record = uploads::record_key(&ticket.name);
-                call.read(Threads::Blocking, move |Shared { store, .. }, _| store.can_read([&*record]))
-                    .await?;
+                call.read_store(move |store| store.can_read([&*record])).await?;
             }
             KeyChange::ClaimPiece { ticket, number } => {
                 let keys = [uploads::record_key(&ticket.name), uploads::part_key(&ticket.name, *number)];
-                let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
-                    store.can_read(keys.iter().map(|key| &**key))
-                };
-                call.read(Threads::Blocking, read).await?;
+                let read = move |store: &Arc<Store>| store.can_read(keys.iter().map(|key| &**key));
+                call.read_store(read).await?;
             }
             _ => {}
         }
@@ -327,12 +322,12 @@ async fn read_ahead(call: &ClientCall, write: &mut AtomicWrite) -> Result<BTreeM
         call.raft.read_barrier().await?;
     }
     let checks = to_checks(&write.conditions)?;
-    let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
+    let read = move |store: &Arc<Store>| {
         check_cost(store, &checks)?;
         checks.chunks(1).try_for_each(|check| store.evaluate(check).map(drop))?;
         Ok((kept_expiries(store, &named)?, counters_in_segments(store, &counters)?))
     };
-    let (kept, rewrites) = call.read(Threads::Blocking, read).await?;
+    let (kept, rewrites) = call.read_store(read).await?;
     for ops in rewrites {
         call.disk.check_put()?;
         call.raft.write(ops).await.map_err(not_started)?;

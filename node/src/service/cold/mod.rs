@@ -1,7 +1,6 @@
-//! Cold files: [`reads`] of their values and, for operators, [`problems`], status, metrics, recall and verification.
+//! Cold files for operators: [`problems`], status, metrics, recall and verification.
 
 pub(super) mod problems;
-pub(super) mod reads;
 
 use std::sync::Arc;
 
@@ -54,7 +53,7 @@ fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<Stri
 }
 
 /// Moves these files back to the disk; `None`: all.
-pub(super) async fn recall(shared: Arc<Shared>, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {
+pub(super) async fn recall(shared: &Arc<Shared>, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {
     run_job(shared, "recall of cold files".into(), move |shared| {
         let done = files.map_or_else(|| shared.store.recall_all(), |files| shared.store.recall(&files))?;
         let cold::ColdRecall { files, bytes, kept_objects } = done;
@@ -64,7 +63,7 @@ pub(super) async fn recall(shared: Arc<Shared>, files: Option<Vec<u64>>) -> Resu
 }
 
 /// Verifies all segments, also those in object storage.
-pub(super) async fn verify(shared: Arc<Shared>) -> Result<VerifyReport, KvError> {
+pub(super) async fn verify(shared: &Arc<Shared>) -> Result<VerifyReport, KvError> {
     let verify = |shared: &Shared| cold::waiting(Patience::Background, || verify_segments(&shared.store));
     run_job(shared, "verification of cold files".into(), verify).await
 }

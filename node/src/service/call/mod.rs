@@ -1,18 +1,26 @@
 //! Context of one request of a client, and the way in which its handler reads from the store.
 
+mod cold_reads;
+mod long_work;
+
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use kv_api::KvError;
+use kv_api::kv::Consistency;
 use kv_api::transport::ReplyMemory;
 use kv_api::users::{User, UserRole};
-use kv_lsm::StoreError;
+use kv_lsm::{Store, StoreError};
 
-use super::cold::reads::unless_cold;
+pub(super) use cold_reads::{ColdReads, unless_cold};
+pub(super) use long_work::{LongWork, yield_processor};
+
+use super::errors::read_result;
 use super::shared::Shared;
 use crate::raft::Healing;
+use crate::tasks::run_blocking;
 
 /// Number of repairs for which one read waits: it may meet a damaged table, and then a damaged value.
 const REPAIR_ROUNDS_MAX: u32 = 3;
@@ -23,7 +31,7 @@ pub struct ClientCall {
     shared: Arc<Shared>,
     /// `None`: the client has no token, and needs none.
     user: Option<Arc<User>>,
-    memory: ReplyMemory,
+    pub(super) memory: ReplyMemory,
 }
 
 /// Threads on which a read runs, unless it waits for object storage.
@@ -40,7 +48,7 @@ pub(super) struct Attempt {
     memory: ReplyMemory,
     /// Start of an attempt that may wait for object storage. It reserves memory only at its end: otherwise, local
     /// reads would wait for this memory.
-    cold_since: Option<Instant>,
+    pub cold_since: Option<Instant>,
     /// Memory that such an attempt needs, in bytes.
     needed: AtomicU64,
 }
@@ -50,11 +58,6 @@ impl Attempt {
     pub(super) fn try_reserve(&self, bytes: u64) -> bool {
         self.needed.store(bytes, Ordering::Relaxed);
         self.cold_since.is_some() || self.memory.try_reserve(bytes)
-    }
-
-    /// Returns the start of this attempt, if it may wait for object storage.
-    pub(super) fn cold_since(&self) -> Option<Instant> {
-        self.cold_since
     }
 
     /// Returns true if the reply goes to a connection, so that a value can follow it.
@@ -98,8 +101,29 @@ impl ClientCall {
         self.user.as_ref().is_none_or(|user| user.role >= UserRole::Admin)
     }
 
-    pub(super) fn memory(&self) -> &ReplyMemory {
-        &self.memory
+    /// Returns once this node can answer a read with this consistency.
+    pub(super) async fn barrier(&self, consistency: Consistency) -> Result<(), KvError> {
+        match consistency {
+            Consistency::Linearizable => self.raft.read_barrier().await,
+            Consistency::Stale => self.raft.wait_recovered().await,
+        }
+    }
+
+    /// Runs work that reads from disk on a separate thread, so that it does not block the async runtime.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Shared) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, KvError> {
+        let shared = self.shared.clone();
+        read_result(run_blocking(move || work(&shared)).await)
+    }
+
+    /// [`ClientCall::read`] in the pool for blocking work, for a read that needs only the store.
+    pub(super) fn read_store<T: Send + 'static>(
+        &self,
+        read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
+    ) -> impl Future<Output = Result<T, KvError>> {
+        self.read(Threads::Blocking, move |node, _| read(&node.store))
     }
 
     /// Returns an attempt that does not wait for object storage.
@@ -119,7 +143,7 @@ impl ClientCall {
             let (shared, attempt, local) = (self.shared.clone(), self.attempt(), read.clone());
             let local = move || unless_cold(local(&shared, &attempt));
             let found = match threads {
-                Threads::Blocking => self.blocking(move |_| local()).await,
+                Threads::Blocking => read_result(run_blocking(local).await),
                 Threads::LongWork => self.long_reads.run(local).await,
             };
             let found = match found.transpose() {

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::service::convert;
+use crate::service::errors::read_result;
 use crate::tasks::OwnThread;
 
 /// Maximum number of reads that wait for an answer of the object storage. Each has a thread, and at most one reply.
@@ -26,7 +26,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reads that wait for object storage. Clones share the limits.
 #[derive(Clone, Debug)]
-pub(in crate::service) struct ColdReads {
+pub(crate) struct ColdReads {
     waiting: Arc<Semaphore>,
     slots: Arc<Semaphore>,
     /// Threads are started when they are first needed.
@@ -43,7 +43,7 @@ impl Default for ColdReads {
 }
 
 /// Returns `None` in place of the error of a read that needs the object storage.
-pub(in crate::service) fn unless_cold<T>(read: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+pub(crate) fn unless_cold<T>(read: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
     match read {
         Err(error) if error.needs_object_store() => Ok(None),
         read => read.map(Some),
@@ -52,12 +52,12 @@ pub(in crate::service) fn unless_cold<T>(read: Result<T, StoreError>) -> Result<
 
 impl ColdReads {
     /// Returns the number of reads that have a thread or wait for one.
-    pub(in crate::service) fn waiting(&self) -> u64 {
+    pub(crate) fn waiting(&self) -> u64 {
         (WAITING_MAX - self.waiting.available_permits()) as u64
     }
 
     /// Runs a read for a client. The caller frees the slot. Until then, the number of slots limits the memory of results.
-    pub(in crate::service) async fn run_in_slot<T: Send + 'static>(
+    pub(super) async fn run_in_slot<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
     ) -> Result<(T, OwnedSemaphorePermit), KvError> {
@@ -80,7 +80,7 @@ impl ColdReads {
                     self.log_failure(&error);
                     Err(unavailable(error.public_text()))
                 }
-                (ended, slot) => Ok((convert::read_result(ended)?, slot)),
+                (ended, slot) => Ok((read_result(ended)?, slot)),
             }
         };
         let late =

@@ -1,6 +1,5 @@
-//! Converts results and errors of the store for clients. `kvadmin` converts those of files that it reads itself.
+//! Reports on the store for clients: statistics, GC and kept data. `kvadmin` makes those on files that it reads itself.
 
-use kv_api::KvError;
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals, KeptData};
 use kv_api::stats::{
     BlockCache, Compactions, Disk, Flushes, Level, Memory, Reads, Segments, Stalls, Stats, ValueCache, Waits,
@@ -9,32 +8,13 @@ use kv_api::stats::{
 use kv_lsm::gc::{Candidate, Eligibility, FileDecision, Plan, Priority};
 use kv_lsm::{GcStats, HeldCensus, HeldValue, PinOwner, PinnedFile, Store, StoreError};
 
-/// Converts an error of the store. Any user may see the result.
-pub(super) fn to_wire(error: &StoreError) -> KvError {
-    match error {
-        StoreError::Invalid(why) => KvError::Invalid(why.clone()),
-        StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest: *oldest },
-        damage if damage.is_damage() => KvError::Corrupt(damage.to_string()),
-        other => KvError::Unavailable(other.public_text()),
-    }
-}
-
-/// Converts the result of a read on another thread. `Err`: the thread has failed.
-pub(super) fn read_result<T>(
-    read: Result<Result<T, StoreError>, impl std::fmt::Display>,
-) -> Result<T, KvError> {
-    match read {
-        Ok(result) => result.map_err(|error| to_wire(&error)),
-        Err(error) => {
-            Err(KvError::Unavailable(format!("internal task failed: {error}; it is safe to retry")))
-        }
-    }
-}
-
 /// Converts the statistics of the store for clients.
 #[must_use]
 pub fn stats(node_id: u64, stats: &kv_lsm::Stats) -> Stats {
     let kv_lsm::Stats { caches, value_cache, compactions, .. } = stats;
+    let kv_lsm::WriteStats { user_bytes, segment_bytes, gc_bytes, table_bytes, other_bytes } = stats.written;
+    let kv_lsm::ReadStats { gets, blocks, values } = stats.reads;
+    let amplification = stats.written.amplification();
     Stats {
         node_id,
         levels: (0..).zip(&stats.levels).map(level).collect(),
@@ -59,8 +39,8 @@ pub fn stats(node_id: u64, stats: &kv_lsm::Stats) -> Stats {
             needed_bytes: stats.needed_bytes(),
             amplification: stats.space_amplification(),
         },
-        written: written(&stats.written),
-        reads: reads(&stats.reads),
+        written: Written { user_bytes, segment_bytes, gc_bytes, table_bytes, other_bytes, amplification },
+        reads: Reads { gets, blocks, values, amplification: stats.reads.amplification() },
         block_cache: BlockCache {
             hits: caches.hits,
             misses: caches.misses,
@@ -95,17 +75,6 @@ pub fn stats(node_id: u64, stats: &kv_lsm::Stats) -> Stats {
 pub(super) fn level((number, level): (u64, &kv_lsm::LevelStats)) -> Level {
     let kv_lsm::LevelStats { tables, bytes, entries, tombstones, values, value_bytes } = *level;
     Level { level: number, tables, bytes, entries, tombstones, values, value_bytes }
-}
-
-fn written(written: &kv_lsm::WriteStats) -> Written {
-    let amplification = written.amplification();
-    let kv_lsm::WriteStats { user_bytes, segment_bytes, gc_bytes, table_bytes, other_bytes } = *written;
-    Written { user_bytes, segment_bytes, gc_bytes, table_bytes, other_bytes, amplification }
-}
-
-fn reads(reads: &kv_lsm::ReadStats) -> Reads {
-    let kv_lsm::ReadStats { gets, blocks, values } = *reads;
-    Reads { gets, blocks, values, amplification: reads.amplification() }
 }
 
 fn stalls(stalls: &kv_lsm::StallStats) -> Stalls {
@@ -214,8 +183,7 @@ fn gc_plan(plan: Plan) -> GcPlan {
     GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes }
 }
 
-/// Returns the statistics of value GC.
-pub fn gc_totals(done: GcStats) -> GcTotals {
+fn gc_totals(done: GcStats) -> GcTotals {
     let GcStats { runs, files, values, read_bytes, written_bytes, freed_bytes } = done;
     GcTotals { runs, files, values, read_bytes, written_bytes, freed_bytes }
 }

@@ -1,36 +1,34 @@
 //! Threads that read or compress long values.
 
-use std::sync::Arc;
-
 use kv_api::KvError;
 use kv_lsm::StoreError;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::convert;
+use crate::service::errors::read_result;
 use crate::tasks::{self, OwnThread};
 
 /// Limit for parallel work of one kind on long values: half of the processors, so that short requests find a free one.
 ///
 /// It has threads of its own. The allocator keeps about 10 MiB for each thread that has handled pieces of a value, and
 /// the pool for blocking work would use all its threads in turn.
-#[derive(Clone, Debug)]
-pub(super) struct LongWork {
-    slots: Arc<Semaphore>,
+#[derive(Debug)]
+pub(crate) struct LongWork {
+    slots: Semaphore,
     /// The last used thread comes last.
-    idle: Arc<Mutex<Vec<OwnThread>>>,
+    idle: Mutex<Vec<OwnThread>>,
 }
 
 impl Default for LongWork {
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        Self { slots: Arc::new(Semaphore::new(processors.div_ceil(2))), idle: Arc::default() }
+        Self { slots: Semaphore::new(processors.div_ceil(2)), idle: Mutex::default() }
     }
 }
 
 impl LongWork {
     /// Runs `work` on a separate thread when a slot is free.
-    pub(super) async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, KvError> {
@@ -42,17 +40,17 @@ impl LongWork {
         };
         let idle = self.idle.lock().pop();
         let Ok(thread) = idle.map_or_else(|| OwnThread::start("long-values"), Ok) else {
-            return convert::read_result(tasks::run_blocking(work).await);
+            return read_result(tasks::run_blocking(work).await);
         };
         let ended = thread.run(work).await;
         self.idle.lock().push(thread);
-        convert::read_result(ended)
+        read_result(ended)
     }
 }
 
 /// Yields the processor to short requests that wait. Called before each part of long work, which could
 /// otherwise keep the processor for some milliseconds.
-pub(super) fn yield_processor() {
+pub(crate) fn yield_processor() {
     std::thread::yield_now();
 }
 

@@ -1,0 +1,37 @@
+//! Keys that belong to the cluster itself.
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_vlog::USER_PREFIX;
+
+use crate::raft::features;
+
+/// Returns what a key contains, if it belongs to the cluster itself. Clients cannot read or change such a key.
+pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
+    if key.starts_with(USER_PREFIX) {
+        Some("a user of the cluster: see `kvadmin user`")
+    } else if key.starts_with(features::PREFIX) {
+        Some("a feature that the cluster has switched on, and cannot be read or changed")
+    } else if key.starts_with(kv_vlog::PART_PREFIX) {
+        Some("a part of an unfinished upload: see `kvadmin uploads`")
+    } else if key.starts_with(kv_lsm::Fork::KEY_PREFIX) {
+        Some("a record of the revisions that a restore has skipped, and cannot be read or changed")
+    } else {
+        None
+    }
+}
+
+/// Refuses empty and hidden keys.
+pub(super) fn check_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), KvError> {
+    for key in keys {
+        if key.is_empty() {
+            return Err(KvError::Invalid("a key must not be empty".into()));
+        }
+        if let Some(what) = hidden(key) {
+            // The key may fill a whole frame.
+            let (start, more) = key.get(..200).map_or((&key[..], ""), |start| (start, "..."));
+            return Err(KvError::Invalid(format!("{}{more} is {what}", start.escape_ascii())));
+        }
+    }
+    Ok(())
+}
