@@ -23,7 +23,6 @@ mod receipts;
 mod reports;
 mod scrub;
 mod shared;
-mod stopping;
 mod turns;
 mod upload_leases;
 mod upload_limits;

@@ -1,25 +1,17 @@
-//! State that all request handlers share: users, limits of parallel work, and its housekeeping.
-//!
-//! Each user is a key below [`USER_PREFIX`], so users are replicated like all data. `docs/format/objects.md`
-//! describes the bytes.
+//! State that all request handlers share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use kv_api::Limits;
 use kv_api::admin::{Problem, ScrubReport};
 use kv_api::stats::Stats;
-use kv_api::users::{SecretKey, TokenHash, User, UserRole};
+use kv_lsm::Store;
 use kv_lsm::cold::ColdStats;
-use kv_lsm::{ScanRange, Store, StoreError};
-use kv_vlog::USER_PREFIX;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+use super::access::Access;
 use super::call::{ColdReads, LongWork};
 use super::cold::problems::problems;
 use super::figures::Overviews;
@@ -229,93 +221,3 @@ impl Default for MaintenanceSlots {
         Self(Arc::new(Semaphore::new(JOBS_MAX)))
     }
 }
-
-/// User as the store contains it, without the name, which is in the key. Each variant is a version of the
-/// format.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum UserRecord {
-    V1 { token: TokenHash, role: UserRole, prefixes: Vec<Bytes> },
-    V2 { secret: SecretKey, role: UserRole, prefixes: Vec<Bytes> },
-}
-
-/// All users as of one time.
-#[derive(Debug)]
-pub(super) struct Users {
-    pub(super) users: Vec<(TokenHash, Arc<User>)>,
-    /// Those of them who may sign S3 requests, by name.
-    pub(super) with_secret: BTreeMap<String, (Arc<User>, SecretKey)>,
-    /// [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before the users were read.
-    pub(super) changes: u64,
-}
-
-impl Users {
-    pub(super) fn read(store: &Arc<Store>, changes: u64) -> Result<Self, StoreError> {
-        let (mut users, mut with_secret) = (Vec::new(), BTreeMap::new());
-        for item in store.snapshot().scan(ScanRange::prefix(USER_PREFIX))? {
-            let item = item?;
-            let value = store.read(&item, None)?.value;
-            let name = item.key.strip_prefix(USER_PREFIX).unwrap_or_default();
-            match (postcard::from_bytes::<UserRecord>(&value), std::str::from_utf8(name)) {
-                (Ok(UserRecord::V1 { token, role, prefixes }), Ok(name)) => {
-                    users.push((token, Arc::new(User { name: name.into(), role, prefixes })));
-                }
-                (Ok(UserRecord::V2 { secret, role, prefixes }), Ok(name)) => {
-                    let user = Arc::new(User { name: name.into(), role, prefixes });
-                    users.push((secret.token().hash(), user.clone()));
-                    with_secret.insert(name.into(), (user, secret));
-                }
-                _ => tracing::warn!(
-                    "a user was ignored, because a newer version of kvnode has written it: {}",
-                    name.escape_ascii()
-                ),
-            }
-        }
-        Ok(Self { users, with_secret, changes })
-    }
-
-    /// Returns the user with this token. Compares all tokens, so that the duration reveals nothing about
-    /// them.
-    pub(super) fn with_token(&self, wanted: &TokenHash) -> Option<Arc<User>> {
-        self.users
-            .iter()
-            .fold(None, |found, (token, user)| if token == wanted { Some(user.clone()) } else { found })
-    }
-}
-
-/// Users that this node has read most recently, and the setting `require_tokens`.
-#[derive(Debug)]
-pub(super) struct Access {
-    /// True if requests without a token are refused.
-    pub(super) require_tokens: bool,
-    /// Number of requests without a token.
-    pub(super) requests_without_token: AtomicU64,
-    /// `None` before the first read.
-    pub(super) users: Mutex<Option<Arc<Users>>>,
-    /// Held while the users are read.
-    pub(super) reading: tokio::sync::Mutex<()>,
-}
-
-impl Access {
-    pub(super) fn new(require_tokens: bool) -> Self {
-        Self {
-            require_tokens,
-            requests_without_token: AtomicU64::new(0),
-            users: Mutex::default(),
-            reading: tokio::sync::Mutex::default(),
-        }
-    }
-
-    /// Returns true if requests without a token are refused.
-    pub(super) fn requires_tokens(&self) -> bool {
-        self.require_tokens
-    }
-
-    /// Returns the number of requests that came without a token.
-    pub(super) fn requests_without_token(&self) -> u64 {
-        self.requests_without_token.load(Ordering::Relaxed)
-    }
-}
-
-#[cfg(test)]
-#[path = "shared_tests.rs"]
-mod tests;

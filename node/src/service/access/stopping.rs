@@ -17,7 +17,7 @@ use kv_api::users::UserRole;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::kept::DownloadName;
+use crate::service::kept::DownloadName;
 
 /// Time for requests that only read. Short, because another node can answer them.
 const READ_TIME_MAX: Duration = Duration::from_millis(200);
@@ -25,7 +25,7 @@ const READ_TIME_MAX: Duration = Duration::from_millis(200);
 const WRITE_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Request that may need something that only this node has.
-pub(super) trait Continues {
+pub(crate) trait Continues {
     /// Returns the error for a request that continues a scan or a backup.
     fn end(&self) -> Option<KvError>;
 

@@ -1,35 +1,8 @@
-//! Tests of the rights that each request needs, and of the audit log.
+//! Tests of the rights that each request needs.
 
 use kv_api::kv::{Check, Cursor, Expect, PreviewRequest};
 
 use super::*;
-
-/// Catches: a client that fills the log while there is no leader, or a change that is not logged.
-#[test]
-fn only_repetitions_without_effect_are_left_out() {
-    let (repetitions, no_leader) = (Repetitions::default(), KvError::NotLeader { leader: None });
-    let failed = KvError::Failed("no space".into());
-    for (request, error, is_repetition) in [
-        ("transfer 2", Some(&no_leader), false),
-        ("transfer 2", Some(&no_leader), true),
-        ("transfer 3", Some(&no_leader), false),
-        ("transfer 3", None, false),
-        ("transfer 3", None, false),
-        ("transfer 3", Some(&failed), false),
-        ("transfer 3", Some(&failed), false),
-        ("transfer 3", Some(&no_leader), false),
-    ] {
-        assert_eq!(repetitions.record(request, error), is_repetition, "{request} {error:?}");
-    }
-}
-
-#[test]
-fn long_requests_are_shortened_in_the_log() {
-    assert_eq!(shortened(&"abc"), "\"abc\"");
-    let long = shortened(&vec!["é"; 1_000_000]);
-    // The last letter and the ellipsis can exceed the limit.
-    assert!(long.ends_with('…') && long.len() <= LOGGED_BYTES_MAX + "é…".len(), "{}", long.len());
-}
 
 fn user(role: UserRole, prefixes: &[&'static str]) -> User {
     let prefixes = prefixes.iter().map(|prefix| Bytes::from(*prefix)).collect();
@@ -165,7 +138,7 @@ fn administrators_with_prefixes_cannot_reach_other_keys() {
 /// Catches: a method whose rights the documentation does not show, or shows wrongly.
 #[test]
 fn documentation_shows_the_rights_for_each_method() {
-    let page = include_str!("../../../docs/security.md");
+    let page = include_str!("../../../../docs/security.md");
     let rows = [("Kv", KvRequest::TABLE), ("Admin", AdminRequest::TABLE)];
     for (service, (method, role, keys)) in
         rows.iter().flat_map(|(service, table)| table.iter().map(move |row| (service, row)))

@@ -1,0 +1,279 @@
+//! Checks the right of each request of a connection, and logs those that need the role admin.
+
+use std::fmt::{self, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kv_api::KvError;
+use kv_api::cause::texts;
+use kv_api::transport::{Connection, ConnectionSlot};
+use kv_api::users::{Token, TokenHash, User, UserRole};
+use parking_lot::Mutex;
+use tarpc::ServerError;
+use tokio_util::sync::CancellationToken;
+
+use super::rights::{Method, check};
+use super::{FIRST_USER, Users, current_users, has_no_users, stopping};
+use crate::metrics::requests::Reply as _;
+use crate::service::call::ClientCall;
+use crate::service::shared::Shared;
+
+/// Maximum length of a request in a line of the audit log, in bytes.
+const LOGGED_BYTES_MAX: usize = 500;
+
+/// Requests that copy a backup. Each backup needs many of them, and its `Admin.begin_backup` is logged.
+const NOT_LOGGED: [&str; 2] = ["Admin.backup_files", "Admin.read_backup"];
+
+/// Result of looking up the user of a token.
+struct FoundUser {
+    user: Option<Arc<User>>,
+    /// List in which the user was looked up.
+    users: Arc<Users>,
+}
+
+/// Guard of one connection.
+pub(crate) struct Guard {
+    shared: Arc<Shared>,
+    /// Address of the client.
+    address: String,
+    token: Option<TokenHash>,
+    /// User for requests without a token, if the certificate of the client names a node. Nodes have no
+    /// tokens, but send such requests to join the cluster and to read its members.
+    node: Option<Arc<User>>,
+    last_found: Mutex<Option<FoundUser>>,
+    /// True if a refusal was logged. Further ones are not, so that a client cannot fill the log.
+    has_logged_refusal: AtomicBool,
+    repetitions: Repetitions,
+    /// Cancelled when the connection must end.
+    stop: CancellationToken,
+    /// `None`: the client is within this node.
+    slot: Option<Arc<ConnectionSlot>>,
+}
+
+impl Guard {
+    pub(crate) fn new(connection: &Connection, shared: Arc<Shared>) -> Arc<Self> {
+        // Names of other users contain no space, so this name is unique.
+        let node = connection.nodes.first().map(|id| User {
+            name: format!("node {id}"),
+            role: UserRole::Admin,
+            prefixes: Vec::new(),
+        });
+        let Connection { token, peer, stop, slot, .. } = connection;
+        let inside = Self::inside(shared, token.as_ref(), stop.clone());
+        Arc::new(Self { address: peer.clone(), node: node.map(Arc::new), slot: Some(slot.clone()), ..inside })
+    }
+
+    /// Returns the guard of the gateway's client. It has only the rights of its token.
+    pub(crate) fn inside(shared: Arc<Shared>, token: Option<&Token>, stop: CancellationToken) -> Self {
+        Self {
+            shared,
+            address: "http".into(),
+            token: token.map(Token::hash),
+            node: None,
+            last_found: Mutex::default(),
+            has_logged_refusal: AtomicBool::new(false),
+            repetitions: Repetitions::default(),
+            stop,
+            slot: None,
+        }
+    }
+
+    /// Runs the handler of a request if the user has the necessary right. If the node stops, answers the request
+    /// without its handler.
+    pub(crate) async fn run<R, F, Fut>(
+        self: Arc<Self>,
+        request: R,
+        handle: F,
+    ) -> Result<R::Response, ServerError>
+    where
+        R: Method,
+        F: FnOnce(ClientCall, R) -> Fut,
+        Fut: Future<Output = Result<R::Response, ServerError>>,
+    {
+        if self.stop.is_cancelled() {
+            return Ok(request.refusal()(stopping::refusal(&request)));
+        }
+        let (refusal, role, waits) = (request.refusal(), request.role(), request.waits());
+        // Otherwise watchers would keep new clients out.
+        let _idle = self.slot.as_ref().filter(|_| waits).map(|slot| slot.begin_inactivity());
+        tokio::select! {
+            // In this order, because most requests are answered at once.
+            biased;
+            response = self.check_and_handle(request, handle) => response,
+            error = stopping::interruption(&self.stop, role, waits) => Ok(refusal(error)),
+        }
+    }
+
+    async fn check_and_handle<R, F, Fut>(&self, request: R, handle: F) -> Result<R::Response, ServerError>
+    where
+        R: Method,
+        F: FnOnce(ClientCall, R) -> Fut,
+        Fut: Future<Output = Result<R::Response, ServerError>>,
+    {
+        let authorized = match self.user().await {
+            Ok(Some(user)) => check(&user, &request.needed()).map(|()| Some(user)),
+            no_user_or_error => no_user_or_error,
+        };
+        let user = match authorized {
+            Ok(user) => user,
+            Err(error) => {
+                self.log_refusal(request.name(), &error);
+                // A user who has lost the right could not close it. Only its client knows the number of a download.
+                if let Some(name) = request.download().filter(|_| error.denied_reason().is_some()) {
+                    self.shared.kept.downloads.close(&name);
+                }
+                return Ok(request.refusal()(error));
+            }
+        };
+        let call = ClientCall::from(self.shared.clone()).by(user.clone());
+        if request.role() < UserRole::Admin || NOT_LOGGED.contains(&request.name()) {
+            return handle(call, request).await;
+        }
+        let mut line = AuditLine {
+            user: user.map_or_else(|| "-".into(), |user| user.name.clone()),
+            address: self.address.clone(),
+            request: shortened(&request),
+            result: "not known: the caller did not wait".into(),
+            is_repetition: false,
+        };
+        let response = handle(call, request).await;
+        let error = response.as_ref().ok().and_then(R::error);
+        line.is_repetition = self.repetitions.record(&line.request, error);
+        line.result = match &response {
+            Ok(response) => error.map_or_else(|| response.success().into(), ToString::to_string),
+            Err(error) => error.detail.clone(),
+        };
+        response
+    }
+
+    /// Returns the user of the connection; `None` if the client has no token, and needs none.
+    async fn user(&self) -> Result<Option<Arc<User>>, KvError> {
+        let access = &self.shared.access;
+        let Some(token) = &self.token else {
+            if self.node.is_some() {
+                return Ok(self.node.clone());
+            }
+            access.requests_without_token.fetch_add(1, Ordering::Relaxed);
+            return match access.require_tokens {
+                true if has_no_users(&self.shared).await => Err(texts::no_users(FIRST_USER)),
+                true => Err(texts::no_token()),
+                false => Ok(None),
+            };
+        };
+        if let Some(user) = self.find(token, current_users(&self.shared).await?) {
+            return Ok(Some(user));
+        }
+        // The user may be so new that this node does not know it yet.
+        self.shared.raft.read_barrier().await?;
+        let user = self.find(token, current_users(&self.shared).await?);
+        user.map(Some).ok_or_else(texts::unknown_token)
+    }
+
+    /// Returns the user with this token. Searches `users` only if the list has changed since the last
+    /// request.
+    fn find(&self, token: &TokenHash, users: Arc<Users>) -> Option<Arc<User>> {
+        let mut last_found = self.last_found.lock();
+        if let Some(found) = last_found.as_ref().filter(|found| Arc::ptr_eq(&found.users, &users)) {
+            return found.user.clone();
+        }
+        let user = users.with_token(token);
+        *last_found = Some(FoundUser { user: user.clone(), users });
+        user
+    }
+
+    fn log_refusal(&self, request: &str, error: &KvError) {
+        if let Some(reason) = error.denied_reason()
+            && !self.has_logged_refusal.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(target: "kvnode::audit", address = self.address, request, reason, "access denied");
+        }
+    }
+}
+
+/// Last request of a connection, if it had no effect. Clients repeat such a request many times per second,
+/// until another node has become the leader or their deadline passes. Only the first of them is logged.
+#[derive(Default)]
+struct Repetitions(Mutex<Option<String>>);
+
+impl Repetitions {
+    /// Records a request and its error. Returns true if it repeats the last one.
+    fn record(&self, request: &str, error: Option<&KvError>) -> bool {
+        let had_no_effect =
+            matches!(error, Some(KvError::NotLeader { .. } | KvError::Busy { .. } | KvError::Unavailable(_)));
+        let request = had_no_effect.then(|| request.to_owned());
+        let mut last = self.0.lock();
+        let repeats = request.is_some() && *last == request;
+        *last = request;
+        repeats
+    }
+}
+
+/// Line in the log for a request of an administrator. Written when it is dropped: the handler of a request is
+/// dropped if the caller disconnects.
+struct AuditLine {
+    user: String,
+    address: String,
+    request: String,
+    result: String,
+    /// True if the line is left out.
+    is_repetition: bool,
+}
+
+impl Drop for AuditLine {
+    fn drop(&mut self) {
+        let Self { user, address, request, result, is_repetition } = &*self;
+        if !is_repetition {
+            tracing::info!(target: "kvnode::audit", user, address, request, result, "admin request");
+        }
+    }
+}
+
+/// Returns the start of a request as text.
+fn shortened(request: &impl fmt::Debug) -> String {
+    struct Short(String);
+    impl fmt::Write for Short {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            text.chars().try_for_each(|letter| {
+                let has_room = self.0.len() < LOGGED_BYTES_MAX;
+                self.0.push(if has_room { letter } else { '…' });
+                if has_room { Ok(()) } else { Err(fmt::Error) }
+            })
+        }
+    }
+    let mut short = Short(String::new());
+    // Fails when the text is long enough.
+    let _ = write!(short, "{request:?}");
+    short.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a client that fills the log while there is no leader, or a change that is not logged.
+    #[test]
+    fn only_repetitions_without_effect_are_left_out() {
+        let (repetitions, no_leader) = (Repetitions::default(), KvError::NotLeader { leader: None });
+        let failed = KvError::Failed("no space".into());
+        for (request, error, is_repetition) in [
+            ("transfer 2", Some(&no_leader), false),
+            ("transfer 2", Some(&no_leader), true),
+            ("transfer 3", Some(&no_leader), false),
+            ("transfer 3", None, false),
+            ("transfer 3", None, false),
+            ("transfer 3", Some(&failed), false),
+            ("transfer 3", Some(&failed), false),
+            ("transfer 3", Some(&no_leader), false),
+        ] {
+            assert_eq!(repetitions.record(request, error), is_repetition, "{request} {error:?}");
+        }
+    }
+
+    #[test]
+    fn long_requests_are_shortened_in_the_log() {
+        assert_eq!(shortened(&"abc"), "\"abc\"");
+        let long = shortened(&vec!["é"; 1_000_000]);
+        // The last letter and the ellipsis can exceed the limit.
+        assert!(long.ends_with('…') && long.len() <= LOGGED_BYTES_MAX + "é…".len(), "{}", long.len());
+    }
+}
