@@ -3,21 +3,18 @@
 //! Each keeps files from being deleted. So each has a limit of number and idle time, and gives way on a full disk.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::transport::ReplyMemory;
-use kv_lsm::{FilesExport, HeldValue, Snapshot, Store};
+use kv_lsm::{FilesExport, HeldValue, Store};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::leases::{LeaseLimits, Leases};
+use super::scans::OpenScans;
 use crate::disk::{DiskGuard, Keeps};
 
-/// A client reads the last page while it fetches the next one, and may take long for that.
-const SCANS: LeaseLimits =
-    LeaseLimits { count_max: 1_024, idle_max: Duration::from_secs(60), lost_max: Duration::from_secs(10) };
 /// A client at 2 KB/s asks for its next piece in time.
 const DOWNLOADS: LeaseLimits =
     LeaseLimits { count_max: 4_096, idle_max: Duration::from_secs(600), lost_max: Duration::from_secs(10) };
@@ -31,61 +28,24 @@ const BACKUP_READS_MAX: usize = 2;
 /// All that the node keeps for clients.
 #[derive(Debug, Default)]
 pub(super) struct KeptForClients {
-    pub(super) scans: OpenScans,
     pub(super) downloads: OpenDownloads,
     pub(super) backups: OpenBackups,
 }
 
 impl KeptForClients {
     /// Ends what belongs to clients that do not return, or keeps disk space that is running out. May delete files.
-    pub(super) fn prune(&self, store: &Store, disk: &DiskGuard) {
+    pub(super) fn prune(&self, scans: &OpenScans, store: &Store, disk: &DiskGuard) {
         let (now, written) = (Instant::now(), store.write_stats().user_bytes);
-        self.scans.open.expire(now);
+        scans.expire(now);
         self.downloads.0.expire(now);
         self.backups.open.expire(now);
         if disk.gives_up(Keeps::Backups) {
             self.backups.give_way(store);
         }
         if disk.gives_up(Keeps::Scans) {
-            self.scans.open.end_if(|(_, before)| disk.ends(Keeps::Scans, written.saturating_sub(*before)));
+            scans.give_way(disk, written);
             self.downloads.0.end_if(|value| value.obsolete_bytes() > 0);
         }
-    }
-}
-
-/// Snapshots of open scans.
-#[derive(Debug)]
-pub(super) struct OpenScans {
-    /// Each with the bytes that users had written when the scan began.
-    open: Leases<u64, (Arc<Snapshot>, u64)>,
-    /// Number of the next scan.
-    next: AtomicU64,
-}
-
-impl Default for OpenScans {
-    /// Numbers start at the current time, so that a cursor from before a restart matches no scan.
-    fn default() -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { open: Leases::new(SCANS), next: AtomicU64::new(now.as_nanos() as u64) }
-    }
-}
-
-impl OpenScans {
-    /// Opens a scan. Returns its number for the cursor.
-    pub(super) fn open(&self, store: &Store, snapshot: Arc<Snapshot>, request: &ReplyMemory) -> u64 {
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        self.open.insert(number, (snapshot, store.write_stats().user_bytes), request);
-        number
-    }
-
-    /// Returns the snapshot of a scan, for its next page. The scan stays open, so that a page can be read again.
-    pub(super) fn get(&self, number: u64, request: &ReplyMemory) -> Result<Arc<Snapshot>, KvError> {
-        self.open.renew(&number, request).map(|(snapshot, _)| snapshot).ok_or(KvError::SnapshotExpired)
-    }
-
-    /// Closes a scan, if it is still open.
-    pub(super) fn close(&self, number: u64) {
-        self.open.remove(&number);
     }
 }
 
@@ -181,24 +141,6 @@ impl OpenBackups {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Catches: closing the snapshot after each page. The client could then not ask again if the reply was lost.
-    #[test]
-    fn page_can_be_read_again_until_the_scan_is_closed() {
-        let dir = tempfile::tempdir().unwrap();
-        let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default()).unwrap();
-        let (scans, request) = (OpenScans::default(), &ReplyMemory::default());
-        let open = || scans.open(db.store(), Arc::new(db.snapshot()), request);
-        let number = open();
-        assert!(scans.get(number, request).is_ok() && scans.get(number, request).is_ok());
-        scans.close(number);
-        assert_eq!(scans.get(number, request).unwrap_err(), KvError::SnapshotExpired);
-
-        // One scan more than the maximum ends the oldest one.
-        let oldest = open();
-        let newest = (0..SCANS.count_max).map(|_| open()).max().unwrap();
-        assert!(scans.get(oldest, request).is_err() && scans.get(newest, request).is_ok());
-    }
 
     /// Catches: a backup to a slow target that keeps the disk of the node full.
     #[test]

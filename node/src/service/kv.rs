@@ -6,8 +6,8 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::{
-    ByteRange, Consistency, Cursor, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision,
-    ScanPage, ScanRequest, ShortRead, WriteReply, WriteRequest,
+    ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, ScanPage, ScanRequest,
+    ShortRead, WriteReply, WriteRequest,
 };
 use kv_api::limits::MULTI_GET_MAX;
 use kv_api::listing::{ListRequest, ListedPage};
@@ -15,16 +15,15 @@ use kv_api::multipart::{OpenMultipart, ReceiptsPage};
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
-use kv_lsm::{ScanOrder, ScanRange, Snapshot};
+use kv_lsm::ScanOrder;
 use kv_vfs::planted_bug;
 use tarpc::context::Context;
 
 use super::call::ClientCall;
-use super::errors::to_wire;
 use super::hidden_keys::check_keys;
-use super::reading::{self, PageRead};
+use super::scans::scan;
 use super::shared::Shared;
-use super::{downloads, listing, receipts, uploads, watch, writing};
+use super::{downloads, listing, reading, receipts, uploads, watch, writing};
 
 /// Implementation of [`Kv`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -70,9 +69,8 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn release(self, _: Context, snapshot: u64) -> Result<(), KvError> {
-        let call = self.0.into();
         // If the snapshot has already expired, there is nothing to release.
-        call.kept.scans.close(snapshot);
+        self.0.into().scans.close(snapshot);
         Ok(())
     }
 
@@ -206,57 +204,4 @@ async fn admit_gets(call: &ClientCall, request: MultiGetRequest) -> Result<Vec<G
         }
     }
     Ok(gets)
-}
-
-/// Returns the range that is still to be read. The cursor replaces the start of an ascending scan, and the
-/// end of a descending one.
-pub(super) fn remaining_range(request: &ScanRequest, order: ScanOrder) -> ScanRange {
-    let ScanRequest { mut from, mut to, cursor, .. } = request.clone();
-    match (cursor, order) {
-        (Some(cursor), ScanOrder::Ascending) => from = cursor.from,
-        (Some(cursor), ScanOrder::Descending) => to = Some(cursor.from),
-        (None, _) => {}
-    }
-    ScanRange { from, to }
-}
-
-async fn scan(
-    call: &ClientCall,
-    request: ScanRequest,
-    value_bytes_max: u64,
-    order: ScanOrder,
-) -> Result<ScanPage, KvError> {
-    call.limits.check_scan(&request)?;
-    let range = remaining_range(&request, order);
-    let snapshot = match &request.cursor {
-        Some(cursor) => call.kept.scans.get(cursor.snapshot, &call.memory)?,
-        None => {
-            call.barrier(request.consistency).await?;
-            Arc::new(snapshot(call, request.at_revision)?.without_uploads())
-        }
-    };
-    let scan_number = request.cursor.as_ref().map(|cursor| cursor.snapshot);
-    let page = PageRead { range, order, keys_only: request.keys_only, limit: request.limit, value_bytes_max };
-    let (items, next) = reading::page(call, snapshot.clone(), page).await?;
-    call.requests.count_reads(1);
-    let next = match (next, scan_number) {
-        (Some(from), Some(scan_number)) => Some(Cursor { snapshot: scan_number, from }),
-        (Some(from), None) => {
-            Some(Cursor { snapshot: call.kept.scans.open(&call.store, snapshot, &call.memory), from })
-        }
-        (None, Some(scan_number)) => {
-            call.kept.scans.close(scan_number);
-            None
-        }
-        (None, None) => None,
-    };
-    Ok(ScanPage { items, next })
-}
-
-/// Returns the snapshot for a scan.
-fn snapshot(shared: &Shared, at: Option<Revision>) -> Result<Snapshot, KvError> {
-    match at {
-        None => Ok(shared.store.snapshot()),
-        Some(revision) => shared.store.snapshot_at(revision).map_err(|error| to_wire(&error)),
-    }
 }

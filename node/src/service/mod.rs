@@ -21,6 +21,7 @@ mod range_checks;
 mod reading;
 mod receipts;
 mod reports;
+mod scans;
 mod scrub;
 mod shared;
 mod turns;

@@ -1,25 +1,23 @@
-//! Reads values and pages of scans, within the memory that a connection may use for replies.
+//! Reads values, within the memory that a connection may use for replies.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::downloads::check_whole_read;
-use kv_api::kv::{GetReply, GetRequest, Item, ShortRead};
+use kv_api::kv::{GetReply, GetRequest, ShortRead};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::StreamedValue;
-use kv_lsm::{ColdReadAhead, HeldValue, ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, StoreError};
+use kv_lsm::{HeldValue, ScanItem, StoreError};
 
 use super::call::{Attempt, ClientCall, Threads, unless_cold, yield_processor};
-use super::hidden_keys::hidden;
 use super::shared::Shared;
 
 /// Maximum length of a value that is read before its reply is sent. Longer values are read while they are
 /// sent.
-const WHOLE_BYTES_MAX: u64 = 1 << 20;
+pub(super) const WHOLE_BYTES_MAX: u64 = 1 << 20;
 /// Maximum length of a value that is read without another thread, if it is in memory. Such a read takes some
 /// ten microseconds.
 const SHORT_BYTES_MAX: u64 = 64 << 10;
@@ -33,8 +31,6 @@ const ANSWER_BYTES_EXTRA: u64 = 40;
 /// Maximum number of versions that one page may scan, including versions of deleted keys. After them, the
 /// page is sent even if it is not full, so that a request stays short.
 pub(super) const PAGE_VERSIONS_MAX: u64 = 250_000;
-/// Memory for a page is reserved in steps of this size.
-const PAGE_STEP: u64 = 256 << 10;
 
 /// Number of bytes of a long value that one job verifies.
 const CHECK_BYTES: u64 = 4 << 20;
@@ -43,15 +39,8 @@ const CHECK_BYTES: u64 = 4 << 20;
 /// takes some tens of microseconds.
 const TURN_BYTES: u64 = 256 << 10;
 
-/// Time after which a page that waits for object storage is sent, even if it is not full.
-const COLD_PAGE_TIME: Duration = Duration::from_secs(1);
-/// The same if the next value is downloaded ahead: an early end would waste the downloads of all values after it.
-const READ_AHEAD_PAGE_TIME: Duration = Duration::from_secs(4);
-/// Memory of an item of such a page besides its key and value, in bytes.
-const COLD_ITEM_BYTES: u64 = 128;
-
 /// Result of a read.
-enum Read<T> {
+pub(super) enum Read<T> {
     Done(T),
     /// Done, except for this part of a long value, which follows the reply. The reply contains an empty value
     /// instead.
@@ -133,35 +122,8 @@ fn try_in_memory(
     })
 }
 
-/// Keys and values to return in a page.
-pub(super) struct PageRead {
-    /// Remaining range of the scan.
-    pub range: ScanRange,
-    pub order: ScanOrder,
-    /// If true, the page has no values.
-    pub keys_only: bool,
-    /// Maximum number of items; 0: no limit.
-    pub limit: u32,
-    /// Maximum number of bytes to return of each value.
-    pub value_bytes_max: u64,
-}
-
-/// Returns keys and values until the page is full, and the [`Cursor::from`](kv_api::kv::Cursor::from) of the
-/// next page.
-pub(super) async fn page(
-    call: &ClientCall,
-    snapshot: Arc<Snapshot>,
-    request: PageRead,
-) -> Result<(Vec<Item>, Option<Bytes>), KvError> {
-    let read = move |shared: &Shared, attempt: &Attempt| {
-        let page = Page { request: &request, attempt, items: Vec::new(), bytes: 0 };
-        page.fill(shared, &snapshot)
-    };
-    within_memory(call, read).await
-}
-
 /// Runs a read. If it reports too little memory, waits for the memory and runs it again.
-async fn within_memory<T: Send + 'static>(
+pub(super) async fn within_memory<T: Send + 'static>(
     call: &ClientCall,
     read: impl Fn(&Shared, &Attempt) -> Result<Read<T>, StoreError> + Send + Sync + 'static,
 ) -> Result<T, KvError> {
@@ -180,7 +142,7 @@ async fn within_memory<T: Send + 'static>(
 
 /// Returns true if a value of this length is sent after the reply, and not in it. This is only possible if
 /// the reply is sent to a client.
-fn is_sent_after_reply(length: u64, attempt: &Attempt) -> bool {
+pub(super) fn is_sent_after_reply(length: u64, attempt: &Attempt) -> bool {
     length > WHOLE_BYTES_MAX && attempt.can_stream()
 }
 
@@ -286,166 +248,4 @@ async fn send_after_reply(call: &ClientCall, item: ScanItem, part: Range<u64>) -
 fn split(range: Range<u64>, bytes_max: u64) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
     range.step_by(bytes_max as usize).map(move |start| start..(start + bytes_max).min(end))
-}
-
-struct Page<'a> {
-    request: &'a PageRead,
-    attempt: &'a Attempt,
-    items: Vec<Item>,
-    /// Bytes of `items` in the reply.
-    bytes: u64,
-}
-
-/// Items of a page, and the cursor of the next page.
-type Filled = Read<(Vec<Item>, Option<Bytes>)>;
-
-impl Page<'_> {
-    fn fill(mut self, shared: &Shared, snapshot: &Snapshot) -> Result<Filled, StoreError> {
-        let mut items_max = if self.request.limit == 0 { usize::MAX } else { self.request.limit as usize };
-        let bytes_max = u64::from(shared.limits.page_bytes_max);
-        let mut read_ahead = None;
-        if self.attempt.cold_since.is_some() {
-            let items = self.cold_items(snapshot, items_max, bytes_max)?;
-            items_max = items.len().max(1);
-            let is_read_here = |item: &ScanItem| self.wanted_bytes(item) <= WHOLE_BYTES_MAX;
-            let items = items.into_iter().filter(is_read_here).collect();
-            read_ahead = Some(shared.store.read_ahead(items, self.request.value_bytes_max));
-        }
-        let mut versions_left = PAGE_VERSIONS_MAX;
-        let mut scan = snapshot.scan_in(self.request.range.clone(), self.request.order)?;
-        loop {
-            let found = match scan.next_within(&mut versions_left) {
-                Ok(ScanStep::Item(found)) => found,
-                Ok(ScanStep::Paused(next)) => return Ok(self.end_before(&next)),
-                Ok(ScanStep::End) => return Ok(self.end(None)),
-                // Return the items before the error. The next page begins with the error.
-                Err(error) if self.items.is_empty() => return Err(error),
-                Err(_) => {
-                    let next = self.cursor_after_last();
-                    return Ok(self.end(next));
-                }
-            };
-            if hidden(&found.key).is_some() {
-                continue;
-            }
-            let value_bytes = found.slot.value_bytes();
-            let mut item = Item {
-                key: found.key.clone(),
-                revision: found.revision,
-                value_bytes,
-                value: None,
-                expires_at: shared.raft.expires_at(found.slot.expires()),
-            };
-            let wanted_bytes = self.wanted_bytes(&found);
-            let is_too_long =
-                found.parts().is_some() && wanted_bytes > u64::from(shared.limits.value_bytes_max);
-            let has_value = !self.request.keys_only && !is_too_long;
-            let read_bytes = if has_value { wanted_bytes } else { 0 };
-            let bytes = self.bytes + item.page_bytes() + read_bytes;
-            let is_late = self.attempt.cold_since.is_some_and(|since| {
-                let is_ahead = ColdReadAhead::reads_whole(&found, read_bytes);
-                since.elapsed() >= if is_ahead { READ_AHEAD_PAGE_TIME } else { COLD_PAGE_TIME }
-            });
-            // A long value gets a page of its own.
-            let is_full = bytes > bytes_max || read_bytes > WHOLE_BYTES_MAX || is_late;
-            if self.items.len() >= items_max || (is_full && !self.items.is_empty()) {
-                return Ok(self.end_before(&item.key));
-            }
-            if is_sent_after_reply(read_bytes, self.attempt) {
-                item.value = Some(Bytes::new());
-                self.items.push(item);
-                let next = self.cursor_after_last();
-                return Ok(Read::Long((self.items, next), found, 0..read_bytes));
-            }
-            // Memory for the whole page so far. `try_reserve` takes the total, and reserves only what is
-            // missing. `Refused` contains the same total: the caller reserves it, so that the retry succeeds
-            // here.
-            let memory = (bytes + FRAME_BYTES_EXTRA).next_multiple_of(PAGE_STEP);
-            if !self.attempt.try_reserve(memory) {
-                return Ok(if self.items.is_empty() {
-                    Read::Refused(memory)
-                } else {
-                    self.end_before(&item.key)
-                });
-            }
-            if has_value && read_bytes == 0 {
-                item.value = Some(Bytes::new());
-            } else if has_value {
-                let part = (read_bytes < value_bytes).then_some(0..read_bytes);
-                let read = match &mut read_ahead {
-                    Some(read_ahead) => read_ahead.read(&found, read_bytes),
-                    None => shared.store.read_scanned(&found, part),
-                };
-                match read {
-                    Ok(found) => item.value = Some(found.value),
-                    Err(error) if self.items.is_empty() => return Err(error),
-                    Err(_) => return Ok(self.end_before(&item.key)),
-                }
-            }
-            self.bytes = bytes;
-            self.items.push(item);
-        }
-    }
-
-    fn wanted_bytes(&self, item: &ScanItem) -> u64 {
-        item.slot.value_bytes().min(self.request.value_bytes_max)
-    }
-
-    /// Returns the items of a page that waits for object storage. Their values are downloaded at the same time, so the
-    /// page is full when these have `bytes_max` bytes, even if it needs only the start of each.
-    fn cold_items(
-        &self,
-        snapshot: &Snapshot,
-        items_max: usize,
-        bytes_max: u64,
-    ) -> Result<Vec<ScanItem>, StoreError> {
-        let (mut items, mut bytes, mut versions_left) = (Vec::new(), 0, PAGE_VERSIONS_MAX);
-        let mut scan = snapshot.scan_in(self.request.range.clone(), self.request.order)?;
-        while items.len() < items_max
-            && let Ok(ScanStep::Item(item)) = scan.next_within(&mut versions_left)
-        {
-            if hidden(&item.key).is_some() {
-                continue;
-            }
-            let wanted_bytes = self.wanted_bytes(&item);
-            let is_whole = ColdReadAhead::reads_whole(&item, wanted_bytes);
-            let read_bytes = if is_whole { item.slot.value_bytes() } else { wanted_bytes };
-            bytes += COLD_ITEM_BYTES + item.key.len() as u64 + read_bytes;
-            if !items.is_empty() && (bytes > bytes_max || wanted_bytes > WHOLE_BYTES_MAX) {
-                break;
-            }
-            items.push(item);
-        }
-        Ok(items)
-    }
-
-    fn end(self, next: Option<Bytes>) -> Filled {
-        Read::Done((self.items, next))
-    }
-
-    /// Ends the page. The next page begins with `key`.
-    fn end_before(self, key: &[u8]) -> Filled {
-        let next = match self.request.order {
-            ScanOrder::Ascending => Bytes::copy_from_slice(key),
-            // In descending order, the cursor is the exclusive upper end of the remaining range. To include
-            // `key`, the range must end at the key after it.
-            ScanOrder::Descending => after(key),
-        };
-        self.end(Some(next))
-    }
-
-    /// Returns the cursor of the next page, which begins after the last item.
-    fn cursor_after_last(&self) -> Option<Bytes> {
-        let last = &self.items.last()?.key;
-        Some(match self.request.order {
-            ScanOrder::Ascending => after(last),
-            // The upper end is exclusive, so the next page does not repeat this key.
-            ScanOrder::Descending => last.clone(),
-        })
-    }
-}
-
-/// Returns the first key after this one.
-fn after(key: &[u8]) -> Bytes {
-    [key, b"\0"].concat().into()
 }

@@ -17,6 +17,7 @@ use super::cold::problems::problems;
 use super::figures::Overviews;
 use super::kept::KeptForClients;
 use super::reports;
+use super::scans::OpenScans;
 use super::turns::KeyTurns;
 use super::upload_limits::{UploadLimits, Uploads};
 use super::watchers::Watchers;
@@ -48,6 +49,7 @@ pub struct Shared {
     pub requests: Requests,
     pub(super) access: Access,
     pub(super) kept: KeptForClients,
+    pub(super) scans: OpenScans,
     pub(super) long_reads: LongWork,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
@@ -101,6 +103,7 @@ impl Shared {
             requests: Requests::default(),
             access: Access::new(require_tokens),
             kept: KeptForClients::default(),
+            scans: OpenScans::default(),
             long_reads: LongWork::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
@@ -152,7 +155,7 @@ impl Shared {
     /// Ends what the node keeps for clients that do not return. If the disk runs low, also gives up what it keeps for
     /// others.
     fn release_disk_space(&self) {
-        self.kept.prune(&self.store, &self.disk);
+        self.kept.prune(&self.scans, &self.store, &self.disk);
         self.store.keep_past_revisions(!self.disk.gives_up(Keeps::PastRevisions));
     }
 

@@ -12,7 +12,7 @@ use tarpc::RequestName;
 
 use super::stopping::Continues;
 use crate::metrics::requests::Reply;
-use crate::service::kv::remaining_range;
+use crate::service::scans::remaining_range;
 
 /// Maximum number of prefixes in an error message.
 const SHOWN_MAX: usize = 5;
