@@ -1,30 +1,64 @@
 //! Answers the requests of a download: finds a version, keeps it, and reads its pieces.
 
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::downloads::{OpenReply, OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{ByteRange, GetReply};
 use kv_api::limits::FRAME_BYTES_EXTRA;
-use kv_lsm::{HeldValue, StoreError};
+use kv_lsm::{HeldValue, Store, StoreError};
 
-use super::call::{ClientCall, Threads};
-use super::kept::DownloadName;
+use super::call::ClientCall;
+use super::leases::{LeaseLimits, Leases};
 use super::reading::{find, reply_of};
 use super::shared::Shared;
 use crate::metrics::Metrics;
 
 /// Maximum length of a piece that is read without another thread, if it is in memory. That takes less than 0.1 ms.
 const AT_ONCE_BYTES_MAX: u64 = 256 << 10;
+/// A client at 2 KB/s asks for its next piece in time.
+const LIMITS: LeaseLimits =
+    LeaseLimits { count_max: 4_096, idle_max: Duration::from_secs(600), lost_max: Duration::from_secs(10) };
+
+/// Key of a download, and the number that its client has chosen. So the right to read the key protects the download.
+pub(super) type DownloadName = (Bytes, u64);
+
+/// Versions that clients read piece by piece.
+#[derive(Debug)]
+pub(super) struct OpenDownloads(Leases<DownloadName, Arc<HeldValue>>);
+
+impl Default for OpenDownloads {
+    fn default() -> Self {
+        Self(Leases::new(LIMITS))
+    }
+}
+
+impl OpenDownloads {
+    pub(super) fn close(&self, name: &DownloadName) {
+        self.0.remove(name);
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        self.0.expire(now);
+    }
+
+    /// Ends the downloads that keep files which the store no longer needs.
+    pub(super) fn give_way(&self) {
+        self.0.end_if(|value| value.obsolete_bytes() > 0);
+    }
+}
 
 /// Returns the version of a key, with the wanted bytes if they are few. Otherwise keeps the version. The caller has passed
 /// the barrier.
 pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
     let OpenRequest { get, download, whole_bytes_max } = request;
-    let found = match call.store.try_in_memory(|| find(call, &get)) {
+    let found = match call.store.try_in_memory(|| find(&call.store, &get)) {
         Some(found) => found,
         None => {
             let get = get.clone();
-            Box::pin(call.read(Threads::Blocking, move |shared, _| find(shared, &get))).await?
+            Box::pin(call.read_store(move |store| find(store, &get))).await?
         }
     };
     let Some(item) = found else { return Ok(None) };
@@ -32,9 +66,10 @@ pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Opti
     let (written_at, attributes) = (item.written_at().map(u64::from), item.attributes());
     let bytes = part.end - part.start;
     if bytes > whole_bytes_max.min(PIECE_BYTES_MAX).into() {
-        call.kept.downloads.open((get.key, download), HeldValue::new(&call.store, item), &call.memory);
+        let held = Arc::new(HeldValue::new(&call.store, item));
+        call.downloads.0.insert((get.key, download), held, &call.memory);
     } else if bytes > 0 {
-        let read = move |shared: &Shared| Ok(shared.store.read(&item, Some(part.clone()))?.value);
+        let read = move |store: &Arc<Store>| Ok(store.read(&item, Some(part.clone()))?.value);
         reply.value = read_bytes(call, bytes, read).await?;
     }
     Ok(Some(OpenReply { found: reply, written_at, attributes }))
@@ -51,7 +86,7 @@ pub(super) async fn piece(
             "a piece may have at most {PIECE_BYTES_MAX} bytes: ask for a shorter range"
         )));
     }
-    let Some(held) = call.kept.downloads.get(&name, &call.memory) else { return Ok(None) };
+    let Some(held) = call.downloads.0.renew(&name, &call.memory) else { return Ok(None) };
     let (revision, value_bytes, expires_at) =
         (held.revision(), held.value_bytes(), call.raft.expires_at(held.expires()));
     let part = range.offsets_in(value_bytes);
@@ -63,23 +98,20 @@ pub(super) async fn piece(
 async fn read_bytes(
     call: &ClientCall,
     bytes: u64,
-    read: impl Fn(&Shared) -> Result<Bytes, StoreError> + Send + Sync + 'static,
+    read: impl Fn(&Arc<Store>) -> Result<Bytes, StoreError> + Send + Sync + 'static,
 ) -> Result<Bytes, KvError> {
     call.memory.reserve(bytes + FRAME_BYTES_EXTRA).await;
     // Passing a read to another thread and back takes longer than such a read does.
     if let Some(value) =
-        (bytes <= AT_ONCE_BYTES_MAX).then(|| kv_vfs::without_waiting(|| read(call)).ok()).flatten()
+        (bytes <= AT_ONCE_BYTES_MAX).then(|| kv_vfs::without_waiting(|| read(&call.store)).ok()).flatten()
     {
         return Ok(value);
     }
-    Box::pin(call.read(Threads::Blocking, move |shared, _| read(shared))).await
+    Box::pin(call.read_store(read)).await
 }
 
 /// Adds the metrics of downloads.
 pub(crate) fn download_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
-    metrics.gauge(
-        "kvnode_downloads_open",
-        "Versions that the node keeps for downloads.",
-        shared.kept.downloads.count(),
-    );
+    let open = shared.downloads.0.count() as u64;
+    metrics.gauge("kvnode_downloads_open", "Versions that the node keeps for downloads.", open);
 }

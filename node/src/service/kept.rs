@@ -5,19 +5,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::transport::ReplyMemory;
-use kv_lsm::{FilesExport, HeldValue, Store};
+use kv_lsm::{FilesExport, Store};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::downloads::OpenDownloads;
 use super::leases::{LeaseLimits, Leases};
 use super::scans::OpenScans;
 use crate::disk::{DiskGuard, Keeps};
 
-/// A client at 2 KB/s asks for its next piece in time.
-const DOWNLOADS: LeaseLimits =
-    LeaseLimits { count_max: 4_096, idle_max: Duration::from_secs(600), lost_max: Duration::from_secs(10) };
 /// `kvadmin` makes a call at least every 30 s, and repeats a failed one for 60 s. The number is high, so that a further
 /// backup ends an interrupted one, and not a slow one that makes few calls.
 const BACKUPS: LeaseLimits =
@@ -28,56 +25,29 @@ const BACKUP_READS_MAX: usize = 2;
 /// All that the node keeps for clients.
 #[derive(Debug, Default)]
 pub(super) struct KeptForClients {
-    pub(super) downloads: OpenDownloads,
     pub(super) backups: OpenBackups,
 }
 
 impl KeptForClients {
     /// Ends what belongs to clients that do not return, or keeps disk space that is running out. May delete files.
-    pub(super) fn prune(&self, scans: &OpenScans, store: &Store, disk: &DiskGuard) {
+    pub(super) fn prune(
+        &self,
+        scans: &OpenScans,
+        downloads: &OpenDownloads,
+        store: &Store,
+        disk: &DiskGuard,
+    ) {
         let (now, written) = (Instant::now(), store.write_stats().user_bytes);
         scans.expire(now);
-        self.downloads.0.expire(now);
+        downloads.expire(now);
         self.backups.open.expire(now);
         if disk.gives_up(Keeps::Backups) {
             self.backups.give_way(store);
         }
         if disk.gives_up(Keeps::Scans) {
             scans.give_way(disk, written);
-            self.downloads.0.end_if(|value| value.obsolete_bytes() > 0);
+            downloads.give_way();
         }
-    }
-}
-
-/// Key of a download, and the number that its client has chosen. So the right to read the key protects the download.
-pub(super) type DownloadName = (Bytes, u64);
-
-/// Versions that clients read piece by piece.
-#[derive(Debug)]
-pub(super) struct OpenDownloads(Leases<DownloadName, Arc<HeldValue>>);
-
-impl Default for OpenDownloads {
-    fn default() -> Self {
-        Self(Leases::new(DOWNLOADS))
-    }
-}
-
-impl OpenDownloads {
-    pub(super) fn open(&self, name: DownloadName, value: HeldValue, request: &ReplyMemory) {
-        self.0.insert(name, Arc::new(value), request);
-    }
-
-    /// Returns the version of a download, for its next piece.
-    pub(super) fn get(&self, name: &DownloadName, request: &ReplyMemory) -> Option<Arc<HeldValue>> {
-        self.0.renew(name, request)
-    }
-
-    pub(super) fn close(&self, name: &DownloadName) {
-        self.0.remove(name);
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.0.count() as u64
     }
 }
 

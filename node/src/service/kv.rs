@@ -153,7 +153,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn close(self, _: Context, key: Bytes, download: u64) -> Result<(), KvError> {
-        self.0.into().kept.downloads.close(&(key, download));
+        self.0.into().downloads.close(&(key, download));
         Ok(())
     }
 

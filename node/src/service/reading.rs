@@ -10,7 +10,7 @@ use kv_api::downloads::check_whole_read;
 use kv_api::kv::{GetReply, GetRequest, ShortRead};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::StreamedValue;
-use kv_lsm::{HeldValue, ScanItem, StoreError};
+use kv_lsm::{HeldValue, ScanItem, Store, StoreError};
 
 use super::call::{Attempt, ClientCall, Threads, unless_cold, yield_processor};
 use super::shared::Shared;
@@ -167,7 +167,7 @@ fn read_value(
     attempt: &Attempt,
     bounds: &Bounds,
 ) -> Result<Read<Option<GetReply>>, StoreError> {
-    let Some(item) = find(shared, request)? else { return Ok(Read::Done(None)) };
+    let Some(item) = find(&shared.store, request)? else { return Ok(Read::Done(None)) };
     let value_bytes = item.slot.value_bytes();
     let part = request.offsets_in(value_bytes);
     let length = part.end - part.start;
@@ -193,20 +193,20 @@ pub(super) fn reply_of(shared: &Shared, item: &ScanItem) -> GetReply {
 }
 
 /// Returns the version that a request asks for.
-pub(super) fn find(shared: &Shared, request: &GetRequest) -> Result<Option<ScanItem>, StoreError> {
+pub(super) fn find(store: &Arc<Store>, request: &GetRequest) -> Result<Option<ScanItem>, StoreError> {
     match request.at_revision {
-        None => shared.store.find(&request.key),
-        Some(revision) => find_at(shared, &request.key, revision),
+        None => store.find(&request.key),
+        Some(revision) => find_at(store, &request.key, revision),
     }
 }
 
 /// Returns the version that a key had at a past revision.
-fn find_at(shared: &Shared, key: &Bytes, revision: u64) -> Result<Option<ScanItem>, StoreError> {
-    match shared.store.snapshot_at(revision) {
+fn find_at(store: &Arc<Store>, key: &Bytes, revision: u64) -> Result<Option<ScanItem>, StoreError> {
+    match store.snapshot_at(revision) {
         // That state is gone. But a version that is at least as old, and can still be read, was part of it.
         Err(compacted @ StoreError::Compacted { .. }) => {
             let is_old = |item: &ScanItem| item.revision >> 16 <= revision >> 16;
-            let oldest = shared.store.oldest_snapshot();
+            let oldest = store.oldest_snapshot();
             // A skipped revision may be that of a write which a restore has lost.
             if kv_lsm::Fork::has_skipped(&oldest, revision)? {
                 return Err(compacted);

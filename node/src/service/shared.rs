@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use super::access::Access;
 use super::call::{ColdReads, LongWork};
 use super::cold::problems::problems;
+use super::downloads::OpenDownloads;
 use super::figures::Overviews;
 use super::kept::KeptForClients;
 use super::reports;
@@ -50,6 +51,7 @@ pub struct Shared {
     pub(super) access: Access,
     pub(super) kept: KeptForClients,
     pub(super) scans: OpenScans,
+    pub(super) downloads: OpenDownloads,
     pub(super) long_reads: LongWork,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
@@ -104,6 +106,7 @@ impl Shared {
             access: Access::new(require_tokens),
             kept: KeptForClients::default(),
             scans: OpenScans::default(),
+            downloads: OpenDownloads::default(),
             long_reads: LongWork::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
@@ -155,7 +158,7 @@ impl Shared {
     /// Ends what the node keeps for clients that do not return. If the disk runs low, also gives up what it keeps for
     /// others.
     fn release_disk_space(&self) {
-        self.kept.prune(&self.scans, &self.store, &self.disk);
+        self.kept.prune(&self.scans, &self.downloads, &self.store, &self.disk);
         self.store.keep_past_revisions(!self.disk.gives_up(Keeps::PastRevisions));
     }
 

@@ -120,7 +120,7 @@ impl Guard {
                 self.log_refusal(request.name(), &error);
                 // A user who has lost the right could not close it. Only its client knows the number of a download.
                 if let Some(name) = request.download().filter(|_| error.denied_reason().is_some()) {
-                    self.shared.kept.downloads.close(&name);
+                    self.shared.downloads.close(&name);
                 }
                 return Ok(request.refusal()(error));
             }

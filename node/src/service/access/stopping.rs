@@ -17,7 +17,7 @@ use kv_api::users::UserRole;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::service::kept::DownloadName;
+use crate::service::downloads::DownloadName;
 
 /// Time for requests that only read. Short, because another node can answer them.
 const READ_TIME_MAX: Duration = Duration::from_millis(200);
