@@ -19,7 +19,7 @@ use tarpc::context::Context;
 use super::call::ClientCall;
 use super::maintenance::{self, WithoutLinks};
 use super::shared::Shared;
-use super::{access, cold, inventory, reports, scrub};
+use super::{access, backups, cold, inventory, reports, scrub};
 
 /// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -194,11 +194,11 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
-        maintenance::begin_backup(self.0.into()).await
+        backups::begin(self.0.into()).await
     }
 
     async fn backup_files(self, _: Context, backup: u64, after: String) -> Result<Vec<BackupFile>, KvError> {
-        maintenance::backup_files(&self.0.into(), backup, &after)
+        backups::files(&self.0.into(), backup, &after)
     }
 
     async fn read_backup(
@@ -209,14 +209,10 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         offset: u64,
         length: u32,
     ) -> Result<BackupPart, KvError> {
-        maintenance::read_backup(&self.0.into(), backup, file, offset, length).await
+        backups::read(&self.0.into(), backup, file, offset, length).await
     }
 
     async fn end_backup(self, _: Context, backup: u64) -> Result<(), KvError> {
-        let end = move |shared: &Shared| {
-            shared.kept.backups.end(backup);
-            Ok(())
-        };
-        self.0.into().blocking(end).await
+        backups::end(&self.0.into(), backup).await
     }
 }

@@ -1,22 +1,16 @@
-//! Maintenance on request: flush, compaction, checkpoint, verification, backup. A job continues when its caller stops
+//! Maintenance on request: flush, compaction, checkpoint, verification. A job continues when its caller stops
 //! waiting, and logs its result.
 
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use kv_api::KvError;
-use kv_api::admin::{
-    BackupFile, BackupPart, CheckpointReport, CompactReport, PinnedBackup, READ_BYTES_MAX, TableSum,
-    TablesReport,
-};
-use kv_api::limits::FRAME_BYTES_EXTRA;
+use kv_api::admin::{CheckpointReport, CompactReport, TableSum, TablesReport};
 use kv_api::transport::run_to_end;
 use kv_lsm::{ScanRange, Store, StoreError};
-use kv_vfs::{Patience, Vfs};
-use kv_vlog::seq_of;
+use kv_vfs::Vfs;
 use tokio::sync::Semaphore;
 
-use super::call::{ClientCall, yield_processor};
 use super::shared::Shared;
 
 /// Delay after which a refused caller may try again.
@@ -188,85 +182,6 @@ fn needs_copies(dir: &str, why: &str) -> StoreError {
         "a checkpoint in {dir} needs a copy of every file, because {why}: allow this with --copy, or give a path in the \
          file system and mount of the data directory"
     ))
-}
-
-/// Maximum number of files in one answer.
-const FILES_MAX: usize = 10_000;
-
-/// Pins the files of the store. They contain all writes that were acknowledged before the call, also on a
-/// follower.
-pub(super) async fn begin_backup(call: ClientCall) -> Result<PinnedBackup, KvError> {
-    call.raft.read_barrier().await?;
-    let files = run_job(&call, "pin of all files for a backup".into(), |shared| {
-        shared.store.export_files().map(Arc::new)
-    })
-    .await?;
-    // Index of the last log entry in the files. Its log time is known once the entry is applied.
-    let last_entry = files.last();
-    if let Some(index) = last_entry {
-        call.raft.wait_applied(index).await?;
-    }
-    let (number_of_files, bytes) = files.size();
-    let request = call.memory.clone();
-    let backup = call.blocking(move |shared| Ok(shared.kept.backups.begin(files, &request))).await?;
-    Ok(PinnedBackup {
-        backup,
-        node_id: call.raft.id(),
-        // The number distinguishes the backups of two clusters with the same `--initial-cluster` list.
-        cluster_id: call.raft.cluster().to_string(),
-        applied: last_entry,
-        // Highest revision that this entry can contain.
-        revision: last_entry.map_or(0, |index| seq_of(index, u16::MAX)),
-        log_time: last_entry.map_or(0, |index| call.store.log_time_at(index)).into(),
-        files: number_of_files,
-        bytes,
-    })
-}
-
-/// Returns the files whose names follow `after`.
-pub(super) fn backup_files(call: &ClientCall, backup: u64, after: &str) -> Result<Vec<BackupFile>, KvError> {
-    let files = call.kept.backups.get(backup, &call.memory)?.files_after(after, FILES_MAX);
-    let file = |file: kv_lsm::ExportedFile| BackupFile {
-        name: file.name,
-        bytes: file.bytes,
-        identity: file.identity,
-    };
-    Ok(files.into_iter().map(file).collect())
-}
-
-/// Reads a part of a file.
-pub(super) async fn read_backup(
-    call: &ClientCall,
-    backup: u64,
-    file: String,
-    offset: u64,
-    length: u32,
-) -> Result<BackupPart, KvError> {
-    let files = call.kept.backups.get(backup, &call.memory)?;
-    if length > READ_BYTES_MAX {
-        return Err(KvError::Invalid(format!("a read of {length} bytes; the maximum is {READ_BYTES_MAX}")));
-    }
-    call.memory.reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
-    let slot = call.kept.backups.read_slot().await;
-    let read = move |_: &Shared| {
-        let _slot = slot;
-        yield_processor();
-        // The number of slots also limits the threads that wait for object storage.
-        let bytes = kv_lsm::cold::waiting(Patience::Background, || files.read(&file, offset, length));
-        // Only this node has the file, so another attempt cannot help.
-        let bytes = bytes.map_err(|error| match error {
-            StoreError::Io(lost) if kv_vfs::is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
-            other => other,
-        });
-        Ok(match bytes {
-            // The caller is an administrator, and may see the answer of the object storage.
-            Err(error) if error.object_error().is_some() => Err(KvError::Unavailable(error.to_string())),
-            bytes => {
-                Ok(bytes.map(|bytes| BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })?)
-            }
-        })
-    };
-    call.blocking(read).await?
 }
 
 #[cfg(test)]

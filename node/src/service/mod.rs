@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod backups;
 mod call;
 mod cold;
 mod downloads;
@@ -9,7 +10,6 @@ mod errors;
 mod figures;
 mod hidden_keys;
 mod inventory;
-mod kept;
 mod kv;
 mod leases;
 mod listing;

@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::access::Access;
+use super::backups::OpenBackups;
 use super::call::{ColdReads, LongWork};
 use super::cold::problems::problems;
 use super::downloads::OpenDownloads;
 use super::figures::Overviews;
-use super::kept::KeptForClients;
 use super::reports;
 use super::scans::OpenScans;
 use super::turns::KeyTurns;
@@ -49,9 +49,9 @@ pub struct Shared {
     /// Metrics of the requests.
     pub requests: Requests,
     pub(super) access: Access,
-    pub(super) kept: KeptForClients,
     pub(super) scans: OpenScans,
     pub(super) downloads: OpenDownloads,
+    pub(super) backups: OpenBackups,
     pub(super) long_reads: LongWork,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
@@ -104,9 +104,9 @@ impl Shared {
             disk,
             requests: Requests::default(),
             access: Access::new(require_tokens),
-            kept: KeptForClients::default(),
             scans: OpenScans::default(),
             downloads: OpenDownloads::default(),
+            backups: OpenBackups::default(),
             long_reads: LongWork::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
@@ -158,8 +158,19 @@ impl Shared {
     /// Ends what the node keeps for clients that do not return. If the disk runs low, also gives up what it keeps for
     /// others.
     fn release_disk_space(&self) {
-        self.kept.prune(&self.scans, &self.downloads, &self.store, &self.disk);
-        self.store.keep_past_revisions(!self.disk.gives_up(Keeps::PastRevisions));
+        let Self { store, disk, scans, downloads, backups, .. } = self;
+        let (now, written) = (std::time::Instant::now(), store.write_stats().user_bytes);
+        scans.expire(now);
+        downloads.expire(now);
+        backups.expire(now);
+        if disk.gives_up(Keeps::Backups) {
+            backups.give_way(store);
+        }
+        if disk.gives_up(Keeps::Scans) {
+            scans.give_way(disk, written);
+            downloads.give_way();
+        }
+        store.keep_past_revisions(!disk.gives_up(Keeps::PastRevisions));
     }
 
     /// Returns the time since the last round of [`Shared::housekeeping`]. It is long if a disk or the async
