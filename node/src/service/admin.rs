@@ -73,7 +73,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn flush(self, _: Context) -> Result<(), KvError> {
-        maintenance::flush(&self.0.into()).await
+        maintenance::run_job(&self.0.into(), "flush".into(), |shared| shared.store.flush()).await
     }
 
     async fn gc_status(self, _: Context, any_garbage: bool) -> Result<GcStatus, KvError> {

@@ -15,10 +15,55 @@ use super::shared::Shared;
 
 /// Delay after which a refused caller may try again.
 const RETRY_AFTER_MS: u32 = 1_000;
+/// Maximum number of maintenance jobs at a time. Each one uses a thread, and reads or writes much data.
+const JOBS_MAX: usize = 4;
 
-/// Flushes the memtables.
-pub(super) async fn flush(shared: &Arc<Shared>) -> Result<(), KvError> {
-    run_job(shared, "flush".into(), |shared| shared.store.flush()).await
+/// Slots for maintenance jobs.
+#[derive(Debug)]
+pub(super) struct MaintenanceSlots(Arc<Semaphore>);
+
+impl Default for MaintenanceSlots {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(JOBS_MAX)))
+    }
+}
+
+impl MaintenanceSlots {
+    async fn run<T: Send + 'static>(
+        &self,
+        what: String,
+        work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, KvError> {
+        let Ok(slot) = self.0.clone().try_acquire_owned() else {
+            return Err(KvError::Busy { retry_after_ms: RETRY_AFTER_MS });
+        };
+        run_to_end(async move {
+            let done = crate::tasks::run_blocking(work).await;
+            drop(slot);
+            match done {
+                Ok(Ok(done)) => {
+                    tracing::info!("{what}: done");
+                    Ok(done)
+                }
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "{what}: not done");
+                    Err(refused(&error))
+                }
+                Err(error) => Err(KvError::Unknown(format!("{what} failed: {error}"))),
+            }
+        })
+        .await
+    }
+}
+
+/// Runs a job to its end, if a slot is free.
+pub(super) async fn run_job<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    what: String,
+    work: impl FnOnce(&Shared) -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, KvError> {
+    let node = shared.clone();
+    shared.maintenance.run(what, move || work(&node)).await
 }
 
 /// Compacts a range of keys.
@@ -81,42 +126,6 @@ pub(super) async fn verify_tables(shared: &Arc<Shared>) -> Result<TablesReport, 
             report.damages.extend(found.err().map(|error| error.to_string()));
         }
         Ok(report)
-    })
-    .await
-}
-
-/// Runs a job to its end, if a slot is free.
-pub(super) async fn run_job<T: Send + 'static>(
-    shared: &Arc<Shared>,
-    what: String,
-    work: impl FnOnce(&Shared) -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, KvError> {
-    let (slots, shared) = (shared.maintenance.0.clone(), shared.clone());
-    run_in_slot(slots, what, move || work(&shared)).await
-}
-
-async fn run_in_slot<T: Send + 'static>(
-    slots: Arc<Semaphore>,
-    what: String,
-    work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, KvError> {
-    let Ok(slot) = slots.try_acquire_owned() else {
-        return Err(KvError::Busy { retry_after_ms: RETRY_AFTER_MS });
-    };
-    run_to_end(async move {
-        let done = crate::tasks::run_blocking(work).await;
-        drop(slot);
-        match done {
-            Ok(Ok(done)) => {
-                tracing::info!("{what}: done");
-                Ok(done)
-            }
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "{what}: not done");
-                Err(refused(&error))
-            }
-            Err(error) => Err(KvError::Unknown(format!("{what} failed: {error}"))),
-        }
     })
     .await
 }
@@ -189,7 +198,6 @@ mod tests {
     use kv_vfs::{IoMode, MemVfs};
 
     use super::*;
-    use crate::service::shared::{JOBS_MAX, MaintenanceSlots};
 
     /// Catches: a job that ends with its call, at the caller's deadline.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -204,7 +212,8 @@ mod tests {
             done.send("done").unwrap();
             Ok(())
         };
-        let call = tokio::spawn(run_in_slot(slots.0.clone(), "a job".into(), work));
+        let same = MaintenanceSlots(slots.0.clone());
+        let call = tokio::spawn(async move { same.run("a job".into(), work).await });
         has_begun.await.unwrap();
         call.abort();
         assert!(call.await.unwrap_err().is_cancelled());
@@ -219,12 +228,12 @@ mod tests {
     async fn number_of_jobs_is_limited() {
         let slots = MaintenanceSlots::default();
         let taken = slots.0.clone().acquire_many_owned(JOBS_MAX as u32).await.unwrap();
-        let ask = || run_in_slot(slots.0.clone(), "a job".into(), || Ok(5));
+        let ask = || slots.run("a job".into(), || Ok(5));
         assert_eq!(ask().await, Err(KvError::Busy { retry_after_ms: RETRY_AFTER_MS }));
         drop(taken);
         assert_eq!(ask().await, Ok(5));
         let full = || Err::<(), _>(StoreError::NoRoom { why: "the disk is full".into() });
-        let refused = run_in_slot(slots.0.clone(), "a job".into(), full).await;
+        let refused = slots.run("a job".into(), full).await;
         assert!(matches!(refused, Err(KvError::Failed(why)) if why.contains("the disk is full")));
     }
 

@@ -9,7 +9,6 @@ use kv_api::stats::Stats;
 use kv_lsm::Store;
 use kv_lsm::cold::ColdStats;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use super::access::Access;
 use super::backups::OpenBackups;
@@ -17,6 +16,7 @@ use super::call::{ColdReads, LongWork};
 use super::cold::problems::problems;
 use super::downloads::OpenDownloads;
 use super::figures::Overviews;
+use super::maintenance::MaintenanceSlots;
 use super::reports;
 use super::scans::OpenScans;
 use super::turns::KeyTurns;
@@ -223,18 +223,5 @@ impl Shared {
     #[must_use]
     pub fn stats(&self) -> Option<Stats> {
         self.cached_stats.lock().clone()
-    }
-}
-
-/// Maximum number of maintenance jobs at a time. Each one uses a thread, and reads or writes much data.
-pub(super) const JOBS_MAX: usize = 4;
-
-/// Slots for maintenance jobs.
-#[derive(Debug)]
-pub(super) struct MaintenanceSlots(pub(super) Arc<Semaphore>);
-
-impl Default for MaintenanceSlots {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(JOBS_MAX)))
     }
 }
