@@ -23,7 +23,8 @@ use super::call::ClientCall;
 use super::hidden_keys::check_keys;
 use super::scans::scan;
 use super::shared::Shared;
-use super::{downloads, listing, reading, receipts, uploads, watch, writing};
+use super::uploads::{self, receipts};
+use super::{downloads, listing, reading, watch, writing};
 
 /// Implementation of [`Kv`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]

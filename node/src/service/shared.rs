@@ -20,7 +20,7 @@ use super::maintenance::MaintenanceSlots;
 use super::reports;
 use super::scans::OpenScans;
 use super::turns::KeyTurns;
-use super::upload_limits::{UploadLimits, Uploads};
+use super::uploads::{UploadLimits, Uploads};
 use super::watchers::Watchers;
 use crate::disk::{DiskGuard, Keeps};
 use crate::metrics::requests::Requests;
@@ -111,7 +111,7 @@ impl Shared {
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
             turns: KeyTurns::default(),
-            uploads: Uploads { limits: uploads, ..Uploads::default() },
+            uploads: Uploads::new(uploads),
             watchers: Watchers::default(),
             maintenance,
             overviews: Overviews::default(),

@@ -29,8 +29,7 @@ use super::hidden_keys::check_keys;
 use super::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
 use super::range_checks::check_cost;
 use super::shared::Shared;
-use super::upload_limits::CountedWrite;
-use super::uploads;
+use super::uploads::{self, CountedWrite};
 use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS};
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
@@ -243,8 +242,8 @@ async fn prepare_parts(
     }
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;
-    let counted = uploads::admit(call, write).await?;
-    let (user, upload_ttl) = (call.user_name().to_owned(), call.uploads.limits.ttl);
+    let counted = call.uploads.admit(call, write).await?;
+    let (user, upload_ttl) = (call.user_name().to_owned(), call.uploads.ttl());
     let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
     for (number, change) in write.changes.iter().enumerate() {
         match change {

@@ -12,10 +12,10 @@ use kv_api::uploads::UploadName;
 use kv_lsm::{ScanItem, ScanRange, Store, StoreError};
 use kv_vlog::UploadId;
 
-use super::call::ClientCall;
-use super::hidden_keys::check_keys;
-use super::reading::PAGE_VERSIONS_MAX;
-use super::uploads::{part_key, record_key};
+use super::{part_key, record_key};
+use crate::service::call::ClientCall;
+use crate::service::hidden_keys::check_keys;
+use crate::service::reading::PAGE_VERSIONS_MAX;
 
 /// Length of the parts after which a page ends.
 const PAGE_BYTES: usize = 256 << 10;
@@ -23,7 +23,7 @@ const PAGE_BYTES: usize = 256 << 10;
 const PART_BYTES: usize = 40;
 
 /// Returns the record of an upload, and the first of these parts; `None` if there is no such upload.
-pub(super) async fn page(
+pub(crate) async fn page(
     call: &ClientCall,
     name: UploadName,
     parts: RangeInclusive<u16>,

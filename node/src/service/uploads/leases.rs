@@ -13,10 +13,10 @@ use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{PART_PREFIX, UploadId};
 use tokio::time::{Instant, sleep};
 
-use super::call::ClientCall;
-use super::shared::Shared;
-use super::uploads;
+use super::{delete_keys, number_of};
 use crate::raft::features::PARTS;
+use crate::service::call::ClientCall;
+use crate::service::shared::Shared;
 use crate::tasks::run_blocking;
 
 /// Time between two passes over the keys of the uploads.
@@ -43,7 +43,7 @@ pub(crate) async fn end_abandoned_uploads(shared: Arc<Shared>) {
                 before.get(&id).filter(|(old, _)| *old == revision).map_or_else(Instant::now, |(_, at)| *at);
             seen.insert(id, (revision, since));
             if now.saturating_duration_since(since) >= LEASE_TIME {
-                match uploads::delete_keys(&ClientCall::without_request(shared.clone()), id).await {
+                match delete_keys(&ClientCall::without_request(shared.clone()), id).await {
                     Ok(()) => tracing::info!("ended an upload whose writer is gone"),
                     Err(error) => tracing::debug!(%error, "cannot end an upload whose writer is gone"),
                 }
@@ -59,7 +59,7 @@ fn leased_uploads(store: &Store) -> Result<BTreeMap<UploadId, Revision>, StoreEr
         for item in store.scan(range.clone())? {
             let item = item?;
             let Some((id, _)) = UploadId::of_key(&item.key) else { continue };
-            if is_leased(uploads::number_of(id)) {
+            if is_leased(number_of(id)) {
                 let newest = leased.entry(id).or_insert(item.revision);
                 *newest = item.revision.max(*newest);
             } else if let Some(next) = ScanRange::of_upload(id).to {

@@ -1,9 +1,12 @@
-//! Unfinished uploads: their records, their sums, and the calls that list and end them.
+//! Unfinished uploads: their records, and the calls that list and end them.
 //!
 //! The keys of an upload are hidden. After its parts comes its *record*, which names key and user. The revision of the
 //! record is the token of the upload.
 
-use std::collections::BTreeMap;
+mod leases;
+mod limits;
+pub(super) mod receipts;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,24 +14,23 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::multipart::{OpenMultipart, is_multipart};
-use kv_api::once::{AtomicWrite, KeyChange};
 use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{ScanItem, ScanRange, Store, StoreError};
 use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+
+pub(crate) use leases::end_abandoned_uploads;
+pub use limits::UploadLimits;
+pub(crate) use limits::{CountedWrite, UploadSpace, Uploads};
 
 use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::check_keys;
 use super::shared::Shared;
-use super::upload_limits::{CountedWrite, UploadSums};
 use crate::raft::features::PARTS;
 
 /// Number in the key of an upload's record.
 const RECORD: u32 = u32::MAX;
-/// Time after which the sums of all users are computed again.
-const SUMS_AGE_MAX: Duration = Duration::from_secs(10);
 /// Length of the parts after which a list of parts ends. Each part is read for it.
 const LISTED_PART_BYTES_MAX: u64 = 64 << 20;
 /// Length of the keys after which a list of uploads ends.
@@ -51,27 +53,8 @@ pub(super) fn record_key(name: &UploadName) -> Bytes {
 }
 
 /// Returns the number in the name of an upload.
-pub(super) fn number_of(id: UploadId) -> u64 {
+fn number_of(id: UploadId) -> u64 {
     id.0.last_chunk().copied().map_or(0, u64::from_be_bytes)
-}
-
-/// Space that one upload can have on this node.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct UploadSpace {
-    /// The setting `limits.upload_bytes_max`.
-    pub bytes_max: Option<u64>,
-    /// Disk space that is free for puts, in bytes.
-    pub free_bytes: u64,
-}
-
-impl UploadSpace {
-    pub(crate) fn of(shared: &Shared) -> Self {
-        let (free_bytes, put_free_min) = shared.disk.bytes();
-        Self {
-            bytes_max: shared.uploads.limits.bytes_max,
-            free_bytes: free_bytes.saturating_sub(put_free_min),
-        }
-    }
 }
 
 /// Returns the value of an upload's record.
@@ -82,59 +65,6 @@ pub(super) fn record_value(name: &UploadName, user: &str, ttl: Duration) -> Resu
         ttl_seconds: ttl.as_secs(),
     });
     record.map(Bytes::from).map_err(|error| KvError::Failed(error.to_string()))
-}
-
-/// Counts the new uploads and parts of a write for its user. Returns `None` if it has none.
-///
-/// # Errors
-/// The user has reached a limit.
-pub(super) async fn admit(call: &ClientCall, write: &AtomicWrite) -> Result<Option<CountedWrite>, KvError> {
-    let mut added = UploadSums::default();
-    for change in &write.changes {
-        match change {
-            KeyChange::BeginUpload { name } => {
-                let key = record_key(name);
-                let is_new = call.read_store(move |store| Ok(store.find(&key)?.is_none())).await?;
-                added.uploads += usize::from(is_new);
-            }
-            KeyChange::PutPart { value, .. } => added.stored_bytes += value.len() as u64,
-            _ => {}
-        }
-    }
-    if (added.uploads, added.stored_bytes) == (0, 0) {
-        return Ok(None);
-    }
-    let (user, mut known) = (call.user_name().to_owned(), call.uploads.sums.lock().await);
-    let check = |sums: &BTreeMap<String, UploadSums>| {
-        call.uploads.limits.check(&call.disk, sums.get(&user).copied().unwrap_or_default(), added)
-    };
-    // Only new sums refuse a write: uploads may have ended, and parts are shorter after compression.
-    let (_, sums) = match known.take().filter(|(at, sums)| at.elapsed() < SUMS_AGE_MAX && check(sums).is_ok())
-    {
-        Some(recent) => known.insert(recent),
-        None => {
-            // The new sums would lack the writes that were admitted, but are not applied yet.
-            drop(call.uploads.counted.write().await);
-            known.insert((Instant::now(), call.read_store(|store| sums_by_user(store)).await?))
-        }
-    };
-    check(sums)?;
-    let sums = sums.entry(user).or_default();
-    sums.uploads += added.uploads;
-    sums.stored_bytes += added.stored_bytes;
-    Ok(Some(call.uploads.counted.clone().read_owned().await))
-}
-
-/// Leaves out the uploads whose records are in object storage: a write must not wait for it.
-fn sums_by_user(store: &Arc<Store>) -> Result<BTreeMap<String, UploadSums>, StoreError> {
-    let mut by_user = BTreeMap::<String, UploadSums>::new();
-    each_upload(store, ScanRange::prefix(PART_PREFIX), StoreError::needs_object_store, |found| {
-        let sums = by_user.entry(found.upload.user).or_default();
-        sums.uploads += 1;
-        sums.stored_bytes += found.stored_bytes;
-        true
-    })?;
-    Ok(by_user)
 }
 
 /// An upload as the store has it.
@@ -237,37 +167,30 @@ async fn list_some(
     hidden.from = hidden
         .from
         .max(after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default());
-    let ttl = call.uploads.limits.ttl.as_secs();
+    let ttl = call.uploads.ttl().as_secs();
     let read = move |store: &Arc<Store>| {
         let (mut listed, mut key_bytes) = (Vec::new(), 0);
-        each_upload(
-            store,
-            hidden.clone(),
-            |_| false,
-            |FoundUpload {
-                 upload, expires: [ends, newest], ttl_seconds, record: (token, begun_at), ..
-             }| {
-                let key = &upload.name.key;
-                if is_wanted(upload.name.number)
-                    && ends > now
-                    && *key >= from
-                    && to.as_ref().is_none_or(|to| key < to)
-                {
-                    key_bytes += key.len();
-                    // The setting may have changed before or after the newest key was written.
-                    let ages =
-                        [ttl, ttl_seconds].map(|ttl| (u64::from(now) + ttl + 1).checked_sub(newest.into()));
-                    let idle_seconds = ages.into_iter().flatten().min().unwrap_or_default().saturating_sub(1);
-                    let upload = UnfinishedUpload { idle_seconds, ..upload };
-                    listed.push(OpenMultipart {
-                        upload,
-                        token,
-                        begun_at: begun_at.unwrap_or_default().into(),
-                    });
-                }
-                listed.len() < LISTED_MAX && key_bytes < LISTED_KEY_BYTES_MAX
-            },
-        )?;
+        let each = |found| {
+            let FoundUpload {
+                upload, expires: [ends, newest], ttl_seconds, record: (token, begun_at), ..
+            } = found;
+            let key = &upload.name.key;
+            if is_wanted(upload.name.number)
+                && ends > now
+                && *key >= from
+                && to.as_ref().is_none_or(|to| key < to)
+            {
+                key_bytes += key.len();
+                // The setting may have changed before or after the newest key was written.
+                let ages =
+                    [ttl, ttl_seconds].map(|ttl| (u64::from(now) + ttl + 1).checked_sub(newest.into()));
+                let idle_seconds = ages.into_iter().flatten().min().unwrap_or_default().saturating_sub(1);
+                let upload = UnfinishedUpload { idle_seconds, ..upload };
+                listed.push(OpenMultipart { upload, token, begun_at: begun_at.unwrap_or_default().into() });
+            }
+            listed.len() < LISTED_MAX && key_bytes < LISTED_KEY_BYTES_MAX
+        };
+        each_upload(store, hidden.clone(), |_| false, each)?;
         Ok(listed)
     };
     call.read_store(read).await
@@ -314,7 +237,7 @@ pub(super) async fn end(call: &ClientCall, name: UploadName) -> Result<(), KvErr
 }
 
 /// [`end`] for an upload whose name may be unknown.
-pub(super) async fn delete_keys(call: &ClientCall, id: UploadId) -> Result<(), KvError> {
+async fn delete_keys(call: &ClientCall, id: UploadId) -> Result<(), KvError> {
     call.raft.log_time().await?;
     let range = ScanRange::of_upload(id);
     let delete_some = async || {
