@@ -26,7 +26,6 @@ mod shared;
 mod turns;
 mod uploads;
 mod watch;
-mod watchers;
 mod writing;
 
 use std::sync::Arc;

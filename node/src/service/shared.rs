@@ -21,8 +21,9 @@ use super::reports;
 use super::scans::OpenScans;
 use super::turns::KeyTurns;
 use super::uploads::{UploadLimits, Uploads};
-use super::watchers::Watchers;
+use super::watch::Watchers;
 use crate::disk::{DiskGuard, Keeps};
+use crate::metrics::Metrics;
 use crate::metrics::requests::Requests;
 use crate::raft::RaftNode;
 use crate::tasks::OwnThread;
@@ -210,6 +211,16 @@ impl Shared {
     #[must_use]
     pub fn requests_without_token(&self) -> u64 {
         self.access.requests_without_token()
+    }
+
+    /// Wakes the watchers whose ranges change. Runs until aborted.
+    pub async fn wake_watchers(self: Arc<Self>) {
+        self.watchers.dispatch(&self.raft, &self.store).await;
+    }
+
+    /// Adds the metrics of watchers and of the list of changes.
+    pub fn watch_metrics(&self, metrics: &mut Metrics<'_>) {
+        self.watchers.metrics(&self.store, metrics);
     }
 
     /// Returns true if this node refuses clients without a token.
