@@ -140,10 +140,11 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
-        match run {
-            true => scrub::run(&self.0.into()).await,
-            false => self.0.into().blocking(|shared| Ok(shared.scrub_report())).await,
-        }
+        let call = self.0.into();
+        let so_far = |Shared { raft, store, scrubs, .. }: &Shared| {
+            Ok(ScrubReport { node_id: raft.id(), damages: store.damages(), ..scrubs.counts() })
+        };
+        if run { scrub::run(&call).await } else { call.blocking(so_far).await }
     }
 
     async fn compare_contents(self, _: Context) -> Result<ContentsReport, KvError> {

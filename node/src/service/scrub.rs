@@ -9,6 +9,7 @@ use kv_api::admin::ScrubReport;
 use kv_lsm::table::TableError;
 use kv_lsm::{StoreError, VerifiableFile};
 use kv_vfs::{Clock, is_bad_sector};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::maintenance::run_job;
@@ -27,9 +28,42 @@ const REPAIR_INTERVAL: Duration = Duration::from_millis(200);
 
 const DAY: Duration = Duration::from_secs(86_400);
 
+/// Results of the scrubs since the start of the node. The other fields of the report are unused.
+#[derive(Debug, Default)]
+pub(super) struct Scrubs(Mutex<ScrubReport>);
+
+impl Scrubs {
+    pub(super) fn counts(&self) -> ScrubReport {
+        self.0.lock().clone()
+    }
+
+    /// Counts a verified file. Returns true if it is damaged.
+    fn note_verified(&self, file: VerifiableFile, verified: Result<u64, StoreError>) -> bool {
+        let mut scrubbed = self.0.lock();
+        match verified {
+            Ok(bytes) => {
+                scrubbed.files += u64::from(bytes > 0);
+                scrubbed.bytes += bytes;
+                false
+            }
+            Err(error) if error.is_damage() || is_unreadable(&error) => {
+                tracing::warn!(%error, ?file, "a scrub has found damage");
+                scrubbed.files += 1;
+                scrubbed.damaged += 1;
+                true
+            }
+            // For example, too many open files. The next scrub tries again.
+            Err(error) => {
+                tracing::warn!(%error, ?file, "a file was not verified");
+                false
+            }
+        }
+    }
+}
+
 /// Verifies each file once in `days` days. Runs until aborted. 0: never.
 pub async fn scrub_in_background(shared: Arc<Shared>, clock: Arc<dyn Clock>, days: u32) {
-    shared.scrubbed.lock().days = u64::from(days);
+    shared.scrubs.0.lock().days = u64::from(days);
     let period = DAY * days;
     if period.is_zero() {
         return;
@@ -43,7 +77,7 @@ pub async fn scrub_in_background(shared: Arc<Shared>, clock: Arc<dyn Clock>, day
         for file in shared.store.files().into_iter().filter(|file| is_due(*file, now, elapsed, period)) {
             let store = shared.store.clone();
             match crate::tasks::run_blocking(move || store.verify_file(file)).await {
-                Ok(verified) => _ = shared.note_verified(file, verified),
+                Ok(verified) => _ = shared.scrubs.note_verified(file, verified),
                 Err(panic) => tracing::warn!(%panic, ?file, "a file was not verified"),
             }
         }
@@ -79,13 +113,13 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
                 // The store does not list this failure, but the file must not count as intact.
                 report.damages.push(error.to_string());
             }
-            report.damaged += u64::from(shared.note_verified(file, verified));
+            report.damaged += u64::from(shared.scrubs.note_verified(file, verified));
         }
         Ok(report)
     });
     let mut report = verified.await?;
     repair(shared).await;
-    report.days = shared.scrubbed.lock().days;
+    report.days = shared.scrubs.0.lock().days;
     report.damages.extend(shared.store.damages());
     Ok(report)
 }
@@ -113,43 +147,6 @@ async fn repair(shared: &Shared) {
 /// Returns true if the disk cannot read a file that the store needs, or the file is missing.
 fn is_unreadable(error: &StoreError) -> bool {
     matches!(error, StoreError::Io(why) | StoreError::Table(TableError::Io(why)) if is_bad_sector(why) || why.kind() == ErrorKind::NotFound)
-}
-
-impl Shared {
-    /// Returns the numbers of files and bytes that scrubs have verified since the start of the node.
-    #[must_use]
-    pub fn scrub_counts(&self) -> ScrubReport {
-        self.scrubbed.lock().clone()
-    }
-
-    /// Counts a verified file. Returns true if it is damaged.
-    fn note_verified(&self, file: VerifiableFile, verified: Result<u64, StoreError>) -> bool {
-        let mut scrubbed = self.scrubbed.lock();
-        match verified {
-            Ok(bytes) => {
-                scrubbed.files += u64::from(bytes > 0);
-                scrubbed.bytes += bytes;
-                false
-            }
-            Err(error) if error.is_damage() || is_unreadable(&error) => {
-                tracing::warn!(%error, ?file, "a scrub has found damage");
-                scrubbed.files += 1;
-                scrubbed.damaged += 1;
-                true
-            }
-            // For example, too many open files. The next scrub tries again.
-            Err(error) => {
-                tracing::warn!(%error, ?file, "a file was not verified");
-                false
-            }
-        }
-    }
-
-    /// Returns the results since the start of the node.
-    pub(super) fn scrub_report(&self) -> ScrubReport {
-        let scrubbed = self.scrubbed.lock().clone();
-        ScrubReport { node_id: self.raft.id(), damages: self.store.damages(), ..scrubbed }
-    }
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use super::figures::Overviews;
 use super::maintenance::MaintenanceSlots;
 use super::reports;
 use super::scans::OpenScans;
+use super::scrub::Scrubs;
 use super::turns::KeyTurns;
 use super::uploads::{UploadLimits, Uploads};
 use super::watch::Watchers;
@@ -53,6 +54,7 @@ pub struct Shared {
     pub(super) scans: OpenScans,
     pub(super) downloads: OpenDownloads,
     pub(super) backups: OpenBackups,
+    pub(super) scrubs: Scrubs,
     pub(super) long_reads: LongWork,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
@@ -63,8 +65,6 @@ pub struct Shared {
     pub(super) overviews: Overviews,
     /// Held during a pass over the keys of a prefix.
     pub(super) inventory_turn: tokio::sync::Mutex<()>,
-    /// Results of the scrub since the start of the node. Its other fields are unused.
-    pub(super) scrubbed: Mutex<ScrubReport>,
     /// Cached statistics of the store.
     pub(super) cached_stats: Mutex<Option<Stats>>,
     /// The same for its cold files.
@@ -108,6 +108,7 @@ impl Shared {
             scans: OpenScans::default(),
             downloads: OpenDownloads::default(),
             backups: OpenBackups::default(),
+            scrubs: Scrubs::default(),
             long_reads: LongWork::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
@@ -117,7 +118,6 @@ impl Shared {
             maintenance,
             overviews: Overviews::default(),
             inventory_turn: tokio::sync::Mutex::default(),
-            scrubbed: Mutex::default(),
             cached_stats,
             cached_cold: Mutex::default(),
             last_round: Mutex::new(tokio::time::Instant::now()),
@@ -221,6 +221,12 @@ impl Shared {
     /// Adds the metrics of watchers and of the list of changes.
     pub fn watch_metrics(&self, metrics: &mut Metrics<'_>) {
         self.watchers.metrics(&self.store, metrics);
+    }
+
+    /// Returns the numbers of files and bytes that scrubs have verified since the start of the node.
+    #[must_use]
+    pub fn scrub_counts(&self) -> ScrubReport {
+        self.scrubs.counts()
     }
 
     /// Returns true if this node refuses clients without a token.
