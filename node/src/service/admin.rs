@@ -128,7 +128,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn overview(self, _: Context, recount: bool) -> Result<String, KvError> {
-        Ok(self.0.into().overview_json(recount).await)
+        Ok(self.0.into().overviews.json(recount).await)
     }
 
     async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {

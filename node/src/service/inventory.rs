@@ -12,12 +12,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::{check_keys, hidden};
+use super::reports::keep_settings;
 use super::shared::Shared;
 
 /// Number of the largest keys in an answer.
 const LARGEST_KEYS: usize = 3;
 /// Length of the prefixes after which an answer has no further groups.
 const PREFIX_BYTES_MAX: usize = 1 << 20;
+
+/// Right to pass over the keys of a prefix. One request has it at a time.
+#[derive(Debug, Default)]
+pub(super) struct InventoryTurn(tokio::sync::Mutex<()>);
 
 /// Returns the sizes of the keys with a prefix. Such requests take turns, and end when their caller gives up.
 pub(super) async fn prefix_usage(
@@ -26,7 +31,7 @@ pub(super) async fn prefix_usage(
     limit: u32,
 ) -> Result<PrefixUsage, KvError> {
     call.raft.read_barrier().await?;
-    let (_turn, given_up) = (call.inventory_turn.lock().await, CancellationToken::new());
+    let (_turn, given_up) = (call.inventory.0.lock().await, CancellationToken::new());
     let _gives_up = given_up.clone().drop_guard();
     call.read_store(move |store| count(store, &prefix, limit, &given_up)).await
 }
@@ -115,7 +120,7 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
     let range = ScanRange { to: Some([&key, &b"\0"[..]].concat().into()), from: key };
     let read = move |node: &Shared, _: &Attempt| {
         let store = &node.store;
-        let mut history = KeyHistory { keep: node.keep_settings(), ..KeyHistory::default() };
+        let mut history = KeyHistory { keep: keep_settings(store), ..KeyHistory::default() };
         store.visit_versions(range.clone(), |KeptVersion { revision, value, metadata, usage, .. }| {
             if *usage != VersionUse::Dead {
                 history.count += 1;

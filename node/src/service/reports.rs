@@ -143,6 +143,14 @@ pub fn kept_data(store: &Store) -> Result<Vec<KeptData>, StoreError> {
     Ok([log].into_iter().chain(past).chain(readers).chain(downloads).collect())
 }
 
+/// Returns the settings that keep past revisions.
+pub(super) fn keep_settings(store: &Store) -> Option<String> {
+    let kv_lsm::Options { keep_versions, keep_age, .. } = store.options();
+    let versions = (*keep_versions > 0).then(|| format!("engine.keep_versions = {keep_versions}"));
+    let age = keep_age.map(|age| format!("engine.keep_age_ms = \"{}\"", humantime::format_duration(age)));
+    versions.into_iter().chain(age).reduce(|versions, age| format!("{versions} and {age}"))
+}
+
 /// Converts the result of one GC run.
 pub fn gc_run(run: kv_lsm::GcRun) -> GcRun {
     GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kv_api::Limits;
 use kv_api::admin::{Problem, ScrubReport};
+use kv_api::overview::PartBytes;
 use kv_api::stats::Stats;
 use kv_lsm::Store;
 use kv_lsm::cold::ColdStats;
+use kv_vfs::Clock;
 use parking_lot::Mutex;
 
 use super::access::Access;
@@ -15,8 +18,9 @@ use super::backups::OpenBackups;
 use super::call::{ColdReads, LongWork};
 use super::cold::problems::problems;
 use super::downloads::OpenDownloads;
-use super::figures::Overviews;
+use super::inventory::InventoryTurn;
 use super::maintenance::MaintenanceSlots;
+use super::overview::Overviews;
 use super::reports;
 use super::scans::OpenScans;
 use super::scrub::Scrubs;
@@ -62,9 +66,8 @@ pub struct Shared {
     pub(super) uploads: Uploads,
     pub(super) watchers: Watchers,
     pub(super) maintenance: MaintenanceSlots,
-    pub(super) overviews: Overviews,
-    /// Held during a pass over the keys of a prefix.
-    pub(super) inventory_turn: tokio::sync::Mutex<()>,
+    pub(super) overviews: Arc<Overviews>,
+    pub(super) inventory: InventoryTurn,
     /// Cached statistics of the store.
     pub(super) cached_stats: Mutex<Option<Stats>>,
     /// The same for its cold files.
@@ -98,6 +101,7 @@ impl Shared {
         uploads: UploadLimits,
     ) -> Arc<Self> {
         let (maintenance, cached_stats) = (MaintenanceSlots::default(), Mutex::default());
+        let overviews = Overviews::new(raft.clone(), store.clone());
         Arc::new(Self {
             raft,
             store,
@@ -116,8 +120,8 @@ impl Shared {
             uploads: Uploads::new(uploads),
             watchers: Watchers::default(),
             maintenance,
-            overviews: Overviews::default(),
-            inventory_turn: tokio::sync::Mutex::default(),
+            overviews,
+            inventory: InventoryTurn::default(),
             cached_stats,
             cached_cold: Mutex::default(),
             last_round: Mutex::new(tokio::time::Instant::now()),
@@ -227,6 +231,23 @@ impl Shared {
     #[must_use]
     pub fn scrub_counts(&self) -> ScrubReport {
         self.scrubs.counts()
+    }
+
+    /// Samples the load of this node, tells it to the other members, and keeps the sum of all. Runs until aborted. `page`:
+    /// URL of the status page.
+    pub async fn sample_load(self: Arc<Self>, clock: Arc<dyn Clock>, page: Option<String>) {
+        self.overviews.sample_load(&self, clock, page).await;
+    }
+
+    /// Returns the overview as JSON, at most 2 s old.
+    pub async fn status_json(self: Arc<Self>) -> Bytes {
+        self.overviews.status_json().await
+    }
+
+    /// Returns the last known bytes of each part of the disk, and renews them for the next call.
+    #[must_use]
+    pub fn disk_parts(self: &Arc<Self>) -> PartBytes {
+        self.overviews.disk_parts()
     }
 
     /// Returns true if this node refuses clients without a token.

@@ -1,0 +1,244 @@
+//! Makes the [`Overview`] of this node from figures in memory.
+//!
+//! Those of the disk are renewed in the background, and only when somebody asks. A viewer waits for them briefly, so a
+//! disk that hangs does not block it.
+
+mod load;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_api::overview::{DiskOverview, JobOverview, Overview, PartBytes, SegmentOverview};
+use kv_lsm::{Census, FileParts, Store, StoreError};
+use kv_vfs::Clock;
+use parking_lot::Mutex;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+
+use self::load::{STEP, Samples};
+use super::reports::{keep_settings, level};
+use super::shared::Shared;
+use crate::raft::RaftNode;
+use crate::raft::features::{Figures, LoadCounts};
+
+/// Time for which viewers of the page get the same document.
+const DOCUMENT_AGE_MAX: Duration = Duration::from_secs(2);
+/// Number of times that a node renews its own figures between two samples.
+const FIGURES_PER_STEP: u32 = 5;
+/// Time from the start of a job until viewers no longer wait for it.
+const WAIT_MAX: Duration = Duration::from_millis(750);
+/// Pause after a census, as a multiple of its duration: for viewers, and for a caller that asks for a new one.
+const CENSUS_PAUSES: (u32, u32) = (1_000, 100);
+/// A census that has taken less needs no pause if a caller asks for a new one.
+const QUICK_CENSUS: Duration = Duration::from_millis(500);
+
+/// Figures of the overview.
+#[derive(Debug)]
+pub(super) struct Overviews {
+    raft: RaftNode,
+    store: Arc<Store>,
+    samples: Mutex<Samples>,
+    census: Mutex<Option<LastCensus>>,
+    counting: SingleJob,
+    disk: Mutex<Option<Arc<DiskFigures>>>,
+    mapping: SingleJob,
+    /// The last JSON document, and its time. Locked while the next one is made.
+    document: tokio::sync::Mutex<Option<(Instant, Bytes)>>,
+}
+
+impl Overviews {
+    pub(super) fn new(raft: RaftNode, store: Arc<Store>) -> Arc<Self> {
+        let (samples, census, disk, document) = Default::default();
+        let (counting, mapping) = Default::default();
+        Arc::new(Self { raft, store, samples, census, counting, disk, mapping, document })
+    }
+
+    pub(super) async fn sample_load(&self, shared: &Shared, clock: Arc<dyn Clock>, page: Option<String>) {
+        let (started, started_ms, mut steps) =
+            (Instant::now(), clock.unix_ms(), interval(STEP / FIGURES_PER_STEP));
+        steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        for round in 0u64.. {
+            steps.tick().await;
+            self.raft.set_figures(Figures {
+                started_ms,
+                disk_bytes: shared.stats().map(|stats| stats.disk.bytes),
+                free_bytes: Some(shared.disk.bytes().0).filter(|free| *free != u64::MAX),
+                page: page.clone(),
+                load: LoadCounts {
+                    ms: started.elapsed().as_millis() as u64,
+                    ..shared.requests.load_counts()
+                },
+            });
+            if round > 0 && round.is_multiple_of(FIGURES_PER_STEP.into()) {
+                self.samples.lock().add(self.raft.leader(), self.raft.figures());
+            }
+        }
+    }
+
+    pub(super) async fn status_json(self: &Arc<Self>) -> Bytes {
+        let mut document = self.document.lock().await;
+        if let Some((_, json)) = document.as_ref().filter(|(made, _)| made.elapsed() < DOCUMENT_AGE_MAX) {
+            return json.clone();
+        }
+        let recount = false;
+        let json = Bytes::from(self.json(recount).await);
+        document.insert((Instant::now(), json)).1.clone()
+    }
+
+    pub(super) async fn json(self: &Arc<Self>, recount: bool) -> String {
+        self.renew_disk_figures(recount).await;
+        // Texts and finite numbers can always be encoded.
+        serde_json::to_string(&self.overview()).unwrap_or_default()
+    }
+
+    async fn renew_disk_figures(self: &Arc<Self>, recount: bool) {
+        if self.census.lock().as_ref().is_none_or(|last| last.is_outdated(recount)) {
+            let overviews = self.clone();
+            self.counting.run(move || overviews.take_census()).await;
+        }
+        let overviews = self.clone();
+        let map_disk = move || match overviews.disk_figures() {
+            Ok(figures) => *overviews.disk.lock() = Some(Arc::new(figures)),
+            Err(error) => tracing::debug!(%error, "the overview keeps its last figures of the disk"),
+        };
+        self.mapping.run(map_disk).await;
+    }
+
+    fn overview(&self) -> Overview {
+        let figures = self.disk.lock().clone();
+        let (health, mut members) = self.raft.last_health();
+        if let Some((own, figures)) =
+            members.iter_mut().find(|own| own.id == health.node_id).zip(figures.as_ref())
+        {
+            own.disk_bytes = Some(figures.disk.bytes);
+        }
+        let job = |work: Arc<kv_lsm::WorkProgress>| JobOverview {
+            kind: work.kind.clone(),
+            started_ms: work.started_ms,
+            done_bytes: work.done_bytes(),
+            total_bytes: work.total_bytes,
+        };
+        Overview {
+            at_ms: self.store.unix_ms(),
+            node_id: health.node_id,
+            cluster_id: health.cluster_id,
+            leader_id: health.leader_id,
+            problems: health.problems,
+            members,
+            load: self.samples.lock().history(),
+            disk: figures.as_ref().map(|figures| figures.disk.clone()),
+            levels: figures.as_ref().map(|figures| figures.levels.clone()).unwrap_or_default(),
+            segments: figures.as_ref().map(|figures| figures.segments.clone()).unwrap_or_default(),
+            jobs: self.store.running_work().into_iter().map(job).collect(),
+        }
+    }
+
+    fn take_census(&self) {
+        let began = Instant::now();
+        let counted =
+            self.store.census().inspect_err(|error| tracing::debug!(%error, "cannot count live data"));
+        *self.census.lock() = Some(LastCensus {
+            ended_ms: counted.is_ok().then(|| self.store.unix_ms()),
+            census: Arc::new(counted.unwrap_or_default()),
+            took: began.elapsed(),
+            ended: Instant::now(),
+        });
+    }
+
+    fn disk_figures(&self) -> Result<DiskFigures, StoreError> {
+        let last = self.census.lock().clone();
+        let counted_ms = last.as_ref().and_then(|last| last.ended_ms);
+        let map = self.store.disk_map(&last.map(|last| last.census).unwrap_or_default())?;
+        let (vfs, dir) = self.store.data_dir();
+        let space = vfs.space(dir)?;
+        let disk = DiskOverview::new(map.parts.by_name(), Some((space.available, space.total)));
+        let segment = |FileParts { segment, file, parts, state }| SegmentOverview {
+            segment,
+            file,
+            parts: parts.by_name(),
+            state: state.map(str::to_owned),
+            files: None,
+        };
+        Ok(DiskFigures {
+            disk: DiskOverview { keep: keep_settings(&self.store), counted_ms, ..disk },
+            levels: (0..).zip(&self.store.levels()).map(level).collect(),
+            segments: SegmentOverview::merged(&map.files.into_iter().map(segment).collect::<Vec<_>>()),
+        })
+    }
+
+    pub(super) fn disk_parts(self: &Arc<Self>) -> PartBytes {
+        let (overviews, recount) = (self.clone(), false);
+        tokio::spawn(async move { overviews.renew_disk_figures(recount).await });
+        self.disk.lock().as_ref().map(|figures| figures.disk.parts.clone()).unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Debug)]
+struct LastCensus {
+    /// Empty after a failed pass.
+    census: Arc<Census>,
+    took: Duration,
+    ended: Instant,
+    ended_ms: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct DiskFigures {
+    disk: DiskOverview,
+    levels: Vec<kv_api::stats::Level>,
+    segments: Vec<SegmentOverview>,
+}
+
+/// Blocking work of which one runs at a time.
+#[derive(Debug, Default)]
+struct SingleJob {
+    running: Arc<tokio::sync::Mutex<()>>,
+    began: Mutex<Option<Instant>>,
+}
+
+impl SingleJob {
+    /// Starts `work`, unless a job runs. Waits for the job until [`WAIT_MAX`] after its start.
+    async fn run(&self, work: impl FnOnce() + Send + 'static) {
+        if let Ok(running) = self.running.clone().try_lock_owned() {
+            *self.began.lock() = Some(Instant::now());
+            tokio::spawn(crate::tasks::run_blocking(move || {
+                work();
+                drop(running);
+            }));
+        }
+        let began = self.began.lock().unwrap_or_else(Instant::now);
+        drop(timeout_at(began + WAIT_MAX, self.running.lock()).await);
+    }
+}
+
+impl LastCensus {
+    fn is_outdated(&self, recount: bool) -> bool {
+        let (for_viewers, on_request) = CENSUS_PAUSES;
+        let pause = match recount {
+            true if self.took < QUICK_CENSUS => Duration::ZERO,
+            true => self.took * on_request,
+            false => self.took * for_viewers,
+        };
+        self.ended.elapsed() >= pause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: viewers that each wait for a disk that hangs, or start another job for it.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_the_first_viewer_waits_for_a_job_that_hangs() {
+        let (job, (end, ended)) = (SingleJob::default(), std::sync::mpsc::channel::<()>());
+        job.run(move || assert!(ended.recv().is_err())).await;
+        let first_began = *job.began.lock();
+        assert!(first_began.unwrap().elapsed() >= WAIT_MAX);
+        job.run(|| ()).await;
+        assert_eq!(*job.began.lock(), first_began);
+        drop(end);
+        drop(job.running.lock().await);
+        job.run(|| ()).await;
+        assert!(*job.began.lock() > first_began);
+    }
+}
