@@ -61,7 +61,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
-        cold::status(&self.0.into(), with_files).await
+        let call = self.0.into();
+        let is_admin = call.is_admin();
+        call.blocking(move |shared| cold::status_json(shared, with_files, is_admin)).await
     }
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {

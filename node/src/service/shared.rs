@@ -9,14 +9,13 @@ use kv_api::admin::{Problem, ScrubReport};
 use kv_api::overview::PartBytes;
 use kv_api::stats::Stats;
 use kv_lsm::Store;
-use kv_lsm::cold::ColdStats;
 use kv_vfs::Clock;
 use parking_lot::Mutex;
 
 use super::access::Access;
 use super::backups::OpenBackups;
 use super::call::{ColdReads, LongWork};
-use super::cold::problems::problems;
+use super::cold::ColdMonitor;
 use super::downloads::OpenDownloads;
 use super::inventory::InventoryTurn;
 use super::maintenance::MaintenanceSlots;
@@ -59,6 +58,7 @@ pub struct Shared {
     pub(super) downloads: OpenDownloads,
     pub(super) backups: OpenBackups,
     pub(super) scrubs: Scrubs,
+    pub(super) cold: ColdMonitor,
     pub(super) long_reads: LongWork,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
@@ -70,8 +70,6 @@ pub struct Shared {
     pub(super) inventory: InventoryTurn,
     /// Cached statistics of the store.
     pub(super) cached_stats: Mutex<Option<Stats>>,
-    /// The same for its cold files.
-    pub(super) cached_cold: Mutex<ColdStats>,
     /// End of the last round of [`Shared::housekeeping`].
     last_round: Mutex<tokio::time::Instant>,
 }
@@ -113,6 +111,7 @@ impl Shared {
             downloads: OpenDownloads::default(),
             backups: OpenBackups::default(),
             scrubs: Scrubs::default(),
+            cold: ColdMonitor::default(),
             long_reads: LongWork::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
@@ -123,7 +122,6 @@ impl Shared {
             overviews,
             inventory: InventoryTurn::default(),
             cached_stats,
-            cached_cold: Mutex::default(),
             last_round: Mutex::new(tokio::time::Instant::now()),
         })
     }
@@ -188,9 +186,7 @@ impl Shared {
     /// Reports damage that the store has found, and updates the cached statistics.
     fn check_store(&self) {
         self.raft.set_problems("storage", self.damage());
-        let cold = self.store.cold_status();
-        self.raft.set_problems("cold", problems(self.raft.id(), &cold, self.store.unix_ms()));
-        *self.cached_cold.lock() = cold;
+        self.cold.update(&self.raft, &self.store);
         match self.store.stats() {
             Ok(stats) => *self.cached_stats.lock() = Some(reports::stats(self.raft.id(), &stats)),
             Err(error) => tracing::warn!(%error, "cannot collect storage statistics; /metrics keeps the \
@@ -248,6 +244,11 @@ impl Shared {
     #[must_use]
     pub fn disk_parts(self: &Arc<Self>) -> PartBytes {
         self.overviews.disk_parts()
+    }
+
+    /// Adds the metrics of cold files. They are some seconds old, so that no caller waits for a hanging disk.
+    pub fn cold_metrics(&self, metrics: &mut Metrics<'_>) {
+        self.cold.metrics(self.cold_reads.waiting(), metrics);
     }
 
     /// Returns true if this node refuses clients without a token.

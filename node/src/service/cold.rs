@@ -1,28 +1,25 @@
-//! Cold files for operators: [`problems`], status, metrics, recall and verification.
-
-pub(super) mod problems;
+//! Cold files for operators: problems, status, metrics, recall and verification.
 
 use std::sync::Arc;
 
 use kv_api::KvError;
-use kv_api::admin::{RecallReport, VerifyReport};
+use kv_api::admin::{Problem, RecallReport, VerifyReport};
 use kv_api::cold::{ColdFileStatus, ColdStatus};
 use kv_lsm::cold::{self, ColdStats, ColdVerdict};
 use kv_lsm::{Store, StoreError};
-use kv_vfs::Patience;
+use kv_vfs::{ObjectErrorKind, Patience};
+use parking_lot::Mutex;
 
-use super::call::ClientCall;
 use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::metrics::Metrics;
+use crate::raft::RaftNode;
+
+/// Duration from which on an outage of the object storage is a problem, in ms.
+const UNREACHABLE_AFTER_MS: u64 = 60_000;
 
 /// Returns a [`ColdStatus`] as JSON.
-pub(super) async fn status(call: &ClientCall, with_files: bool) -> Result<String, KvError> {
-    let is_admin = call.is_admin();
-    call.blocking(move |shared| status_json(shared, with_files, is_admin)).await
-}
-
-fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<String, StoreError> {
+pub(super) fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<String, StoreError> {
     let (store, node_id) = (&shared.store, shared.raft.id());
     let stats = store.cold_status();
     let file =
@@ -43,7 +40,7 @@ fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<Stri
         reads: stats.counters.reads,
         read_bytes: stats.counters.read_bytes,
         failed_reads: stats.counters.failed_reads,
-        problems: problems::problems(node_id, &stats, store.unix_ms()),
+        problems: problems(node_id, &stats, store.unix_ms()),
         last_error: stats.failure.map(|failure| text(failure.error.into())).or(stats.last_error),
         lost_objects: stats.lost_objects,
         segment_files: verdicts.into_iter().map(file).collect(),
@@ -89,17 +86,27 @@ pub(super) fn verify_segments(store: &Store) -> Result<VerifyReport, StoreError>
     Ok(report)
 }
 
-impl Shared {
-    /// Adds the metrics of cold files. They are some seconds old, so that no caller waits for a hanging disk.
-    pub fn cold_metrics(&self, metrics: &mut Metrics<'_>) {
-        let ColdStats { files, bytes, released_objects, cache_bytes, counters, .. } =
-            self.cached_cold.lock().clone();
+/// Last known state of the cold files.
+#[derive(Debug, Default)]
+pub(super) struct ColdMonitor(Mutex<ColdStats>);
+
+impl ColdMonitor {
+    /// Renews the state, and reports its problems.
+    pub(super) fn update(&self, raft: &RaftNode, store: &Store) {
+        let stats = store.cold_status();
+        raft.set_problems("cold", problems(raft.id(), &stats, store.unix_ms()));
+        *self.0.lock() = stats;
+    }
+
+    /// Adds the metrics. `reads_waiting`: reads of clients that wait for object storage now.
+    pub(super) fn metrics(&self, reads_waiting: u64, metrics: &mut Metrics<'_>) {
+        let ColdStats { files, bytes, released_objects, cache_bytes, counters, .. } = self.0.lock().clone();
         for (name, help, value) in [
             ("files", "Segment files in object storage.", files),
             ("bytes", "Length of the segment files in object storage, in bytes.", bytes),
             ("released_objects", "Unused objects that wait for their deletion.", released_objects),
             ("cache_bytes", "Disk usage of cold values that were read, in bytes.", cache_bytes),
-            ("reads_waiting", "Reads of clients that wait for object storage.", self.cold_reads.waiting()),
+            ("reads_waiting", "Reads of clients that wait for object storage.", reads_waiting),
         ] {
             metrics.gauge(&format!("kvnode_cold_{name}"), help, value);
         }
@@ -120,5 +127,71 @@ impl Shared {
         ] {
             metrics.counter(&format!("kvnode_cold_{name}_total"), help, value);
         }
+    }
+}
+
+/// Returns the problems of node `id` with its object storage. They have neither its address nor its answer: all users,
+/// and the status page, can read them.
+fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
+    let problem = |kind: &str, what: String, command: Option<String>| Problem {
+        node: Some(id),
+        kind: kind.into(),
+        message: format!("node {id} {what}"),
+        command,
+    };
+    let failure = stats.failure.as_ref().and_then(|failure| {
+        let ms = now_ms.saturating_sub(failure.since_unix_ms);
+        let effect = "so it cannot read or move cold values";
+        let details = "`kvadmin cold status --all-nodes` shows administrators the last error";
+        if failure.error.kind == ObjectErrorKind::Denied {
+            let what =
+                format!("has no access to its object storage, {effect}; check cold.url and the credentials");
+            return Some(problem("cold-denied", format!("{what}; {details}"), None));
+        }
+        let what = format!("has not reached its object storage for {} s, {effect}; {details}", ms / 1000);
+        (ms >= UNREACHABLE_AFTER_MS).then(|| problem("cold-unreachable", what, None))
+    });
+    let lost = stats.lost_objects.first().map(|first| {
+        let what = format!("misses {} of its objects, such as {first}", stats.lost_objects.len());
+        let advice = match stats.lost_objects.len() as u64 >= stats.files {
+            true => "these are all, so it moves no file; check cold.url",
+            false => "remove any lifecycle rule",
+        };
+        problem("cold-lost", format!("{what}: {advice}, then see docs/runbook.md"), None)
+    });
+    let clone = stats.foreign_claims.first().map(|claim| {
+        let home = cold::home_name(stats.home);
+        let what = format!(
+            "deletes no objects, because a clone of its machine uses the folder {home}, too: stop the clone for \
+             good, and release its claim"
+        );
+        problem("cold-home", what, Some(format!("kvadmin cold release {home}/claims/{claim:016x}")))
+    });
+    failure.into_iter().chain(lost).chain(clone).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_lsm::cold::ColdFailure;
+    use kv_vfs::ObjectError;
+
+    use super::*;
+
+    /// Catches: an alert for each short outage; wrong credentials that are reported only after a minute.
+    #[test]
+    fn an_outage_is_a_problem_after_a_minute() {
+        let kinds = |stats: &ColdStats, now_ms| -> Vec<_> {
+            problems(2, stats, now_ms).into_iter().map(|problem| problem.kind).collect()
+        };
+        let failing = |kind| {
+            let error = ObjectError { kind, request: "get".into(), cause: "why".into() };
+            ColdStats { failure: Some(ColdFailure { error, since_unix_ms: 5 }), ..ColdStats::default() }
+        };
+        assert!(kinds(&failing(ObjectErrorKind::Unreachable), 60_004).is_empty());
+        assert_eq!(kinds(&failing(ObjectErrorKind::Unreachable), 60_005), ["cold-unreachable"]);
+        assert_eq!(kinds(&failing(ObjectErrorKind::Denied), 5), ["cold-denied"]);
+        let both =
+            ColdStats { lost_objects: vec!["a/b".into()], foreign_claims: vec![7], ..ColdStats::default() };
+        assert_eq!(kinds(&both, 0), ["cold-lost", "cold-home"]);
     }
 }
