@@ -23,9 +23,9 @@ use super::overview::Overviews;
 use super::reports;
 use super::scans::OpenScans;
 use super::scrub::Scrubs;
-use super::turns::KeyTurns;
 use super::uploads::{UploadLimits, Uploads};
 use super::watch::Watchers;
+use super::writing::KeyReservations;
 use crate::disk::{DiskGuard, Keeps};
 use crate::metrics::Metrics;
 use crate::metrics::requests::Requests;
@@ -62,7 +62,7 @@ pub struct Shared {
     pub(super) long_reads: LongWork,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
-    pub(super) turns: KeyTurns,
+    pub(super) reservations: KeyReservations,
     pub(super) uploads: Uploads,
     pub(super) watchers: Watchers,
     pub(super) maintenance: MaintenanceSlots,
@@ -115,7 +115,7 @@ impl Shared {
             long_reads: LongWork::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
-            turns: KeyTurns::default(),
+            reservations: KeyReservations::default(),
             uploads: Uploads::new(uploads),
             watchers: Watchers::default(),
             maintenance,

@@ -23,7 +23,7 @@ const KEYS_MAX: usize = 1_024;
 
 /// Reservations of keys. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct KeyTurns(Arc<Mutex<State>>);
+pub(crate) struct KeyReservations(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -42,7 +42,7 @@ pub(super) struct KeyReservation {
     _permit: OwnedSemaphorePermit,
 }
 
-impl KeyTurns {
+impl KeyReservations {
     /// Waits until a write with conditions on these keys may go on. Keep the result until the write is applied.
     pub(super) async fn wait(&self, turn: Option<u64>, keys: &[Bytes]) -> Option<KeyReservation> {
         if keys.is_empty() {
@@ -59,7 +59,7 @@ impl KeyTurns {
         turn.map(|_| KeyReservation { is_used: false, _permit: permit })
     }
 
-    /// Reserves the key that has refused a write. `waited_for`: the result of [`KeyTurns::wait`] for this write.
+    /// Reserves the key that has refused a write. `waited_for`: the result of [`KeyReservations::wait`] for this write.
     pub(super) fn reserve(&self, turn: u64, key: &[u8], waited_for: Option<KeyReservation>) {
         let mut state = self.0.lock();
         // A transaction keeps the place for which it has waited, but gets no second one before others.
@@ -99,7 +99,7 @@ mod tests {
 
     use super::*;
 
-    async fn waiting_time(turns: &KeyTurns, turn: Option<u64>, key: &str) -> Duration {
+    async fn waiting_time(turns: &KeyReservations, turn: Option<u64>, key: &str) -> Duration {
         let began = Instant::now();
         turns.wait(turn, &[Bytes::copy_from_slice(key.as_bytes())]).await;
         began.elapsed()
@@ -108,7 +108,7 @@ mod tests {
     /// Catches: a client that dies with a reservation, and blocks its key; a transaction that waits for itself.
     #[tokio::test(start_paused = true)]
     async fn reservation_ends_with_the_next_write_or_after_its_time() {
-        let turns = KeyTurns::default();
+        let turns = KeyReservations::default();
         turns.reserve(1, b"k", None);
         assert_eq!(waiting_time(&turns, None, "other").await, Duration::ZERO);
         assert_eq!(waiting_time(&turns, None, "k").await, RESERVED_TIME);
@@ -120,7 +120,7 @@ mod tests {
     /// Catches: a transaction that is refused again and again, and keeps its key from all others.
     #[tokio::test(start_paused = true)]
     async fn waiting_transaction_is_next() {
-        let (turns, keys) = (KeyTurns::default(), [Bytes::from("k")]);
+        let (turns, keys) = (KeyReservations::default(), [Bytes::from("k")]);
         turns.reserve(1, b"k", None);
         let first = async { turns.reserve(1, b"k", turns.wait(Some(1), &keys).await) };
         let (second, ()) = tokio::join!(biased; turns.wait(Some(2), &keys), first);
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn number_of_reserved_keys_is_limited() {
-        let turns = KeyTurns::default();
+        let turns = KeyReservations::default();
         (0..=KEYS_MAX as u64).for_each(|turn| turns.reserve(turn, &turn.to_le_bytes(), None));
         assert_eq!(turns.0.lock().held.len(), KEYS_MAX);
         sleep(RESERVED_TIME * 2).await;

@@ -22,7 +22,7 @@ use kv_vlog::{
     UploadId,
 };
 
-use super::uploads::{part_key, record_key, record_value};
+use crate::service::uploads::{part_key, record_key, record_value};
 
 /// Data that the leader adds to a request.
 #[derive(Default)]

@@ -3,11 +3,15 @@
 //! ```text
 //! check_write   limits and keys
 //! find_write    with a session: answer at once if an earlier attempt was applied
-//! turns         wait while another transaction has reserved a key
+//! reservations  wait while another transaction has reserved a key
 //! read_ahead    read what the entry will need; copy the times to live that are kept
 //! admit         disk space and throttling
 //! to_ops        compress the values; then Raft replicates and applies the entry
 //! ```
+
+mod operations;
+mod range_checks;
+mod reservations;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,10 +28,11 @@ use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 
+use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
+use self::range_checks::check_cost;
+pub(super) use self::reservations::KeyReservations;
 use super::call::ClientCall;
 use super::hidden_keys::check_keys;
-use super::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
-use super::range_checks::check_cost;
 use super::shared::Shared;
 use super::uploads::{self, CountedWrite};
 use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS};
@@ -108,13 +113,13 @@ pub(super) async fn write_once(call: ClientCall, request: OnceRequest) -> Result
         return once_reply(&call, EntryEffect::Dead);
     }
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
-    let reservation = call.turns.wait(turn, &keys).await;
+    let reservation = call.reservations.wait(turn, &keys).await;
     let session = Op::Session { id: Bytes::copy_from_slice(&id.session), number: id.number, is_repeated };
     let reply = once_reply(&call, propose(call.clone(), write, Some(session)).await?)?;
     if let (Some(turn), OnceReply::Refused { op, .. }) = (turn, &reply)
         && let Some(key) = keys.get(*op as usize)
     {
-        call.turns.reserve(turn, key, reservation);
+        call.reservations.reserve(turn, key, reservation);
     }
     Ok(reply)
 }
