@@ -8,6 +8,7 @@ mod cold;
 mod downloads;
 mod errors;
 mod hidden_keys;
+mod housekeeping;
 mod inventory;
 mod kv;
 mod leases;
@@ -27,10 +28,8 @@ use std::sync::Arc;
 
 use kv_api::admin::{Admin as _, AdminRequest};
 use kv_api::kv::{Kv as _, KvRequest, KvResponse};
-use kv_api::members::BootstrapId;
-use kv_api::transport::{Connection, ServeOptions, Service, Welcome, serve};
+use kv_api::transport::{Connection, ServeOptions, Service, serve};
 use kv_api::users::Token;
-use kv_vfs::planted_bug;
 use tarpc::ServerError;
 use tarpc::context::Context;
 use tokio_util::sync::CancellationToken;
@@ -63,16 +62,6 @@ pub struct Serving {
     pub clients: ServeOptions,
     /// Settings for connections of other nodes.
     pub peers: ServeOptions,
-}
-
-impl Shared {
-    /// Returns the first message of a new connection. A node learns the identity of its cluster while it runs.
-    pub(crate) fn welcome(&self) -> Welcome {
-        let BootstrapId { cluster_id, number } = self.raft.settled_cluster();
-        let founding_number = if planted_bug::is("welcome without the bootstrap") { 0 } else { number };
-        let (limits, sessions) = (self.limits.clone(), Some(self.raft.offer_sessions()));
-        Welcome { cluster_id, node_id: self.raft.id(), limits, founding_number, sessions }
-    }
 }
 
 /// Answers the requests of one connection until it ends.

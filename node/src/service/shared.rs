@@ -1,44 +1,36 @@
-//! State that all request handlers share.
+//! Holds the features of the service together. Each keeps its state private, beside its logic.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::Limits;
-use kv_api::admin::{Problem, ScrubReport};
+use kv_api::admin::ScrubReport;
+use kv_api::members::BootstrapId;
 use kv_api::overview::PartBytes;
 use kv_api::stats::Stats;
+use kv_api::transport::Welcome;
 use kv_lsm::Store;
-use kv_vfs::Clock;
-use parking_lot::Mutex;
+use kv_vfs::{Clock, planted_bug};
 
 use super::access::Access;
 use super::backups::OpenBackups;
 use super::call::{ColdReads, LongWork};
 use super::cold::ColdMonitor;
 use super::downloads::OpenDownloads;
+use super::housekeeping::Housekeeping;
 use super::inventory::InventoryTurn;
 use super::maintenance::MaintenanceSlots;
 use super::overview::Overviews;
-use super::reports;
 use super::scans::OpenScans;
 use super::scrub::Scrubs;
 use super::uploads::{UploadLimits, Uploads};
 use super::watch::Watchers;
 use super::writing::KeyReservations;
-use crate::disk::{DiskGuard, Keeps};
+use crate::disk::DiskGuard;
 use crate::metrics::Metrics;
 use crate::metrics::requests::Requests;
 use crate::raft::RaftNode;
-use crate::tasks::OwnThread;
-
-/// Interval of [`Shared::housekeeping`].
-const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Time between two attempts to start the thread of [`Shared::housekeeping`].
-const START_INTERVAL: Duration = Duration::from_secs(10);
-/// Number of rounds of [`Shared::housekeeping`] between two updates of the statistics.
-const STATS_ROUNDS: u64 = 20;
 
 /// State that all request handlers share.
 #[derive(Debug)]
@@ -68,10 +60,7 @@ pub struct Shared {
     pub(super) maintenance: MaintenanceSlots,
     pub(super) overviews: Arc<Overviews>,
     pub(super) inventory: InventoryTurn,
-    /// Cached statistics of the store.
-    pub(super) cached_stats: Mutex<Option<Stats>>,
-    /// End of the last round of [`Shared::housekeeping`].
-    last_round: Mutex<tokio::time::Instant>,
+    pub(super) housekeeping: Housekeeping,
 }
 
 impl Shared {
@@ -98,7 +87,6 @@ impl Shared {
         require_tokens: bool,
         uploads: UploadLimits,
     ) -> Arc<Self> {
-        let (maintenance, cached_stats) = (MaintenanceSlots::default(), Mutex::default());
         let overviews = Overviews::new(raft.clone(), store.clone());
         Arc::new(Self {
             raft,
@@ -118,93 +106,24 @@ impl Shared {
             reservations: KeyReservations::default(),
             uploads: Uploads::new(uploads),
             watchers: Watchers::default(),
-            maintenance,
+            maintenance: MaintenanceSlots::default(),
             overviews,
             inventory: InventoryTurn::default(),
-            cached_stats,
-            last_round: Mutex::new(tokio::time::Instant::now()),
+            housekeeping: Housekeeping::new(),
         })
     }
 
     /// Measures the free disk space at intervals, removes idle scans and backups, and updates the statistics.
     /// Runs until aborted.
     pub async fn housekeeping(self: Arc<Self>) {
-        let mut interval = tokio::time::interval(HOUSEKEEPING_INTERVAL);
-        let thread = loop {
-            match OwnThread::start("housekeeping") {
-                Ok(thread) => break thread,
-                Err(error) => tracing::warn!(%error, "housekeeping has not started; trying again"),
-            }
-            tokio::time::sleep(START_INTERVAL).await;
-        };
-        for round in 0u64.. {
-            interval.tick().await;
-            // On its own thread, because a disk that hangs must not block the async runtime. Not in the pool
-            // for blocking work: reads from a slow disk can fill the pool. The round would then be late, as
-            // if the disk hung.
-            let shared = self.clone();
-            let updated = thread.run(move || {
-                shared.disk.measure(&shared.store);
-                shared.raft.set_problems("disk", shared.disk.problems(shared.raft.id()));
-                shared.release_disk_space();
-                if round.is_multiple_of(STATS_ROUNDS) {
-                    shared.check_store();
-                }
-            });
-            match updated.await {
-                Ok(()) => *self.last_round.lock() = tokio::time::Instant::now(),
-                Err(error) => tracing::warn!(%error, "housekeeping failed; trying again"),
-            }
-        }
-    }
-
-    /// Ends what the node keeps for clients that do not return. If the disk runs low, also gives up what it keeps for
-    /// others.
-    fn release_disk_space(&self) {
-        let Self { store, disk, scans, downloads, backups, .. } = self;
-        let (now, written) = (std::time::Instant::now(), store.write_stats().user_bytes);
-        scans.expire(now);
-        downloads.expire(now);
-        backups.expire(now);
-        if disk.gives_up(Keeps::Backups) {
-            backups.give_way(store);
-        }
-        if disk.gives_up(Keeps::Scans) {
-            scans.give_way(disk, written);
-            downloads.give_way();
-        }
-        store.keep_past_revisions(!disk.gives_up(Keeps::PastRevisions));
+        self.housekeeping.run(&self).await;
     }
 
     /// Returns the time since the last round of [`Shared::housekeeping`]. It is long if a disk or the async
     /// runtime hangs.
     #[must_use]
     pub fn silence(&self) -> Duration {
-        self.last_round.lock().elapsed()
-    }
-
-    /// Reports damage that the store has found, and updates the cached statistics.
-    fn check_store(&self) {
-        self.raft.set_problems("storage", self.damage());
-        self.cold.update(&self.raft, &self.store);
-        match self.store.stats() {
-            Ok(stats) => *self.cached_stats.lock() = Some(reports::stats(self.raft.id(), &stats)),
-            Err(error) => tracing::warn!(%error, "cannot collect storage statistics; /metrics keeps the \
-                 previous values"),
-        }
-    }
-
-    fn damage(&self) -> Vec<Problem> {
-        let (tables, id) = (self.store.damaged_tables(), self.raft.id());
-        let in_tables = tables.first().map(|(_, why)| format!("in {} of its tables: {why}", tables.len()));
-        let in_values = self.store.damaged_values().map(|why| format!("in its segments: {why}"));
-        let problem = |what: String| Problem {
-            node: Some(id),
-            kind: "damaged".into(),
-            message: format!("node {id} serves all that it can read, but has damage {what}"),
-            command: None,
-        };
-        in_tables.into_iter().chain(in_values).map(problem).collect()
+        self.housekeeping.silence()
     }
 
     /// Returns the number of client requests without a token since the start of the node.
@@ -251,6 +170,14 @@ impl Shared {
         self.cold.metrics(self.cold_reads.waiting(), metrics);
     }
 
+    /// Returns the first message of a new connection. A node learns the identity of its cluster while it runs.
+    pub(crate) fn welcome(&self) -> Welcome {
+        let BootstrapId { cluster_id, number } = self.raft.settled_cluster();
+        let founding_number = if planted_bug::is("welcome without the bootstrap") { 0 } else { number };
+        let (limits, sessions) = (self.limits.clone(), Some(self.raft.offer_sessions()));
+        Welcome { cluster_id, node_id: self.raft.id(), limits, founding_number, sessions }
+    }
+
     /// Returns true if this node refuses clients without a token.
     #[must_use]
     pub fn requires_tokens(&self) -> bool {
@@ -261,6 +188,6 @@ impl Shared {
     /// for a hanging disk.
     #[must_use]
     pub fn stats(&self) -> Option<Stats> {
-        self.cached_stats.lock().clone()
+        self.housekeeping.stats()
     }
 }
