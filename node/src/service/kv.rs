@@ -110,7 +110,8 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
-        Box::pin(uploads::end(&self.0.into(), name)).await
+        check_keys([&name.key])?;
+        Box::pin(uploads::end(&self.0.into(), kv_vlog::UploadId(name.id()))).await
     }
 
     async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {

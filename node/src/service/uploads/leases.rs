@@ -13,7 +13,7 @@ use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{PART_PREFIX, UploadId};
 use tokio::time::{Instant, sleep};
 
-use super::{delete_keys, number_of};
+use super::{end, number_of};
 use crate::raft::features::PARTS;
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
@@ -43,7 +43,7 @@ pub(crate) async fn end_abandoned_uploads(shared: Arc<Shared>) {
                 before.get(&id).filter(|(old, _)| *old == revision).map_or_else(Instant::now, |(_, at)| *at);
             seen.insert(id, (revision, since));
             if now.saturating_duration_since(since) >= LEASE_TIME {
-                match delete_keys(&ClientCall::without_request(shared.clone()), id).await {
+                match end(&ClientCall::without_request(shared.clone()), id).await {
                     Ok(()) => tracing::info!("ended an upload whose writer is gone"),
                     Err(error) => tracing::debug!(%error, "cannot end an upload whose writer is gone"),
                 }

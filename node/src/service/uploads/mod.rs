@@ -1,28 +1,32 @@
-//! Unfinished uploads: their records, and the calls that list and end them.
+//! Unfinished uploads: their limits, their records, and the calls that list and end them.
 //!
 //! The keys of an upload are hidden. After its parts comes its *record*, which names key and user. The revision of the
 //! record is the token of the upload.
 
 mod leases;
-mod limits;
 pub(super) mod receipts;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::cause::texts;
 use kv_api::kv::Revision;
 use kv_api::multipart::{OpenMultipart, is_multipart};
-use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
+use kv_api::once::{AtomicWrite, KeyChange};
+use kv_api::uploads::{
+    LISTED_MAX, PartSummary, UPLOADS_MAX, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest,
+};
 use kv_lsm::key::InternalValue;
-use kv_lsm::{ScanItem, ScanRange, Store, StoreError};
+use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
 use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock};
+use tokio::time::Instant;
 
 pub(crate) use leases::end_abandoned_uploads;
-pub use limits::UploadLimits;
-pub(crate) use limits::{CountedWrite, UploadSpace, Uploads};
 
 use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::check_keys;
@@ -37,6 +41,142 @@ const LISTED_PART_BYTES_MAX: u64 = 64 << 20;
 const LISTED_KEY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of keys that one log entry deletes.
 const DELETES_MAX: usize = 4096;
+/// Time after which the sums of all users are computed again.
+const SUMS_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// Limits of unfinished uploads.
+#[derive(Clone, Copy, Debug)]
+pub struct UploadLimits {
+    /// Time after which a part expires unless it is joined.
+    pub ttl: Duration,
+    /// Stored bytes of one user from which on no further part is accepted; `None`: half of the free disk space.
+    pub bytes_max: Option<u64>,
+}
+
+impl Default for UploadLimits {
+    fn default() -> Self {
+        Self { ttl: Duration::from_secs(7 * 86_400), bytes_max: None }
+    }
+}
+
+/// Limits, and what the users have of them.
+#[derive(Debug, Default)]
+pub(super) struct Uploads {
+    limits: UploadLimits,
+    /// Sums by user, with the time at which they were computed. Writes since then are added with their full length.
+    sums: Mutex<Option<(Instant, BTreeMap<String, UploadSums>)>>,
+    /// Held by each write that the sums include, and the store does not have yet. New sums wait for these writes.
+    counted: Arc<RwLock<()>>,
+}
+
+/// Must be kept until its write is applied, or has failed.
+pub(super) type CountedWrite = OwnedRwLockReadGuard<()>;
+
+/// Unfinished uploads of one user.
+#[derive(Clone, Copy, Debug, Default)]
+struct UploadSums {
+    uploads: usize,
+    stored_bytes: u64,
+}
+
+impl Uploads {
+    pub(super) fn new(limits: UploadLimits) -> Self {
+        Self { limits, ..Self::default() }
+    }
+
+    /// Returns the time to live of parts.
+    pub(super) fn ttl(&self) -> Duration {
+        self.limits.ttl
+    }
+
+    /// Counts the new uploads and parts of a write for its user. Returns `None` if it has none.
+    ///
+    /// # Errors
+    /// The user has reached a limit.
+    pub(super) async fn admit(
+        &self,
+        call: &ClientCall,
+        write: &AtomicWrite,
+    ) -> Result<Option<CountedWrite>, KvError> {
+        let mut added = UploadSums::default();
+        for change in &write.changes {
+            match change {
+                KeyChange::BeginUpload { name } => {
+                    let key = record_key(name);
+                    let is_new = call.read_store(move |store| Ok(store.find(&key)?.is_none())).await?;
+                    added.uploads += usize::from(is_new);
+                }
+                KeyChange::PutPart { value, .. } => added.stored_bytes += value.len() as u64,
+                _ => {}
+            }
+        }
+        if (added.uploads, added.stored_bytes) == (0, 0) {
+            return Ok(None);
+        }
+        let (user, mut known) = (call.user_name().to_owned(), self.sums.lock().await);
+        let check = |sums: &BTreeMap<String, UploadSums>| {
+            UploadSpace::of(call).check(sums.get(&user).copied().unwrap_or_default(), added)
+        };
+        // Only new sums refuse a write: uploads may have ended, and parts are shorter after compression.
+        let (_, sums) =
+            match known.take().filter(|(at, sums)| at.elapsed() < SUMS_AGE_MAX && check(sums).is_ok()) {
+                Some(recent) => known.insert(recent),
+                None => {
+                    // The new sums would lack the writes that were admitted, but are not applied yet.
+                    drop(self.counted.write().await);
+                    known.insert((Instant::now(), call.read_store(sums_by_user).await?))
+                }
+            };
+        check(sums)?;
+        let sums = sums.entry(user).or_default();
+        sums.uploads += added.uploads;
+        sums.stored_bytes += added.stored_bytes;
+        Ok(Some(self.counted.clone().read_owned().await))
+    }
+}
+
+/// Leaves out the uploads whose records are in object storage: a write must not wait for it.
+fn sums_by_user(store: &Arc<Store>) -> Result<BTreeMap<String, UploadSums>, StoreError> {
+    let mut by_user = BTreeMap::<String, UploadSums>::new();
+    each_upload(store, ScanRange::prefix(PART_PREFIX), StoreError::needs_object_store, |found| {
+        let sums = by_user.entry(found.upload.user).or_default();
+        sums.uploads += 1;
+        sums.stored_bytes += found.stored_bytes;
+        true
+    })?;
+    Ok(by_user)
+}
+
+/// Space that one upload can have on this node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UploadSpace {
+    /// The setting `limits.upload_bytes_max`.
+    pub bytes_max: Option<u64>,
+    /// Disk space that is free for puts, in bytes.
+    pub free_bytes: u64,
+}
+
+impl UploadSpace {
+    pub(crate) fn of(shared: &Shared) -> Self {
+        let (free_bytes, put_free_min) = shared.disk.bytes();
+        Self {
+            bytes_max: shared.uploads.limits.bytes_max,
+            free_bytes: free_bytes.saturating_sub(put_free_min),
+        }
+    }
+
+    /// Returns an error if a user who has these uploads may not add to them.
+    fn check(self, has: UploadSums, added: UploadSums) -> Result<(), KvError> {
+        if has.uploads + added.uploads > UPLOADS_MAX && added.uploads > 0 {
+            return Err(texts::too_many_uploads());
+        }
+        let bytes_max = self.bytes_max.unwrap_or(self.free_bytes.midpoint(has.stored_bytes));
+        if has.stored_bytes >= bytes_max && added.stored_bytes > 0 {
+            return Err(texts::too_many_upload_bytes(has.stored_bytes, bytes_max));
+        }
+        Ok(())
+    }
+}
 
 /// Value of an upload's record. Each variant is a version of the format.
 #[derive(Serialize, Deserialize)]
@@ -97,10 +237,12 @@ fn each_upload(
         }
         newest = newest.max((item.revision, item.slot.expires().stored()));
         if number != RECORD {
+            let length = item.slot.value_bytes();
             // An empty part only renews a lease.
-            parts += u32::from(item.slot.value_bytes() > 0);
-            bytes += item.slot.value_bytes();
-            stored_bytes += stored_length(&item);
+            parts += u32::from(length > 0);
+            bytes += length;
+            stored_bytes +=
+                if let InternalValue::Pointer(at, _) = &item.slot { at.length.into() } else { length };
             continue;
         }
         let record = match store.read(&item, None) {
@@ -111,21 +253,13 @@ fn each_upload(
         let Ok(UploadRecord::V1 { user, key, ttl_seconds }) = postcard::from_bytes(&record) else { continue };
         let name = UploadName { key, number: number_of(id) };
         let upload = UnfinishedUpload { name, user, parts, bytes, revision: newest.0, idle_seconds: 0 };
-        if !each(FoundUpload {
-            upload,
-            stored_bytes,
-            expires: [item.slot.expires().stored(), newest.1],
-            ttl_seconds,
-            record: (item.revision, item.written_at()),
-        }) {
+        let expires = [item.slot.expires().stored(), newest.1];
+        let record = (item.revision, item.written_at());
+        if !each(FoundUpload { upload, stored_bytes, expires, ttl_seconds, record }) {
             break;
         }
     }
     Ok(())
-}
-
-fn stored_length(item: &ScanItem) -> u64 {
-    if let InternalValue::Pointer(at, _) = &item.slot { at.length.into() } else { item.slot.value_bytes() }
 }
 
 /// Returns the next uploads of a range of keys. Only the leader answers, because it decides whether there can be any.
@@ -231,13 +365,7 @@ pub(super) async fn parts(
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.
-pub(super) async fn end(call: &ClientCall, name: UploadName) -> Result<(), KvError> {
-    check_keys([&name.key])?;
-    delete_keys(call, UploadId(name.id())).await
-}
-
-/// [`end`] for an upload whose name may be unknown.
-async fn delete_keys(call: &ClientCall, id: UploadId) -> Result<(), KvError> {
+pub(super) async fn end(call: &ClientCall, id: UploadId) -> Result<(), KvError> {
     call.raft.log_time().await?;
     let range = ScanRange::of_upload(id);
     let delete_some = async || {
