@@ -1,6 +1,6 @@
 //! Load of a node between two samples, and the last samples of the whole cluster.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kv_api::overview::{LoadHistory, LoadMark};
@@ -12,23 +12,10 @@ pub(super) const STEP: Duration = Duration::from_secs(5);
 /// Number of kept samples: 15 minutes.
 const SAMPLES_MAX: usize = 180;
 
-/// Load of all nodes during one step.
-#[derive(Debug, Default)]
-struct Sample {
-    reads: f64,
-    writes: f64,
-    received_bytes: f64,
-    sent_bytes: f64,
-    /// Median and 99th percentile, in microseconds.
-    read_micros: [Option<u64>; 2],
-    write_micros: [Option<u64>; 2],
-    events: Vec<String>,
-}
-
 /// The last samples, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Samples {
-    samples: VecDeque<Sample>,
+    history: LoadHistory,
     /// Last known leader, and last figures of each member.
     leader: Option<u64>,
     members: BTreeMap<u64, Figures>,
@@ -68,38 +55,34 @@ impl Samples {
             let buckets: Vec<f64> = (0..32).map(sum).collect();
             [0.5, 0.99].map(|share| percentile(&buckets, share))
         };
-        if self.samples.len() == SAMPLES_MAX {
-            self.samples.pop_front();
+        let history = &mut self.history;
+        if history.reads_per_s.len() == SAMPLES_MAX {
+            history.marks.retain(|mark| mark.sample > 0);
+            history.marks.iter_mut().for_each(|mark| mark.sample -= 1);
         }
-        self.samples.push_back(Sample {
-            reads: rate(|load| load.reads),
-            writes: rate(|load| load.writes),
-            received_bytes: rate(|load| load.received_bytes).round(),
-            sent_bytes: rate(|load| load.sent_bytes).round(),
-            read_micros: percentiles(|load| &load.read_micros),
-            write_micros: percentiles(|load| &load.write_micros),
-            events,
-        });
+        let [read_p50, read_p99] = percentiles(|load| &load.read_micros);
+        let [write_p50, write_p99] = percentiles(|load| &load.write_micros);
+        push(&mut history.reads_per_s, rate(|load| load.reads));
+        push(&mut history.writes_per_s, rate(|load| load.writes));
+        push(&mut history.received_bytes_per_s, rate(|load| load.received_bytes).round());
+        push(&mut history.sent_bytes_per_s, rate(|load| load.sent_bytes).round());
+        push(&mut history.read_p50_us, read_p50);
+        push(&mut history.read_p99_us, read_p99);
+        push(&mut history.write_p50_us, write_p50);
+        push(&mut history.write_p99_us, write_p99);
+        let sample = history.reads_per_s.len() - 1;
+        history.marks.extend(events.into_iter().map(|text| LoadMark { sample, text }));
     }
 
     pub(super) fn history(&self) -> LoadHistory {
-        let mut history = LoadHistory { step_ms: STEP.as_millis() as u64, ..LoadHistory::default() };
-        for (number, sample) in self.samples.iter().enumerate() {
-            let ([read_p50, read_p99], [write_p50, write_p99]) = (sample.read_micros, sample.write_micros);
-            history.reads_per_s.push(sample.reads);
-            history.writes_per_s.push(sample.writes);
-            history.received_bytes_per_s.push(sample.received_bytes);
-            history.sent_bytes_per_s.push(sample.sent_bytes);
-            history.read_p50_us.push(read_p50);
-            history.read_p99_us.push(read_p99);
-            history.write_p50_us.push(write_p50);
-            history.write_p99_us.push(write_p99);
-            history
-                .marks
-                .extend(sample.events.iter().map(|text| LoadMark { sample: number, text: text.clone() }));
-        }
-        history
+        LoadHistory { step_ms: STEP.as_millis() as u64, ..self.history.clone() }
     }
+}
+
+/// Appends a sample to a series. A full series loses its oldest one.
+fn push<T>(series: &mut Vec<T>, sample: T) {
+    series.drain(..usize::from(series.len() == SAMPLES_MAX));
+    series.push(sample);
 }
 
 /// Returns the number below which this share of a [`Histogram`](kv_vfs::Histogram) is, interpolated within its bucket.

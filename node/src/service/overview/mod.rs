@@ -40,7 +40,8 @@ pub(super) struct Overviews {
     samples: Mutex<Samples>,
     census: Mutex<Option<LastCensus>>,
     counting: SingleJob,
-    disk: Mutex<Option<Arc<DiskFigures>>>,
+    /// Has only the disk, its levels and its segments.
+    disk: Mutex<Overview>,
     mapping: SingleJob,
     /// The last JSON document, and its time. Locked while the next one is made.
     document: tokio::sync::Mutex<Option<(Instant, Bytes)>>,
@@ -98,7 +99,7 @@ impl Overviews {
         }
         let overviews = self.clone();
         let map_disk = move || match overviews.disk_figures() {
-            Ok(figures) => *overviews.disk.lock() = Some(Arc::new(figures)),
+            Ok(figures) => *overviews.disk.lock() = figures,
             Err(error) => tracing::debug!(%error, "the overview keeps its last figures of the disk"),
         };
         self.mapping.run(map_disk).await;
@@ -107,10 +108,9 @@ impl Overviews {
     fn overview(&self) -> Overview {
         let figures = self.disk.lock().clone();
         let (health, mut members) = self.raft.last_health();
-        if let Some((own, figures)) =
-            members.iter_mut().find(|own| own.id == health.node_id).zip(figures.as_ref())
-        {
-            own.disk_bytes = Some(figures.disk.bytes);
+        let own = members.iter_mut().find(|own| own.id == health.node_id);
+        if let Some((own, disk)) = own.zip(figures.disk.as_ref()) {
+            own.disk_bytes = Some(disk.bytes);
         }
         let job = |work: Arc<kv_lsm::WorkProgress>| JobOverview {
             kind: work.kind.clone(),
@@ -126,10 +126,8 @@ impl Overviews {
             problems: health.problems,
             members,
             load: self.samples.lock().history(),
-            disk: figures.as_ref().map(|figures| figures.disk.clone()),
-            levels: figures.as_ref().map(|figures| figures.levels.clone()).unwrap_or_default(),
-            segments: figures.as_ref().map(|figures| figures.segments.clone()).unwrap_or_default(),
             jobs: self.store.running_work().into_iter().map(job).collect(),
+            ..figures
         }
     }
 
@@ -145,7 +143,7 @@ impl Overviews {
         });
     }
 
-    fn disk_figures(&self) -> Result<DiskFigures, StoreError> {
+    fn disk_figures(&self) -> Result<Overview, StoreError> {
         let last = self.census.lock().clone();
         let counted_ms = last.as_ref().and_then(|last| last.ended_ms);
         let map = self.store.disk_map(&last.map(|last| last.census).unwrap_or_default())?;
@@ -159,17 +157,18 @@ impl Overviews {
             state: state.map(str::to_owned),
             files: None,
         };
-        Ok(DiskFigures {
-            disk: DiskOverview { keep: keep_settings(&self.store), counted_ms, ..disk },
+        Ok(Overview {
+            disk: Some(DiskOverview { keep: keep_settings(&self.store), counted_ms, ..disk }),
             levels: (0..).zip(&self.store.levels()).map(level).collect(),
             segments: SegmentOverview::merged(&map.files.into_iter().map(segment).collect::<Vec<_>>()),
+            ..Overview::default()
         })
     }
 
     pub(super) fn disk_parts(self: &Arc<Self>) -> PartBytes {
         let (overviews, recount) = (self.clone(), false);
         tokio::spawn(async move { overviews.renew_disk_figures(recount).await });
-        self.disk.lock().as_ref().map(|figures| figures.disk.parts.clone()).unwrap_or_default()
+        self.disk.lock().disk.as_ref().map(|disk| disk.parts.clone()).unwrap_or_default()
     }
 }
 
@@ -180,13 +179,6 @@ struct LastCensus {
     took: Duration,
     ended: Instant,
     ended_ms: Option<u64>,
-}
-
-#[derive(Debug, Default)]
-struct DiskFigures {
-    disk: DiskOverview,
-    levels: Vec<kv_api::stats::Level>,
-    segments: Vec<SegmentOverview>,
 }
 
 /// Blocking work of which one runs at a time.
