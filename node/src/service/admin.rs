@@ -14,12 +14,15 @@ use kv_api::overview::{KeyHistory, PrefixUsage};
 use kv_api::stats::Stats;
 use kv_api::users::{SecretKey, TokenHash, User};
 use kv_lsm::ScanRange;
+use kv_lsm::cold::waiting;
+use kv_vfs::Patience;
 use tarpc::context::Context;
 
 use super::call::ClientCall;
-use super::maintenance::{self, WithoutLinks};
+use super::maintenance::{self, WithoutLinks, run_job};
+use super::reports::{self, gc_plan, gc_totals};
 use super::shared::Shared;
-use super::{access, backups, cold, inventory, reports, scrub};
+use super::{access, backups, cold, inventory, scrub};
 
 /// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -57,7 +60,8 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn verify_cold(self, _: Context) -> Result<VerifyReport, KvError> {
-        cold::verify(&self.0.into()).await
+        let verify = |shared: &Shared| waiting(Patience::Background, || cold::verify_segments(&shared.store));
+        run_job(&self.0.into(), "verification of cold files".into(), verify).await
     }
 
     async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
@@ -75,7 +79,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn flush(self, _: Context) -> Result<(), KvError> {
-        maintenance::run_job(&self.0.into(), "flush".into(), |shared| shared.store.flush()).await
+        run_job(&self.0.into(), "flush".into(), |shared| shared.store.flush()).await
     }
 
     async fn gc_status(self, _: Context, any_garbage: bool) -> Result<GcStatus, KvError> {
@@ -84,7 +88,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn gc_run(self, _: Context) -> Result<Vec<GcRun>, KvError> {
         let runs = self.0.into().blocking(|shared| shared.store.gc_run()).await?;
-        Ok(runs.into_iter().map(reports::gc_run).collect())
+        Ok(runs.into_iter().map(|run| GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }).collect())
     }
 
     async fn gc_pause(self, _: Context, paused: bool) -> Result<(), KvError> {

@@ -7,7 +7,7 @@ use kv_api::admin::{Problem, RecallReport, VerifyReport};
 use kv_api::cold::{ColdFileStatus, ColdStatus};
 use kv_lsm::cold::{self, ColdStats, ColdVerdict};
 use kv_lsm::{Store, StoreError};
-use kv_vfs::{ObjectErrorKind, Patience};
+use kv_vfs::ObjectErrorKind;
 use parking_lot::Mutex;
 
 use super::maintenance::run_job;
@@ -57,12 +57,6 @@ pub(super) async fn recall(shared: &Arc<Shared>, files: Option<Vec<u64>>) -> Res
         Ok(RecallReport { node_id: shared.raft.id(), files, bytes, kept_objects })
     })
     .await
-}
-
-/// Verifies all segments, also those in object storage.
-pub(super) async fn verify(shared: &Arc<Shared>) -> Result<VerifyReport, KvError> {
-    let verify = |shared: &Shared| cold::waiting(Patience::Background, || verify_segments(&shared.store));
-    run_job(shared, "verification of cold files".into(), verify).await
 }
 
 /// Verifies all segments. Skips cold files unless this thread may wait for them.

@@ -194,14 +194,8 @@ pub(super) fn reply_of(shared: &Shared, item: &ScanItem) -> GetReply {
 
 /// Returns the version that a request asks for.
 pub(super) fn find(store: &Arc<Store>, request: &GetRequest) -> Result<Option<ScanItem>, StoreError> {
-    match request.at_revision {
-        None => store.find(&request.key),
-        Some(revision) => find_at(store, &request.key, revision),
-    }
-}
-
-/// Returns the version that a key had at a past revision.
-fn find_at(store: &Arc<Store>, key: &Bytes, revision: u64) -> Result<Option<ScanItem>, StoreError> {
+    let key = &request.key;
+    let Some(revision) = request.at_revision else { return store.find(key) };
     match store.snapshot_at(revision) {
         // That state is gone. But a version that is at least as old, and can still be read, was part of it.
         Err(compacted @ StoreError::Compacted { .. }) => {

@@ -1,6 +1,6 @@
 //! Reports on the store for clients: statistics, GC and kept data. `kvadmin` makes those on files that it reads itself.
 
-use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals, KeptData};
+use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcStatus, GcTotals, KeptData};
 use kv_api::stats::{
     BlockCache, Compactions, Disk, Flushes, Level, Memory, Reads, Segments, Stalls, Stats, ValueCache, Waits,
     Written,
@@ -151,11 +151,6 @@ pub(super) fn keep_settings(store: &Store) -> Option<String> {
     versions.into_iter().chain(age).reduce(|versions, age| format!("{versions} and {age}"))
 }
 
-/// Converts the result of one GC run.
-pub fn gc_run(run: kv_lsm::GcRun) -> GcRun {
-    GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }
-}
-
 fn gc_file(candidate: Candidate, verdict: &FileDecision) -> GcFile {
     let Candidate { usage, age, .. } = candidate;
     GcFile {
@@ -185,13 +180,13 @@ fn gc_pin((holder, count): (PinOwner, usize)) -> GcPin {
     GcPin { by: holder.name().into(), count: count as u64 }
 }
 
-fn gc_plan(plan: Plan) -> GcPlan {
+pub fn gc_plan(plan: Plan) -> GcPlan {
     let (reclaimed_bytes, peak_bytes) = (plan.reclaimed_bytes(), plan.peak_bytes());
     let Plan { files, values, read_bytes, written_bytes, freed_bytes } = plan;
     GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes }
 }
 
-fn gc_totals(done: GcStats) -> GcTotals {
+pub fn gc_totals(done: GcStats) -> GcTotals {
     let GcStats { runs, files, values, read_bytes, written_bytes, freed_bytes } = done;
     GcTotals { runs, files, values, read_bytes, written_bytes, freed_bytes }
 }

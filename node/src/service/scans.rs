@@ -96,7 +96,6 @@ pub(super) async fn scan(
     order: ScanOrder,
 ) -> Result<ScanPage, KvError> {
     call.limits.check_scan(&request)?;
-    let range = remaining_range(&request, order);
     let snapshot = match &request.cursor {
         Some(cursor) => call.scans.get(cursor.snapshot, &call.memory)?,
         None => {
@@ -106,42 +105,26 @@ pub(super) async fn scan(
         }
     };
     let scan_number = request.cursor.as_ref().map(|cursor| cursor.snapshot);
-    let page = PageRead { range, order, keys_only: request.keys_only, limit: request.limit, value_bytes_max };
     let scanned = snapshot.clone();
     let read = move |shared: &Shared, attempt: &Attempt| {
-        Page { request: &page, attempt, items: Vec::new(), bytes: 0 }.fill(shared, &scanned)
+        Page { request: &request, order, value_bytes_max, attempt, items: Vec::new(), bytes: 0 }
+            .fill(shared, &scanned)
     };
     let (items, next) = within_memory(call, read).await?;
     call.requests.count_reads(1);
-    let next = match (next, scan_number) {
-        (Some(from), Some(scan_number)) => Some(Cursor { snapshot: scan_number, from }),
-        (Some(from), None) => {
-            Some(Cursor { snapshot: call.scans.open(&call.store, snapshot, &call.memory), from })
-        }
-        (None, Some(scan_number)) => {
-            call.scans.close(scan_number);
-            None
-        }
-        (None, None) => None,
-    };
+    if let (None, Some(scan_number)) = (&next, scan_number) {
+        call.scans.close(scan_number);
+    }
+    let open = || call.scans.open(&call.store, snapshot, &call.memory);
+    let next = next.map(|from| Cursor { snapshot: scan_number.unwrap_or_else(open), from });
     Ok(ScanPage { items, next })
 }
 
-/// Keys and values to return in a page.
-struct PageRead {
-    /// Remaining range of the scan.
-    range: ScanRange,
+struct Page<'a> {
+    request: &'a ScanRequest,
     order: ScanOrder,
-    /// If true, the page has no values.
-    keys_only: bool,
-    /// Maximum number of items; 0: no limit.
-    limit: u32,
     /// Maximum number of bytes to return of each value.
     value_bytes_max: u64,
-}
-
-struct Page<'a> {
-    request: &'a PageRead,
     attempt: &'a Attempt,
     items: Vec<Item>,
     /// Bytes of `items` in the reply.
@@ -161,10 +144,10 @@ impl Page<'_> {
             items_max = items.len().max(1);
             let is_read_here = |item: &ScanItem| self.wanted_bytes(item) <= WHOLE_BYTES_MAX;
             let items = items.into_iter().filter(is_read_here).collect();
-            read_ahead = Some(shared.store.read_ahead(items, self.request.value_bytes_max));
+            read_ahead = Some(shared.store.read_ahead(items, self.value_bytes_max));
         }
         let mut versions_left = PAGE_VERSIONS_MAX;
-        let mut scan = snapshot.scan_in(self.request.range.clone(), self.request.order)?;
+        let mut scan = snapshot.scan_in(remaining_range(self.request, self.order), self.order)?;
         loop {
             let found = match scan.next_within(&mut versions_left) {
                 Ok(ScanStep::Item(found)) => found,
@@ -240,7 +223,7 @@ impl Page<'_> {
     }
 
     fn wanted_bytes(&self, item: &ScanItem) -> u64 {
-        item.slot.value_bytes().min(self.request.value_bytes_max)
+        item.slot.value_bytes().min(self.value_bytes_max)
     }
 
     /// Returns the items of a page that waits for object storage. Their values are downloaded at the same time, so the
@@ -252,7 +235,7 @@ impl Page<'_> {
         bytes_max: u64,
     ) -> Result<Vec<ScanItem>, StoreError> {
         let (mut items, mut bytes, mut versions_left) = (Vec::new(), 0, PAGE_VERSIONS_MAX);
-        let mut scan = snapshot.scan_in(self.request.range.clone(), self.request.order)?;
+        let mut scan = snapshot.scan_in(remaining_range(self.request, self.order), self.order)?;
         while items.len() < items_max
             && let Ok(ScanStep::Item(item)) = scan.next_within(&mut versions_left)
         {
@@ -277,7 +260,7 @@ impl Page<'_> {
 
     /// Ends the page. The next page begins with `key`.
     fn end_before(self, key: &[u8]) -> Filled {
-        let next = match self.request.order {
+        let next = match self.order {
             ScanOrder::Ascending => Bytes::copy_from_slice(key),
             // In descending order, the cursor is the exclusive upper end of the remaining range. To include
             // `key`, the range must end at the key after it.
@@ -289,7 +272,7 @@ impl Page<'_> {
     /// Returns the cursor of the next page, which begins after the last item.
     fn cursor_after_last(&self) -> Option<Bytes> {
         let last = &self.items.last()?.key;
-        Some(match self.request.order {
+        Some(match self.order {
             ScanOrder::Ascending => after(last),
             // The upper end is exclusive, so the next page does not repeat this key.
             ScanOrder::Descending => last.clone(),

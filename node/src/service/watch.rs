@@ -112,14 +112,15 @@ fn read_list(
     after: Revision,
     newest: Revision,
 ) -> Result<(Vec<StoredChange>, Revision), KvError> {
-    let (mut page, mut examined) = (PageSize::default(), 0);
+    let (mut bytes, mut examined) = (0, 0);
     let (mut found, mut through, mut previous) = (Vec::new(), newest.max(after), after);
     let visited = shared.store.visit_changes(after, |change| {
         // The lower 16 bits of a revision count within a write.
         let begins_write = change.revision >> 16 != std::mem::replace(&mut previous, change.revision) >> 16;
         let is_wanted = change.key >= request.from && request.to.as_ref().is_none_or(|to| change.key < to);
-        let is_full = begins_write && (page.bytes >= PAGE_BYTES || examined >= EXAMINED_MAX);
-        if change.revision > newest || is_full || is_wanted && !page.add(change, request.value_bytes_max) {
+        let is_full = begins_write && (bytes >= PAGE_BYTES || examined >= EXAMINED_MAX);
+        bytes += if is_wanted { page_bytes(change, request.value_bytes_max) } else { 0 };
+        if change.revision > newest || is_full || bytes > PAGE_BYTES_MAX {
             if !planted_bug::is("page claims too much") {
                 through = through.min(change.revision - 1);
             }
@@ -133,19 +134,9 @@ fn read_list(
     Ok((found, through))
 }
 
-/// Size of a page so far.
-#[derive(Default)]
-struct PageSize {
-    bytes: u64,
-}
-
-impl PageSize {
-    /// Counts a change. Returns false if it does not fit.
-    fn add(&mut self, change: &StoredChange, value_bytes_max: Option<u32>) -> bool {
-        self.bytes +=
-            change.key.len() as u64 + ITEM_BYTES + wanted_bytes(change, value_bytes_max).unwrap_or(0);
-        self.bytes <= PAGE_BYTES_MAX
-    }
+/// Returns the size of a change in a page.
+fn page_bytes(change: &StoredChange, value_bytes_max: Option<u32>) -> u64 {
+    change.key.len() as u64 + ITEM_BYTES + wanted_bytes(change, value_bytes_max).unwrap_or(0)
 }
 
 /// Returns the length of the value of a change, if the page contains this value.
@@ -164,11 +155,11 @@ pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<Key
     let scanned = snapshot.clone();
     let list = move |_: &Arc<Store>| {
         let mut scan = scanned.scan(ScanRange { from: from.clone(), to: to.clone() })?;
-        let (mut found, mut page, mut versions_left) = (Vec::new(), PageSize::default(), PAGE_VERSIONS_MAX);
+        let (mut found, mut bytes, mut versions_left) = (Vec::new(), 0, PAGE_VERSIONS_MAX);
         loop {
             let item = match scan.next_within(&mut versions_left)? {
                 ScanStep::Item(item) if item.key.starts_with(RESERVED_PREFIX) => continue,
-                ScanStep::Item(item) if page.bytes < PAGE_BYTES => item,
+                ScanStep::Item(item) if bytes < PAGE_BYTES => item,
                 ScanStep::Item(item) => return Ok((found, Some(item.key))),
                 ScanStep::Paused(next) => return Ok((found, Some(next))),
                 ScanStep::End => return Ok((found, None)),
@@ -176,7 +167,7 @@ pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<Key
             let put = Some((item.slot.value_bytes(), item.slot.expires()));
             let change =
                 StoredChange { key: Bytes::copy_from_slice(&item.key), revision: item.revision, put };
-            page.add(&change, value_bytes_max);
+            bytes += page_bytes(&change, value_bytes_max);
             found.push(change);
         }
     };
@@ -195,9 +186,8 @@ async fn with_values(
     let (snapshot, found) = (snapshot.into(), Arc::new(found));
     let mut values = Vec::new();
     if found.iter().any(|change| wanted_bytes(change, value_bytes_max).is_some()) {
-        let mut page = PageSize::default();
-        found.iter().for_each(|change| _ = page.add(change, value_bytes_max));
-        call.memory.reserve(page.bytes + FRAME_BYTES_EXTRA).await;
+        let bytes: u64 = found.iter().map(|change| page_bytes(change, value_bytes_max)).sum();
+        call.memory.reserve(bytes + FRAME_BYTES_EXTRA).await;
         let found = found.clone();
         let read = move |store: &Arc<Store>| {
             let value = |change: &StoredChange| {

@@ -24,12 +24,10 @@ const LOGGED_BYTES_MAX: usize = 500;
 /// Requests that copy a backup. Each backup needs many of them, and its `Admin.begin_backup` is logged.
 const NOT_LOGGED: [&str; 2] = ["Admin.backup_files", "Admin.read_backup"];
 
-/// Result of looking up the user of a token.
-struct FoundUser {
-    user: Option<Arc<User>>,
-    /// List in which the user was looked up.
-    users: Arc<Users>,
-}
+/// List in which a token was looked up, and its user there.
+type FoundUser = (Arc<Users>, Option<Arc<User>>);
+
+type Answer<R> = Result<<R as Method>::Response, ServerError>;
 
 /// Guard of one connection.
 pub(crate) struct Guard {
@@ -80,18 +78,13 @@ impl Guard {
 
     /// Runs the handler of a request if the user has the necessary right. If the node stops, answers the request
     /// without its handler.
-    pub(crate) async fn run<R, F, Fut>(
+    pub(crate) async fn run<R: Method, F: Future<Output = Answer<R>>>(
         self: Arc<Self>,
         request: R,
-        handle: F,
-    ) -> Result<R::Response, ServerError>
-    where
-        R: Method,
-        F: FnOnce(ClientCall, R) -> Fut,
-        Fut: Future<Output = Result<R::Response, ServerError>>,
-    {
+        handle: impl FnOnce(ClientCall, R) -> F,
+    ) -> Answer<R> {
         if self.stop.is_cancelled() {
-            return Ok(request.refusal()(stopping::refusal(&request)));
+            return Ok(request.refusal()(request.end().unwrap_or_else(stopping::unavailable)));
         }
         let (refusal, role, waits) = (request.refusal(), request.role(), request.waits());
         // Otherwise watchers would keep new clients out.
@@ -104,14 +97,13 @@ impl Guard {
         }
     }
 
-    async fn check_and_handle<R, F, Fut>(&self, request: R, handle: F) -> Result<R::Response, ServerError>
-    where
-        R: Method,
-        F: FnOnce(ClientCall, R) -> Fut,
-        Fut: Future<Output = Result<R::Response, ServerError>>,
-    {
+    async fn check_and_handle<R: Method, F: Future<Output = Answer<R>>>(
+        &self,
+        request: R,
+        handle: impl FnOnce(ClientCall, R) -> F,
+    ) -> Answer<R> {
         let authorized = match self.user().await {
-            Ok(Some(user)) => check(&user, &request.needed()).map(|()| Some(user)),
+            Ok(Some(user)) => check(&user, request.role(), &request.keys()).map(|()| Some(user)),
             no_user_or_error => no_user_or_error,
         };
         let user = match authorized {
@@ -173,12 +165,8 @@ impl Guard {
     /// request.
     fn find(&self, token: &TokenHash, users: Arc<Users>) -> Option<Arc<User>> {
         let mut last_found = self.last_found.lock();
-        if let Some(found) = last_found.as_ref().filter(|found| Arc::ptr_eq(&found.users, &users)) {
-            return found.user.clone();
-        }
-        let user = users.with_token(token);
-        *last_found = Some(FoundUser { user: user.clone(), users });
-        user
+        last_found.take_if(|(searched, _)| !Arc::ptr_eq(searched, &users));
+        last_found.get_or_insert_with(|| (users.clone(), users.with_token(token))).1.clone()
     }
 
     fn log_refusal(&self, request: &str, error: &KvError) {

@@ -112,12 +112,10 @@ impl Access {
         Self { require_tokens, ..Self::default() }
     }
 
-    /// Returns true if requests without a token are refused.
     pub(super) fn requires_tokens(&self) -> bool {
         self.require_tokens
     }
 
-    /// Returns the number of requests that came without a token.
     pub(super) fn requests_without_token(&self) -> u64 {
         self.requests_without_token.load(Ordering::Relaxed)
     }

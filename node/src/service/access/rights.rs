@@ -17,14 +17,8 @@ use crate::service::scans::remaining_range;
 /// Maximum number of prefixes in an error message.
 const SHOWN_MAX: usize = 5;
 
-/// Right that a request needs.
-pub(crate) struct Needed<'a> {
-    role: UserRole,
-    keys: Keys<'a>,
-}
-
 /// Keys that a request reads or changes.
-enum Keys<'a> {
+pub(crate) enum Keys<'a> {
     None,
     One(&'a Bytes),
     Several(&'a [GetRequest]),
@@ -49,7 +43,7 @@ pub(crate) trait Method: RequestName + std::fmt::Debug + Continues {
 
     fn role(&self) -> UserRole;
 
-    fn needed(&self) -> Needed<'_>;
+    fn keys(&self) -> Keys<'_>;
 
     /// Returns a function that wraps an error in a response to this request.
     fn refusal(&self) -> fn(KvError) -> Self::Response;
@@ -77,11 +71,10 @@ macro_rules! methods {
                 }
             }
 
-            fn needed(&self) -> Needed<'_> {
-                let keys = match self {
+            fn keys(&self) -> Keys<'_> {
+                match self {
                     $(Self::$method { $($field,)* .. } => $keys,)+
-                };
-                Needed { role: self.role(), keys }
+                }
             }
 
             fn refusal(&self) -> fn(KvError) -> $response {
@@ -219,13 +212,12 @@ impl Keys<'_> {
 ///
 /// # Errors
 /// [`KvError::denied`], which names the missing right.
-pub(super) fn check(user: &User, needed: &Needed<'_>) -> Result<(), KvError> {
+pub(super) fn check(user: &User, needed: UserRole, keys: &Keys<'_>) -> Result<(), KvError> {
     let User { name, role, prefixes } = user;
-    if *role < needed.role {
-        let needed = needed.role;
+    if *role < needed {
         return Err(KvError::denied(format!("user {name} has the role {role}, this request needs {needed}")));
     }
-    if prefixes.is_empty() || needed.keys.are_within(prefixes) {
+    if prefixes.is_empty() || keys.are_within(prefixes) {
         return Ok(());
     }
     let mut shown: Vec<_> =
@@ -234,14 +226,14 @@ pub(super) fn check(user: &User, needed: &Needed<'_>) -> Result<(), KvError> {
         shown.push("...".into());
     }
     let shown = shown.join(" or ");
-    let keys = match prefixes.iter().all(|prefix| prefix.ends_with(b"/")) {
-        true => format!("keys below {shown}"),
-        false => format!("keys that begin with {shown}"),
-    };
-    let remedy = match needed.keys {
+    let remedy = match keys {
         Keys::Range(_) => "limit the request to such a prefix",
         Keys::All => "this request needs a user without prefixes",
         _ => "this request needs others",
+    };
+    let keys = match prefixes.iter().all(|prefix| prefix.ends_with(b"/")) {
+        true => format!("keys below {shown}"),
+        false => format!("keys that begin with {shown}"),
     };
     Err(KvError::denied(format!("user {name} may use only {keys}; {remedy}")))
 }

@@ -20,7 +20,7 @@ fn scan(from: &'static str, to: Option<&'static str>, cursor: Option<&'static st
 }
 
 fn may(user: &User, request: &impl Method) -> bool {
-    check(user, &request.needed()).is_ok()
+    check(user, request.role(), &request.keys()).is_ok()
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn each_role_includes_the_ones_before_it() {
         let found = [may(&user, &get("k")), may(&user, &write()), may(&user, &status), may(&user, &flush)];
         assert_eq!(found, allowed, "{role}");
     }
-    let denied = check(&user(UserRole::Read, &[]), &write().needed()).unwrap_err();
+    let denied = check(&user(UserRole::Read, &[]), write().role(), &write().keys()).unwrap_err();
     assert_eq!(denied.denied_reason(), Some("user ann has the role read, this request needs write"));
 }
 
@@ -44,7 +44,7 @@ fn each_role_includes_the_ones_before_it() {
 #[test]
 fn refusal_names_the_keys_that_a_user_may_use() {
     let reason = |prefixes: &[&'static str], keys| {
-        let denied = check(&user(UserRole::Write, prefixes), &Needed { role: UserRole::Read, keys });
+        let denied = check(&user(UserRole::Write, prefixes), UserRole::Read, &keys);
         denied.unwrap_err().denied_reason().unwrap().to_owned()
     };
     assert_eq!(

@@ -75,11 +75,6 @@ impl Continues for AdminRequest {
     }
 }
 
-/// Returns the answer to a request that arrives after the stop began.
-pub(super) fn refusal(request: &impl Continues) -> KvError {
-    request.end().unwrap_or_else(unavailable)
-}
-
 /// Waits until a request in progress has to end because the node stops. Returns its answer.
 pub(super) async fn interruption(stop: &CancellationToken, role: UserRole, waits: bool) -> KvError {
     stop.cancelled().await;
@@ -91,6 +86,6 @@ pub(super) async fn interruption(stop: &CancellationToken, role: UserRole, waits
     KvError::Unknown("the node stopped before the request was complete; it may still take effect".into())
 }
 
-fn unavailable() -> KvError {
+pub(super) fn unavailable() -> KvError {
     KvError::Unavailable("this node is stopping: send the request to another one".into())
 }

@@ -294,10 +294,8 @@ async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {
         }
         shared.disk.admit_write(&shared.store, write.payload_bytes()).await
     };
-    match admitting.await {
-        Ok(()) => Ok(()),
-        Err(refused) => Err(Box::pin(shared.raft.leave_to_another_leader(refused)).await),
-    }
+    let Err(refused) = admitting.await else { return Ok(()) };
+    Err(Box::pin(shared.raft.leave_to_another_leader(refused)).await)
 }
 
 /// Reads all keys that the entry of a write will read: no node could apply an entry that none can evaluate. Returns the
