@@ -10,7 +10,7 @@ use std::sync::Arc;
 use kv_vfs::{File, IoMode, Vfs, planted_bug};
 
 use crate::coding::{DecodeError, decode_change_set, peek_number};
-use crate::edit::ChangeSet;
+use crate::edit::{ChangeSet, Edit};
 use crate::error::ManifestError;
 use crate::format::{self, ManifestHeader, u32_at};
 use crate::names::{self, CURRENT, FileName, manifest_name, temporary_name};
@@ -218,6 +218,9 @@ pub(crate) fn scan(
             return Err(damaged(offset, "the previous frame is not followed by zeros".to_string()));
         }
         let set = decode_change_set(payload_of(&bytes)).map_err(|why| undecodable(file, offset, why))?;
+        if let Some(number) = set.edits.iter().map(highest_counter).find(|n| *n > format::NUMBER_MAX) {
+            return Err(damaged(offset, format!("the change-set has a number above 2^62: {number}")));
+        }
         state.apply(&set).map_err(|why| damaged(offset, format!("the change-set is invalid: {why}")))?;
         if (state.identity.cluster_id, state.identity.incarnation) != (header.cluster_id, header.incarnation)
         {
@@ -235,6 +238,19 @@ pub(crate) fn scan(
         }
     }
     Ok(ScannedManifest { state, end: offset, torn })
+}
+
+/// Returns the highest number in the edit that a store adds to. The rules keep the other such numbers at or below these.
+fn highest_counter(edit: &Edit) -> u64 {
+    match edit {
+        Edit::OpenSegment { segment, .. } => *segment,
+        Edit::AddValueSegment { segment, end, .. } => *segment.max(end),
+        Edit::SealSegment { info, .. } => info.end.max(info.last_index.unwrap_or(0)),
+        Edit::Flushed { position, .. } => position.index,
+        Edit::LogTime(step) => step.index,
+        Edit::HistoryFloor(Some(number)) | Edit::Epoch(number) => *number,
+        _ => 0,
+    }
 }
 
 /// Searches the file from `offset` on for a valid change-set with a number above `after`, and returns that

@@ -51,6 +51,9 @@ pub const FRAME_HEADER_BYTES: usize = FRAME_MAGIC.len() + kv_vfs::frame::HEADER;
 /// Longest payload in bytes. Limits the memory that a reader allocates for a damaged length.
 pub const PAYLOAD_BYTES_MAX: u32 = 1 << 30;
 
+/// Highest segment number, epoch, entry index and end of a segment. No store counts so far, and counting on from here
+/// cannot overflow.
+pub const NUMBER_MAX: u64 = 1 << 62;
 /// A manifest is rewritten only if it is longer than this many bytes.
 pub const REWRITE_BYTES_MIN: u64 = 1 << 20;
 /// A manifest is rewritten only if it is longer than this many times the encoded state.

@@ -9,6 +9,7 @@ use proptest::prelude::*;
 use super::make::*;
 use crate::apply::ChangeSetApplier;
 use crate::coding::whole_state_change_set;
+use crate::format::NUMBER_MAX;
 use crate::{
     ChangeSet, Edit, Identity, InvalidEdit, ManifestState, SealedInfo, SegmentKind, SegmentRef, TableMeta,
     TimeStep,
@@ -242,6 +243,31 @@ fn implausible_seals_are_refused() {
     }
     let empty = SealedInfo { cut: true, ..SealedInfo::default() };
     accepted(&state, vec![Edit::SealSegment { segment: 1, info: empty }]);
+}
+
+/// Catches: a store that overflows at its start, when it computes the next segment, epoch or index.
+#[test]
+fn numbers_in_a_file_are_accepted_up_to_their_limit() {
+    let edits: [fn(u64) -> Edit; 8] = [
+        |segment| open_segment(segment, 3),
+        |segment| add_values(segment, 3),
+        |end| Edit::SealSegment { segment: 1, info: sealed(end) },
+        |last| Edit::SealSegment { segment: 1, info: SealedInfo { last_index: Some(last), ..sealed(1) } },
+        flushed,
+        |index| Edit::LogTime(TimeStep { index, time: 1 }),
+        |index| Edit::HistoryFloor(Some(index)),
+        Edit::Epoch,
+    ];
+    for edit in edits {
+        for number in [NUMBER_MAX, NUMBER_MAX + 1, u64::MAX] {
+            let vfs = empty();
+            let edits = vec![Edit::Epoch(1), Edit::NextFile(10), open_segment(1, 2), edit(number)];
+            create(&vfs).append("test", edits).unwrap();
+            let error = open(&vfs).err().map(|error| error.to_string());
+            assert_eq!(error.is_some(), number > NUMBER_MAX, "{:?}: {error:?}", edit(number));
+            assert!(error.is_none_or(|error| error.contains("above 2^62")));
+        }
+    }
 }
 
 #[test]
