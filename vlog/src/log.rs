@@ -12,7 +12,7 @@ use crate::entry::{Entry, Op, Payload, Position, Vote};
 use crate::error::VlogError;
 use crate::format::record::entry_bytes;
 use crate::format::{
-    GROUP_BYTES_MAX, GROUP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, round_up,
+    GROUP_BYTES_MAX, GROUP_HEADER_BYTES, NUMBER_MAX, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, round_up,
 };
 use crate::index::{Appended, EntryLocation, TailCache};
 use crate::options::{Callback, SegmentCatalog, SegmentDescriptor, VlogOptions};
@@ -582,8 +582,12 @@ fn check_size(entry: &Entry) -> Result<u64, VlogError> {
         return Err(VlogError::Refused { why });
     }
     if ops > usize::from(u16::MAX) {
+        let why = format!("an entry of {ops} operations; it holds {}", u16::MAX);
+        return Err(VlogError::Refused { why });
+    }
+    if entry.at.index > NUMBER_MAX {
         return Err(VlogError::Refused {
-            why: format!("an entry of {ops} operations; it holds {}", u16::MAX),
+            why: format!("entry {}; the last is {NUMBER_MAX}", entry.at.index),
         });
     }
     Ok(bytes)

@@ -14,6 +14,7 @@ use kv_vfs::{File, IoMode, Vfs, planted_bug};
 
 use crate::entry::{Entry, Payload, Position};
 use crate::error::VlogError;
+use crate::format::NUMBER_MAX;
 use crate::format::footer::SegmentSummary;
 use crate::format::header::HardState;
 use crate::format::record::{is_large, separate_value};
@@ -89,6 +90,7 @@ pub fn recover<R: ReplayHandler>(
     input: RecoverInput,
     replay: &mut R,
 ) -> Result<Recovered, R::Error> {
+    check_input(&input)?;
     let mut log = Recovery {
         index: LogIndex::default(),
         end: HardState { purged: input.purged, ..Default::default() },
@@ -133,6 +135,24 @@ pub fn recover<R: ReplayHandler>(
     log.end.last = log.index.last();
     let Recovery { index, end, padding_bytes, .. } = log;
     Ok(Recovered { end, sealed, torn, index, segments: input.segments, durable_end, padding_bytes })
+}
+
+/// Refuses numbers that would overflow. The input comes from a file, too: the caller's catalog.
+fn check_input(input: &RecoverInput) -> Result<(), VlogError> {
+    for SegmentDescriptor { identity, path, sealed, .. } in &input.segments {
+        let fits = |summary: &SegmentSummary| {
+            summary.first_index <= summary.last_index
+                && summary.end.max(summary.last_index.unwrap_or(0)) <= NUMBER_MAX
+        };
+        if identity.segment > NUMBER_MAX || !sealed.as_ref().is_none_or(fits) {
+            let why = "the manifest has a number for this segment that makes no sense";
+            return Err(VlogError::corruption(path, u64::from(HEADER_AT), why));
+        }
+    }
+    if input.purged.is_some_and(|purged| purged.index > NUMBER_MAX) {
+        return Err(VlogError::corruption(Path::new("manifest"), 0, "the purge floor makes no sense"));
+    }
+    Ok(())
 }
 
 /// Returns the highest change-set number in the valid groups of a segment. The numbers only grow. So the
@@ -229,7 +249,6 @@ impl<R: ReplayHandler> Recovery<'_, R> {
         for ((offset, _, record), checksum) in found.records.into_iter().zip(checksums) {
             match record {
                 Record::Entry(entry, op_offsets) => {
-                    debug_assert_eq!(entry.record_checksum(), Some(*checksum), "other replicas compute it");
                     let entry = self.index_entry(path, segment, offset, entry, &op_offsets)?;
                     self.replay.entry_with_checksum(entry, *checksum)?;
                 }

@@ -353,10 +353,10 @@ pub(crate) fn chunk_head_len(stored: &[u8]) -> Option<usize> {
 pub(crate) fn parse_chunks(head: &[u8], value_bytes: u64) -> Result<Vec<Chunk>, String> {
     let (fixed, entries) = head.split_at_checked(CHUNK_HEAD).ok_or("chunk table is cut short")?;
     let chunk_bytes = u64::from(read_u32(fixed, 4));
-    if chunk_bytes > CHUNK_BYTES as u64 {
-        return Err("chunks are too long".into());
+    if !(1..=CHUNK_BYTES as u64).contains(&chunk_bytes) {
+        return Err("chunks are too long, or empty".into());
     }
-    let expected = if chunk_bytes == 0 { 0 } else { value_bytes.div_ceil(chunk_bytes) };
+    let expected = value_bytes.div_ceil(chunk_bytes);
     if expected != (entries.len() / CHUNK_ENTRY) as u64 || entries.len() % CHUNK_ENTRY != 0 {
         return Err("chunk table does not fit the value's length".into());
     }

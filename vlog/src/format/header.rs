@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::entry::{Position, Vote};
 use crate::error::{VlogError, file_name};
 use crate::format::{
-    FORMAT_VERSION, Fields, FieldsMut, GROUP_BYTES_MAX, GROUP_HEADER_BYTES, GROUP_MAGIC,
+    FORMAT_VERSION, Fields, FieldsMut, GROUP_BYTES_MAX, GROUP_HEADER_BYTES, GROUP_MAGIC, NUMBER_MAX,
     SEGMENT_HEADER_BYTES, SEGMENT_HEADER_USED, SEGMENT_MAGIC,
 };
 
@@ -116,7 +116,15 @@ impl SegmentHeader {
             );
             return Err(VlogError::Unsupported { file: file_name(path), why });
         }
-        Self::fields(f, crc).ok_or_else(|| VlogError::corruption(path, 0, "segment header is cut short"))
+        let damaged = |why| VlogError::corruption(path, 0, why);
+        let header = Self::fields(f, crc).ok_or_else(|| damaged("segment header is cut short"))?;
+        let Self { identity, log_state: HardState { last, purged, committed_next, .. }, .. } = header;
+        let [last, purged] = [last, purged].map(|at| at.map_or(0, |at| at.index));
+        let numbers = [identity.segment, identity.epoch, last, purged, committed_next.saturating_sub(1)];
+        if numbers.iter().any(|number| *number > NUMBER_MAX) {
+            return Err(damaged("a number in the segment header makes no sense"));
+        }
+        Ok(header)
     }
 
     /// Returns an error if the header is not that of the segment `identity`.
@@ -287,6 +295,10 @@ impl GroupHeader {
             || header.used < GROUP_HEADER_BYTES
         {
             return Err("length of the group makes no sense");
+        }
+        let highest = header.segment.max(header.epoch).max(header.committed_next.saturating_sub(1));
+        if highest > NUMBER_MAX || header.number == u32::MAX {
+            return Err("a number in the group header makes no sense");
         }
         Ok(header)
     }

@@ -32,6 +32,8 @@ pub const OP_HEADER_BYTES: u32 = 40;
 
 /// Longest key, in bytes.
 pub const KEY_BYTES_MAX: usize = 64 << 10;
+/// Highest segment number, epoch and entry index. No log counts so far, and counting on from here cannot overflow.
+pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 
 /// Record kinds.
 pub mod kind {

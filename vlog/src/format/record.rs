@@ -12,7 +12,7 @@ use crate::entry::{
 };
 use crate::format::header::{decode_vote, encode_vote};
 use crate::format::{
-    Fields, FixedFields, KEY_BYTES_MAX, OP_HEADER_BYTES, RECORD_HEADER_BYTES, kind, op, payload,
+    Fields, FixedFields, KEY_BYTES_MAX, NUMBER_MAX, OP_HEADER_BYTES, RECORD_HEADER_BYTES, kind, op, payload,
 };
 use crate::parts::UploadId;
 use crate::value::{Codec, Expiry, StoredValue, new_crc};
@@ -181,10 +181,16 @@ fn put_crc(record: &mut [u8], crc: u32) {
 
 /// Returns the header of an operation that has no value, and the header's checksum.
 fn op_header(op: &Op, seq: u64) -> ([u8; OP_HEAD], u32) {
+    op_fields(op, seq).encode(op.key())
+}
+
+/// Returns the fields of [`op_header`], without the checksum.
+#[inline]
+fn op_fields(op: &Op, seq: u64) -> OpHeader {
     let key_bytes = op.key().len() as u32;
     let empty = OpHeader { key_bytes, seq, ..OpHeader::EMPTY };
     // These kinds store their arguments in the fields that describe the value of a put.
-    let header = match op {
+    match op {
         Op::Put { .. } => unreachable!("an appended entry has values, not pointers"),
         Op::Delete { .. } => OpHeader { kind: op::DELETE, ..empty },
         Op::Check { expect: Expect::Absent, .. } => OpHeader { kind: op::CHECK_ABSENT, ..empty },
@@ -207,8 +213,7 @@ fn op_header(op: &Op, seq: u64) -> ([u8; OP_HEAD], u32) {
         Op::WriteTime { seconds } => {
             OpHeader { kind: op::WRITE_TIME, expires: Expiry::from_stored(*seconds), ..empty }
         }
-    };
-    header.encode(op.key())
+    }
 }
 
 fn value_header(key: &[u8], seq: u64, value: &StoredValue) -> ([u8; OP_HEAD], u32) {
@@ -236,7 +241,7 @@ fn op_crc(head: &[u8], key: &[u8]) -> u32 {
 }
 
 /// Header of an operation. The key follows it, then the stored value.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpHeader {
     pub crc: u32,
     pub kind: u8,
@@ -390,7 +395,12 @@ fn parse_entry(
     head: &[u8],
     body: &Bytes,
 ) -> Result<(Parsed, u32), String> {
+    if at.index > NUMBER_MAX {
+        return Err("index of the entry makes no sense".into());
+    }
     let (payload, offsets, crc) = match payload_kind {
+        payload::BLANK | payload::MEMBERSHIP if op_count != 0 => return Err("unexpected operations".into()),
+        payload::BLANK if !body.is_empty() => return Err("a blank entry has contents".into()),
         payload::BLANK => (Payload::Blank, Vec::new(), record_crc(head, std::iter::empty(), &[])),
         payload::MEMBERSHIP => {
             let crc = record_crc(head, std::iter::empty(), body);
@@ -489,6 +499,10 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
             return Err(format!("unknown operation kind {other}: written by a newer version, or damaged"));
         }
     };
+    // Other replicas compute the checksum of the entry from the decoded operations.
+    if header.kind != op::PUT && header != (OpHeader { crc: header.crc, ..op_fields(&op, header.seq) }) {
+        return Err("an unused field of an operation is not zero".into());
+    }
     Ok((header, op))
 }
 

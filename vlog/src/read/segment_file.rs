@@ -22,6 +22,8 @@ use crate::value::{Chunk, Codec, StoredValue, chunk_head_len, parse_chunks, valu
 
 /// Length of the first read of a record whose length is not known yet. Most small entries are complete in it.
 const FIRST_READ_BYTES: usize = 4 << 10;
+/// Longest read that gets its memory without a look at the length of the file. The length of a read may be damaged.
+const UNCHECKED_READ_BYTES_MAX: usize = 16 << 20;
 /// Bytes of a chunk table that are read with the header of its record: all of it for a value of up to 16 MiB.
 const FIRST_TABLE_BYTES: usize = 520;
 
@@ -110,6 +112,14 @@ impl SegmentFile {
 
     /// Reads bytes, which belong to `record` if that is given.
     fn read_in(&self, record: Option<&RecordRead<'_>>, offset: u64, len: usize) -> Result<Bytes, VlogError> {
+        if len > UNCHECKED_READ_BYTES_MAX {
+            let file_bytes = self.file_bytes()?;
+            if offset.saturating_add(len as u64) > file_bytes {
+                return Err(
+                    self.corruption(offset, format!("{len} bytes wanted, the file has only {file_bytes}"))
+                );
+            }
+        }
         let mut buffer = ReadBuffer::new(len);
         self.fill(record, offset, buffer.as_mut_slice())?;
         Ok(buffer.freeze())

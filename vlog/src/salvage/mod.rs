@@ -18,7 +18,7 @@ use crate::error::{VlogError, file_name};
 use crate::format::header::{GroupHeader, SegmentHeader};
 use crate::format::record::{self, OpHeader, Parsed, separate_value};
 use crate::format::{
-    Fields, GROUP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, kind, op, payload,
+    Fields, GROUP_HEADER_BYTES, NUMBER_MAX, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, kind, op, payload,
 };
 use crate::value::Expiry;
 
@@ -426,7 +426,8 @@ fn entry_without_values(bytes: &Bytes, segment: u64, start: u32, separate_bytes_
     let at = Position { term: f.u64(16)?, index: f.u64(24)? };
     let count = f.u16(2)?;
     let headers = op_headers(record.get(RECORD_HEADER_BYTES as usize..)?, count);
-    let is_whole = headers.len() == usize::from(count)
+    let is_whole = at.index <= NUMBER_MAX
+        && headers.len() == usize::from(count)
         && with_seqs(at.index, &headers).all(|(seq, (_, header, _))| header.seq == seq);
     let head = f.slice(0, RECORD_HEADER_BYTES as usize)?;
     if !is_whole || record::record_crc(head, headers.iter().map(|(_, header, _)| header.crc), &[]) != crc {

@@ -5,6 +5,7 @@ mod crash;
 mod durable_tail;
 mod example;
 mod floor;
+mod forged;
 mod recycle;
 mod stats;
 mod values;
