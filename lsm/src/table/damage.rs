@@ -12,7 +12,6 @@
 //! file, so intact blocks can be found without the index. A new index is then computed in memory, and used
 //! until a compaction rewrites the table.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ use super::cache::{CacheUse, TableCaches, TableFile};
 use super::filter::{Filter, containing_every_key};
 use super::format::{BlockHandle, FOOTER_BYTES, Footer, IndexLevels, TableIdentity};
 use super::index::{BlockLocation, Index, IndexBuilder, Partition, TopEntry};
-use super::properties::{Properties, PropertiesBuilder};
+use super::properties::{Properties, PropertiesBuilder, RefsBuilder, SegmentOffsets};
 use super::reader::{BlockIndex, TableReader};
 use super::salvage::{Piece, Pieces, read_despite_bad_sectors};
 use super::search::NEWEST;
@@ -260,37 +259,31 @@ impl TableReader {
             Err(error) if error.is_damage() => return Ok(Vec::new()),
             refs => refs?,
         };
-        // Both maps begin with all references of the table. The readable versions are subtracted below.
-        // Number of pointers to each value (segment and offset):
-        let mut missing_pointers = BTreeMap::<(u64, u32), u64>::new();
-        // Sum of the value lengths in each segment:
-        let mut missing_bytes = BTreeMap::<u64, u64>::new();
-        for segment in &refs {
-            missing_bytes.insert(segment.segment, segment.bytes);
-            for offset in segment.offsets() {
-                *missing_pointers.entry((segment.segment, offset)).or_default() += 1;
-            }
-        }
+        let mut readable = RefsBuilder::default();
         let mut cursor = GapCursor::new(self.clone());
         cursor.seek_first()?;
         while cursor.valid() {
-            for pointer in pointers_of(&cursor.slot(), cursor.parts()) {
-                if let Some(count) = missing_pointers.get_mut(&(pointer.segment, pointer.offset)) {
-                    *count = count.saturating_sub(1);
-                }
-                if let Some(bytes) = missing_bytes.get_mut(&pointer.segment) {
-                    *bytes = bytes.saturating_sub(u64::from(pointer.length));
-                }
-            }
+            pointers_of(&cursor.slot(), cursor.parts()).for_each(|pointer| readable.add(&pointer));
             cursor.next()?;
         }
-        let missing = missing_pointers.into_iter().flat_map(|(value, count)| (0..count).map(move |_| value));
-        // Only the sum of the lengths is known, so the first pointer to each segment gets the whole sum.
-        let pointer = |(segment, offset)| {
-            let length = u32::try_from(missing_bytes.remove(&segment).unwrap_or(0)).unwrap_or(u32::MAX);
-            ValuePointer { segment, offset, length, value_bytes: 0 }
-        };
-        Ok(missing.map(pointer).collect())
+        let readable = readable.sorted();
+        let mut missing = Vec::new();
+        for listed in &refs {
+            let found = readable.binary_search_by_key(&listed.segment, |found| found.segment).ok();
+            let found = found.and_then(|at| readable.get(at));
+            // Only the sum of the lengths is known, so the first pointer to each segment gets the whole sum.
+            let mut bytes = listed.bytes.saturating_sub(found.map_or(0, |found| found.bytes));
+            // Both lists ascend.
+            let mut found = found.into_iter().flat_map(SegmentOffsets::offsets).peekable();
+            for offset in listed.offsets() {
+                while found.next_if(|found| *found < offset).is_some() {}
+                if found.next_if_eq(&offset).is_none() {
+                    let length = u32::try_from(std::mem::take(&mut bytes)).unwrap_or(u32::MAX);
+                    missing.push(ValuePointer { segment: listed.segment, offset, length, value_bytes: 0 });
+                }
+            }
+        }
+        Ok(missing)
     }
 }
 

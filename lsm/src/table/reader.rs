@@ -25,6 +25,10 @@ use crate::error::TableError;
 use crate::extras::StoredVersion;
 use crate::key::{InternalValue, Seq};
 
+/// A table has at most one reference for each of its bytes, and this many more: those of lost versions take no space.
+/// A run of a few bytes can name 2^32 references, and GC and compactions need memory for each of them.
+pub(super) const EXTRA_REFS_MAX: u64 = 1 << 24;
+
 /// An open table. Its footer and properties stay in memory, and so does the index of a small table, or the
 /// top-level index of a large one. Data blocks and partitions come from the caches or from the disk. Bytes
 /// from the disk are checked each time.
@@ -273,6 +277,9 @@ impl TableReader {
         let damaged = |why| TableError::corruption(&self.path, self.footer.refs.offset, why);
         let refs = decode_refs(&content).ok_or_else(|| damaged("references cannot be decoded"))?;
         let total = refs.iter().fold(0u64, |sum, segment| sum.saturating_add(segment.count));
+        if total > self.bytes.saturating_add(EXTRA_REFS_MAX) {
+            return Err(damaged("number of references is too high for the length of the table"));
+        }
         // The properties do not count the pointers to parts.
         if total == self.properties.pointers || (self.footer.has_parts && total > self.properties.pointers) {
             Ok(refs)

@@ -11,7 +11,8 @@ use proptest::prelude::*;
 use crate::cursor::Cursor;
 use crate::key::{InternalValue, compare};
 use crate::table::block::{Block, BlockBuilder, BlockCursor, MalformedBlock};
-use crate::table::format::{BlockHandle, FOOTER_BYTES, FOOTER_CRC_AT, Footer};
+use crate::table::format::{BLOCK_HEADER_BYTES, BlockHandle, FOOTER_BYTES, FOOTER_CRC_AT, Footer};
+use crate::table::reader::EXTRA_REFS_MAX;
 use crate::table::stored_block::BlockEncoder;
 use crate::table::testing::{
     TestDir, Versions, any_value, collect, example_versions, identity, inline, lookup, pointer, version,
@@ -392,6 +393,40 @@ fn keys_outside_the_bounds_in_the_properties_are_refused() {
     let mut cursor = dir.open(&summary).cursor();
     cursor.seek_first().unwrap();
     assert!(cursor.next().unwrap_err().to_string().contains("largest"));
+}
+
+/// Catches: a table of a few hundred bytes for which GC or a compaction allocates many GiB.
+#[test]
+fn references_are_accepted_up_to_their_limit() {
+    let dir = TestDir::new();
+    dir.write(1, &small_blocks(None), &Versions::from([(version(b"a", 4), pointer(1, 10, 5))]));
+    let good = dir.bytes(1);
+    let footer = Footer::decode(&good[good.len() - FOOTER_BYTES..]).unwrap();
+    // With parts, a table may have more references than pointers.
+    let with_refs = |count: u64| {
+        let (mut refs, mut bytes) = (Vec::new(), AlignedBuf::new());
+        // One segment, with one run.
+        [1, 1, count, 5, 1, 10, 1, count]
+            .into_iter()
+            .for_each(|number| kv_vfs::varint::put(&mut refs, number));
+        let content = |at: BlockHandle| &good[at.offset as usize..][BLOCK_HEADER_BYTES..at.len as usize];
+        bytes.extend_from_slice(&good[..footer.refs.offset as usize]);
+        let [refs, properties, index] =
+            [&refs[..], content(footer.properties), content(footer.index)].map(|content| {
+                BlockEncoder::new(1, None).unwrap().encode(content, bytes.len() as u64, &mut bytes).unwrap()
+            });
+        bytes.extend_from_slice(&Footer { refs, properties, index, has_parts: true, ..footer }.encode());
+        dir.put(1, &bytes);
+        dir.try_open(1, bytes.len() as u64).unwrap()
+    };
+    let missing = with_refs(3).missing_refs().unwrap();
+    assert!(missing.iter().map(|pointer| pointer.offset).eq([11, 12]), "{missing:?}");
+    let limit = EXTRA_REFS_MAX + with_refs(EXTRA_REFS_MAX).bytes();
+    assert_eq!(with_refs(limit).refs().unwrap()[0].count, limit);
+    let table = with_refs(limit + 1);
+    assert!(matches!(table.refs(), Err(TableError::Corruption { .. })));
+    assert_eq!(table.missing_refs().unwrap(), []);
+    assert_eq!(table.refs_or_counted().unwrap()[0].count, 1);
 }
 
 /// Reads any bytes as a block. Returns the number of versions, or the damage. Panics if versions are out of
