@@ -22,3 +22,6 @@ pub mod service;
 mod systemd;
 mod tasks;
 pub mod tls;
+
+#[cfg(fuzzing)]
+pub use gateway::fuzzing;

@@ -16,6 +16,8 @@ mod cursor;
 mod damage;
 mod filter;
 mod format;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod index;
 mod properties;
 mod reader;

@@ -48,6 +48,8 @@ use self::pacing::PacedIo;
 use self::reply::HttpError;
 use self::request::{Action, Resource};
 use self::resources::GatewayResources;
+#[cfg(fuzzing)]
+pub use self::s3::fuzzing;
 use self::s3::{S3Api, S3Connection};
 use self::signature::Signature;
 use crate::config::Settings;

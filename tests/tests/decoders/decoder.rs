@@ -1,11 +1,14 @@
 //! A decoder under test, and the inputs for it.
 
+use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use bytes::Bytes;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
+
+use super::peak;
 
 /// Maximum size of an input, in bytes. Repeated parts would otherwise make inputs longer and longer.
 const INPUT_BYTES_MAX: usize = 16 << 10;
@@ -25,12 +28,12 @@ pub struct Decoder {
     name: String,
     /// Length of the head before a message, or [`NO_HEAD`]. The last four bytes of the head are the length of
     /// the message.
-    head_bytes: Option<usize>,
+    pub head_bytes: Option<usize>,
     /// The valid inputs of [`Decoder::new`], then changed ones that are valid, too.
-    inputs: Vec<Bytes>,
+    pub inputs: Vec<Bytes>,
     /// Number of inputs of [`Decoder::new`].
     original_count: usize,
-    check: Check,
+    pub check: Check,
 }
 
 impl Decoder {
@@ -82,6 +85,28 @@ impl Decoder {
             _ => changed(input, rng),
         }
     }
+}
+
+/// Returns the maximum memory for decoding an input of `bytes` bytes. The most memory is needed for lists: an
+/// operation takes 2 bytes in a message, and more than 100 in memory. The limit is higher, but still low enough
+/// to reveal memory that is allocated for an unchecked length.
+fn memory_max(bytes: usize) -> i64 {
+    1024 * bytes as i64 + (64 << 10)
+}
+
+/// Decodes an input with `read`. Checks the memory that this needs, and that the result is still the same after
+/// `write` has encoded it and `read` has decoded it again. Returns false if the input is invalid.
+pub fn check<T: Debug>(
+    input: &Bytes,
+    read: impl Fn(&Bytes) -> Option<T>,
+    write: impl Fn(&T) -> Vec<u8>,
+) -> bool {
+    let (decoded, memory) = peak(|| read(input));
+    assert!(memory <= memory_max(input.len()), "{} bytes needed {memory} bytes of memory", input.len());
+    let Some(decoded) = decoded else { return false };
+    let again = read(&write(&decoded).into());
+    assert_eq!(format!("{:?}", Some(decoded)), format!("{again:?}"), "encoded and decoded again");
+    true
 }
 
 /// Returns a copy of `bytes` with one to four changes.

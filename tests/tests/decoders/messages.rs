@@ -1,7 +1,6 @@
 //! Messages in frames: requests, replies, cancellations and failures of all services.
 
 use std::fmt::Debug;
-use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,14 +10,12 @@ use kv_api::transport::frame::OutFrame;
 use kv_api::transport::message::{
     Prepared, ToClient, ToServer, cancel, decode_to_client, decode_to_server, reply, request,
 };
-use kv_tests::files;
 use kvnode::raft::peer::{PeerRequest, PeerResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tarpc::ServerError;
 
-use super::check;
-use super::decoder::{Check, Decoder, NO_HEAD};
+use super::decoder::{Check, Decoder, NO_HEAD, check};
 use super::generate::Generator;
 
 /// Bytes before the message of a request: kind, call number, deadline, length of the message.
@@ -31,11 +28,11 @@ const CALL: u64 = 1;
 const GENERATED: usize = 300;
 /// No limit for the length of a frame.
 const FRAME_BYTES_MAX: u32 = u32::MAX;
-/// Files with recorded frames, in the folder `node`.
-const OF_CLIENTS: &str = "api/tests/wire/golden/kv.txt";
-const OF_OPERATORS: &str = "api/tests/wire/golden/admin.txt";
-const OF_NODES: &str = "src/raft/peer/wire/golden.txt";
-const OF_FAILURES: &str = "api/tests/wire/golden/failures.txt";
+/// Files with recorded frames.
+const OF_CLIENTS: &str = include_str!("../../../node/api/tests/wire/golden/kv.txt");
+const OF_OPERATORS: &str = include_str!("../../../node/api/tests/wire/golden/admin.txt");
+const OF_NODES: &str = include_str!("../../../node/src/raft/peer/wire/golden.txt");
+const OF_FAILURES: &str = include_str!("../../../node/api/tests/wire/golden/failures.txt");
 
 /// Message of a service.
 trait Message: Serialize + DeserializeOwned + Debug {}
@@ -82,9 +79,7 @@ fn replies<T: Message>(name: &str, file: &str, generator: &mut Generator, check:
 
 /// Returns the recorded frames of protocol 2 whose names begin with `kind`, without the length of the frame.
 fn recorded(file: &str, kind: &str) -> Vec<Bytes> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node").join(file);
-    let text = String::from_utf8(files::read(&path)).unwrap();
-    let blocks = text.split("\n\n").map(str::trim).filter(|block| block.starts_with(kind));
+    let blocks = file.split("\n\n").map(str::trim).filter(|block| block.starts_with(kind));
     let frame = |block: &str| {
         let lines = block.lines().skip(1).filter(|line| !line.starts_with('#'));
         lines.flat_map(str::split_whitespace).flat_map(parse_word).skip(4).collect::<Bytes>()

@@ -4,8 +4,10 @@
 //! Three things are checked for each input:
 //!
 //! - nothing panics;
-//! - the memory stays within [`memory_max`];
+//! - the memory stays within `memory_max`;
 //! - a decoded message that is encoded and decoded again is the same.
+//!
+//! `tests/fuzz/targets/frames.rs` uses the other files of this folder, too.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod decoder;
@@ -14,10 +16,8 @@ mod messages;
 mod streams;
 mod versions;
 
-use std::fmt::Debug;
 use std::thread;
 
-use bytes::Bytes;
 use kv_proof::allocator::{Counting, peak};
 use kv_tests::{number_from_env, seed};
 use rand::rngs::StdRng;
@@ -33,24 +33,6 @@ static ALLOCATOR: Counting = Counting;
 const INPUTS: u64 = 100_000;
 /// Number of threads. It does not depend on the machine, so that a seed gives the same inputs everywhere.
 const THREADS: u64 = 2;
-
-/// Returns the maximum memory for decoding an input of `bytes` bytes. The most memory is needed for lists: an
-/// operation takes 2 bytes in a message, and more than 100 in memory. The limit is higher, but still low enough
-/// to reveal memory that is allocated for an unchecked length.
-fn memory_max(bytes: usize) -> i64 {
-    1024 * bytes as i64 + (64 << 10)
-}
-
-/// Decodes an input with `read`. Checks the memory that this needs, and that the result is still the same after
-/// `write` has encoded it and `read` has decoded it again. Returns false if the input is invalid.
-fn check<T: Debug>(input: &Bytes, read: impl Fn(&Bytes) -> Option<T>, write: impl Fn(&T) -> Vec<u8>) -> bool {
-    let (decoded, memory) = peak(|| read(input));
-    assert!(memory <= memory_max(input.len()), "{} bytes needed {memory} bytes of memory", input.len());
-    let Some(decoded) = decoded else { return false };
-    let again = read(&write(&decoded).into());
-    assert_eq!(format!("{:?}", Some(decoded)), format!("{again:?}"), "encoded and decoded again");
-    true
-}
 
 fn fuzz(mut rng: StdRng, inputs: u64) {
     let mut generator = Generator::new(rng.random());

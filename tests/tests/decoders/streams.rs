@@ -7,8 +7,7 @@ use kv_api::transport::{Service, Welcome};
 use tokio::io::{join, sink};
 use tokio::runtime::{Builder, Runtime};
 
-use super::check;
-use super::decoder::{Decoder, NO_HEAD};
+use super::decoder::{Decoder, NO_HEAD, check};
 
 /// Maximum length of a frame. It is small because the memory for a frame is allocated before its bytes
 /// arrive, and the test limits the memory.

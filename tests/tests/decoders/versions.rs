@@ -4,8 +4,7 @@ use bytes::Bytes;
 use kv_lsm::VersionMetadata;
 use kv_vlog::{PartList, PartName, PartSource, UploadId};
 
-use super::check;
-use super::decoder::{Decoder, NO_HEAD};
+use super::decoder::{Decoder, NO_HEAD, check};
 
 /// Returns the decoders of metadata and lists.
 pub fn decoders() -> Vec<Decoder> {

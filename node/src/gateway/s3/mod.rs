@@ -13,6 +13,8 @@ mod call;
 mod conditions;
 mod copy;
 mod error;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod lists;
 mod metadata;
 mod multipart;
