@@ -201,7 +201,11 @@ impl Cursor for GapCursor {
         match std::mem::replace(&mut self.at, At::Nowhere) {
             At::Nowhere => Ok(()),
             At::Version(place, cursor) => self.step(place, cursor),
-            At::Gap(_, gap, next_block) => match next_position(&gap.until.0, gap.until.1) {
+            At::Gap(start, gap, next_block) => match next_position(&gap.until.0, gap.until.1) {
+                // An earlier block had versions beyond its separator. The cursor must not go back behind them.
+                Some(from) if compare((&from.0, from.1), (&start.0, start.1)).is_lt() => {
+                    self.enter(next_block, start)
+                }
                 Some(from) => self.enter(next_block, from),
                 None => Ok(()),
             },

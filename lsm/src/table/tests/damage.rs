@@ -395,6 +395,26 @@ fn keys_outside_the_bounds_in_the_properties_are_refused() {
     assert!(cursor.next().unwrap_err().to_string().contains("largest"));
 }
 
+/// Catches: a compaction past damage that panics, because its input is out of order.
+#[test]
+fn cursor_does_not_go_back_after_a_gap() {
+    let dir = TestDir::new();
+    let versions: Versions = (0..3u8).map(|n| (version(&[n], 1), inline(&[n; 60]))).collect();
+    let summary = dir.write(1, &TableOptions { block_bytes: 64, ..small_blocks(None) }, &versions);
+    // Each version has a block. The first one gets a key that is above all others.
+    let (mut block, mut bytes) = (BlockBuilder::default(), AlignedBuf::new());
+    block.add(&[9], 1, &inline(&[0; 60]), &Default::default(), None);
+    BlockEncoder::new(1, None).unwrap().encode(block.finish(), 0, &mut bytes).unwrap();
+    dir.put(1, &[&bytes[..], &dir.bytes(1)[bytes.len()..]].concat());
+    let (mut cursor, mut found) = (GapCursor::new(dir.open(&summary)), Vec::new());
+    cursor.seek_first().unwrap();
+    while cursor.valid() {
+        found.push((cursor.key()[0], cursor.gap().is_some()));
+        cursor.next().unwrap();
+    }
+    assert_eq!(found, [(9, false), (9, true), (9, true)]);
+}
+
 /// Catches: a table of a few hundred bytes for which GC or a compaction allocates many GiB.
 #[test]
 fn references_are_accepted_up_to_their_limit() {
