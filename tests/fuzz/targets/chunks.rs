@@ -49,7 +49,10 @@ fn encode(flags: u8, pieces: &[&[u8]]) -> Option<Vec<u8>> {
             previous = tag("AWS4-HMAC-SHA256-PAYLOAD", &[&previous, &sha256(b""), &sha256(chunk)]);
             body.extend(format!(";chunk-signature={previous}").bytes());
         }
-        body.extend([b"\r\n", *chunk, if chunk.is_empty() { b"" } else { b"\r\n" }].concat());
+        body.extend(b"\r\n".iter().chain(*chunk));
+        if !chunk.is_empty() {
+            body.extend(b"\r\n");
+        }
     }
     let end =
         |end: &'static [u8]| if trailer.is_empty() { trailer.to_vec() } else { [trailer, end].concat() };
