@@ -13,6 +13,7 @@ pub mod datadir;
 pub mod disk;
 mod gateway;
 pub mod http;
+mod identity;
 pub mod log;
 pub mod metrics;
 pub mod process;

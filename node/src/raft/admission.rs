@@ -1,4 +1,4 @@
-//! Decides which messages of other nodes count, by the rules of [`identity`](super::identity), and remembers the
+//! Decides which messages of other nodes count, by the rules of [`identity`](crate::identity), and remembers the
 //! refusals. Not for the writes of clients: whether the disk has space for them is decided in `disk.rs`.
 //!
 //! The rules compare the credentials of a sender with the [`MembershipView`] of this node: its own credentials, and
@@ -18,9 +18,9 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::identity::{ClusterState, Credentials, Directory, Envelope, MembershipView, MessageRefusal};
 use super::restored::contradicts;
 use super::types::{RaftLogId, RaftVote, StoredRaftMembership, TypeConfig, position};
+use crate::identity::{ClusterState, Credentials, Directory, Envelope, MembershipView, MessageRefusal};
 
 /// Time for which this node must be refused before it stops. During this time, a member with newer data may
 /// accept it.
@@ -438,7 +438,7 @@ fn reason_to_stop<'a>(
 
 #[cfg(test)]
 mod tests {
-    use crate::raft::identity::{BootstrapId, RANGE_ID};
+    use crate::identity::{BootstrapId, RANGE_ID};
 
     use super::*;
 

@@ -20,16 +20,16 @@ use openraft::RaftMetrics;
 use openraft::raft::Precondition;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::identity::{
-    BootstrapPhase, ClusterState, Directory, RaftMember, Stage, WITH_WRITES, WITHOUT_WRITES, new_bootstrap,
-    unnumbered_bootstrap,
-};
 use super::membership::Step;
 use super::node::RaftNode;
 use super::peer::ReportedBy;
 use super::restored::DIFFERS;
 use super::types::{RaftMembership, StoredRaftMembership, TypeConfig};
 use crate::config::Address;
+use crate::identity::{
+    BootstrapPhase, ClusterState, Directory, RaftMember, Stage, WITH_WRITES, WITHOUT_WRITES, new_bootstrap,
+    unnumbered_bootstrap,
+};
 
 /// Time in which a member must answer a status request.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);

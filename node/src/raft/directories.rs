@@ -16,12 +16,12 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::VoteRequest;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::identity::{BootstrapPhase, ClusterState, Directory, MessageRefusal, Stage};
 use super::members::command;
 use super::node::RaftNode;
 use super::peer::CONTROL;
 use super::restored::{DIFFERS, Difference};
 use super::types::{RaftVote, log_id, position};
+use crate::identity::{BootstrapPhase, ClusterState, Directory, MessageRefusal, Stage};
 use crate::tls;
 
 /// Time between two checks of the recorded directories.

@@ -19,10 +19,10 @@ use kv_vlog::{Compression, Op, OpValue, StoredValue};
 use tokio::time::{sleep, timeout};
 
 use super::features::{Facts, Feature, Figures, LOG_CHECKSUM, Told};
-use super::identity::{BootstrapPhase, Stage};
 use super::node::RaftNode;
 use super::peer::CallError;
 use super::restored::DIFFERS;
+use crate::identity::{BootstrapPhase, Stage};
 
 /// Time in which a member must answer.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);

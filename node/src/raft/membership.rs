@@ -22,12 +22,12 @@ use openraft::ChangeMembers;
 use tarpc::client::RpcError;
 use tokio::time::{sleep, timeout};
 
-use super::identity::{BootstrapPhase, Directory, RaftMember, Stage, new_bootstrap};
 use super::node::RaftNode;
 use super::peer::ReportedBy;
 use super::start::Join;
 use super::types::RaftMembership;
 use crate::config::Address;
+use crate::identity::{BootstrapPhase, Directory, RaftMember, Stage, new_bootstrap};
 use crate::tls;
 
 /// Timeout of a request, dialling included.

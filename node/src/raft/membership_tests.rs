@@ -3,7 +3,7 @@
 use openraft::Membership;
 
 use super::*;
-use crate::raft::identity::BootstrapId;
+use crate::identity::BootstrapId;
 
 const BOOTSTRAP: BootstrapId = BootstrapId { cluster_id: [7; 16], number: 5 };
 

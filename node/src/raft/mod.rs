@@ -33,7 +33,6 @@ pub mod features;
 mod handover;
 mod healing;
 pub mod health;
-mod identity;
 mod log_time;
 mod members;
 mod membership;

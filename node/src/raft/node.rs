@@ -24,7 +24,6 @@ use tokio::time::Instant;
 use super::admission::Admission;
 use super::features::Features;
 use super::health::Health;
-use super::identity::{BootstrapId, BootstrapPhase, ClusterState, Stage, unnumbered_bootstrap};
 use super::node_clock::NodeClock;
 use super::peer::{Contacts, PeerConnection, Peers, ReportedBy, SnapshotReceiver};
 use super::repairs::{ContentsState, Healer};
@@ -34,6 +33,7 @@ use super::storage::{Outcomes, StateMachine};
 use super::types::{Command, TypeConfig, position};
 use crate::config::Address;
 use crate::disk::DiskGuard;
+use crate::identity::{BootstrapId, BootstrapPhase, ClusterState, Stage, unnumbered_bootstrap};
 
 /// Timeout of each of the two steps of a linearizable read on a follower: get the read index from the leader,
 /// and apply the entries up to it.

@@ -10,8 +10,8 @@ use kv_vlog::{Entry, LogTime, Op, Payload, Position};
 use openraft::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
 use openraft::{EntryPayload, LogId, Membership, RaftTypeConfig, StoredMembership};
 
-use super::identity::{BootstrapPhase, Directory, RaftMember, new_bootstrap};
 use super::runtime::VitalRuntime;
+use crate::identity::{BootstrapPhase, Directory, RaftMember, new_bootstrap};
 
 openraft::declare_raft_types!(
     /// Type parameters of openraft: node numbers are `u64`, one leader per term.
@@ -163,7 +163,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::raft::identity::BootstrapId;
+    use crate::identity::BootstrapId;
 
     /// The bytes are a membership of the oldest supported version.
     /// Catches: a cluster that does not open after an upgrade.

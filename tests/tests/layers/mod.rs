@@ -45,7 +45,7 @@ const STD_FS: [&str; 19] = [
     "node/src/config/tests.rs",
     "node/src/datadir_tests.rs",
     "node/src/process.rs",
-    "node/src/raft/identity_tests.rs",
+    "node/src/identity/tests.rs",
     "node/tests/",
     "cli/src/local/",
     "cli/tests/",

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::MemberAddresses;
 use super::wire::{Answer, Declined, PeerClient, PeerRequest, PeerResponse};
+use crate::identity::{Envelope, MessageRefusal};
 use crate::raft::admission::Admission;
-use crate::raft::identity::{Envelope, MessageRefusal};
 use crate::tls;
 
 /// Time without any answer after which a connection is replaced. Heartbeats are cancelled long before their

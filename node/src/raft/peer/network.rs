@@ -34,9 +34,9 @@ use super::wire::{
 };
 use super::{CONTROL, ENTRIES, MemberAddresses, SNAPSHOTS};
 use crate::disk::DiskGuard;
+use crate::identity::RaftMember;
 use crate::raft::admission::Admission;
 use crate::raft::health::QuorumAge;
-use crate::raft::identity::RaftMember;
 use crate::raft::repairs::Healer;
 use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;

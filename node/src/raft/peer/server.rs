@@ -24,8 +24,8 @@ use super::wire::{
     VersionPageWithMetadata, VersionRange, WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote,
     to_wire_vote,
 };
+use crate::identity::{Envelope, MessageRefusal};
 use crate::raft::admission::Admission;
-use crate::raft::identity::{Envelope, MessageRefusal};
 use crate::raft::node::RaftNode;
 use crate::raft::restored::has_other_committed;
 use crate::raft::storage::SnapshotData;
@@ -507,7 +507,7 @@ mod tests {
     use kv_vfs::SystemClock;
 
     use super::*;
-    use crate::raft::identity::{BootstrapId, ClusterState, Credentials, Directory, RANGE_ID};
+    use crate::identity::{BootstrapId, ClusterState, Credentials, Directory, RANGE_ID};
     use crate::raft::storage_tests::{new_store, single_node};
 
     /// Catches: a node that can act as another one with its own certificate.

@@ -8,7 +8,7 @@ use kv_vlog::{Codec, Expect, Expiry, LogTime, Op, OpValue, Position, RangeCheck,
 use openraft::EntryPayload;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::raft::identity::{Credentials, Envelope, MessageRefusal};
+use crate::identity::{Credentials, Envelope, MessageRefusal};
 use crate::raft::types::{
     Command, RaftEntry, RaftVote, decode_membership, encode_membership, log_id, position,
 };

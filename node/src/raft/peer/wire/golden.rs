@@ -23,7 +23,7 @@ use super::{
     RequestVoteReply, SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, WireEntry,
     WirePayload, WirePosition, WireVote, pack_op,
 };
-use crate::raft::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
+use crate::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
 use crate::raft::peer::wire::{ComparisonStep, VersionRange};
 use crate::raft::peer::{CONTROL, ENTRIES, SNAPSHOTS};
 

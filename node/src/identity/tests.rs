@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use super::*;
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/raft/testscripts/admit.txt");
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/identity/testscripts/admit.txt");
 /// Lines with decisions begin with these blanks.
 const INDENT: &str = "    ";
 

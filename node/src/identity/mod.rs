@@ -99,12 +99,12 @@ impl ClusterState {
 
 /// Returns the bootstrap of a cluster that had data before it was bootstrapped: a single node, or a cluster
 /// of the oldest supported version.
-pub(super) const fn unnumbered_bootstrap(cluster_id: [u8; 16]) -> BootstrapId {
+pub(crate) const fn unnumbered_bootstrap(cluster_id: [u8; 16]) -> BootstrapId {
     BootstrapId { cluster_id, number: 0 }
 }
 
 /// Returns a new bootstrap. Its random number is not 0, the number of [`unnumbered_bootstrap`].
-pub(super) fn new_bootstrap(cluster_id: [u8; 16]) -> BootstrapId {
+pub(crate) fn new_bootstrap(cluster_id: [u8; 16]) -> BootstrapId {
     BootstrapId { cluster_id, number: rand::random::<u64>().max(1) }
 }
 
@@ -374,5 +374,4 @@ pub(crate) enum Stage {
 }
 
 #[cfg(test)]
-#[path = "identity_tests.rs"]
 mod tests;
