@@ -122,7 +122,7 @@ fn start_log(level: LogLevel) -> Result<(), ExitError> {
     let filter = match std::env::var("RUST_LOG") {
         Ok(directives) if !directives.is_empty() => EnvFilter::try_new(directives)
             .map_err(|e| ExitError::config(format!("environment RUST_LOG: {e}")))?,
-        // openraft and tarpc would log each failed heartbeat. Instead, `raft::members` logs one line when the
+        // openraft and tarpc would log each failed heartbeat. Instead, `members::state` logs one line when the
         // state of a member changes.
         _ => EnvFilter::new(format!("{},openraft=off,tarpc=off", level.name())),
     };

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::io::{InspectReader, InspectWriter};
 
 use super::{MICROS, Metrics};
-use crate::raft::features::LoadCounts;
+use crate::members::facts::LoadCounts;
 use crate::raft::peer::wire::{Declined, PeerResponse};
 
 /// Maximum number of methods of a service. Further ones are not recorded.

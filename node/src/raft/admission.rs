@@ -12,15 +12,18 @@ use std::time::Duration;
 use kv_lsm::Store;
 use kv_vfs::planted_bug;
 use kv_vlog::Position;
-use openraft::RaftMetrics;
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::{Instant as _, RaftMetrics};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::restored::contradicts;
 use super::types::{RaftLogId, RaftVote, StoredRaftMembership, TypeConfig, position};
-use crate::identity::{ClusterState, Credentials, Directory, Envelope, MembershipView, MessageRefusal};
+use crate::identity::{
+    BootstrapPhase, ClusterState, Credentials, Directory, Envelope, MembershipView, MessageRefusal, Stage,
+    WITH_WRITES, WITHOUT_WRITES,
+};
 
 /// Time for which this node must be refused before it stops. During this time, a member with newer data may
 /// accept it.
@@ -107,7 +110,7 @@ impl Admission {
     }
 
     /// Returns the membership in force: the last one in the log, committed or not.
-    pub(super) fn membership(&self) -> Arc<StoredRaftMembership> {
+    pub(crate) fn membership(&self) -> Arc<StoredRaftMembership> {
         let metrics = self.0.metrics.get();
         metrics.map(|metrics| metrics.borrow_watched().membership_config.clone()).unwrap_or_default()
     }
@@ -121,6 +124,30 @@ impl Admission {
             }
             None => Default::default(),
         }
+    }
+
+    /// Returns the stage of the cluster with this membership.
+    pub(crate) fn stage(&self, membership: &StoredRaftMembership) -> Stage {
+        let cluster = self.view().credentials.cluster;
+        let members = || membership.membership().nodes();
+        if members().count() <= 1 {
+            // A single node needs no bootstrap: it has no other directory to distinguish from its own.
+            return Stage::Bootstrapped(BootstrapPhase::Open);
+        }
+        match cluster {
+            ClusterState::Bootstrapped(_) | ClusterState::BootstrapUncommitted(_) => {
+                let phase = members().map(|(_, member)| member.phase).max();
+                Stage::Bootstrapped(phase.unwrap_or_default())
+            }
+            ClusterState::Unrecorded(_, WITH_WRITES) => Stage::Unrecorded,
+            ClusterState::Listed(_) | ClusterState::Unrecorded(_, WITHOUT_WRITES) => Stage::Listed,
+        }
+    }
+
+    /// Returns the milliseconds since a majority last acknowledged this leader. `None`: not yet in this term.
+    pub(super) fn quorum_age_ms(&self) -> Option<u64> {
+        let acked = self.0.metrics.get()?.borrow_watched().last_quorum_acked?;
+        u64::try_from(acked.elapsed().as_millis()).ok()
     }
 
     /// Returns the view of this node, computed again if its inputs have changed.
@@ -168,7 +195,7 @@ impl Admission {
     }
 
     /// Returns the credentials that go with each message.
-    pub(super) fn credentials(&self) -> Credentials {
+    pub(crate) fn credentials(&self) -> Credentials {
         self.view().credentials
     }
 
@@ -252,16 +279,12 @@ impl Admission {
     /// The reason why not.
     pub(super) fn check_answer(&self, from: &Credentials) -> Result<(), MessageRefusal> {
         self.remember(from, None);
-        self.admit(from)
+        self.view().admit(from)
     }
 
     /// Records that another node has refused a message of this node.
     pub(super) fn record_refusal(&self, from: &Credentials, why: MessageRefusal) {
         self.remember(from, Some(why));
-    }
-
-    fn admit(&self, from: &Credentials) -> Result<(), MessageRefusal> {
-        self.view().admit(from)
     }
 
     fn remember(&self, from: &Credentials, their_refusal: Option<MessageRefusal>) {
@@ -314,7 +337,7 @@ impl Admission {
     }
 
     /// Returns true if the membership records the directory of this node.
-    pub(super) fn is_member(&self) -> bool {
+    pub(crate) fn is_member(&self) -> bool {
         self.view().directories.get(&self.0.node) == Some(&Directory::Is(self.0.directory))
     }
 
@@ -335,7 +358,7 @@ impl Admission {
     }
 
     /// Returns true if the log entry that added this node to the cluster is not known to be committed.
-    pub(super) fn is_addition_uncommitted(&self) -> bool {
+    pub(crate) fn is_addition_uncommitted(&self) -> bool {
         let (members, committed) = self.memberships();
         let has = |members: &StoredRaftMembership| members.membership().get_node(&self.0.node).is_some();
         has(&members) && !has(&committed)

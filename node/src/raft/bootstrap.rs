@@ -12,32 +12,29 @@
 //! The directory of a member is awaited until it is recorded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
 use kv_vfs::planted_bug;
-use openraft::RaftMetrics;
-use openraft::raft::Precondition;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::membership::Step;
-use super::node::RaftNode;
+use super::core::Core;
 use super::peer::ReportedBy;
 use super::restored::DIFFERS;
-use super::types::{RaftMembership, StoredRaftMembership, TypeConfig};
+use super::types::{RaftMembership, Step, StoredRaftMembership};
 use crate::config::Address;
-use crate::identity::{
-    BootstrapPhase, ClusterState, Directory, RaftMember, Stage, WITH_WRITES, WITHOUT_WRITES, new_bootstrap,
-    unnumbered_bootstrap,
-};
+use crate::identity::{BootstrapPhase, Directory, RaftMember, Stage, new_bootstrap, unnumbered_bootstrap};
+use crate::members::facts::MemberFacts;
 
 /// Time in which a member must answer a status request.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
 /// Maximum time in which a recorded member must store the bootstrap.
 const OPENING_DEADLINE: Duration = Duration::from_secs(1);
-/// Time that the first write waits for the bootstrap, and maximum duration of a membership change.
+/// Time that the first write waits for the bootstrap.
 const FIRST_WRITE_DEADLINE: Duration = Duration::from_secs(8);
-/// Time between two rounds of [`RaftNode::record_members`].
+/// Time between two rounds of [`DirectoryRecorder::run`].
 const INTERVAL: Duration = Duration::from_millis(250);
 /// A member has caught up if its log reaches the position where the leader's log ended this many rounds ago.
 const CAUGHT_UP_ROUNDS: usize = 8;
@@ -58,55 +55,61 @@ struct MemberStatus {
     address: String,
 }
 
-impl RaftNode {
-    /// Returns the stage of the cluster with this membership.
-    pub(super) fn stage(&self, membership: &StoredRaftMembership) -> Stage {
-        let cluster = self.admission().view().credentials.cluster;
-        let members = || membership.membership().nodes();
-        if members().count() <= 1 {
-            // A single node needs no bootstrap: it has no other directory to distinguish from its own.
-            return Stage::Bootstrapped(BootstrapPhase::Open);
+/// Gate in front of client writes, which opens when the cluster is bootstrapped.
+pub(crate) struct Bootstrap {
+    core: Arc<Core>,
+    /// Held while the cluster is bootstrapped.
+    lock: Mutex<()>,
+}
+
+impl Bootstrap {
+    pub(super) fn new(core: Arc<Core>) -> Self {
+        Self { core, lock: Mutex::default() }
+    }
+
+    /// Gate for [`Core::write`]. The first client write bootstraps the cluster.
+    pub(crate) async fn gate(self: &Arc<Self>) -> Result<(), KvError> {
+        if self.core.admission().is_claimed() {
+            let why = "nodes of a cluster with data take this empty node for their member: see its log";
+            return Err(KvError::Unavailable(why.into()));
         }
-        match cluster {
-            ClusterState::Bootstrapped(_) | ClusterState::BootstrapUncommitted(_) => {
-                let phase = members().map(|(_, member)| member.phase).max();
-                Stage::Bootstrapped(phase.unwrap_or_default())
-            }
-            ClusterState::Unrecorded(_, WITH_WRITES) => Stage::Unrecorded,
-            ClusterState::Listed(_) | ClusterState::Unrecorded(_, WITHOUT_WRITES) => Stage::Listed,
-        }
+        self.open_for_writes().await
+    }
+
+    /// Returns the stage of the cluster with the membership in force.
+    pub(crate) fn stage(&self) -> Stage {
+        self.core.admission().stage(&self.core.admission().membership())
     }
 
     /// Returns once client writes may be replicated. Bootstraps the cluster if necessary. Returns at once if this
     /// node does not lead: then the write itself fails and names the leader.
-    pub(super) async fn open_for_writes(&self) -> Result<(), KvError> {
+    pub(super) async fn open_for_writes(self: &Arc<Self>) -> Result<(), KvError> {
         if self.is_open() {
             return Ok(());
         }
         // In a separate task: if the client cancels its request, the membership change must still be
         // completed.
-        let node = self.clone();
-        let bootstrap = tokio::spawn(async move { node.bootstrap_and_open().await });
-        bootstrap.await.map_err(|error| KvError::Unavailable(error.to_string()))?
+        let bootstrap = self.clone();
+        let opening = tokio::spawn(async move { bootstrap.bootstrap_and_open().await });
+        opening.await.map_err(|error| KvError::Unavailable(error.to_string()))?
     }
 
     /// Returns true if a write need not wait: the cluster accepts writes, or this node does not lead.
     fn is_open(&self) -> bool {
-        let stage = self.stage(&self.admission().membership());
-        matches!(stage, Stage::Bootstrapped(BootstrapPhase::Open) | Stage::Unrecorded)
-            || self.leading_term().is_none()
+        matches!(self.stage(), Stage::Bootstrapped(BootstrapPhase::Open) | Stage::Unrecorded)
+            || self.core.leading_term().is_none()
     }
 
     /// Calls [`Self::bootstrap_cluster`] and [`Self::open`] until client writes are accepted.
     async fn bootstrap_and_open(&self) -> Result<(), KvError> {
-        let _guard = self.bootstrap_lock().lock().await;
+        let _guard = self.lock.lock().await;
         let until = Instant::now() + FIRST_WRITE_DEADLINE;
         loop {
             if self.is_open() {
                 return Ok(());
             }
-            let membership = self.admission().membership();
-            let done = match self.stage(&membership) {
+            let membership = self.core.admission().membership();
+            let done = match self.core.admission().stage(&membership) {
                 Stage::Bootstrapped(phase) => self.open(&membership, phase).await,
                 _ => self.bootstrap_cluster(&membership).await,
             };
@@ -125,7 +128,7 @@ impl RaftNode {
     /// Bootstraps the cluster as soon as all members answer, or completes a bootstrap that has begun. If the
     /// bootstrap waited for the first write, a member that is down then would not be recorded. If another
     /// member then lost its disk, the remaining recorded directories might be no majority.
-    async fn bootstrap_when_all_answer(&self, membership: &StoredRaftMembership, stage: Stage) {
+    async fn bootstrap_when_all_answer(self: &Arc<Self>, membership: &StoredRaftMembership, stage: Stage) {
         let members = membership.membership().nodes().count();
         if stage == Stage::Listed && self.answering().await.len() < members {
             return;
@@ -138,7 +141,7 @@ impl RaftNode {
     /// Bootstraps the cluster: records the directories of the members that answer. They must be a majority of the
     /// list.
     async fn bootstrap_cluster(&self, membership: &StoredRaftMembership) -> Result<(), String> {
-        let mut first_members = BTreeMap::from([(self.id(), self.own_member_status().directory)]);
+        let mut first_members = BTreeMap::from([(self.core.id(), self.own_member_status().directory)]);
         for (id, answer) in self.member_statuses(ANSWER_DEADLINE).await {
             match answer {
                 Ok(theirs) if theirs.holds_writes => {
@@ -150,7 +153,7 @@ impl RaftNode {
                 Err(why) => tracing::debug!(id, why, "not there for the first write"),
             }
         }
-        if let Some(why) = self.admission().reason_to_stop() {
+        if let Some(why) = self.core.admission().reason_to_stop() {
             return Err(format!("another member holds data already and refuses this node: {why}"));
         }
         let members = || membership.membership().nodes();
@@ -160,7 +163,7 @@ impl RaftNode {
                 first_members.keys()
             ));
         }
-        let bootstrap = Some(new_bootstrap(self.cluster_id()));
+        let bootstrap = Some(new_bootstrap(self.core.cluster_id()));
         let record = |(id, member): (&u64, &RaftMember)| {
             let directory = first_members.get(id).map_or(Directory::Awaited, |number| Directory::Is(*number));
             (*id, RaftMember { directory, bootstrap, phase: BootstrapPhase::Begun, ..member.clone() })
@@ -186,7 +189,7 @@ impl RaftNode {
             let answers = self.member_statuses(ANSWER_DEADLINE).await;
             let voters: BTreeSet<u64> = membership.membership().voter_ids().collect();
             let confirmed = answers.iter().filter(|(_, answer)| answer.as_ref().is_ok_and(confirms));
-            let confirmed: BTreeSet<u64> = confirmed.map(|(id, _)| *id).chain([self.id()]).collect();
+            let confirmed: BTreeSet<u64> = confirmed.map(|(id, _)| *id).chain([self.core.id()]).collect();
             let missing: BTreeSet<u64> = voters.difference(&confirmed).copied().collect();
             if planted_bug::is("bootstrap not confirmed before the first write") {
                 break BTreeSet::new();
@@ -215,23 +218,89 @@ impl RaftNode {
         self.change(membership, vec![Step::SetNodes(awaited), Step::RemoveVoters(missing)]).await
     }
 
+    /// Changes the membership, unless it has changed since `based_on`. Members that lose their vote stay as
+    /// learners.
+    async fn change(&self, based_on: &StoredRaftMembership, steps: Vec<Step>) -> Result<(), String> {
+        let retain = true;
+        self.core.change_membership(based_on, steps, retain).await
+    }
+
+    fn own_member_status(&self) -> MemberStatus {
+        let own = self.core.admission().credentials();
+        MemberStatus {
+            directory: own.directory,
+            holds_writes: own.cluster.holds_writes(),
+            durable_next: self.core.store().log().durable_next(),
+            address: self.core.address(),
+        }
+    }
+
+    async fn member_status(&self, id: u64, deadline: Duration) -> Result<MemberStatus, String> {
+        let connection = self.core.peers().control(id);
+        let asked = connection.call(deadline, |peer, context, from| async move {
+            let answer = peer.status(context, from).await?;
+            // `call` returns the content of the answer without the credentials, so add them to the content.
+            Ok(answer.map(|(credentials, report)| (credentials, (credentials, report))))
+        });
+        let (credentials, report) =
+            timeout(deadline, asked).await.map_err(|_| "no answer in time")?.map_err(|e| e.to_string())?;
+        // If the node holds other data than the cluster, its log must not count as caught up.
+        let differs =
+            report.problems.iter().any(|problem| problem.node == Some(id) && problem.kind == DIFFERS);
+        Ok(MemberStatus {
+            directory: credentials.directory,
+            holds_writes: credentials.cluster.holds_writes(),
+            durable_next: if differs { 0 } else { report.durable_next },
+            address: report.address,
+        })
+    }
+
+    /// Returns the members that answer and are accepted, this node included.
+    pub(super) async fn answering(&self) -> BTreeSet<u64> {
+        let answers = self.member_statuses(ANSWER_DEADLINE).await.into_iter();
+        let others = answers.filter(|(_, answer)| answer.is_ok()).map(|(id, _)| id);
+        others.chain([self.core.id()]).collect()
+    }
+
+    /// Asks all other members for their introduction. The result is an error for each member that does not
+    /// answer, is refused, or refuses this node.
+    async fn member_statuses(&self, deadline: Duration) -> Vec<(u64, Result<MemberStatus, String>)> {
+        let membership = self.core.admission().membership();
+        let others = membership.membership().nodes().filter(|(id, _)| **id != self.core.id());
+        let asked = others.map(|(id, _)| async move { (*id, self.member_status(*id, deadline).await) });
+        futures::future::join_all(asked).await
+    }
+}
+
+/// Job of the leader that records directories and addresses in the membership.
+pub(crate) struct DirectoryRecorder {
+    core: Arc<Core>,
+    bootstrap: Arc<Bootstrap>,
+    facts: Arc<MemberFacts>,
+}
+
+impl DirectoryRecorder {
+    pub(super) fn new(core: Arc<Core>, bootstrap: Arc<Bootstrap>, facts: Arc<MemberFacts>) -> Self {
+        Self { core, bootstrap, facts }
+    }
+
     /// While this node leads, records the directories of awaited members that have caught up, and changed
     /// addresses. Runs until aborted.
-    pub(super) async fn record_members(self) {
+    pub(super) async fn run(self: Arc<Self>) {
         // Ends of this node's log in the last rounds, oldest first.
         let mut log_ends = VecDeque::<u64>::new();
         for round in 0u32.. {
             sleep(INTERVAL).await;
-            let membership = self.admission().membership();
-            let stage = self.stage(&membership);
-            if round % ADDRESS_ROUNDS == 0 && self.leading_term().is_none() {
+            let membership = self.core.admission().membership();
+            let stage = self.core.admission().stage(&membership);
+            if round % ADDRESS_ROUNDS == 0 && self.core.leading_term().is_none() {
                 self.tell_address(&membership).await;
             }
-            if self.leading_term().is_none() {
+            if self.core.leading_term().is_none() {
                 continue;
             }
             if !matches!(stage, Stage::Bootstrapped(BootstrapPhase::Open) | Stage::Unrecorded) {
-                self.bootstrap_when_all_answer(&membership, stage).await;
+                self.bootstrap.bootstrap_when_all_answer(&membership, stage).await;
                 continue;
             }
             let members = || membership.membership().nodes();
@@ -239,7 +308,9 @@ impl RaftNode {
             if is_changing {
                 // A previous leader has started a membership change, and openraft does not complete it. An
                 // empty change completes it.
-                if let Err(why) = self.change(&membership, vec![Step::AddVoterIds(BTreeSet::new())]).await {
+                if let Err(why) =
+                    self.bootstrap.change(&membership, vec![Step::AddVoterIds(BTreeSet::new())]).await
+                {
                     tracing::debug!(why, "a change of the membership was not completed");
                 }
                 continue;
@@ -247,12 +318,13 @@ impl RaftNode {
             let replaced = half_removed_members(membership.membership());
             if !replaced.is_empty() {
                 tracing::info!("nodes {replaced:?} were replaced, and are no longer members");
-                if let Err(why) = self.change(&membership, vec![Step::RemoveNodes(replaced)]).await {
+                if let Err(why) = self.bootstrap.change(&membership, vec![Step::RemoveNodes(replaced)]).await
+                {
                     tracing::debug!(why, "a replaced member was not removed");
                 }
                 continue;
             }
-            let members_with_copies = self.admission().members_with_copies();
+            let members_with_copies = self.core.admission().members_with_copies();
             let is_complete = members_with_copies.is_empty()
                 && members().all(|(_, member)| matches!(member.directory, Directory::Is(_)));
             // If all directories are recorded, or this node is alone, nothing is urgent. Then only every
@@ -264,19 +336,22 @@ impl RaftNode {
             // Compare with the end of the log some rounds ago: under load, a follower never has the newest
             // entry. No member has caught up in the first round, because no log reaches `u64::MAX`.
             let earlier_end = log_ends.front().copied().unwrap_or(u64::MAX);
-            log_ends.push_back(self.store().log().durable_next());
+            log_ends.push_back(self.core.store().log().durable_next());
             if log_ends.len() > CAUGHT_UP_ROUNDS {
                 log_ends.pop_front();
             }
-            let answers =
-                if members().count() == 1 { Vec::new() } else { self.member_statuses(ANSWER_DEADLINE).await };
+            let answers = if members().count() == 1 {
+                Vec::new()
+            } else {
+                self.bootstrap.member_statuses(ANSWER_DEADLINE).await
+            };
             let steps_to_await_copy = members_with_copies
                 .into_iter()
                 .find_map(|id| self.steps_to_await_copy(id, &membership, &answers));
             let steps = steps_to_await_copy
                 .or_else(|| self.next_automatic_change(&membership, stage, &answers, earlier_end));
             let Some(steps) = steps else { continue };
-            if let Err(why) = self.change(&membership, steps).await {
+            if let Err(why) = self.bootstrap.change(&membership, steps).await {
                 tracing::debug!(why, "the membership was not changed");
             }
         }
@@ -286,24 +361,27 @@ impl RaftNode {
     /// cannot reach this node to ask. If no leader is known, sends it to all members: one of them may lead or
     /// become a candidate.
     async fn tell_address(&self, membership: &StoredRaftMembership) {
-        let own = self.address();
+        let own = self.core.address();
         let members = || membership.membership().nodes();
-        let is_recorded = members().any(|(id, member)| *id == self.id() && member.addr == own);
-        let recipients: BTreeSet<u64> = match self.leader() {
+        let is_recorded = members().any(|(id, member)| *id == self.core.id() && member.addr == own);
+        let recipients: BTreeSet<u64> = match self.core.quorum().ok() {
             Some(_) if is_recorded => return,
             Some(leader) => [leader].into(),
-            None => members().map(|(id, _)| *id).chain(self.addresses_found().into_keys()).collect(),
+            None => members()
+                .map(|(id, _)| *id)
+                .chain(self.core.peers().addresses.reported().into_keys())
+                .collect(),
         };
         futures::future::join_all(recipients.into_iter().map(|id| self.send_address(id))).await;
     }
 
     /// Sends the address of this node to another member. Returns false if the member has not taken it.
-    pub(super) async fn send_address(&self, member: u64) -> bool {
-        let own = self.address();
-        if own.is_empty() || member == self.id() {
+    pub(crate) async fn send_address(&self, member: u64) -> bool {
+        let own = self.core.address();
+        if own.is_empty() || member == self.core.id() {
             return true;
         }
-        let connection = self.control_connection(member);
+        let connection = self.core.peers().control(member);
         let sent = connection
             .call(ANSWER_DEADLINE, |peer, context, from| async move { peer.moved(context, from, own).await });
         let sent = sent.await;
@@ -316,13 +394,13 @@ impl RaftNode {
     /// Remembers the address that a member reports for itself. A leader also records it in the membership.
     pub(super) async fn record_address(&self, id: u64, address: String) -> Result<(), String> {
         address.parse::<Address>().map_err(|error| error.to_string())?;
-        self.add_address(id, address.clone(), ReportedBy::Itself);
-        let membership = self.admission().membership();
+        self.core.peers().addresses.add(id, address.clone(), ReportedBy::Itself);
+        let membership = self.core.admission().membership();
         let members = membership.membership();
         let Some(member) = members.get_node(&id).filter(|member| member.addr != address) else {
             return Ok(());
         };
-        if self.leading_term().is_none() {
+        if self.core.leading_term().is_none() {
             return Ok(());
         }
         if members.nodes().any(|(other, member)| *other != id && member.addr == address) {
@@ -330,7 +408,7 @@ impl RaftNode {
         }
         tracing::info!("node {id} has moved from {} to {address}", member.addr);
         let moved = RaftMember { addr: address, ..member.clone() };
-        self.change(&membership, vec![Step::SetNodes([(id, moved)].into())]).await
+        self.bootstrap.change(&membership, vec![Step::SetNodes([(id, moved)].into())]).await
     }
 
     /// Returns the steps that remove the recorded directory of member `id`, which runs with a copy of this
@@ -344,7 +422,7 @@ impl RaftNode {
     ) -> Option<Vec<Step>> {
         let members = membership.membership();
         let answered =
-            |id: &u64| *id == self.id() || answers.iter().any(|(other, a)| other == id && a.is_ok());
+            |id: &u64| *id == self.core.id() || answers.iter().any(|(other, a)| other == id && a.is_ok());
         let others: Vec<u64> = members.voter_ids().filter(|voter| *voter != id).collect();
         // If node `id` itself has answered, its recorded directory is still in use, on another machine.
         if answered(&id) || 2 * others.iter().filter(|id| answered(id)).count() <= others.len() {
@@ -369,13 +447,13 @@ impl RaftNode {
         earlier_end: u64,
     ) -> Option<Vec<Step>> {
         let members = membership.membership();
-        let own = self.own_member_status();
+        let own = self.bootstrap.own_member_status();
         let admitted = answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
-        let known: BTreeMap<u64, &MemberStatus> = admitted.chain([(self.id(), &own)]).collect();
+        let known: BTreeMap<u64, &MemberStatus> = admitted.chain([(self.core.id(), &own)]).collect();
         if stage == Stage::Unrecorded {
             // Record all members that answer: they hold entries, otherwise they would have been refused. The
             // others stay unrecorded.
-            let bootstrap = Some(unnumbered_bootstrap(self.cluster_id()));
+            let bootstrap = Some(unnumbered_bootstrap(self.core.cluster_id()));
             let record = |(id, member): (&u64, &RaftMember)| {
                 let directory =
                     known.get(id).map_or(member.directory, |theirs| Directory::Is(theirs.directory));
@@ -388,7 +466,7 @@ impl RaftNode {
         for (id, theirs) in known {
             let member = members.get_node(&id)?;
             let set_node = |member: RaftMember| Step::SetNodes([(id, member)].into());
-            let has_features = id == self.id() || self.features().missing_in_member(id).is_none();
+            let has_features = id == self.core.id() || self.facts.missing_in_member(id).is_none();
             let has_caught_up = theirs.holds_writes && theirs.durable_next >= earlier_end
                 || planted_bug::is("late member recorded before it has caught up");
             let is_recorded = matches!(member.directory, Directory::Is(_));
@@ -411,84 +489,6 @@ impl RaftNode {
             }
         }
         None
-    }
-
-    /// Changes the membership, unless it has changed since `based_on`. Members that lose their vote stay as
-    /// learners.
-    async fn change(&self, based_on: &StoredRaftMembership, steps: Vec<Step>) -> Result<(), String> {
-        let retain = true;
-        self.change_retaining(based_on, steps, retain).await
-    }
-
-    /// Like [`Self::change`], but members that lose their vote stay only if `retain` is true.
-    pub(super) async fn change_retaining(
-        &self,
-        based_on: &StoredRaftMembership,
-        steps: Vec<Step>,
-        retain: bool,
-    ) -> Result<(), String> {
-        let unchanged =
-            Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id: *based_on.log_id() };
-        let changing = self.raft().change_membership_if(Step::Batch(steps), retain, [unchanged]);
-        let new_log_id = match timeout(FIRST_WRITE_DEADLINE, changing).await {
-            Ok(Ok(changed)) => Some(*changed.log_id()),
-            Ok(Err(error)) if error.forward_to_leader().is_some() => {
-                return Err("this node no longer leads; see `kvadmin cluster health`".into());
-            }
-            Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err("no majority has taken the new membership in time".into()),
-        };
-        // Wait until the new membership is in force, so that the next round does not see the old one.
-        let wait = self.raft().wait(Some(FIRST_WRITE_DEADLINE));
-        let in_force = |now: &RaftMetrics<TypeConfig>| *now.membership_config.log_id() >= new_log_id;
-        let late = |_| "the new membership has not come into force in time".into();
-        wait.metrics(in_force, "the new membership").await.map(drop).map_err(late)
-    }
-
-    fn own_member_status(&self) -> MemberStatus {
-        let own = self.admission().credentials();
-        MemberStatus {
-            directory: own.directory,
-            holds_writes: own.cluster.holds_writes(),
-            durable_next: self.store().log().durable_next(),
-            address: self.address(),
-        }
-    }
-
-    async fn member_status(&self, id: u64, deadline: Duration) -> Result<MemberStatus, String> {
-        let connection = self.control_connection(id);
-        let asked = connection.call(deadline, |peer, context, from| async move {
-            let answer = peer.status(context, from).await?;
-            // `call` returns the content of the answer without the credentials, so add them to the content.
-            Ok(answer.map(|(credentials, report)| (credentials, (credentials, report))))
-        });
-        let (credentials, report) =
-            timeout(deadline, asked).await.map_err(|_| "no answer in time")?.map_err(|e| e.to_string())?;
-        // If the node holds other data than the cluster, its log must not count as caught up.
-        let differs =
-            report.problems.iter().any(|problem| problem.node == Some(id) && problem.kind == DIFFERS);
-        Ok(MemberStatus {
-            directory: credentials.directory,
-            holds_writes: credentials.cluster.holds_writes(),
-            durable_next: if differs { 0 } else { report.durable_next },
-            address: report.address,
-        })
-    }
-
-    /// Returns the members that answer and are accepted, this node included.
-    pub(super) async fn answering(&self) -> BTreeSet<u64> {
-        let answers = self.member_statuses(ANSWER_DEADLINE).await.into_iter();
-        let others = answers.filter(|(_, answer)| answer.is_ok()).map(|(id, _)| id);
-        others.chain([self.id()]).collect()
-    }
-
-    /// Asks all other members for their introduction. The result is an error for each member that does not
-    /// answer, is refused, or refuses this node.
-    async fn member_statuses(&self, deadline: Duration) -> Vec<(u64, Result<MemberStatus, String>)> {
-        let membership = self.admission().membership();
-        let others = membership.membership().nodes().filter(|(id, _)| **id != self.id());
-        let asked = others.map(|(id, _)| async move { (*id, self.member_status(*id, deadline).await) });
-        futures::future::join_all(asked).await
     }
 }
 

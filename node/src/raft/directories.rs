@@ -1,28 +1,22 @@
-//! Checks of this node against the data directories that the cluster has recorded, and against the certificates of the
-//! other members; and the problems reported to operators.
-//!
-//! Certificates are checked only when a connection is opened, and connections stay open for long. Without a regular
-//! check, a new certificate of another CA would remain unnoticed until a node restarts.
+//! Checks of this node against the data directories that the cluster has recorded, and the problems
+//! reported to operators. They decide whether this node may vote, be a candidate, and keep running.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::join_all;
 use kv_api::admin::Problem;
-use kv_api::transport::client::connect_to_node;
-use kv_api::transport::{PreambleError, TlsError};
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::VoteRequest;
-use tokio::time::{Instant, sleep, timeout};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 
-use super::members::command;
-use super::node::RaftNode;
-use super::peer::CONTROL;
+use super::core::Core;
 use super::restored::{DIFFERS, Difference};
 use super::types::{RaftVote, log_id, position};
 use crate::identity::{BootstrapPhase, ClusterState, Directory, MessageRefusal, Stage};
-use crate::tls;
+use crate::members::facts::MemberFacts;
+use crate::members::state::{Members, command};
 
 /// Time between two checks of the recorded directories.
 const DIRECTORIES_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,9 +33,6 @@ const REPORT_AFTER: Duration = Duration::from_secs(5);
 /// copy and its last entry, so the entries of the restored cluster have higher terms than all lost ones. A
 /// random number is added, in case that the same copies are restored twice.
 const TERMS_SKIPPED_MIN: u64 = 1 << 20;
-
-/// Time limit for the connection to one member.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Changes of the recorded addresses, by member.
 ///
@@ -92,23 +83,43 @@ impl AddressChanges {
     }
 }
 
-impl RaftNode {
+/// Checks of the data directory of this node against the records of the cluster.
+pub(crate) struct Directories {
+    core: Arc<Core>,
+    members: Arc<Members>,
+    facts: Arc<MemberFacts>,
+    /// True until this node has skipped the terms that a moved directory must not use again.
+    is_moved: AtomicBool,
+    /// Time until which this node must not vote after a restart. Only the start changes it.
+    vote_blocked_until: Mutex<Instant>,
+}
+
+impl Directories {
+    pub(super) fn new(
+        core: Arc<Core>,
+        members: Arc<Members>,
+        facts: Arc<MemberFacts>,
+        is_moved: bool,
+    ) -> Self {
+        Self { core, members, facts, is_moved: is_moved.into(), vote_blocked_until: Instant::now().into() }
+    }
+
     /// Compares the members in the settings with those in the data directory. Returns an error if the node
     /// must not start with these settings.
     pub(super) fn check_settings(&self, given: &BTreeMap<u64, String>, joins: bool) -> Result<(), String> {
-        let known: Vec<u64> = self.addresses().into_iter().map(|(id, _)| id).collect();
+        let known: Vec<u64> = self.core.addresses().into_iter().map(|(id, _)| id).collect();
         let given: Vec<u64> = given.keys().copied().collect();
-        if known == [self.id()] && given.len() > 1 {
+        if known == [self.core.id()] && given.len() > 1 {
             return Err(format!(
                 "the data directory is that of a node that ran alone, and cannot become one of nodes \
                  {given:?}: start it without --initial-cluster, and the others with --join {}; or use an \
                  empty --data-dir",
-                self.address()
+                self.core.address()
             ));
         }
-        let members = self.admission().membership();
+        let members = self.core.admission().membership();
         if joins
-            && known == [self.id()]
+            && known == [self.core.id()]
             && members.membership().nodes().all(|(_, own)| own.bootstrap.is_none())
         {
             return Err("the data directory is that of a node that ran alone, and cannot join another \
@@ -125,27 +136,19 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Returns false if the membership records another data directory for this node.
-    #[must_use]
-    pub fn is_recorded(&self) -> bool {
-        !self.admission().runs_with_copy()
+    /// Returns true if the cluster knows this data directory by its number, and the directory no longer counts as
+    /// moved.
+    pub(super) fn is_settled(&self) -> bool {
+        !self.core.admission().runs_with_copy() && !self.is_moved.load(Ordering::Relaxed)
     }
 
-    /// Returns true if the cluster knows this data directory by its number, and the directory no longer
-    /// counts as moved.
-    #[must_use]
-    pub fn is_settled(&self) -> bool {
-        self.is_recorded() && !self.is_moved().load(Ordering::Relaxed)
-    }
-
-    /// Waits until this node must stop because the cluster refuses it or its data directory. Returns a
-    /// message that says what to do.
-    pub async fn dismissed(&self) -> String {
-        let (id, address) = (self.id(), self.address());
+    /// Waits until this node must stop because the cluster refuses it or its data directory.
+    pub(super) async fn dismissed(&self, join_refused: impl Future<Output = String>) -> String {
+        let (id, address) = (self.core.id(), self.core.address());
         let why = tokio::select! {
-            why = self.admission().dismissed() => why,
-            () = self.comparison().must_stop() => return self.difference_message(),
-            why = self.join_refused() => return why,
+            why = self.core.admission().dismissed() => why,
+            () = self.core.comparison().must_stop() => return self.difference_message(),
+            why = join_refused => return why,
         };
         match why {
             MessageRefusal::NotAMember => format!(
@@ -162,8 +165,8 @@ impl RaftNode {
                  without it; there is no data in it: empty the data directory, and start the node again, \
                  with --join HOST:PORT of another node if it was started alone"
             ),
-            _ if let Some(by) = self.admission().refused_by_stranger() => {
-                let known = self.addresses().into_iter().find(|(other, _)| *other == by);
+            _ if let Some(by) = self.core.admission().refused_by_stranger() => {
+                let known = self.core.addresses().into_iter().find(|(other, _)| *other == by);
                 let at = known.map(|(_, address)| format!(" at {address}")).unwrap_or_default();
                 format!(
                     "node {id} has another data directory than the cluster knows, says node {by}{at}. If \
@@ -183,35 +186,35 @@ impl RaftNode {
 
     /// Lets the node become a candidate, except while it must not vote after a restart, or runs with a directory
     /// that is not recorded. Also reports problems with directories. Runs until aborted.
-    pub(super) async fn watch_directories(self) {
+    pub(super) async fn run(self: Arc<Self>) {
         let mut address_changes = AddressChanges::default();
         loop {
-            let is_unrecorded = self.admission().runs_with_copy() || self.admission().is_awaited();
+            let is_unrecorded = self.core.admission().runs_with_copy() || self.core.admission().is_awaited();
             let may_be_candidate = Instant::now() >= *self.vote_blocked_until.lock() && !is_unrecorded;
             if may_be_candidate {
                 self.skip_terms_if_moved().await;
             }
-            self.raft().runtime_config().elect(may_be_candidate);
-            self.set_problems("directories", self.directory_problems());
+            self.core.raft().runtime_config().elect(may_be_candidate);
+            self.core.health().set_problems("directories", self.problems());
             // Only the leader: another node may be replaying old changes from the log.
-            let addresses = if self.is_leader() { self.addresses() } else { Vec::new() };
+            let addresses = if self.core.is_leader() { self.core.addresses() } else { Vec::new() };
             let cloned = address_changes.update(addresses).into_iter().map(cloned_member);
-            self.set_problems("addresses", cloned.collect());
+            self.core.health().set_problems("addresses", cloned.collect());
             sleep(DIRECTORIES_INTERVAL).await;
         }
     }
 
     /// Returns the command that makes the others accept an empty directory for this member.
-    pub(super) fn replace_command(&self, id: u64, address: &str) -> String {
-        let others = self.addresses().into_iter().filter(|(other, _)| *other != id);
+    fn replace_command(&self, id: u64, address: &str) -> String {
+        let others = self.core.addresses().into_iter().filter(|(other, _)| *other != id);
         command(&format!("cluster replace-node {id} {id} {address}"), others.map(|(_, address)| address))
     }
 
     /// Returns the problems with data directories: refused nodes, a copy on this node, a change in progress,
     /// and members without a vote yet.
-    pub(super) fn directory_problems(&self) -> Vec<Problem> {
-        let addresses: BTreeMap<u64, String> = self.addresses().into_iter().collect();
-        let refused = self.admission().refused().into_iter().map(|(id, why)| {
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let addresses: BTreeMap<u64, String> = self.core.addresses().into_iter().collect();
+        let refused = self.core.admission().refused().into_iter().map(|(id, why)| {
             let address = addresses.get(&id).map_or("HOST:PORT", String::as_str);
             let command = (why == MessageRefusal::Replaced).then(|| self.replace_command(id, address));
             Problem {
@@ -221,18 +224,18 @@ impl RaftNode {
                 command,
             }
         });
-        let own_copy = self.admission().runs_with_copy().then(|| Problem {
-            node: Some(self.id()),
+        let own_copy = self.core.admission().runs_with_copy().then(|| Problem {
+            node: Some(self.core.id()),
             kind: "copy".into(),
             message: format!(
                 "node {} runs with a new directory or a copy, and has no vote until it has caught up; if you \
                  moved the directory after a clean stop, and the original has not run since, start once with --moved",
-                self.id()
+                self.core.id()
             ),
             command: None,
         });
-        let membership = self.admission().membership();
-        let change_in_progress = match self.stage(&membership) {
+        let membership = self.core.admission().membership();
+        let change_in_progress = match self.core.admission().stage(&membership) {
             // During a change, each decision needs a majority of the old voters and a majority of the new
             // voters.
             Stage::Bootstrapped(BootstrapPhase::Open) | Stage::Unrecorded => {
@@ -258,7 +261,7 @@ impl RaftNode {
             message,
             command: None,
         });
-        let view = self.admission().view();
+        let view = self.core.admission().view();
         // In a single-node cluster, the directory of the only node may stay awaited. That is no problem.
         let is_bootstrapped =
             view.directories.len() > 1 && matches!(view.credentials.cluster, ClusterState::Bootstrapped(_));
@@ -276,22 +279,125 @@ impl RaftNode {
 
     /// Describes how far a member without a vote has caught up.
     fn joining_progress(&self, id: u64) -> String {
-        if let Some(why) = self.why_features_are_missing(id) {
+        if let Some(why) = self.facts.why_features_are_missing(id) {
             return why;
         }
-        if let Some(progress) = self.contacts().of(id).snapshot_progress() {
+        if let Some(progress) = self.core.peers().contacts.of(id).snapshot_progress() {
             let (sent, all) = (progress.bytes >> 20, progress.total.max(progress.bytes) >> 20);
             let rate = (sent as f64 / progress.began.elapsed().as_secs_f64().max(0.1)).round();
             return format!("it has received {sent} of {all} MiB, at {rate} MiB/s");
         }
-        match self.health().members().durable_next(id) {
+        match self.members.durable_next(id) {
             Some(their_end) => {
-                let own_end = self.store().log().durable_next();
+                let own_end = self.core.store().log().durable_next();
                 format!("it has the log up to entry {their_end} of {own_end}")
             }
-            None if id == self.id() => "it is catching up".into(),
+            None if id == self.core.id() => "it is catching up".into(),
             None => "it has not been started, or does not answer".into(),
         }
+    }
+
+    /// Returns the problem of a node that holds other data than the cluster, or than a leader without a
+    /// majority.
+    fn difference_problem(&self) -> Option<Problem> {
+        let Difference { leader, since, confirmed, .. } = self.core.comparison().difference()?;
+        let id = self.core.id();
+        let (message, command) = match confirmed {
+            Some(_) => (
+                format!(
+                    "node {id} holds other data than the cluster: keep a copy of its directory, empty it, \
+                     and run replace-node"
+                ),
+                Some(self.replace_command(id, &self.core.address())),
+            ),
+            None if since.elapsed() < REPORT_AFTER => return None,
+            None => (
+                format!(
+                    "nodes {id} and {leader} hold different data, and no majority agrees with one of them: \
+                     start the other nodes; if they are lost, see `kvadmin recover`"
+                ),
+                None,
+            ),
+        };
+        Some(Problem { node: Some(id), kind: DIFFERS.into(), message, command })
+    }
+
+    /// Returns the last message of a node that holds other data than the cluster.
+    fn difference_message(&self) -> String {
+        let id = self.core.id();
+        format!(
+            "node {id} holds other data than the cluster: its directory was restored from a copy, or it ran \
+             without the others. Nothing was changed. Keep a copy of the data directory if you may need that \
+             data, empty the directory, and start the node again after: {}",
+            self.replace_command(id, &self.core.address())
+        )
+    }
+
+    /// Skips many terms if the data directory was moved and no leader is known: see [`restored`](super::restored).
+    async fn skip_terms_if_moved(&self) {
+        if !self.is_moved.load(Ordering::Relaxed) {
+            return;
+        }
+        let own_vote = self.core.metrics().vote;
+        let term = own_vote.leader_id.term + TERMS_SKIPPED_MIN + u64::from(rand::random::<u32>());
+        let log = self.core.store().log().state();
+        // As if this node had been a candidate in that term. While a leader is known, openraft refuses the
+        // vote, and the terms of that leader are new already.
+        let request = VoteRequest {
+            vote: RaftVote::new(term, self.core.id()),
+            last_log_id: log.last.max(log.purged).map(log_id),
+            leadership_transfer: false,
+        };
+        match self.core.raft().vote(request).await {
+            Ok(answer) => tracing::debug!(term, answer.vote_granted, "the data directory was moved"),
+            Err(error) => return tracing::debug!(%error, "stopped before terms were skipped"),
+        }
+        self.is_moved.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the membership in force on this node, and its data directory.
+    pub(super) fn observed(&self) -> Observed {
+        let stored = self.core.admission().membership();
+        let members = stored.membership();
+        let recorded = |directory| match directory {
+            Directory::Is(number) => Some(number),
+            Directory::Awaited | Directory::Unrecorded => None,
+        };
+        Observed {
+            own: self.core.admission().credentials().directory,
+            bootstrap: members
+                .nodes()
+                .find_map(|(_, member)| member.bootstrap)
+                .map(|bootstrap| bootstrap.number),
+            at: stored.log_id().as_ref().map(position).map(|at| (at.term, at.index)),
+            voters: members.get_joint_config().clone(),
+            directories: members.nodes().map(|(id, member)| (*id, recorded(member.directory))).collect(),
+        }
+    }
+
+    /// Continues after a restart. A sole voter starts an election at once. Any other node neither votes nor
+    /// stands for election until every leader lease that it may have confirmed has expired.
+    pub(super) async fn resume_after_restart(&self, lease: Duration) -> anyhow::Result<()> {
+        if self.core.voters() == [self.core.id()] {
+            self.skip_terms_if_moved().await;
+            let pre_vote = true;
+            self.core.raft().trigger().elect(pre_vote).await?;
+            return Ok(());
+        }
+        *self.vote_blocked_until.lock() = Instant::now() + lease;
+        // `run` allows elections again after this time.
+        self.core.raft().runtime_config().elect(false);
+        Ok(())
+    }
+
+    /// Returns an error while this node must not vote after a restart: it may have confirmed the lease of a leader
+    /// before. In a transfer, that leader, or a later one, has given up its lease before the election, so the node
+    /// may vote at once.
+    pub(super) fn may_vote(&self, is_transfer: bool) -> Result<(), String> {
+        if !is_transfer && Instant::now() < *self.vote_blocked_until.lock() {
+            return Err("vote refused: this node restarted less than one election timeout ago".into());
+        }
+        Ok(())
     }
 }
 
@@ -307,102 +413,6 @@ fn cloned_member((id, [one, other]): (u64, [String; 2])) -> Problem {
         ),
         command: None,
     }
-}
-
-impl RaftNode {
-    /// Returns the problem of a node that holds other data than the cluster, or than a leader without a
-    /// majority.
-    pub(super) fn difference_problem(&self) -> Option<Problem> {
-        let Difference { leader, since, confirmed, .. } = self.comparison().difference()?;
-        let id = self.id();
-        let (message, command) = match confirmed {
-            Some(_) => (
-                format!(
-                    "node {id} holds other data than the cluster: keep a copy of its directory, empty it, \
-                     and run replace-node"
-                ),
-                Some(self.replace_command(id, &self.address())),
-            ),
-            None if since.elapsed() < REPORT_AFTER => return None,
-            None => (
-                format!(
-                    "nodes {id} and {leader} hold different data, and no majority agrees with one of them: \
-                     start the other nodes; if they are lost, see `kvadmin recover`"
-                ),
-                None,
-            ),
-        };
-        Some(Problem { node: Some(id), kind: DIFFERS.into(), message, command })
-    }
-
-    /// Returns the last message of a node that holds other data than the cluster.
-    pub(super) fn difference_message(&self) -> String {
-        let id = self.id();
-        format!(
-            "node {id} holds other data than the cluster: its directory was restored from a copy, or it ran \
-             without the others. Nothing was changed. Keep a copy of the data directory if you may need that \
-             data, empty the directory, and start the node again after: {}",
-            self.replace_command(id, &self.address())
-        )
-    }
-
-    /// Skips many terms if the data directory was moved and no leader is known: see [`restored`](super::restored).
-    pub(super) async fn skip_terms_if_moved(&self) {
-        if !self.is_moved().load(Ordering::Relaxed) {
-            return;
-        }
-        let own_vote = self.metrics().vote;
-        let term = own_vote.leader_id.term + TERMS_SKIPPED_MIN + u64::from(rand::random::<u32>());
-        let log = self.store().log().state();
-        // As if this node had been a candidate in that term. While a leader is known, openraft refuses the
-        // vote, and the terms of that leader are new already.
-        let request = VoteRequest {
-            vote: RaftVote::new(term, self.id()),
-            last_log_id: log.last.max(log.purged).map(log_id),
-            leadership_transfer: false,
-        };
-        match self.raft().vote(request).await {
-            Ok(answer) => tracing::debug!(term, answer.vote_granted, "the data directory was moved"),
-            Err(error) => return tracing::debug!(%error, "stopped before terms were skipped"),
-        }
-        self.is_moved().store(false, Ordering::Relaxed);
-    }
-
-    /// Opens a new connection to each other member, and reports those with which the certificates do not
-    /// work. Returns true if all connections succeed.
-    pub(crate) async fn check_certificates(&self) -> bool {
-        let others = self.addresses().into_iter().filter(|(id, _)| *id != self.id());
-        let checked = join_all(others.map(|(id, address)| self.check_connection(id, address))).await;
-        let all_succeed = checked.iter().all(Result::is_ok);
-        let problems = checked.into_iter().filter_map(|result| result.err().flatten());
-        self.set_problems("connections", problems.collect());
-        all_succeed
-    }
-
-    /// Opens a new connection to a member. If this fails because of a certificate, the error is the problem to
-    /// report; otherwise `None`.
-    async fn check_connection(&self, id: u64, address: String) -> Result<(), Option<Problem>> {
-        let connecting = connect_to_node(self.dialer(), &address, id, CONTROL);
-        let error = match timeout(CONNECT_TIMEOUT, connecting).await {
-            Ok(Ok(_)) => return Ok(()),
-            Ok(Err(error)) if is_about_certificates(&error) => error,
-            _ => return Err(None),
-        };
-        let message = format!(
-            "node {} cannot open new connections to node {id} at {address}, and only the open ones continue: \
-             {}; replace a CA in the order of docs/security.md",
-            self.id(),
-            tls::explain(&error)
-        );
-        Err(Some(Problem { node: Some(id), kind: "certificate-refused".into(), message, command: None }))
-    }
-}
-
-/// Returns true if one side refuses the certificate of the other. A wrong name does not count: another node
-/// may have the address now.
-fn is_about_certificates(error: &PreambleError) -> bool {
-    let PreambleError::Io(error) = error else { return false };
-    matches!(TlsError::of(error), Some(TlsError::UnknownCa | TlsError::Expired | TlsError::Refused(_)))
 }
 
 /// Membership in force on a node, and the node's own data directory.
@@ -426,30 +436,6 @@ impl Observed {
     #[must_use]
     pub fn quorum(&self, is_included: impl Fn(u64) -> bool) -> bool {
         self.voters.iter().all(|set| 2 * set.iter().filter(|id| is_included(**id)).count() > set.len())
-    }
-}
-
-impl RaftNode {
-    /// Returns the membership in force on this node, and its data directory.
-    #[must_use]
-    pub fn observed(&self) -> Observed {
-        let metrics = self.raft().metrics();
-        let stored = metrics.borrow_watched().membership_config.clone();
-        let members = stored.membership();
-        let recorded = |directory| match directory {
-            Directory::Is(number) => Some(number),
-            Directory::Awaited | Directory::Unrecorded => None,
-        };
-        Observed {
-            own: self.admission().credentials().directory,
-            bootstrap: members
-                .nodes()
-                .find_map(|(_, member)| member.bootstrap)
-                .map(|bootstrap| bootstrap.number),
-            at: stored.log_id().as_ref().map(position).map(|at| (at.term, at.index)),
-            voters: members.get_joint_config().clone(),
-            directories: members.nodes().map(|(id, member)| (*id, recorded(member.directory))).collect(),
-        }
     }
 }
 

@@ -6,13 +6,16 @@
 //! use the other nodes: see [`Watchdog`](super::health).
 
 use std::cmp::Reverse;
+use std::iter::once;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
-use openraft::ServerState;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::node::RaftNode;
+use super::core::Core;
+use crate::members::MemberPoll;
 
 /// Maximum number of entries that the next leader may lack. It receives so few entries within moments.
 const LACKS_MAX: u64 = 1_000;
@@ -48,15 +51,27 @@ impl DurableLog {
     }
 }
 
-impl RaftNode {
+/// Decides when this leader hands over, and to which member.
+pub(crate) struct Handover {
+    core: Arc<Core>,
+    poll: Arc<MemberPoll>,
+    /// Time of the last attempt to hand over because the disk was full. Locked during an attempt.
+    last_attempt: Mutex<Option<Instant>>,
+}
+
+impl Handover {
+    pub(super) fn new(core: Arc<Core>, poll: Arc<MemberPoll>) -> Self {
+        Self { core, poll, last_attempt: Mutex::default() }
+    }
+
     /// Hands over leadership when the disk of this node hangs while that of another member works. Runs until aborted.
-    pub(super) async fn watch_disk(self) {
+    pub(super) async fn run(self: Arc<Self>) {
         let mut durable = DurableLog { next: 0, since: Instant::now() };
         loop {
             sleep(DISK_INTERVAL).await;
-            let log = self.store().log();
+            let log = self.core.store().log();
             let end = log.state().last.map_or(0, |last| last.index + 1);
-            if durable.hangs(log.durable_next(), end) && self.is_leader() {
+            if durable.hangs(log.durable_next(), end) && self.core.is_leader() {
                 self.hand_over_from_hanging_disk().await;
                 sleep(ATTEMPT_INTERVAL).await;
             }
@@ -64,7 +79,7 @@ impl RaftNode {
     }
 
     async fn hand_over_from_hanging_disk(&self) {
-        let own_end = self.store().log().durable_next();
+        let own_end = self.core.store().log().durable_next();
         for (successor, durable_next) in self.other_voters().await {
             // If the disks of all members are slow, a new leader would be no better.
             if durable_next <= own_end || self.check_successor(successor).await.is_err() {
@@ -82,17 +97,17 @@ impl RaftNode {
         );
     }
 
-    /// Hands over to a member with free disk space, because the disk of this leader has none for a write. Returns the
-    /// error for the client: the next leader, or `refused` if no member can take over.
-    pub async fn leave_to_another_leader(&self, refused: KvError) -> KvError {
-        let has_space = |id| self.check_space_of(id).is_ok();
-        if !self.peers().iter().any(|member| member.is_reachable && has_space(member.id)) {
+    /// Hands over to a member with free disk space, because the disk of this leader has none for a write.
+    pub(super) async fn leave_to_another_leader(&self, refused: KvError) -> KvError {
+        let has_space = |id| self.poll.members().check_space(once(id)).is_ok();
+        let others = self.poll.members().others(self.core.id());
+        if !others.iter().any(|member| member.is_reachable && has_space(member.id)) {
             return refused;
         }
         // Calls at the same time wait for one attempt.
-        let mut last_attempt = self.last_handover.lock().await;
-        if !self.is_leader() {
-            return self.not_leading();
+        let mut last_attempt = self.last_attempt.lock().await;
+        if !self.core.is_leader() {
+            return self.core.not_leading();
         }
         // Otherwise, members whose disks are about equally full would hand over in turn.
         if last_attempt.is_some_and(|at| at.elapsed() < FULL_DISK_INTERVAL) {
@@ -102,27 +117,24 @@ impl RaftNode {
         for (successor, _) in self.other_voters().await {
             if self.transfer_leader(successor).await.is_ok() {
                 tracing::warn!("the disk of this node is full, so node {successor} leads now");
-                return self.not_leading();
+                return self.core.not_leading();
             }
         }
         refused
     }
 
     /// Makes another member the leader; returns when it leads.
-    ///
-    /// # Errors
-    /// The reason why the member does not lead.
-    pub async fn transfer_leader(&self, to: u64) -> Result<(), KvError> {
-        if self.metrics().current_leader == Some(to) {
+    pub(crate) async fn transfer_leader(&self, to: u64) -> Result<(), KvError> {
+        if self.core.elected() == Some(to) {
             return Ok(());
         }
         self.check_successor(to).await?;
         let failed = |why: &dyn std::fmt::Display| KvError::Failed(format!("node {to} does not lead: {why}"));
         // Commit the writes in progress first, and let new ones wait for the next leader. If the transfer fails, a
         // node may be elected that lacks the last entries, and the outcome of these writes would be unknown.
-        let _no_writes = timeout(WRITES_END_MAX, self.writing.write()).await;
-        self.raft().trigger().transfer_leader(to).await.map_err(|error| failed(&error))?;
-        let wait = self.raft().wait(Some(TRANSFER_DEADLINE));
+        let _no_writes = timeout(WRITES_END_MAX, self.core.pause_writes()).await;
+        self.core.raft().trigger().transfer_leader(to).await.map_err(|error| failed(&error))?;
+        let wait = self.core.raft().wait(Some(TRANSFER_DEADLINE));
         let changed = wait.current_leader(to, "leadership was transferred").await;
         let late = format!(
             "it has not taken over within {} s; see `kvadmin cluster health`",
@@ -134,13 +146,13 @@ impl RaftNode {
     /// Returns an error if member `id` could not take over at once: the cluster would have no leader in the
     /// meantime.
     pub(super) async fn check_successor(&self, id: u64) -> Result<(), KvError> {
-        let metrics = self.metrics();
+        let metrics = self.core.metrics();
         let members = metrics.membership_config.membership();
         let invalid = |why: String| Err(KvError::Invalid(why));
         let Some(member) = members.get_node(&id) else {
             return invalid(format!("there is no node {id} in this cluster"));
         };
-        if metrics.current_leader != Some(self.id()) {
+        if metrics.current_leader != Some(self.core.id()) {
             // Only the leader can hand over leadership.
             let address = |id| Some((id, members.get_node(&id)?.addr.clone()));
             return Err(KvError::NotLeader { leader: metrics.current_leader.and_then(address) });
@@ -148,12 +160,12 @@ impl RaftNode {
         if !members.voter_ids().any(|voter| voter == id) {
             return invalid(format!("node {id} has no vote, and so cannot lead"));
         }
-        self.check_space_of(id)?;
-        let report = match self.ask(id, member.addr.clone()).await.report {
+        self.poll.members().check_space(once(id))?;
+        let report = match self.poll.ask(id, member.addr.clone()).await.report {
             Ok(report) => report,
             Err(why) => return invalid(format!("node {id} does not answer, and so cannot lead: {why}")),
         };
-        let lacks = self.store().log().durable_next().saturating_sub(report.durable_next);
+        let lacks = self.core.store().log().durable_next().saturating_sub(report.durable_next);
         if report.receives_snapshot {
             return invalid(format!(
                 "node {id} is receiving a snapshot of the cluster: wait until it has the data"
@@ -167,10 +179,9 @@ impl RaftNode {
         Ok(())
     }
 
-    /// If this node leads, hands leadership to one of the voters that answer. Prefers those with the longest
-    /// log.
-    pub async fn resign_leadership(&self) {
-        if self.metrics().state != ServerState::Leader {
+    /// If this node leads, hands leadership to one of the voters that answer.
+    pub(super) async fn resign_leadership(&self) {
+        if !self.core.is_leader() {
             return;
         }
         for (successor, _) in self.other_voters().await {
@@ -186,11 +197,11 @@ impl RaftNode {
     /// Returns the other voters that answer, each with the index after its last durable entry. The one with the longest
     /// log comes first.
     async fn other_voters(&self) -> Vec<(u64, u64)> {
-        let metrics = self.metrics();
+        let metrics = self.core.metrics();
         let members = metrics.membership_config.membership();
-        let others = members.voter_ids().filter(|id| *id != self.id());
+        let others = members.voter_ids().filter(|id| *id != self.core.id());
         let others = others.filter_map(|id| Some((id, members.get_node(&id)?.addr.clone())));
-        let answers = futures::future::join_all(others.map(|(id, addr)| self.ask(id, addr))).await;
+        let answers = futures::future::join_all(others.map(|(id, addr)| self.poll.ask(id, addr))).await;
         let ends =
             answers.into_iter().filter_map(|answer| Some((answer.id, answer.report.ok()?.durable_next)));
         let mut ends: Vec<_> = ends.collect();

@@ -12,19 +12,18 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::admin::Problem;
 use kv_vlog::OnFatal;
-use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, Raft, RaftMetrics, ServerState};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
-use super::members::Members;
+use super::peer::StatusReport;
 use super::storage::StateMachine;
 use super::types::TypeConfig;
 
@@ -34,42 +33,24 @@ const SNAPSHOT_IDLE: Duration = Duration::from_secs(10);
 /// Minimum of [`Health::answer_deadline`], which grows with the election timeout.
 const ANSWER_DEADLINE_MIN: Duration = Duration::from_millis(500);
 
-type MetricsReceiver = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
+/// There is no quorum if the last quorum acknowledgement is older than this many times
+/// `raft.election_timeout_ms_max`. In an ordinary change of leader, the first of these timeouts passes before
+/// the election starts. The second one covers the election.
+const QUORUM_TIMEOUTS: u32 = 2;
+/// For this many of these timeouts after the start, it is normal that there is no leader.
+const START_TIMEOUTS: u32 = 5;
 
-/// Age of the last quorum acknowledgement, for the requests that this node sends as leader. Unknown until
-/// Raft runs.
-#[derive(Clone, Default)]
-pub(crate) struct QuorumAge(Arc<OnceLock<MetricsReceiver>>);
-
-impl QuorumAge {
-    /// Sets the metrics of Raft, which contain the last acknowledgement. Called once Raft runs.
-    pub(super) fn set_metrics(&self, metrics: MetricsReceiver) {
-        // Only the start of the node calls this, so the cell is empty.
-        let _ = self.0.set(metrics);
-    }
-
-    /// Returns the milliseconds since a majority last acknowledged this leader. `None`: not yet in this term.
-    pub(super) fn millis(&self) -> Option<u64> {
-        let acked = self.0.get()?.borrow_watched().last_quorum_acked?;
-        u64::try_from(acked.elapsed().as_millis()).ok()
-    }
-}
-
-/// Health of the cluster as this node knows it. Clones share it.
-#[derive(Clone)]
-pub(crate) struct Health(pub(super) Arc<Inner>);
-
-pub(super) struct Inner {
+/// Health of the cluster as this node knows it.
+pub(crate) struct Health {
     /// Start of the node.
-    pub(super) started: Instant,
+    started: Instant,
     /// Value of `raft.election_timeout_ms_max`.
-    pub(super) timeout: Duration,
+    timeout: Duration,
     /// Time of the last quorum acknowledgement that a leader has reported to this node.
-    pub(super) acked: Mutex<Option<Instant>>,
+    acked: Mutex<Option<Instant>>,
     snapshot: Mutex<Transfer>,
     /// Problems that this node knows, by the part of the node that found them.
-    pub(super) problems: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
-    members: Members,
+    problems: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
     watchdog: Watchdog,
 }
 
@@ -86,58 +67,92 @@ impl Health {
     /// Returns the health of a node with these election timeouts, in ms.
     pub(super) fn new(election_timeout_ms: &Range<u64>) -> Self {
         let timeout = Duration::from_millis(election_timeout_ms.end);
-        let round_trip_max = Duration::from_millis(round_trip_ms_max(election_timeout_ms.start));
-        let (members, watchdog) = (Members::new(timeout, round_trip_max), Watchdog::default());
-        let (acked, snapshot, problems) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner {
-            started: Instant::now(),
-            timeout,
-            acked,
-            snapshot,
-            problems,
-            members,
-            watchdog,
-        }))
+        let (acked, snapshot, problems, watchdog) = Default::default();
+        Self { started: Instant::now(), timeout, acked, snapshot, problems, watchdog }
     }
 
     /// Records the age of the last quorum acknowledgement, which a leader sends with each request.
     pub(super) fn record_quorum_age(&self, quorum_ms: Option<u64>) {
         let acked = quorum_ms.and_then(|age| Instant::now().checked_sub(Duration::from_millis(age)));
-        let mut last = self.0.acked.lock();
+        let mut last = self.acked.lock();
         *last = (*last).max(acked);
     }
 
     /// Marks a snapshot as being received until the returned guard is dropped, and for 10 s after that.
-    pub(super) fn mark_receiving_snapshot(&self) -> ReceivingSnapshot {
-        self.0.snapshot.lock().calls += 1;
-        ReceivingSnapshot(self.clone())
+    pub(super) fn mark_receiving_snapshot(&self) -> ReceivingSnapshot<'_> {
+        self.snapshot.lock().calls += 1;
+        ReceivingSnapshot(self)
     }
 
-    pub(super) fn receives_snapshot(&self) -> bool {
-        let snapshot = self.0.snapshot.lock();
+    pub(crate) fn receives_snapshot(&self) -> bool {
+        let snapshot = self.snapshot.lock();
         snapshot.calls > 0 || snapshot.last.is_some_and(|last| last.elapsed() < SNAPSHOT_IDLE)
     }
 
     /// Returns the timeout for a status request to a member, dialling included.
-    pub(super) fn answer_deadline(&self) -> Duration {
-        (self.0.timeout / 2).max(ANSWER_DEADLINE_MIN)
+    pub(crate) fn answer_deadline(&self) -> Duration {
+        (self.timeout / 2).max(ANSWER_DEADLINE_MIN)
     }
 
-    pub(super) fn members(&self) -> &Members {
-        &self.0.members
+    /// Returns the leader if a majority of the voters has acknowledged it recently; else the reason.
+    pub(super) fn quorum(&self, now: &RaftMetrics<TypeConfig>) -> Result<u64, String> {
+        let leads = now.state == ServerState::Leader;
+        let mut voters = now.membership_config.membership().voter_ids();
+        let is_only_voter = leads && voters.next() == Some(now.id) && voters.next().is_none();
+        // A majority has acknowledged this node, if it leads, or another leader. The newer time counts.
+        let own_age = now.last_quorum_acked.filter(|_| leads).map(|acked| acked.elapsed());
+        let other_age = self.acked.lock().map(|acked| acked.elapsed());
+        let acked = own_age.into_iter().chain(other_age).min();
+        View { leader: now.current_leader, is_only_voter, acked }.leader(self.timeout * QUORUM_TIMEOUTS)
+    }
+
+    /// Returns true while it is normal that there is no leader yet.
+    pub(crate) fn has_just_started(&self) -> bool {
+        self.started.elapsed() < self.timeout * START_TIMEOUTS
+    }
+
+    /// Returns the problems that this node knows without asking others: its own, and those of nodes that it refuses.
+    pub(crate) fn problems(&self, node: u64) -> Vec<Problem> {
+        let known = self.problems.lock();
+        let mut problems: Vec<_> = known.values().flatten().cloned().collect();
+        drop(known);
+        if let Err(message) = self.watchdog.check() {
+            problems.push(Problem { node: Some(node), kind: "hangs".into(), message, command: None });
+        }
+        problems.truncate(StatusReport::PROBLEMS_MAX);
+        problems
+    }
+
+    /// Replaces the problems that one part of this node has found.
+    pub(crate) fn set_problems(&self, part: &'static str, problems: Vec<Problem>) {
+        // Filters in `RUST_LOG` depend on the target.
+        const LOG: &str = "kvnode::raft::reports";
+        let previous = self.problems.lock().insert(part, problems.clone()).unwrap_or_default();
+        let is_new =
+            |now: &&Problem| !previous.iter().any(|old| (old.node, &old.kind) == (now.node, &now.kind));
+        for Problem { kind, message, command, .. } in problems.iter().filter(is_new) {
+            match command {
+                Some(command) => {
+                    tracing::warn!(target: LOG, "{message}; if this is intended, run: {command}")
+                }
+                // Each new cluster and each new member has this problem for a while.
+                None if kind == "joining" => tracing::info!(target: LOG, "{message}"),
+                None => tracing::warn!(target: LOG, "{message}"),
+            }
+        }
     }
 
     pub(super) fn watchdog(&self) -> &Watchdog {
-        &self.0.watchdog
+        &self.watchdog
     }
 }
 
 /// Guard of [`Health::mark_receiving_snapshot`].
-pub(super) struct ReceivingSnapshot(Health);
+pub(super) struct ReceivingSnapshot<'a>(&'a Health);
 
-impl Drop for ReceivingSnapshot {
+impl Drop for ReceivingSnapshot<'_> {
     fn drop(&mut self) {
-        let mut snapshot = self.0.0.snapshot.lock();
+        let mut snapshot = self.0.snapshot.lock();
         snapshot.calls -= 1;
         snapshot.last = Some(Instant::now());
     }
@@ -145,18 +160,18 @@ impl Drop for ReceivingSnapshot {
 
 /// Leader, and the majority behind it, as this node knows them.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct View {
+struct View {
     /// Node that won the last election that this node knows; `None` while an election is in progress.
-    pub(super) leader: Option<u64>,
+    leader: Option<u64>,
     /// True if this node leads and is the only voter.
-    pub(super) is_only_voter: bool,
+    is_only_voter: bool,
     /// Time since a majority last acknowledged a leader; `None`: not since this node was started.
-    pub(super) acked: Option<Duration>,
+    acked: Option<Duration>,
 }
 
 impl View {
     /// Returns the leader if a majority has acknowledged one within `age_max`; else the reason.
-    pub(super) fn leader(&self, age_max: Duration) -> Result<u64, String> {
+    fn leader(&self, age_max: Duration) -> Result<u64, String> {
         match (self.leader, self.acked) {
             (Some(leader), _) if self.is_only_voter => Ok(leader),
             (Some(leader), Some(age)) if age <= age_max => Ok(leader),

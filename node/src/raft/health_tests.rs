@@ -43,7 +43,7 @@ async fn acknowledgement_that_is_reported_late_does_not_replace_a_newer_one() {
     let election_timeout_ms = 500..1000;
     let health = Health::new(&election_timeout_ms);
     tokio::time::advance(Duration::from_secs(10)).await;
-    let acked = || health.0.acked.lock().map(|acked| acked.elapsed());
+    let acked = || health.acked.lock().map(|acked| acked.elapsed());
     health.record_quorum_age(Some(100));
     health.record_quorum_age(None);
     health.record_quorum_age(Some(5_000));

@@ -4,6 +4,7 @@ use openraft::Membership;
 
 use super::*;
 use crate::identity::BootstrapId;
+use crate::raft::types::committed_view;
 
 const BOOTSTRAP: BootstrapId = BootstrapId { cluster_id: [7; 16], number: 5 };
 

@@ -1,8 +1,8 @@
-//! Replication with Raft: a thin layer around the library openraft. Only this folder uses openraft.
+//! Replication with Raft, through the library openraft. Only this folder uses openraft.
 //!
 //! ```text
-//! service -> RaftNode::write -> openraft -> LogStore::append -> kv-vlog   (durable, then committed)
-//!                                        -> StateMachine::apply -> kv-lsm (pointers only)
+//! service -> RaftNode -> Core::write -> openraft -> LogStore::append -> kv-vlog   (durable, then committed)
+//!                                                -> StateMachine::apply -> kv-lsm (pointers only)
 //! ```
 //! Properties of openraft 0.10, and the rules that follow from them:
 //! - The leader sends an entry to followers before its own sync has finished. If it is killed in between
@@ -22,38 +22,37 @@
 //! - If openraft stops because of an error, the process ends. Otherwise the node would continue to run, but
 //!   answer nothing.
 //! - Each group of the log contains the committed index. So a restart never returns to an older state.
-//! - Log time comes with the entries, from the leader (`node_clock`). Applying an entry uses no clock.
+//! - Log time comes with the entries, from the leader (`log_time`). Applying an entry uses no clock.
 
 mod admission;
 mod bootstrap;
-mod contents;
+mod core;
 mod directories;
-mod facts;
 pub mod features;
 mod handover;
-mod healing;
 pub mod health;
-mod log_time;
-mod members;
 mod membership;
 mod node;
-mod node_clock;
 pub mod peer;
-mod repairs;
-mod reports;
 mod restored;
 mod retention;
 pub mod runtime;
-mod sessions;
 mod start;
 mod storage;
 #[cfg(test)]
 pub(crate) mod storage_tests;
 mod types;
 
+pub(crate) use self::core::Core;
+pub use crate::healing::requests::Healing;
+pub use crate::members::state::MemberMetrics;
+pub(crate) use bootstrap::{Bootstrap, DirectoryRecorder};
+pub(crate) use directories::Directories;
 pub use directories::Observed;
-pub use members::MemberMetrics;
+pub(crate) use handover::Handover;
 pub use node::RaftNode;
-pub use repairs::Healing;
+pub(crate) use restored::DIFFERS;
 pub use start::{Join, NodeConfig};
+pub(crate) use storage::Undecided;
 pub use types::Command;
+pub(crate) use types::to_vlog_entry;

@@ -1,227 +1,379 @@
-//! Raft member of this node: writes, linearizable reads, status, leadership, shutdown.
+//! Raft member of this node: starts its parts, and passes each call to the part that answers it.
+//!
+//! A method that only passes a call on returns the future of the part. As an `async fn`, it would make the future of
+//! each request larger, and nest it deeper.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kv_api::KvError;
-use kv_api::admin::{NodeStatus, Role};
-use kv_api::combining::Combiner;
-use kv_api::transport::Dialer;
-use kv_lsm::{EntryEffect, Store};
+use kv_api::admin::{ClusterHealth, ContentsReport, NodeStatus, Problem};
+use kv_api::members::{Member, MemberChange, MembersChange};
+use kv_api::once::{SessionGrant, WriteId};
+use kv_api::overview::MemberOverview;
+use kv_lsm::{EntryEffect, LogTime, Store};
 use kv_vfs::planted_bug;
-use kv_vlog::{Op, Position};
+use kv_vlog::{Expiry, OnFatal, Op};
+use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::metrics::WaitError;
-use openraft::{LinearizerOption, Raft, RaftMetrics, ServerState};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
 
 use super::admission::Admission;
-use super::features::Features;
-use super::health::Health;
-use super::node_clock::NodeClock;
-use super::peer::{Contacts, PeerConnection, Peers, ReportedBy, SnapshotReceiver};
-use super::repairs::{ContentsState, Healer};
-use super::restored::Comparison;
-use super::retention::{LeaderFirstEntry, PurgeFloor};
-use super::storage::{Outcomes, StateMachine};
-use super::types::{Command, TypeConfig, position};
-use crate::config::Address;
-use crate::disk::DiskGuard;
+use super::bootstrap::{Bootstrap, DirectoryRecorder};
+use super::core::Core;
+use super::directories::{Directories, Observed};
+use super::features::Feature;
+use super::handover::Handover;
+use super::health::{round_trip_ms_max, send_heartbeats};
+use super::membership;
+use super::peer::server::Responder;
+use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
+use super::retention::{LeaderFirstEntry, PurgeFloor, Retention};
+use super::start::{NodeConfig, adopt, check_can_apply, raft_config, wait_for_recovery, watch_raft};
+use super::storage::{LogStore, StateMachine};
+use super::types::first_membership;
+use crate::healing::contents::Contents;
+use crate::healing::requests::{Healer, Healing};
+use crate::healing::{Repairer, decide_checks, repair_in_background};
 use crate::identity::{BootstrapId, BootstrapPhase, ClusterState, Stage, unnumbered_bootstrap};
+use crate::log_time::Timekeeper;
+use crate::log_time::clock::NodeClock;
+use crate::members::MemberPoll;
+use crate::members::certificates::check_certificates;
+use crate::members::facts::{Figures, MemberFacts, SwitchedOn};
+use crate::members::join::Joining;
+use crate::members::state::{MemberMetrics, Members};
+use crate::tasks;
 
-/// Timeout of each of the two steps of a linearizable read on a follower: get the read index from the leader,
-/// and apply the entries up to it.
-const READ_DEADLINE: Duration = Duration::from_secs(5);
-
-/// Position that a node must have applied before it answers a linearizable read.
-type ReadIndex = Result<Option<Position>, KvError>;
-
-/// Rounds of messages that return a read index. Concurrent reads share a round.
-type ReadIndexes = Combiner<(), ReadIndex>;
+/// Maximum drift of clocks during a lease.
+const DRIFT: Duration = Duration::from_millis(100);
+/// Maximum time, in seconds, by which [`RaftNode::offer_sessions`] may be ahead of the applied log: half of the time
+/// by which a session may be ahead.
+const AHEAD_MAX: LogTime = 1_800;
 
 /// Raft member of this node. Clones share it.
 #[derive(Clone)]
-pub struct RaftNode(pub(super) Arc<RaftNodeInner>);
+pub struct RaftNode(Arc<Parts>);
 
-impl std::ops::Deref for RaftNode {
-    type Target = RaftNodeInner;
-
-    fn deref(&self) -> &RaftNodeInner {
-        &self.0
-    }
+/// Parts of a [`RaftNode`]. Each request clones its node, so all of them are behind one pointer.
+struct Parts {
+    core: Arc<Core>,
+    timekeeper: Timekeeper,
+    bootstrap: Arc<Bootstrap>,
+    facts: Arc<MemberFacts>,
+    joining: Arc<Joining>,
+    directories: Arc<Directories>,
+    poll: Arc<MemberPoll>,
+    handover: Arc<Handover>,
+    repairer: Arc<Repairer>,
+    contents: Arc<Contents>,
+    responder: Arc<Responder>,
+    progress: Progress,
+    /// Background tasks, which the shutdown aborts.
+    workers: Mutex<Vec<AbortHandle>>,
 }
 
-/// State of a [`RaftNode`]. Each request clones its node, so all fields are behind one pointer.
-pub struct RaftNodeInner {
-    pub(super) node_id: u64,
-    pub(super) raft: Raft<TypeConfig, StateMachine>,
-    pub(super) store: Arc<Store>,
-    pub(super) peers: Peers,
-    /// Snapshot that this node is receiving from a leader.
-    pub(super) receiving: SnapshotReceiver,
-    /// First log entry that the leader keeps. This node keeps the same entries.
-    pub(super) leader_first_entry: LeaderFirstEntry,
-    pub(super) health: Health,
-    /// Number of leaders that this node has seen elected since its start.
-    pub(super) elections: Arc<AtomicU64>,
-    pub(super) time: NodeClock,
-    /// Time for which this leader answers reads after a majority has confirmed it. 0: each read needs a new
-    /// confirmation.
-    pub(super) read_lease: Duration,
-    /// Rounds that determine the read index on this node while it leads, for its own reads and those of
-    /// followers.
-    pub(super) read_indexes: ReadIndexes,
-    /// Rounds that ask another node, which leads, for the read index.
-    pub(super) read_indexes_of_leader: ReadIndexes,
-    /// Background tasks, which the shutdown aborts.
-    pub(super) workers: Mutex<Vec<AbortHandle>>,
+/// Progress of the member since its start. Its tasks and its state machine record it.
+struct Progress {
     /// True once this node has again applied all entries that it may have applied before the restart.
-    pub(super) recovered: watch::Receiver<bool>,
-    /// Time until which this node must not vote after a restart. Only the start changes it.
-    pub(super) vote_blocked_until: Mutex<Instant>,
-    /// Comparison of the committed entries with those of leaders.
-    pub(super) comparison: Comparison,
-    /// True until this node has skipped the terms that a moved directory must not use again.
-    pub(super) is_moved: AtomicBool,
-    /// Held while the cluster is bootstrapped.
-    pub(super) bootstrap_lock: tokio::sync::Mutex<()>,
-    pub(super) healer: Healer,
-    pub(super) contents: Arc<ContentsState>,
-    /// Raised to purge damaged entries of the log.
-    pub(super) purge_floor: PurgeFloor,
-    /// Time of the last attempt to hand over because the disk was full. Locked during an attempt.
-    pub(super) last_handover: Arc<tokio::sync::Mutex<Option<tokio::time::Instant>>>,
-    /// Shared by the writes in progress; exclusive while this leader transfers its leadership.
-    pub(super) writing: Arc<tokio::sync::RwLock<()>>,
-    pub(super) disk: DiskGuard,
-    /// True if the node was started with `--join`.
-    pub(super) joins: bool,
-    /// Result of joining a cluster; `None` until it is known.
-    pub(super) joined: watch::Receiver<Option<Result<(), String>>>,
-    /// See [`RaftNode::system_changes`].
-    pub(super) system_changes: Arc<AtomicU64>,
-    /// See [`RaftNode::applied_more`].
-    pub(super) applied: Arc<tokio::sync::Notify>,
-    pub(super) outcomes: Outcomes,
-    pub(super) features: Features,
-    /// Figures that this node tells the other members.
-    pub(super) figures: Mutex<Option<super::features::Figures>>,
+    recovered: watch::Receiver<bool>,
+    elections: Arc<AtomicU64>,
+    system_changes: Arc<AtomicU64>,
+    applied: Arc<Notify>,
 }
 
 impl RaftNode {
-    pub(super) fn admission(&self) -> &Admission {
-        &self.peers.admission
+    /// Starts the member on its store. A new store begins a cluster of the given members. A sole voter elects
+    /// itself at once rather than after an election timeout.
+    pub async fn start(config: &NodeConfig, store: Arc<Store>) -> anyhow::Result<Self> {
+        adopt(config, &store)?;
+        let on = SwitchedOn::read(&store, config.features).await?;
+        let admission = Admission::new(store.clone(), config.directory_number);
+        // Free the memory of the uncommitted entries: openraft reads them from the log when they are
+        // committed.
+        drop(store.take_uncommitted());
+        let floor = PurgeFloor::of(&store);
+        let leader_first_entry = LeaderFirstEntry::default();
+        let receiving = SnapshotReceiver::default();
+        let (healer, round_requests) = Healer::new();
+        let peers = Peers {
+            healer: healer.clone(),
+            admission: admission.clone(),
+            addresses: MemberAddresses::new(config.members.clone(), admission.clone()),
+            dialer: config.dialer.clone(),
+            disk: config.disk.clone(),
+            store: store.clone(),
+            floor: floor.clone(),
+            contacts: Contacts::default(),
+            control: Arc::default(),
+            deferral: Deferral::default(),
+            transfers: SnapshotTransfers::default(),
+            snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
+        };
+        let log = LogStore::new(store.clone()).with_healer(healer);
+        let pending_purge = log.pending_purge().clone();
+        let (state_machine, undecided) = StateMachine::new(store.clone());
+        let outcomes = state_machine.outcomes().clone();
+        let (recovery_done, recovered) = watch::channel(false);
+        let system_changes = state_machine.system_changes().clone();
+        let applied = state_machine.applied.clone();
+        let progress = Progress { recovered, elections: Arc::default(), system_changes, applied };
+        let options = Arc::new(raft_config(config).validate()?);
+        let starting = Raft::new(config.node_id, options, peers.clone(), log, state_machine);
+        // `tasks::vital_parent` calls `on_fatal` if a task of openraft panics.
+        let raft = tasks::vital_parent(&config.on_fatal, starting).await?;
+        admission.set_metrics(raft.metrics());
+        let retention = Retention {
+            raft: raft.clone(),
+            store: store.clone(),
+            floor,
+            leader_first_entry: leader_first_entry.clone(),
+            receiving: receiving.clone(),
+            transfers: peers.transfers.clone(),
+            disk: config.disk.clone(),
+            pending_purge,
+            on_fatal: config.on_fatal.clone(),
+            keep_bytes_max: config.retained_log_bytes,
+        };
+        let time = NodeClock::new(store, config.clock.clone());
+        time.record_offsets().await.map_err(anyhow::Error::msg)?;
+        let (join_result, joined) = watch::channel(None);
+        let core = Arc::new(Core::new(config, raft.clone(), peers, time));
+        let timeout_max = Duration::from_millis(config.election_timeout_ms.end);
+        let joins = config.join.is_some();
+        let round_trip_max = Duration::from_millis(round_trip_ms_max(config.election_timeout_ms.start));
+        let members = Arc::new(Members::new(timeout_max, round_trip_max));
+        // Each part gets only parts that exist already. So no two of them call each other.
+        let timekeeper = Timekeeper::new(core.clone());
+        let bootstrap = Arc::new(Bootstrap::new(core.clone()));
+        let (supported, changes) = (config.features, progress.system_changes.clone());
+        let facts =
+            MemberFacts::new(core.clone(), bootstrap.clone(), timekeeper.clone(), supported, on, changes);
+        let facts = Arc::new(facts);
+        let recorder = Arc::new(DirectoryRecorder::new(core.clone(), bootstrap.clone(), facts.clone()));
+        let joining = Arc::new(Joining::new(core.clone(), members.clone(), recorder.clone(), joins, joined));
+        let directories =
+            Arc::new(Directories::new(core.clone(), members.clone(), facts.clone(), config.is_moved));
+        let poll =
+            Arc::new(MemberPoll::new(core.clone(), members.clone(), directories.clone(), facts.clone()));
+        let handover = Arc::new(Handover::new(core.clone(), poll.clone()));
+        let repairer = Arc::new(Repairer::new(core.clone(), members));
+        let contents =
+            Arc::new(Contents::new(core.clone(), poll.clone(), handover.clone(), repairer.clone()));
+        let responder = Arc::new(Responder {
+            core: core.clone(),
+            contents: contents.clone(),
+            directories: directories.clone(),
+            facts: facts.clone(),
+            poll: poll.clone(),
+            recorder: recorder.clone(),
+            receiving,
+            leader_first_entry,
+            outcomes,
+        });
+        let node = Self(Arc::new(Parts {
+            core,
+            timekeeper,
+            bootstrap,
+            facts,
+            joining,
+            directories,
+            poll,
+            handover,
+            repairer,
+            contents,
+            responder,
+            progress,
+            workers: Mutex::default(),
+        }));
+        let Parts {
+            core, timekeeper, facts, joining, directories, poll, handover, repairer, contents, ..
+        } = &*node.0;
+        // `is_initialized` is true if the log has an entry or a vote, so this is a restart.
+        if raft.is_initialized().await? {
+            if let Err(why) = directories.check_settings(&config.members, joins) {
+                node.shutdown().await;
+                anyhow::bail!(why);
+            }
+            if let Err(damage) = check_can_apply(core).await {
+                node.shutdown().await;
+                return Err(damage);
+            }
+            directories.resume_after_restart(timeout_max + DRIFT).await?;
+            if let Some(cluster) = config.join.clone() {
+                join_result.send_replace(Some(Ok(())));
+                node.spawn_join(joining.clone().join_again(cluster), join_result, &config.on_fatal);
+            }
+        } else if let Some(cluster) = config.join.clone() {
+            node.spawn_join(joining.clone().join(cluster), join_result, &config.on_fatal);
+        } else {
+            // All members start with the same first entry, so any of them can become the first leader.
+            let members = first_membership(&config.members)?;
+            let members = members.nodes().map(|(id, member)| (*id, member.clone()));
+            raft.initialize(members.collect::<BTreeMap<_, _>>()).await?;
+        }
+        let search_addresses: Vec<String> = match &config.join {
+            Some(join) => join.addresses.clone(),
+            None => {
+                let others = config.members.iter().filter(|(id, _)| **id != config.node_id);
+                others.map(|(_, address)| address.clone()).collect()
+            }
+        };
+        let on_fatal = &config.on_fatal;
+        let watchdog = core.health().watchdog().clone().watch(raft.clone(), on_fatal.clone());
+        let heartbeats = send_heartbeats(raft.clone(), Duration::from_millis(config.heartbeat_ms));
+        let repairing = repair_in_background(repairer.clone(), contents.clone());
+        let workers = [
+            tasks::spawn_vital("the purge of the log", on_fatal, retention.run()),
+            tasks::spawn_vital("heartbeats", on_fatal, heartbeats),
+            tasks::spawn_vital("the clock of the log", on_fatal, timekeeper.clone().run()),
+            tasks::spawn_vital("the watch on the members", on_fatal, poll.clone().run()),
+            tasks::spawn_vital("the watchdog", on_fatal, watchdog),
+            tasks::spawn_vital("the watch on the disk", on_fatal, handover.clone().run()),
+            tasks::spawn_vital("the watch on data directories", on_fatal, directories.clone().run()),
+            tasks::spawn_vital("the record of the members", on_fatal, recorder.run()),
+            tasks::spawn_vital("the search for the members", on_fatal, joining.clone().run(search_addresses)),
+            tasks::spawn_vital("the watch on features", on_fatal, facts.clone().run()),
+            tasks::spawn_vital("the decision on checks", on_fatal, decide_checks(core.clone(), undecided)),
+            tasks::spawn_vital("the fetch of copies", on_fatal, repairer.clone().run(round_requests)),
+            tasks::spawn_vital("the repair of damage", on_fatal, repairing),
+        ];
+        node.0.workers.lock().extend(workers.map(|worker| worker.abort_handle()));
+        let store = Arc::downgrade(core.store());
+        tokio::spawn(watch_raft(raft.clone(), store, node.0.progress.elections.clone(), on_fatal.clone()));
+        tokio::spawn(async move {
+            match wait_for_recovery(&raft).await {
+                Ok(()) => drop(recovery_done.send(true)),
+                Err(error) => {
+                    tracing::debug!(target: "kvnode::raft::start", %error, "stopped before the state was recovered")
+                }
+            }
+        });
+        Ok(node)
     }
 
-    /// Returns the comparison of the committed entries with those of leaders.
-    pub(super) fn comparison(&self) -> &Comparison {
-        &self.comparison
+    /// Runs a task that joins the cluster, and stores its result.
+    fn spawn_join(
+        &self,
+        joining: impl Future<Output = Result<(), String>> + Send + 'static,
+        join_result: watch::Sender<Option<Result<(), String>>>,
+        on_fatal: &OnFatal,
+    ) {
+        let joining = tasks::spawn_vital("the task that joins the cluster", on_fatal, async move {
+            join_result.send_replace(Some(joining.await));
+        });
+        self.0.workers.lock().push(joining.abort_handle());
     }
 
-    /// Returns true until this node has skipped the terms that a moved directory must not use again.
-    pub(super) fn is_moved(&self) -> &AtomicBool {
-        &self.is_moved
+    /// Stops Raft and all background tasks of this member.
+    pub async fn shutdown(&self) {
+        self.0.workers.lock().drain(..).for_each(|worker| worker.abort());
+        if let Err(error) = self.0.core.raft().shutdown().await {
+            tracing::warn!(%error, "Raft did not stop cleanly");
+        }
     }
 
-    /// Returns the lock that is held while the cluster is bootstrapped.
-    pub(super) fn bootstrap_lock(&self) -> &tokio::sync::Mutex<()> {
-        &self.bootstrap_lock
+    pub(super) fn responder(&self) -> Arc<Responder> {
+        self.0.responder.clone()
     }
 
-    /// Returns the address of this node from its settings; empty if the settings only contain a wildcard
-    /// address.
+    /// Replicates and applies operations. They are durable on a quorum when this function returns.
+    pub fn write(&self, ops: Vec<Op>) -> impl Future<Output = Result<EntryEffect, KvError>> {
+        self.0.core.write(ops, self.0.bootstrap.gate())
+    }
+
+    /// Number of this node.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.0.core.id()
+    }
+
+    /// Id of the cluster.
+    #[must_use]
+    pub fn cluster_id(&self) -> [u8; 16] {
+        self.0.core.cluster_id()
+    }
+
+    /// Returns true if this node leads, as far as it knows.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.0.core.is_leader()
+    }
+
+    /// Returns the status of this member.
+    #[must_use]
+    pub fn own_status(&self) -> NodeStatus {
+        self.0.core.own_status()
+    }
+
+    /// Returns once this node has applied everything that was acknowledged before the call.
+    pub fn read_barrier(&self) -> impl Future<Output = Result<(), KvError>> {
+        self.0.core.read_barrier()
+    }
+
+    pub(crate) fn wait_applied(&self, index: u64) -> impl Future<Output = Result<(), KvError>> {
+        self.0.core.wait_applied(index)
+    }
+
     pub(crate) fn address(&self) -> String {
-        let configured = self
-            .peers
-            .addresses
-            .configured(self.node_id)
-            .filter(|address| !address.parse::<Address>().is_ok_and(|address| address.is_wildcard()));
-        configured.cloned().unwrap_or_default()
+        self.0.core.address()
     }
 
-    /// Records a reported address of a member.
-    pub(super) fn add_address(&self, member: u64, address: String, reported_by: ReportedBy) {
-        self.peers.addresses.add(member, address, reported_by);
-    }
-
-    /// Returns the reported addresses of the members.
-    pub(super) fn addresses_found(&self) -> BTreeMap<u64, String> {
-        self.peers.addresses.reported()
-    }
-
-    pub(super) fn dialer(&self) -> &dyn Dialer {
-        &*self.peers.dialer
-    }
-
-    /// Returns once this node belongs to a cluster: the one that it joins, or its own.
+    /// Returns the leader if a majority of the voters has acknowledged it recently, and if Raft works on this
+    /// node. Does not block.
     ///
     /// # Errors
-    /// The reason why the cluster refuses this node.
-    pub async fn joined(&self) -> Result<(), String> {
-        let mut joined = self.joined.clone();
-        match joined.wait_for(Option::is_some).await {
-            Ok(result) => result.clone().unwrap_or(Ok(())),
-            // The sender was dropped: the node did not have to join a cluster.
-            Err(_) => Ok(()),
+    /// The reason why this node cannot serve reads and writes.
+    pub fn ready(&self) -> Result<u64, String> {
+        self.0.core.ready()
+    }
+
+    /// Returns the leader, if a majority has acknowledged it recently.
+    #[must_use]
+    pub fn leader(&self) -> Option<u64> {
+        self.0.core.quorum().ok()
+    }
+
+    /// Returns the members that this node knows.
+    #[must_use]
+    pub fn members(&self) -> Vec<Member> {
+        self.0.core.members()
+    }
+
+    /// Identity of the cluster.
+    #[must_use]
+    pub fn cluster(&self) -> BootstrapId {
+        self.0.core.admission().credentials().cluster.identity()
+    }
+
+    /// Returns the identity of the cluster for clients to remember; all zero while this node may still join a
+    /// cluster with another id. The number is 0 until the cluster accepts writes, because until then, another
+    /// bootstrap can replace this one.
+    #[must_use]
+    pub fn settled_cluster(&self) -> BootstrapId {
+        let cluster = self.0.core.admission().credentials().cluster;
+        let stage = self.0.bootstrap.stage();
+        match cluster {
+            // `Listed`: the cluster is not bootstrapped yet.
+            ClusterState::Listed(_) if self.0.core.addresses().len() > 1 || self.0.joining.is_requested() => {
+                BootstrapId::default()
+            }
+            _ if matches!(stage, Stage::Bootstrapped(BootstrapPhase::Begun | BootstrapPhase::Held))
+                && !planted_bug::is("clients learn a bootstrap before the first write") =>
+            {
+                unnumbered_bootstrap(cluster.cluster_id())
+            }
+            _ => cluster.identity(),
         }
-    }
-
-    /// Waits until the cluster refuses to let this node join. Returns the reason.
-    pub(super) async fn join_refused(&self) -> String {
-        let mut joined = self.joined.clone();
-        if let Ok(refused) = joined.wait_for(|result| matches!(result, Some(Err(_)))).await
-            && let Some(Err(why)) = &*refused
-        {
-            return why.clone();
-        }
-        std::future::pending().await
-    }
-
-    pub(super) fn raft(&self) -> &Raft<TypeConfig, StateMachine> {
-        &self.raft
-    }
-
-    pub(super) fn store(&self) -> &Arc<Store> {
-        &self.store
-    }
-
-    pub(super) fn time(&self) -> &NodeClock {
-        &self.time
-    }
-
-    pub(super) fn receiving(&self) -> &SnapshotReceiver {
-        &self.receiving
-    }
-
-    pub(super) fn leader_first_entry(&self) -> &LeaderFirstEntry {
-        &self.leader_first_entry
-    }
-
-    pub(super) fn health(&self) -> &Health {
-        &self.health
-    }
-
-    pub(super) fn contacts(&self) -> &Contacts {
-        &self.peers.contacts
-    }
-
-    /// Returns all members and their addresses.
-    pub(super) fn addresses(&self) -> Vec<(u64, String)> {
-        let metrics = self.raft.metrics();
-        let now = metrics.borrow_watched();
-        let nodes = now.membership_config.membership().nodes();
-        nodes.map(|(id, node)| (*id, node.addr.clone())).collect()
     }
 
     /// Returns once reads of the local state see at least what they saw before the restart.
     pub async fn wait_recovered(&self) -> Result<(), KvError> {
-        let mut recovered = self.recovered.clone();
+        let mut recovered = self.0.progress.recovered.clone();
         match recovered.wait_for(|recovered| *recovered).await {
             Ok(_) => Ok(()),
             Err(_) => {
@@ -234,147 +386,270 @@ impl RaftNode {
     /// Once this number has increased, a cache of such keys is outdated.
     #[must_use]
     pub fn system_changes(&self) -> u64 {
-        self.system_changes.load(Ordering::Acquire)
+        self.0.progress.system_changes.load(Ordering::Acquire)
     }
 
     /// Waits until this node has applied anything since the last call. For one task only.
     pub(crate) async fn applied_more(&self) {
-        self.applied.notified().await;
-    }
-
-    /// Returns true if this node leads, as far as it knows.
-    #[must_use]
-    pub fn is_leader(&self) -> bool {
-        self.raft.metrics().borrow_watched().state == ServerState::Leader
-    }
-
-    /// Replicates and applies operations. They are durable on a quorum when this function returns.
-    pub async fn write(&self, ops: Vec<Op>) -> Result<EntryEffect, KvError> {
-        // The first client write bootstraps the cluster. A timestamp entry, which has no operations, does not need
-        // a bootstrapped cluster.
-        if !ops.is_empty() {
-            if self.admission().is_claimed() {
-                let why = "nodes of a cluster with data take this empty node for their member: see its log";
-                return Err(KvError::Unavailable(why.into()));
-            }
-            self.open_for_writes().await?;
-        }
-        let _writing = self.writing.read().await;
-        let time = self.time.stamp(self.leading_term());
-        let watchdog = self.health.watchdog();
-        watchdog.check_answers().map_err(KvError::Unavailable)?;
-        let written = watchdog.answer(self.raft.client_write(Command { time, ops })).await;
-        match written.map_err(KvError::Unknown)? {
-            Ok(response) => Ok(response.data),
-            Err(RaftError::APIError(error)) => Err(match error {
-                ClientWriteError::ForwardToLeader(_) => self.not_leading(),
-                // The entry was appended here, and then removed by the log or snapshot of a newer leader. It
-                // may be committed nevertheless.
-                ClientWriteError::LogEntryDiscarded(_) => {
-                    KvError::Unknown("the leader changed while the write was under way".into())
-                }
-                other => KvError::Invalid(other.to_string()),
-            }),
-            Err(RaftError::Fatal(fatal)) => Err(KvError::Unknown(format!("the node stopped: {fatal}"))),
-        }
-    }
-
-    pub(super) fn control_connection(&self, id: u64) -> PeerConnection {
-        self.peers.control(id)
-    }
-
-    /// Returns a connection of its own to a node that need not be a member.
-    pub(super) fn separate_connection(&self, id: u64) -> PeerConnection {
-        self.peers.separate(id)
-    }
-
-    pub(super) fn outcomes(&self) -> &Outcomes {
-        &self.outcomes
-    }
-
-    pub(super) fn features(&self) -> &Features {
-        &self.features
-    }
-
-    pub(super) fn metrics(&self) -> RaftMetrics<TypeConfig> {
-        self.raft.metrics().borrow_watched().clone()
-    }
-
-    /// Id of the cluster.
-    #[must_use]
-    pub fn cluster_id(&self) -> [u8; 16] {
-        self.cluster().cluster_id
-    }
-
-    /// Identity of the cluster.
-    #[must_use]
-    pub fn cluster(&self) -> BootstrapId {
-        self.admission().credentials().cluster.identity()
-    }
-
-    /// Returns the identity of the cluster for clients to remember; all zero while this node may still join a
-    /// cluster with another id. The number is 0 until the cluster accepts writes, because until then, another
-    /// bootstrap can replace this one.
-    #[must_use]
-    pub fn settled_cluster(&self) -> BootstrapId {
-        let cluster = self.admission().credentials().cluster;
-        let stage = self.stage(&self.admission().membership());
-        match cluster {
-            // `Listed`: the cluster is not bootstrapped yet.
-            ClusterState::Listed(_) if self.addresses().len() > 1 || self.joins => BootstrapId::default(),
-            _ if matches!(stage, Stage::Bootstrapped(BootstrapPhase::Begun | BootstrapPhase::Held))
-                && !planted_bug::is("clients learn a bootstrap before the first write") =>
-            {
-                unnumbered_bootstrap(cluster.cluster_id())
-            }
-            _ => cluster.identity(),
-        }
-    }
-
-    /// Number of this node.
-    #[must_use]
-    pub fn id(&self) -> u64 {
-        self.node_id
+        self.0.progress.applied.notified().await;
     }
 
     /// Returns the number of leaders that this node has seen elected since its start. A leader that is
     /// elected again counts again.
     #[must_use]
     pub fn elections(&self) -> u64 {
-        self.elections.load(Ordering::Relaxed)
+        self.0.progress.elections.load(Ordering::Relaxed)
     }
 
-    /// Returns the status of this member.
+    /// Returns the log time for a new write; times to live count from it.
+    ///
+    /// # Errors
+    /// This node does not lead, or could not apply the entries of earlier leaders in time. It needs them,
+    /// because their timestamps may be ahead of its clock.
+    pub fn log_time(&self) -> impl Future<Output = Result<LogTime, KvError>> {
+        self.0.timekeeper.log_time()
+    }
+
+    /// Sets log time to the clock of this leader, however far the clock is ahead. This shortens the time to live
+    /// of all keys by the difference.
+    ///
+    /// # Errors
+    /// Another node leads, log time is ahead of the clock, or the timestamp entry cannot be written.
+    pub fn trust_clock(&self) -> impl Future<Output = Result<(), KvError>> {
+        self.0.timekeeper.trust_clock()
+    }
+
+    /// Returns the time at which a value expires, by the wall clock of this node, in seconds since 1970; `None`:
+    /// never.
     #[must_use]
-    pub fn own_status(&self) -> NodeStatus {
-        let metrics = self.metrics();
-        let node = metrics.membership_config.membership().get_node(&self.node_id);
-        NodeStatus {
-            id: self.node_id,
-            addr: node.map(|node| node.addr.clone()).unwrap_or_default(),
-            role: match metrics.state {
-                ServerState::Leader => Role::Leader,
-                ServerState::Follower => Role::Follower,
-                ServerState::Candidate => Role::Candidate,
-                ServerState::Learner => Role::Learner,
-                ServerState::Shutdown => Role::Down,
-            },
-            term: metrics.current_term,
-            first_log: self.store.log().state().purged.map_or(0, |at| at.index + 1),
-            last_log: metrics.last_log_index.unwrap_or_default(),
-            committed: self.store.log().committed_next().saturating_sub(1),
-            applied: self.store.applied().map_or(0, |at| at.index),
-            flushed: self.store.flushed().map_or(0, |at| at.index),
-            log_time: self.store.log_time().into(),
-        }
+    pub fn expires_at(&self, expires: Expiry) -> Option<u64> {
+        expires.time().map(|time| self.wall_clock_at(time))
     }
 
-    /// Stops Raft and all background tasks of this member.
-    pub async fn shutdown(&self) {
-        self.workers.lock().drain(..).for_each(|worker| worker.abort());
-        if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not stop cleanly");
-        }
+    /// Converts a log time to the wall clock of this node, in seconds since 1970.
+    pub(crate) fn wall_clock_at(&self, time: LogTime) -> u64 {
+        self.0.core.time().to_wall_clock(time)
+    }
+
+    /// Returns the log time by the clock of this node. The log may be behind it, because it only advances with entries.
+    #[must_use]
+    pub fn log_clock(&self) -> LogTime {
+        self.0.core.time().stamp(None)
+    }
+
+    /// Returns the session ids for a new connection. They have no log time unless it is sure that each later leader
+    /// accepts it: a node that has just started or joined has only its own clock, which may be wrong.
+    #[must_use]
+    pub fn offer_sessions(&self) -> SessionGrant {
+        let grant = self.grant_sessions();
+        let is_sure = self.0.core.is_leader()
+            && grant.issued.saturating_sub(self.0.core.store().log_time()) <= AHEAD_MAX;
+        if is_sure { grant } else { SessionGrant { issued: 0, ..grant } }
+    }
+
+    /// Returns new session ids.
+    #[must_use]
+    pub fn grant_sessions(&self) -> SessionGrant {
+        SessionGrant { issued: self.0.core.time().stamp(self.0.core.leading_term()), random: rand::random() }
+    }
+
+    /// Returns the effect that an attempt of this write would have, as far as this node has applied the log; `None` if
+    /// it would be new. An outdated result does no harm: "dead" and "overtaken" say nothing about other attempts, and
+    /// `None` only causes a needless entry. The rules of sessions are in `lsm/src/store/sessions.rs`.
+    pub(crate) fn find_write(&self, id: &WriteId) -> Option<EntryEffect> {
+        self.0.core.store().find_write(&id.session, id.number, self.0.core.time().stamp(None))
+    }
+
+    /// Waits until this leader has applied all entries that its log has now.
+    pub(crate) async fn apply_log(&self) -> Result<(), KvError> {
+        self.log_time().await?;
+        self.0.core.wait_applied(self.0.core.store().log().state().last.map_or(0, |last| last.index)).await
+    }
+
+    /// Returns the problems that this node knows without asking others: its own, and those of nodes that it
+    /// refuses. Other members include them in their `cluster health`.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        self.0.core.health().problems(self.id())
+    }
+
+    /// Replaces the problems that one part of this node has found. Logs the new ones.
+    pub fn set_problems(&self, part: &'static str, problems: Vec<Problem>) {
+        self.0.core.health().set_problems(part, problems);
+    }
+
+    /// Returns the state of all members. A member that does not answer in time is `Down`.
+    pub fn all_status(&self) -> impl Future<Output = Vec<NodeStatus>> {
+        self.0.poll.all_status()
+    }
+
+    /// Asks all members, and returns the problems of the cluster.
+    pub fn cluster_health(&self) -> impl Future<Output = ClusterHealth> {
+        self.0.poll.cluster_health()
+    }
+
+    pub(crate) fn last_health(&self) -> (ClusterHealth, Vec<MemberOverview>) {
+        self.0.poll.last_health()
+    }
+
+    /// Returns an error if no majority of the voters has disk space for puts.
+    ///
+    /// # Errors
+    /// [`KvError::Failed`], which names the voters without space.
+    pub fn check_space_of_voters(&self) -> Result<(), KvError> {
+        let metrics = self.0.core.raft().metrics();
+        let now = metrics.borrow_watched();
+        self.0.poll.members().check_space(now.membership_config.membership().voter_ids())
+    }
+
+    /// Returns the last known state of the other members, for the metrics.
+    #[must_use]
+    pub fn peers(&self) -> Vec<MemberMetrics> {
+        self.0.poll.members().others(self.id())
+    }
+
+    /// Changes the members, or only returns what would change.
+    ///
+    /// # Errors
+    /// The change is a mistake, no majority answers, or this node does not lead.
+    pub fn change_members(
+        &self,
+        change: MemberChange,
+        dry_run: bool,
+    ) -> impl Future<Output = Result<MembersChange, KvError>> {
+        let Parts { core, bootstrap, facts, handover, .. } = &*self.0;
+        membership::change(core, bootstrap, facts, handover, change, dry_run)
+    }
+
+    /// Returns once this node belongs to a cluster: the one that it joins, or its own.
+    ///
+    /// # Errors
+    /// The reason why the cluster refuses this node.
+    pub fn joined(&self) -> impl Future<Output = Result<(), String>> {
+        self.0.joining.joined()
+    }
+
+    /// Returns true if the cluster knows this data directory by its number, and the directory no longer
+    /// counts as moved.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.0.directories.is_settled()
+    }
+
+    /// Waits until this node must stop because the cluster refuses it or its data directory. Returns a
+    /// message that says what to do.
+    pub fn dismissed(&self) -> impl Future<Output = String> {
+        self.0.directories.dismissed(self.0.joining.join_refused())
+    }
+
+    /// Returns the membership in force on this node, and its data directory.
+    #[must_use]
+    pub fn observed(&self) -> Observed {
+        self.0.directories.observed()
+    }
+
+    /// Returns false if the membership records another data directory for this node.
+    #[must_use]
+    pub fn is_recorded(&self) -> bool {
+        !self.0.core.admission().runs_with_copy()
+    }
+
+    /// Makes another member the leader; returns when it leads.
+    ///
+    /// # Errors
+    /// The reason why the member does not lead.
+    pub fn transfer_leader(&self, to: u64) -> impl Future<Output = Result<(), KvError>> {
+        self.0.handover.transfer_leader(to)
+    }
+
+    /// If this node leads, hands leadership to one of the voters that answer. Prefers those with the longest
+    /// log.
+    pub fn resign_leadership(&self) -> impl Future<Output = ()> {
+        self.0.handover.resign_leadership()
+    }
+
+    /// Hands over to a member with free disk space, because the disk of this leader has none for a write. Returns the
+    /// error for the client: the next leader, or `refused` if no member can take over.
+    pub fn leave_to_another_leader(&self, refused: KvError) -> impl Future<Output = KvError> {
+        self.0.handover.leave_to_another_leader(refused)
+    }
+
+    /// Returns true if the feature is on: all members support it, and entries of the log may use it.
+    #[must_use]
+    pub fn has_feature(&self, feature: Feature) -> bool {
+        self.0.facts.has_feature(feature)
+    }
+
+    /// Switches a feature on, if this node leads and all members support it. Does nothing if it is on.
+    ///
+    /// # Errors
+    /// [`KvError::Failed`], which names the members that do not support it; or those of a write.
+    pub fn switch_on(&self, feature: Feature) -> impl Future<Output = Result<(), KvError>> {
+        self.0.facts.switch_on(feature)
+    }
+
+    pub(crate) fn require(
+        &self,
+        feature: Feature,
+    ) -> impl Future<Output = Result<Result<(), String>, KvError>> {
+        self.0.facts.require(feature)
+    }
+
+    pub(crate) fn can_switch_on(
+        &self,
+        feature: Feature,
+    ) -> impl Future<Output = Result<Result<(), String>, KvError>> {
+        self.0.facts.can_switch_on(feature)
+    }
+
+    /// Returns messages for operators that are no problems: the members whose value GC is paused, and
+    /// those for which features wait.
+    #[must_use]
+    pub fn notices(&self) -> Vec<Problem> {
+        self.0.facts.notices()
+    }
+
+    pub(crate) fn set_figures(&self, figures: Figures) {
+        self.0.facts.set_figures(figures);
+    }
+
+    pub(crate) fn figures(&self) -> BTreeMap<u64, Option<Figures>> {
+        self.0.facts.figures()
+    }
+
+    /// Fetches the values that reads could not read, and repairs damaged tables. Reads at the same time wait for one
+    /// attempt.
+    pub fn heal(&self) -> impl Future<Output = Healing> {
+        self.0.repairer.heal()
+    }
+
+    pub(crate) fn repair_once(&self) -> impl Future<Output = Healing> {
+        self.0.repairer.repair_once()
+    }
+
+    pub(crate) fn repair_counts(&self) -> [(&'static str, u64); 4] {
+        self.0.repairer.repair_counts()
+    }
+
+    /// Compares all keys, revisions, expiries and values of all members. Each member reads all of its data.
+    ///
+    /// # Errors
+    /// This node does not lead; another comparison or a rebuild runs; a member does not answer, or cannot read its data.
+    pub fn compare_contents(&self) -> impl Future<Output = Result<ContentsReport, KvError>> {
+        self.0.contents.compare_contents()
+    }
+
+    /// Replaces the contents of a running member by those of this leader. Returns when the member has installed them.
+    /// If this node is the member, it hands over its leadership, and names the new leader.
+    ///
+    /// # Errors
+    /// This node does not lead, or differs itself; the member does not answer; the others are no majority.
+    pub fn rebuild_member(&self, id: u64) -> impl Future<Output = Result<(), KvError>> {
+        self.0.contents.rebuild_member(id)
+    }
+
+    pub(crate) fn check_certificates(&self) -> impl Future<Output = bool> {
+        check_certificates(&self.0.core)
     }
 }
 
@@ -384,154 +659,13 @@ impl std::fmt::Debug for RaftNode {
     }
 }
 
-impl RaftNode {
-    /// Returns once this node has applied everything that was acknowledged before the call. A follower asks
-    /// the leader for the position up to which it must apply the log.
-    pub async fn read_barrier(&self) -> Result<(), KvError> {
-        let index = match self.read_index().await {
-            Err(KvError::NotLeader { leader: Some((id, _)) }) if id != self.node_id => {
-                let ask = || {
-                    let node = self.clone();
-                    move |reads: Vec<()>| async move { for_all(&reads, node.ask_read_index_of_leader().await) }
-                };
-                self.read_indexes_of_leader.join((), |_, ()| true, ask).await.unwrap_or_else(aborted)?
-            }
-            other => other?,
-        };
-        let Some(index) = index.map(|at| at.index) else { return Ok(()) };
-        self.wait_applied(index).await
-    }
-
-    /// Returns once this node has applied the entry `index`, which must be committed.
-    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), KvError> {
-        if self.store.applied().is_some_and(|applied| applied.index >= index) {
-            return Ok(());
-        }
-        let wait = self.raft.wait(Some(READ_DEADLINE));
-        let applied = self.health.watchdog().answer(wait.applied_index_at_least(Some(index), "a read")).await;
-        applied
-            .map_err(KvError::Unavailable)?
-            .map(drop)
-            .map_err(|error| KvError::Unavailable(error.to_string()))
-    }
-
-    /// Returns the position that must be applied before a linearizable read. Fails if this node does not
-    /// lead. Also advances log time if a key has expired by the leader's clock.
-    pub(super) async fn read_index(&self) -> Result<Option<Position>, KvError> {
-        let confirm = || {
-            let node = self.clone();
-            move |reads: Vec<()>| async move { for_all(&reads, node.confirm_read_index().await) }
-        };
-        self.read_indexes.join((), |_, ()| true, confirm).await.unwrap_or_else(aborted)
-    }
-
-    /// Asks the leader that this node knows when the round begins: there may have been an election since the
-    /// first read joined the round.
-    async fn ask_read_index_of_leader(&self) -> Result<Option<Position>, KvError> {
-        match self.not_leading() {
-            KvError::NotLeader { leader: Some((id, _)) } if id != self.node_id => {
-                let index = ask_leader(&self.control_connection(id)).await?;
-                let checked = index.map_or(Ok(()), |at| self.comparison.check_read(at));
-                checked.map(|()| index).map_err(KvError::Unavailable)
-            }
-            other => Err(other),
-        }
-    }
-
-    /// Makes a majority confirm that this node leads, and returns its read index.
-    async fn confirm_read_index(&self) -> Result<Option<Position>, KvError> {
-        if planted_bug::is("lease outlives its leader") && self.is_leader() {
-            return Ok(self.store.applied());
-        }
-        let heartbeat_if_outdated = true;
-        let confirmation = LinearizerOption::new(Some(self.read_lease), heartbeat_if_outdated);
-        let confirmed = self.health.watchdog().answer(self.raft.get_read_log_id(confirmation)).await;
-        match confirmed.map_err(KvError::Unavailable)? {
-            Ok((id, _)) => {
-                // Only after the call above: before it, the metrics may still show this node as a follower,
-                // and then log time would not advance.
-                self.advance_log_time().await;
-                // `advance_log_time` may have applied a timestamp entry. A follower that reads must apply it,
-                // too.
-                Ok(self.store.applied().max(Some(position(id.log_id()))))
-            }
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(self.not_leading()),
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(KvError::Unavailable("no majority of the members answers".into()))
-            }
-            Err(RaftError::Fatal(fatal)) => Err(KvError::Unavailable(format!("the node stopped: {fatal}"))),
-        }
-    }
-}
-
-/// Returns once this node has applied everything that it may have applied before its restart.
-///
-/// [`openraft::Raft::wait_for_recovery`] also waits for the entries that arrive in the meantime. Under load, the
-/// newest of them is never committed yet, and reads would wait until clients pause.
-pub(super) async fn wait_for_recovery(raft: &Raft<TypeConfig, StateMachine>) -> Result<(), WaitError> {
-    let tail = LogTail::default();
-    let committed = |now: &RaftMetrics<TypeConfig>| now.cluster_committed.as_ref().map(|id| id.index());
-    let wait = raft.wait(None);
-    let is_committed = |now: &_| tail.is_committed(committed(now), now.last_log_index);
-    let metrics = wait.metrics(is_committed, "the log from before the restart is committed").await?;
-    wait.applied_index_at_least(committed(&metrics), "recovery").await.map(drop)
-}
-
-/// Index of the last entry that the log had before a restart, less what a later leader has removed from its end.
-struct LogTail(AtomicU64);
-
-impl Default for LogTail {
-    fn default() -> Self {
-        Self(AtomicU64::new(u64::MAX))
-    }
-}
-
-impl LogTail {
-    /// Returns true if the leader has committed the log up to here. `last_log` is the last entry now.
-    fn is_committed(&self, committed: Option<u64>, last_log: Option<u64>) -> bool {
-        let last_log = last_log.unwrap_or_default();
-        let end = self.0.fetch_min(last_log, Ordering::Relaxed).min(last_log);
-        committed.is_some_and(|committed| committed >= end)
-    }
-}
-
-/// Returns the read index for each of the reads that share a round of messages.
-fn for_all(reads: &[()], index: ReadIndex) -> Vec<ReadIndex> {
-    vec![index; reads.len()]
-}
-
-/// Returns the result of a round whose task has ended early.
-fn aborted() -> ReadIndex {
-    Err(KvError::Unavailable("this node is stopping: send the request to another one".into()))
-}
-
-/// Asks the leader for its read index.
-async fn ask_leader(leader: &PeerConnection) -> Result<Option<Position>, KvError> {
-    let answer = leader
-        .call(READ_DEADLINE, |peer, context, from| async move { peer.read_index(context, from).await })
-        .await;
-    let index = answer.map_err(|why| KvError::Unavailable(format!("the leader does not answer: {why}")))?;
-    // An error here is the answer of the leader.
-    Ok(index?.map(Position::from))
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
+impl RaftNode {
+    pub(crate) fn raft(&self) -> &Raft<super::types::TypeConfig, StateMachine> {
+        self.0.core.raft()
+    }
 
-    /// Catches: reads that wait until clients pause, because newer entries arrive all the time; a wait for entries
-    /// that a new leader has removed.
-    #[test]
-    fn recovery_needs_only_the_log_from_before_the_restart() {
-        let tail = LogTail::default();
-        assert!(!tail.is_committed(None, Some(10)), "no leader yet");
-        assert!(!tail.is_committed(Some(9), Some(10)));
-        assert!(!tail.is_committed(Some(9), Some(20)));
-        assert!(tail.is_committed(Some(10), Some(21)), "entries 11 to 21 came after the restart");
-
-        let tail = LogTail::default();
-        assert!(!tail.is_committed(Some(7), Some(10)));
-        assert!(!tail.is_committed(Some(7), Some(8)), "the new leader has removed entries 9 and 10");
-        assert!(tail.is_committed(Some(8), Some(9)));
+    pub(crate) fn time(&self) -> &NodeClock {
+        self.0.core.time()
     }
 }

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep};
 use super::types::RaftVote;
 
 /// Kind of the problem of a node that holds other data than the cluster.
-pub(super) const DIFFERS: &str = "differs";
+pub(crate) const DIFFERS: &str = "differs";
 
 /// Time for which a node reports that it holds other data, before it stops. All members ask each other for
 /// their problems every second, so each of them learns the reason.

@@ -1,39 +1,27 @@
-//! Starts the Raft member of a node.
+//! Settings of the Raft member of a node, and the steps of its start.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use kv_api::combining::Combiner;
 use kv_api::transport::Dialer;
 use kv_lsm::{Fork, ForkReaders, Store};
 use kv_vfs::Clock;
 use kv_vlog::{Entry, OnFatal, Payload, Vote};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
-use openraft::{Config, Raft, SnapshotPolicy};
-use tokio::sync::watch;
-use tokio::time::Instant;
+use openraft::metrics::WaitError;
+use openraft::{Config, Raft, RaftMetrics, SnapshotPolicy};
 
-use super::admission::Admission;
-use super::features::{Feature, Features};
-use super::health::{Health, QuorumAge, heartbeat_timeout_ms, send_heartbeats};
-use super::node::{RaftNode, RaftNodeInner, wait_for_recovery};
-use super::node_clock::NodeClock;
-use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
-use super::repairs::Healer;
-use super::restored::Comparison;
-use super::retention::{LeaderFirstEntry, PurgeFloor, Retention};
-use super::storage::{LogStore, StateMachine};
-use super::types::{TypeConfig, decode_membership, first_membership, sole_voter, to_vlog_vote};
+use super::core::Core;
+use super::features::Feature;
+use super::health::heartbeat_timeout_ms;
+use super::storage::StateMachine;
+use super::types::{TypeConfig, decode_membership, sole_voter, to_vlog_vote};
 use crate::disk::DiskGuard;
 use crate::tasks;
-
-/// Maximum drift of clocks during a lease.
-const DRIFT: Duration = Duration::from_millis(100);
 
 /// Parameters for joining a running cluster.
 #[derive(Clone, Debug, Default)]
@@ -88,7 +76,7 @@ pub struct NodeConfig {
 
 /// Prepares a data directory that was repaired or restored, or is a checkpoint, for its own history. A repaired or
 /// restored one has data, but no members: this node becomes the only one.
-fn adopt(config: &NodeConfig, store: &Store) -> anyhow::Result<()> {
+pub(super) fn adopt(config: &NodeConfig, store: &Store) -> anyhow::Result<()> {
     let lacks_members = || store.applied().is_some() && store.membership().is_none();
     let alone_at =
         config.members.get(&config.node_id).filter(|_| config.members.len() == 1 && config.join.is_none());
@@ -129,233 +117,74 @@ fn is_alone(node_id: u64, store: &Store, tail: &[Entry]) -> io::Result<Option<bo
     Ok(is_alone)
 }
 
-impl RaftNode {
-    /// Starts the member on its store. A new store begins a cluster of the given members. A sole voter elects
-    /// itself at once rather than after an election timeout.
-    pub async fn start(config: &NodeConfig, store: Arc<Store>) -> anyhow::Result<Self> {
-        let raft_config = Config {
-            cluster_name: "kvnode".into(),
-            // openraft also uses this option as the timeout of heartbeats: see `heartbeats`.
-            heartbeat_interval: heartbeat_timeout_ms(config.heartbeat_ms, config.election_timeout_ms.start),
-            election_timeout_min: config.election_timeout_ms.start,
-            election_timeout_max: config.election_timeout_ms.end,
-            snapshot_policy: SnapshotPolicy::Never,
-            // openraft must not purge the log after a snapshot: some entries may be in no table yet.
-            max_in_snapshot_log_to_keep: u64::MAX,
-            enable_leader_restore: Some(config.resume_term),
-            enable_pre_vote: Some(true),
-            // Accepts a follower whose log became shorter: its directory was emptied before the first write,
-            // or is an older copy. `admission` decides which directories may take part.
-            allow_log_reversion: Some(true),
-            ..Config::default()
-        };
-        adopt(config, &store)?;
-        let features = Features::open(&store, config.features).await?;
-        let admission = Admission::new(store.clone(), config.directory_number);
-        // Free the memory of the uncommitted entries: openraft reads them from the log when they are
-        // committed.
-        drop(store.take_uncommitted());
-        let floor = PurgeFloor::of(&store);
-        let leader_first_entry = LeaderFirstEntry::default();
-        let receiving = SnapshotReceiver::default();
-        let (healer, round_requests) = Healer::new();
-        let peers = Peers {
-            healer: healer.clone(),
-            admission: admission.clone(),
-            addresses: MemberAddresses::new(config.members.clone(), admission.clone()),
-            dialer: config.dialer.clone(),
-            disk: config.disk.clone(),
-            store: store.clone(),
-            floor: floor.clone(),
-            quorum_age: QuorumAge::default(),
-            contacts: Contacts::default(),
-            control: Arc::default(),
-            deferral: Deferral::default(),
-            transfers: SnapshotTransfers::default(),
-            snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
-        };
-        let comparison = Comparison::new(&store);
-        let log = LogStore::new(store.clone()).with_healer(healer.clone());
-        let pending_purge = log.pending_purge().clone();
-        let (state_machine, undecided) = StateMachine::new(store.clone());
-        let outcomes = state_machine.outcomes().clone();
-        let system_changes = state_machine.system_changes().clone();
-        let applied = state_machine.applied.clone();
-        let starting =
-            Raft::new(config.node_id, Arc::new(raft_config.validate()?), peers.clone(), log, state_machine);
-        // `tasks::vital_parent` calls `on_fatal` if a task of openraft panics.
-        let raft = tasks::vital_parent(&config.on_fatal, starting).await?;
-        peers.quorum_age.set_metrics(raft.metrics());
-        admission.set_metrics(raft.metrics());
-        let retention = Retention {
-            raft: raft.clone(),
-            store: store.clone(),
-            floor: floor.clone(),
-            leader_first_entry: leader_first_entry.clone(),
-            receiving: receiving.clone(),
-            transfers: peers.transfers.clone(),
-            disk: config.disk.clone(),
-            pending_purge,
-            on_fatal: config.on_fatal.clone(),
-            keep_bytes_max: config.retained_log_bytes,
-        };
-        let time = NodeClock::new(store.clone(), config.clock.clone());
-        time.record_offsets().await.map_err(anyhow::Error::msg)?;
-        let (recovery_done, recovered) = watch::channel(false);
-        let (join_result, joined) = watch::channel(None);
-        let node = Self(Arc::new(RaftNodeInner {
-            node_id: config.node_id,
-            raft,
-            store,
-            peers,
-            receiving,
-            leader_first_entry,
-            health: Health::new(&config.election_timeout_ms),
-            elections: Arc::default(),
-            time,
-            read_lease: read_lease(config),
-            read_indexes: Combiner::one_at_a_time(),
-            read_indexes_of_leader: Combiner::one_at_a_time(),
-            workers: Default::default(),
-            recovered,
-            vote_blocked_until: Instant::now().into(),
-            comparison,
-            is_moved: AtomicBool::new(config.is_moved),
-            bootstrap_lock: Default::default(),
-            healer,
-            contents: Arc::default(),
-            purge_floor: floor.clone(),
-            figures: None.into(),
-            last_handover: Arc::default(),
-            writing: Arc::default(),
-            disk: config.disk.clone(),
-            joins: config.join.is_some(),
-            joined,
-            system_changes,
-            applied,
-            outcomes,
-            features,
-        }));
-        // `is_initialized` is true if the log has an entry or a vote, so this is a restart.
-        if node.raft.is_initialized().await? {
-            if let Err(why) = node.check_settings(&config.members, config.join.is_some()) {
-                node.shutdown().await;
-                anyhow::bail!(why);
-            }
-            if let Err(damage) = node.check_can_apply().await {
-                node.shutdown().await;
-                return Err(damage);
-            }
-            node.resume_after_restart(Duration::from_millis(config.election_timeout_ms.end) + DRIFT).await?;
-            if let Some(cluster) = config.join.clone() {
-                join_result.send_replace(Some(Ok(())));
-                node.spawn_join(node.clone().join_again(cluster), join_result, &config.on_fatal);
-            }
-        } else if let Some(cluster) = config.join.clone() {
-            node.spawn_join(node.clone().join(cluster), join_result, &config.on_fatal);
-        } else {
-            // All members start with the same first entry, so any of them can become the first leader.
-            let members = first_membership(&config.members)?;
-            let members = members.nodes().map(|(id, member)| (*id, member.clone()));
-            node.raft.initialize(members.collect::<BTreeMap<_, _>>()).await?;
-        }
-        let search_addresses: Vec<String> = match &config.join {
-            Some(join) => join.addresses.clone(),
-            None => {
-                let others = config.members.iter().filter(|(id, _)| **id != config.node_id);
-                others.map(|(_, address)| address.clone()).collect()
-            }
-        };
-        let on_fatal = &config.on_fatal;
-        let watchdog = node.health.watchdog().clone().watch(node.raft.clone(), on_fatal.clone());
-        let heartbeats = send_heartbeats(node.raft.clone(), Duration::from_millis(config.heartbeat_ms));
-        let workers = [
-            tasks::spawn_vital("the purge of the log", on_fatal, retention.run()),
-            tasks::spawn_vital("heartbeats", on_fatal, heartbeats),
-            tasks::spawn_vital("the clock of the log", on_fatal, node.clone().run_expiry_timer()),
-            tasks::spawn_vital("the watch on the members", on_fatal, node.clone().watch_members()),
-            tasks::spawn_vital("the watchdog", on_fatal, watchdog),
-            tasks::spawn_vital("the watch on the disk", on_fatal, node.clone().watch_disk()),
-            tasks::spawn_vital("the watch on data directories", on_fatal, node.clone().watch_directories()),
-            tasks::spawn_vital("the record of the members", on_fatal, node.clone().record_members()),
-            tasks::spawn_vital(
-                "the search for the members",
-                on_fatal,
-                node.clone().find_members(search_addresses),
-            ),
-            tasks::spawn_vital("the watch on features", on_fatal, node.clone().watch_features()),
-            tasks::spawn_vital("the decision on checks", on_fatal, node.clone().decide_checks(undecided)),
-            tasks::spawn_vital("the fetch of copies", on_fatal, node.clone().run_rounds(round_requests)),
-            tasks::spawn_vital("the repair of damage", on_fatal, node.clone().repair_in_background()),
-        ];
-        node.workers.lock().extend(workers.map(|worker| worker.abort_handle()));
-        let store = Arc::downgrade(node.store());
-        tokio::spawn(watch_raft(node.raft.clone(), store, node.elections.clone(), on_fatal.clone()));
-        let recovering = node.raft.clone();
-        tokio::spawn(async move {
-            match wait_for_recovery(&recovering).await {
-                Ok(()) => drop(recovery_done.send(true)),
-                Err(error) => tracing::debug!(%error, "stopped before the state was recovered"),
-            }
-        });
-        Ok(node)
-    }
-
-    /// Returns the damage if recovery has left a committed entry to other members, and there are none.
-    async fn check_can_apply(&self) -> anyhow::Result<()> {
-        let next = self.store.applied().map_or(0, |at| at.index + 1);
-        if self.addresses().len() > 1 || next >= self.store.log().committed_next() {
-            return Ok(());
-        }
-        let store = self.store.clone();
-        let checking = tasks::run_blocking(move || {
-            let (bytes_max, with_values) = (0, false);
-            let entries = store.log().entries(next..next + 1, bytes_max, with_values)?;
-            entries.iter().try_for_each(|entry| store.can_evaluate(entry))
-        });
-        Ok(checking.await??)
-    }
-
-    /// Runs a task that joins the cluster, and stores its result.
-    fn spawn_join(
-        &self,
-        joining: impl Future<Output = Result<(), String>> + Send + 'static,
-        join_result: watch::Sender<Option<Result<(), String>>>,
-        on_fatal: &OnFatal,
-    ) {
-        let joining = tasks::spawn_vital("the task that joins the cluster", on_fatal, async move {
-            join_result.send_replace(Some(joining.await));
-        });
-        self.workers.lock().push(joining.abort_handle());
-    }
-
-    /// Continues after a restart. A sole voter starts an election at once. Any other node neither votes nor
-    /// stands for election until every leader lease that it may have confirmed has expired.
-    async fn resume_after_restart(&self, lease: Duration) -> anyhow::Result<()> {
-        let voters: Vec<u64> = self.raft.voter_ids().collect();
-        if voters == [self.node_id] {
-            self.skip_terms_if_moved().await;
-            let pre_vote = true;
-            self.raft.trigger().elect(pre_vote).await?;
-            return Ok(());
-        }
-        *self.vote_blocked_until.lock() = Instant::now() + lease;
-        // `watch_directories` allows elections again after this time.
-        self.raft.runtime_config().elect(false);
-        Ok(())
+/// Returns the options of openraft.
+pub(super) fn raft_config(config: &NodeConfig) -> Config {
+    Config {
+        cluster_name: "kvnode".into(),
+        // openraft also uses this option as the timeout of heartbeats: see `heartbeats`.
+        heartbeat_interval: heartbeat_timeout_ms(config.heartbeat_ms, config.election_timeout_ms.start),
+        election_timeout_min: config.election_timeout_ms.start,
+        election_timeout_max: config.election_timeout_ms.end,
+        snapshot_policy: SnapshotPolicy::Never,
+        // openraft must not purge the log after a snapshot: some entries may be in no table yet.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        enable_leader_restore: Some(config.resume_term),
+        enable_pre_vote: Some(true),
+        // Accepts a follower whose log became shorter: its directory was emptied before the first write,
+        // or is an older copy. `admission` decides which directories may take part.
+        allow_log_reversion: Some(true),
+        ..Config::default()
     }
 }
 
-/// Returns the part of the leader's lease in which reads need no new confirmation. The rest allows for clocks
-/// that run at different rates.
-fn read_lease(config: &NodeConfig) -> Duration {
-    // A follower waits for this time, and then for the random part of the timeout, before an election.
-    let lease = Duration::from_millis(config.election_timeout_ms.end);
-    if config.lease_reads { lease * 9 / 10 } else { Duration::ZERO }
+/// Returns the damage if recovery has left a committed entry to other members, and there are none.
+pub(super) async fn check_can_apply(core: &Core) -> anyhow::Result<()> {
+    let next = core.store().applied().map_or(0, |at| at.index + 1);
+    if core.addresses().len() > 1 || next >= core.store().log().committed_next() {
+        return Ok(());
+    }
+    let store = core.store().clone();
+    let checking = tasks::run_blocking(move || {
+        let (bytes_max, with_values) = (0, false);
+        let entries = store.log().entries(next..next + 1, bytes_max, with_values)?;
+        entries.iter().try_for_each(|entry| store.can_evaluate(entry))
+    });
+    Ok(checking.await??)
+}
+
+/// Returns once this node has applied everything that it may have applied before its restart.
+///
+/// [`openraft::Raft::wait_for_recovery`] also waits for the entries that arrive in the meantime. Under load, the
+/// newest of them is never committed yet, and reads would wait until clients pause.
+pub(super) async fn wait_for_recovery(raft: &Raft<TypeConfig, StateMachine>) -> Result<(), WaitError> {
+    let tail = LogTail::default();
+    let committed = |now: &RaftMetrics<TypeConfig>| now.cluster_committed.as_ref().map(|id| id.index());
+    let wait = raft.wait(None);
+    let is_committed = |now: &_| tail.is_committed(committed(now), now.last_log_index);
+    let metrics = wait.metrics(is_committed, "the log from before the restart is committed").await?;
+    wait.applied_index_at_least(committed(&metrics), "recovery").await.map(drop)
+}
+
+/// Index of the last entry that the log had before a restart, less what a later leader has removed from its end.
+struct LogTail(AtomicU64);
+
+impl Default for LogTail {
+    fn default() -> Self {
+        Self(AtomicU64::new(u64::MAX))
+    }
+}
+
+impl LogTail {
+    /// Returns true if the leader has committed the log up to here. `last_log` is the last entry now.
+    fn is_committed(&self, committed: Option<u64>, last_log: Option<u64>) -> bool {
+        let last_log = last_log.unwrap_or_default();
+        let end = self.0.fetch_min(last_log, Relaxed).min(last_log);
+        committed.is_some_and(|committed| committed >= end)
+    }
 }
 
 /// Counts elected leaders until Raft stops, and then calls `on_fatal` unless the reason is a shutdown.
-async fn watch_raft(
+pub(super) async fn watch_raft(
     raft: Raft<TypeConfig, StateMachine>,
     store: Weak<Store>,
     elections: Arc<AtomicU64>,
@@ -392,5 +221,26 @@ async fn watch_raft(
             Some(why) => on_fatal(&crate::process::cannot_write(&why)),
             None => on_fatal(&format!("Raft has failed: {failure}")),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: reads that wait until clients pause, because newer entries arrive all the time; a wait for entries
+    /// that a new leader has removed.
+    #[test]
+    fn recovery_needs_only_the_log_from_before_the_restart() {
+        let tail = LogTail::default();
+        assert!(!tail.is_committed(None, Some(10)), "no leader yet");
+        assert!(!tail.is_committed(Some(9), Some(10)));
+        assert!(!tail.is_committed(Some(9), Some(20)));
+        assert!(tail.is_committed(Some(10), Some(21)), "entries 11 to 21 came after the restart");
+
+        let tail = LogTail::default();
+        assert!(!tail.is_committed(Some(7), Some(10)));
+        assert!(!tail.is_committed(Some(7), Some(8)), "the new leader has removed entries 9 and 10");
+        assert!(tail.is_committed(Some(8), Some(9)));
     }
 }

@@ -23,11 +23,11 @@ use openraft::{OptionalSend, RaftSnapshotBuilder, StoredMembership};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use super::repairs::Healer;
 use super::types::{
     RaftEntry, RaftLogId, RaftVote, StoredRaftMembership, TypeConfig, decode_stored_membership,
     encode_stored_membership, from_vlog_entry, from_vlog_vote, log_id, position, to_vlog_entry, to_vlog_vote,
 };
+use crate::healing::requests::Healer;
 
 /// Maximum size of the entries in one request to a follower. A single larger entry is sent alone.
 const REPLICATION_BYTES_MAX: u64 = 4 << 20;
@@ -160,7 +160,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             // was replaced by a new one, may still be reading. An error would stop the node as if its disk
             // had failed. After an empty answer, the old stream sends a heartbeat, and then ends.
             Err(_) if self.purged().is_some_and(|purged| start <= purged.index) => Ok(Vec::new()),
-            // A damaged entry that no other member has sent, and whose effect is known: `healing.rs` purges it soon,
+            // A damaged entry that no other member has sent, and whose effect is known: `healing` purges it soon,
             // and the follower then receives a snapshot. An empty answer is sent as a heartbeat.
             Err(error)
                 if error.kind() == io::ErrorKind::InvalidData
@@ -302,7 +302,7 @@ pub(crate) enum SnapshotData {
 
 /// Results of the last log entries that read keys, for a member that cannot read one of these keys. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outcomes(Arc<Mutex<KeptOutcomes>>);
+pub(crate) struct Outcomes(Arc<Mutex<KeptOutcomes>>);
 
 #[derive(Debug, Default)]
 struct KeptOutcomes {
@@ -339,7 +339,7 @@ impl Outcomes {
 }
 
 /// Asks how the other members have evaluated the log entry with this index. The sender is dropped if no member knows.
-pub(super) type Undecided = (u64, oneshot::Sender<Evaluation>);
+pub(crate) type Undecided = (u64, oneshot::Sender<Evaluation>);
 
 /// State machine for openraft.
 #[derive(Clone, Debug)]

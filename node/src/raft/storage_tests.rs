@@ -52,14 +52,14 @@ fn dir() -> &'static Path {
 }
 
 /// Returns a disk with an empty data directory, which survives a power loss.
-pub(super) fn disk_with_directory() -> MemVfs {
+pub(crate) fn disk_with_directory() -> MemVfs {
     let disk = MemVfs::new();
     kv_vfs::create_dir(&disk, dir()).unwrap();
     disk
 }
 
 /// Returns the settings of a single node.
-pub(super) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
+pub(crate) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
     let empty_reserve = Reserve::open(Arc::new(MemVfs::new()), "/RESERVE".into(), 0);
     NodeConfig {
         join: None,

@@ -1,14 +1,15 @@
 //! Type parameters of openraft, and conversions between its types and those of the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 
 use bytes::Bytes;
+use kv_api::members::{Member, MemberRole};
 use kv_lsm::EntryEffect;
 use kv_vlog::{Entry, LogTime, Op, Payload, Position};
 use openraft::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
-use openraft::{EntryPayload, LogId, Membership, RaftTypeConfig, StoredMembership};
+use openraft::{ChangeMembers, EntryPayload, LogId, Membership, RaftTypeConfig, StoredMembership};
 
 use super::runtime::VitalRuntime;
 use crate::identity::{BootstrapPhase, Directory, RaftMember, new_bootstrap};
@@ -87,6 +88,39 @@ pub(crate) fn from_vlog_entry(entry: Entry) -> io::Result<RaftEntry> {
 }
 
 pub(crate) type RaftMembership = Membership<<TypeConfig as RaftTypeConfig>::NodeId, RaftMember>;
+
+/// Step of a membership change, in the form that openraft accepts.
+pub(super) type Step = ChangeMembers<u64, RaftMember>;
+
+/// Converts the members for clients.
+pub(super) fn client_view(members: &RaftMembership) -> Vec<Member> {
+    let voters: BTreeSet<u64> = members.voter_ids().collect();
+    let role = |id: &u64, member: &RaftMember| match member.learner {
+        true => MemberRole::Learner,
+        false if voters.contains(id) => MemberRole::Voter,
+        false => MemberRole::Joining,
+    };
+    let seen = |(id, member): (&u64, &RaftMember)| Member {
+        id: *id,
+        addr: member.addr.clone(),
+        role: role(id, member),
+    };
+    members.nodes().map(seen).collect()
+}
+
+/// Returns the members for clients. A member whose vote is not committed yet is still joining: until then, a
+/// write may need a majority without it.
+pub(super) fn committed_view(members: &RaftMembership, committed: &RaftMembership) -> Vec<Member> {
+    let mut view = client_view(members);
+    for member in &mut view {
+        // During a change of the voters, the first list is the old one: only joining members are missing there.
+        let has_vote = committed.get_joint_config().first().is_none_or(|voters| voters.contains(&member.id));
+        if member.role == MemberRole::Voter && !has_vote {
+            member.role = MemberRole::Joining;
+        }
+    }
+    view
+}
 
 pub(super) fn encode_membership(membership: &RaftMembership) -> io::Result<Bytes> {
     // openraft stores only members. So each member repeats the bootstrap of the cluster, and the phase of

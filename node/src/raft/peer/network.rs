@@ -34,10 +34,9 @@ use super::wire::{
 };
 use super::{CONTROL, ENTRIES, MemberAddresses, SNAPSHOTS};
 use crate::disk::DiskGuard;
+use crate::healing::requests::Healer;
 use crate::identity::RaftMember;
 use crate::raft::admission::Admission;
-use crate::raft::health::QuorumAge;
-use crate::raft::repairs::Healer;
 use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;
 use crate::raft::types::{TypeConfig, encode_stored_membership, log_id, position};
@@ -57,8 +56,6 @@ pub(crate) struct Peers {
     pub store: Arc<Store>,
     /// First entry that is kept. A stream that needs earlier entries ends, and the follower gets a snapshot.
     pub floor: PurgeFloor,
-    /// Age of the last quorum acknowledgement, which each request to a follower reports.
-    pub quorum_age: QuorumAge,
     pub contacts: Contacts,
     /// Connections for small and urgent messages, one to each member. All such messages to a member share its
     /// connection, so that a candidate has open connections for its vote requests.
@@ -106,7 +103,6 @@ struct Leader {
     deferral: Deferral,
     transfers: SnapshotTransfers,
     floor: PurgeFloor,
-    quorum_age: QuorumAge,
     contact: Contact,
 }
 
@@ -120,7 +116,6 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
             deferral: self.deferral.clone(),
             transfers: self.transfers.clone(),
             floor: self.floor.clone(),
-            quorum_age: self.quorum_age.clone(),
             contact: self.contacts.of(member),
         };
         let target = self.target(member);
@@ -308,14 +303,14 @@ async fn append(
     leader: &Leader,
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-    let Leader { floor, quorum_age, contact, .. } = leader;
+    let Leader { floor, admission, contact, .. } = leader;
     let has_entries = !rpc.entries.is_empty();
     let request = AppendEntries {
         vote: to_wire_vote(&rpc.vote),
         previous: rpc.prev_log_id.as_ref().map(|id| position(id).into()),
         committed: rpc.leader_commit.as_ref().map(|id| position(id).into()),
         first_log: floor.next_kept(),
-        quorum_age_ms: quorum_age.millis(),
+        quorum_age_ms: admission.quorum_age_ms(),
         entries: rpc
             .entries
             .into_iter()

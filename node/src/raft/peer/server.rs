@@ -1,6 +1,7 @@
 //! Server side of the communication between nodes: passes requests to openraft, and answers what openraft does not.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
@@ -15,8 +16,8 @@ use openraft::raft::{
 };
 use openraft::storage::{Snapshot, SnapshotMeta};
 use tarpc::context::Context;
-use tokio::time::Instant;
 
+use super::SnapshotReceiver;
 use super::network::Turns;
 use super::wire::{
     Answer, AppendEntries, AppendEntriesReply, ComparisonStep, Declined, Peer, RequestVote, RequestVoteReply,
@@ -24,14 +25,19 @@ use super::wire::{
     VersionPageWithMetadata, VersionRange, WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote,
     to_wire_vote,
 };
+use crate::healing::contents::Contents;
 use crate::identity::{Envelope, MessageRefusal};
+use crate::members::MemberPoll;
+use crate::members::facts::MemberFacts;
 use crate::raft::admission::Admission;
 use crate::raft::node::RaftNode;
 use crate::raft::restored::has_other_committed;
-use crate::raft::storage::SnapshotData;
+use crate::raft::retention::LeaderFirstEntry;
+use crate::raft::storage::{Outcomes, SnapshotData};
 use crate::raft::types::{
     Command, RaftEntry, RaftVote, TypeConfig, decode_stored_membership, from_vlog_entry, log_id, position,
 };
+use crate::raft::{Core, Directories, DirectoryRecorder};
 
 /// Approximate length of a page of versions, in bytes.
 const VERSION_PAGE_BYTES: usize = 1 << 20;
@@ -39,7 +45,7 @@ const VERSION_PAGE_BYTES: usize = 1 << 20;
 /// Implementation of [`Peer`] on this member.
 #[derive(Clone, Debug)]
 pub struct PeerService {
-    node: RaftNode,
+    parts: Arc<Responder>,
     /// Nodes that the other side of this connection may act as, according to its certificate.
     allowed: AllowedNodes,
     /// Order in which the requests of this connection reach openraft.
@@ -50,11 +56,9 @@ impl PeerService {
     /// Returns the service of this member for one connection, whose other side may act as these nodes.
     #[must_use]
     pub fn new(node: RaftNode, allowed: AllowedNodes) -> Self {
-        Self { node, allowed, turns: Turns::default() }
+        Self { parts: node.responder(), allowed, turns: Turns::default() }
     }
-}
 
-impl PeerService {
     /// Checks that the sender is a node that its certificate names.
     fn check_certificate(&self, envelope: &Envelope) -> Result<(), String> {
         let node = envelope.from.node;
@@ -95,7 +99,7 @@ impl PeerService {
         work: impl Future<Output = Result<T, String>>,
     ) -> Answer<T> {
         self.check_certificate(&envelope)?;
-        let admission = self.node.admission();
+        let admission = self.parts.core.admission();
         if let Err(why) = check(admission, &envelope) {
             return Err(Declined::Refused(admission.credentials(), why));
         }
@@ -114,12 +118,12 @@ impl PeerService {
         work: impl Future<Output = Result<T, String>>,
     ) -> Answer<T> {
         self.check_certificate(&envelope)?;
-        let (admission, vote) = (self.node.admission(), from_wire_vote(vote));
+        let (admission, vote) = (self.parts.core.admission(), from_wire_vote(vote));
         let entries = || entries.iter().copied().map(Position::from);
         if let Err(why) = admission.check_leader_request(&envelope, &vote, entries()) {
             return Err(Declined::Refused(admission.credentials(), why));
         }
-        let comparison = self.node.comparison();
+        let comparison = self.parts.core.comparison();
         match vote.committed {
             true => comparison.check(&vote, entries(), committed.map(Position::from))?,
             false => comparison.check_candidate()?,
@@ -132,9 +136,9 @@ impl PeerService {
     async fn admit(&self, request: AppendEntries) -> Result<AppendEntriesRequest<TypeConfig>, String> {
         // Record the age of the last quorum acknowledgement before the entries are stored. Otherwise the
         // quorum would seem lost while a slow disk of this node stores them.
-        let is_outdated_leader = self.node.vote_above(&from_wire_vote(request.vote)).is_some();
+        let is_outdated_leader = self.parts.vote_above(&from_wire_vote(request.vote)).is_some();
         if !is_outdated_leader {
-            self.node.health().record_quorum_age(request.quorum_age_ms);
+            self.parts.core.health().record_quorum_age(request.quorum_age_ms);
         }
         let entries: Vec<RaftEntry> = request
             .entries
@@ -147,7 +151,7 @@ impl PeerService {
         let commands = || entries.iter().filter_map(command);
         let writes = commands().filter(|(_, command)| !command.ops.is_empty());
         let write_bytes: u64 = writes.map(|(_, command)| Entry::log_bytes_of(&command.ops)).sum();
-        let (disk, store) = (&self.node.disk, self.node.store());
+        let (disk, store) = (&self.parts.core.peers().disk, self.parts.core.store());
         let admitted = if entries.is_empty() {
             Ok(())
         } else if write_bytes == 0 {
@@ -157,7 +161,7 @@ impl PeerService {
         };
         admitted.map_err(|refused| refused.to_string())?;
         if !is_outdated_leader {
-            self.node.time().follow(commands().map(|(term, command)| (term, command.time))).await?;
+            self.parts.core.time().follow(commands().map(|(term, command)| (term, command.time))).await?;
         }
         Ok(AppendEntriesRequest {
             vote: from_wire_vote(request.vote),
@@ -169,12 +173,12 @@ impl PeerService {
 
     async fn append_in_turn(&self, request: AppendEntries) -> Result<AppendEntriesReply, String> {
         let first_log = request.first_log;
-        let raft = self.node.raft().clone();
+        let raft = self.parts.core.raft().clone();
         let append = |request| async move { raft.append_entries(request).await };
         let answer = self.turns.submit(self.admit(request), append).await?;
         let answer = answer.map_err(|error| error.to_string())?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.node.leader_first_entry().set(first_log);
+            self.parts.leader_first_entry.set(first_log);
         }
         Ok(match answer {
             AppendEntriesResponse::Success => AppendEntriesReply::Success,
@@ -203,8 +207,8 @@ impl Peer for PeerService {
     async fn vote(self, _: Context, envelope: Envelope, request: RequestVote) -> Answer<RequestVoteReply> {
         let vote = request.vote;
         let voting = async {
-            self.node.may_vote(request.leadership_transfer)?;
-            voted(self.node.raft().vote(vote_request(request)).await)
+            self.parts.directories.may_vote(request.leadership_transfer)?;
+            voted(self.parts.core.raft().vote(vote_request(request)).await)
         };
         self.follow(envelope, vote, &[], None, Box::pin(voting)).await
     }
@@ -217,8 +221,8 @@ impl Peer for PeerService {
     ) -> Answer<RequestVoteReply> {
         let vote = request.vote;
         let voting = async {
-            self.node.may_vote(request.leadership_transfer)?;
-            voted(self.node.raft().pre_vote(vote_request(request)).await)
+            self.parts.directories.may_vote(request.leadership_transfer)?;
+            voted(self.parts.core.raft().pre_vote(vote_request(request)).await)
         };
         self.follow(envelope, vote, &[], None, Box::pin(voting)).await
     }
@@ -232,11 +236,11 @@ impl Peer for PeerService {
         let (vote, at) = (head.vote, head.at);
         let beginning = async {
             // Check the vote before the transfer. openraft checks it again before it installs the snapshot.
-            if let Some(higher) = self.node.vote_above(&from_wire_vote(head.vote)) {
+            if let Some(higher) = self.parts.vote_above(&from_wire_vote(head.vote)) {
                 return Ok(SnapshotBegun::HigherVote(to_wire_vote(&higher)));
             }
-            let _receiving = self.node.health().mark_receiving_snapshot();
-            let transfer = self.node.receiving().begin(self.node.store().clone(), head);
+            let _receiving = self.parts.core.health().mark_receiving_snapshot();
+            let transfer = self.parts.receiving.begin(self.parts.core.store().clone(), head);
             transfer.await.map(SnapshotBegun::Transfer)
         };
         self.follow(envelope, vote, &[at], Some(at), Box::pin(beginning)).await
@@ -244,8 +248,8 @@ impl Peer for PeerService {
 
     async fn snapshot_page(self, _: Context, envelope: Envelope, page: SnapshotPage) -> Answer<()> {
         let storing = async {
-            let _receiving = self.node.health().mark_receiving_snapshot();
-            self.node.receiving().page(page).await
+            let _receiving = self.parts.core.health().mark_receiving_snapshot();
+            self.parts.receiving.page(page).await
         };
         self.answer_leader(envelope, storing).await
     }
@@ -258,9 +262,9 @@ impl Peer for PeerService {
         pages: u64,
     ) -> Answer<WireVote> {
         let ending = async {
-            let _receiving = self.node.health().mark_receiving_snapshot();
-            let (head, import) = self.node.receiving().end(transfer, pages).await?;
-            let vote = self.node.install_snapshot(head, import).await?;
+            let _receiving = self.parts.core.health().mark_receiving_snapshot();
+            let (head, import) = self.parts.receiving.end(transfer, pages).await?;
+            let vote = self.parts.install_snapshot(head, import).await?;
             Ok(to_wire_vote(&vote))
         };
         self.answer_leader(envelope, ending).await
@@ -270,7 +274,7 @@ impl Peer for PeerService {
         let last = request.last.map(|at| log_id(at.into()));
         let request = TransferLeaderRequest::new(from_wire_vote(request.from), request.to, last);
         let taking_over = async {
-            let answer = self.node.raft().handle_transfer_leader(request).await;
+            let answer = self.parts.core.raft().handle_transfer_leader(request).await;
             answer.map_err(|fatal| fatal.to_string())?.map_err(|refusal| refusal.to_string())
         };
         self.answer(envelope, taking_over).await
@@ -282,14 +286,14 @@ impl Peer for PeerService {
         envelope: Envelope,
     ) -> Answer<Result<Option<WirePosition>, KvError>> {
         let reading = async {
-            self.node.peers.deferral.note_follower_read();
-            Ok(self.node.read_index().await.map(|at| at.map(WirePosition::from)))
+            self.parts.core.peers().deferral.note_follower_read();
+            Ok(self.parts.core.read_index().await.map(|at| at.map(WirePosition::from)))
         };
         self.answer(envelope, reading).await
     }
 
     async fn space_for_snapshot(self, _: Context, envelope: Envelope, bytes: u64) -> Answer<()> {
-        let (disk, store) = (self.node.disk.clone(), self.node.store().clone());
+        let (disk, store) = (self.parts.core.peers().disk.clone(), self.parts.core.store().clone());
         let checking = async {
             let checked =
                 crate::tasks::run_blocking(move || disk.check_space_for_snapshot(&store, bytes)).await;
@@ -299,13 +303,13 @@ impl Peer for PeerService {
     }
 
     async fn snapshot_pages(self, _: Context, envelope: Envelope, transfer: u64) -> Answer<Option<u64>> {
-        let counting = async { Ok(self.node.receiving().pages(transfer).await) };
+        let counting = async { Ok(self.parts.receiving.pages(transfer).await) };
         self.answer_leader(envelope, counting).await
     }
 
     async fn moved(self, _: Context, envelope: Envelope, address: String) -> Answer<()> {
         let node = envelope.from.node;
-        self.answer(envelope, self.node.record_address(node, address)).await
+        self.answer(envelope, self.parts.recorder.record_address(node, address)).await
     }
 
     async fn snapshot_checksum(
@@ -315,7 +319,7 @@ impl Peer for PeerService {
         transfer: u64,
         checksum: u64,
     ) -> Answer<()> {
-        let receiving = self.node.receiving().clone();
+        let receiving = self.parts.receiving.clone();
         self.answer_leader(envelope, async move { receiving.set_log_checksum(transfer, checksum).await })
             .await
     }
@@ -327,19 +331,19 @@ impl Peer for PeerService {
         transfer: u64,
         sessions: Bytes,
     ) -> Answer<()> {
-        let receiving = self.node.receiving().clone();
+        let receiving = self.parts.receiving.clone();
         self.answer_leader(envelope, async move { receiving.set_sessions(transfer, &sessions).await }).await
     }
 
     async fn facts(self, _: Context, envelope: Envelope) -> Answer<Bytes> {
-        let facts = async { self.node.facts().encode() };
+        let facts = async { self.parts.facts.own().encode() };
         if envelope.recorded.is_some() {
             return self.answer(envelope, facts).await;
         }
         // A leader asks a node before it adds it, so neither knows the other yet. All other requests must be checked:
         // a node that gets an answer takes its data directory for accepted, and does not stop.
         self.check_certificate(&envelope)?;
-        Ok((self.node.admission().credentials(), facts.await?))
+        Ok((self.parts.core.admission().credentials(), facts.await?))
     }
 
     async fn value(
@@ -349,10 +353,10 @@ impl Peer for PeerService {
         key: Bytes,
         revision: u64,
     ) -> Answer<Option<WireRecord>> {
-        let store = self.node.store().clone();
+        let store = self.parts.core.store().clone();
         let reading = async {
             // The upper 48 bits of a revision are the index of its entry.
-            self.node.wait_applied(revision >> 16).await.map_err(|error| error.to_string())?;
+            self.parts.core.wait_applied(revision >> 16).await.map_err(|error| error.to_string())?;
             let read = move || {
                 kv_lsm::cold::waiting(kv_vfs::Patience::Client, || store.export().version(&key, revision))
             };
@@ -364,7 +368,7 @@ impl Peer for PeerService {
     }
 
     async fn versions(self, _: Context, envelope: Envelope, range: VersionRange) -> Answer<VersionPage> {
-        self.answer(envelope, version_page(&self.node, range)).await
+        self.answer(envelope, version_page(&self.parts.core, range)).await
     }
 
     async fn versions_with_metadata(
@@ -373,20 +377,19 @@ impl Peer for PeerService {
         envelope: Envelope,
         range: VersionRange,
     ) -> Answer<VersionPageWithMetadata> {
-        self.answer(envelope, version_page(&self.node, range)).await
+        self.answer(envelope, version_page(&self.parts.core, range)).await
     }
 
     async fn outcome(self, _: Context, envelope: Envelope, index: u64) -> Answer<Option<Bytes>> {
-        let node = self.node.clone();
         let reading = async {
-            node.wait_applied(index).await.map_err(|error| error.to_string())?;
-            Ok(node.outcomes().of(index).map(|evaluation| evaluation.encode().into()))
+            self.parts.core.wait_applied(index).await.map_err(|error| error.to_string())?;
+            Ok(self.parts.outcomes.of(index).map(|evaluation| evaluation.encode().into()))
         };
         self.answer(envelope, reading).await
     }
 
     async fn entry(self, _: Context, envelope: Envelope, at: WirePosition) -> Answer<Option<WireEntry>> {
-        let (log, at) = (self.node.store().log().clone(), Position::from(at));
+        let (log, at) = (self.parts.core.store().log().clone(), Position::from(at));
         let reading = async {
             let (range, bytes_max, with_values) = (at.index..at.index.saturating_add(1), 0, true);
             let read = crate::tasks::run_blocking(move || log.entries(range, bytes_max, with_values)).await;
@@ -399,7 +402,7 @@ impl Peer for PeerService {
     }
 
     async fn compare(self, _: Context, envelope: Envelope, step: ComparisonStep) -> Answer<u64> {
-        self.answer(envelope, self.node.comparison_step(step)).await
+        self.answer(envelope, self.parts.contents.comparison_step(step)).await
     }
 
     async fn range_end(
@@ -409,20 +412,20 @@ impl Peer for PeerService {
         index: u64,
         from: Bytes,
     ) -> Answer<Option<Bytes>> {
-        self.answer(envelope, self.node.contents.range_end(&self.node.healer, index, from)).await
+        self.answer(envelope, self.parts.contents.range_end(index, from)).await
     }
 
     async fn status(self, _: Context, envelope: Envelope) -> Answer<StatusReport> {
-        self.answer(envelope, async { Ok(self.node.report()) }).await
+        self.answer(envelope, async { Ok(self.parts.poll.report()) }).await
     }
 }
 
 /// Lists versions for a member that has lost some.
-async fn version_page<P: From<VersionList>>(node: &RaftNode, range: VersionRange) -> Result<P, String> {
+async fn version_page<P: From<VersionList>>(core: &Core, range: VersionRange) -> Result<P, String> {
     let VersionRange { first, last, applied } = range;
-    node.wait_applied(applied).await.map_err(|error| error.to_string())?;
+    core.wait_applied(applied).await.map_err(|error| error.to_string())?;
     let range = KeyRange { smallest: first.into(), largest: last.into() };
-    let store = node.store().clone();
+    let store = core.store().clone();
     let listing = crate::tasks::run_blocking(move || store.list_versions(&range, VERSION_PAGE_BYTES)).await;
     Ok(listing.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?.into())
 }
@@ -454,10 +457,30 @@ fn voted<E: std::fmt::Display>(
     })
 }
 
-impl RaftNode {
+/// Parts of the node that the requests of other nodes reach. All connections share them.
+pub(crate) struct Responder {
+    pub core: Arc<Core>,
+    pub contents: Arc<Contents>,
+    pub directories: Arc<Directories>,
+    pub facts: Arc<MemberFacts>,
+    pub poll: Arc<MemberPoll>,
+    pub recorder: Arc<DirectoryRecorder>,
+    /// Snapshot that this node is receiving from a leader.
+    pub receiving: SnapshotReceiver,
+    pub leader_first_entry: LeaderFirstEntry,
+    pub outcomes: Outcomes,
+}
+
+impl std::fmt::Debug for Responder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.core.own_status().fmt(f)
+    }
+}
+
+impl Responder {
     /// Returns the vote of this node if it is higher than `other`.
     fn vote_above(&self, other: &RaftVote) -> Option<RaftVote> {
-        let ours = self.raft().metrics().borrow_watched().vote;
+        let ours = self.core.raft().metrics().borrow_watched().vote;
         (ours.partial_cmp(other) == Some(Ordering::Greater)).then_some(ours)
     }
 
@@ -471,39 +494,27 @@ impl RaftNode {
         // Refuse a snapshot that contradicts its vote or the committed entries. Some of them may have been
         // committed since the snapshot began. openraft assumes that such a snapshot does not exist, and
         // would end the process.
-        self.comparison().check(&vote, [], Some(at))?;
-        if at.term > head.vote.term || has_other_committed(self.store().log(), at) {
+        self.core.comparison().check(&vote, [], Some(at))?;
+        if at.term > head.vote.term || has_other_committed(self.core.store().log(), at) {
             return Err(format!("a snapshot at {at:?} contradicts its vote or the committed entries"));
         }
         let (membership_at, blob) = head.membership;
         let last_membership = decode_stored_membership(membership_at.map(Position::from), &blob);
         let last_membership = last_membership.map_err(|error| error.to_string())?;
-        self.time().follow([(at.term, head.time)]).await?;
+        self.core.time().follow([(at.term, head.time)]).await?;
         let meta = SnapshotMeta { last_log_id: Some(log_id(at)), last_membership };
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(Box::new(received), head.time) };
-        let answer = self.raft().install_full_snapshot(vote, snapshot).await;
+        let answer = self.core.raft().install_full_snapshot(vote, snapshot).await;
         let answer = answer.map_err(|error| error.to_string())?;
         if answer.vote == vote {
-            self.forget_comparison();
+            self.contents.forget_comparison();
         }
         Ok(answer.vote)
-    }
-
-    /// Returns an error while this node must not vote after a restart: it may have confirmed the lease of a leader
-    /// before. In a transfer, that leader, or a later one, has given up its lease before the election, so the node
-    /// may vote at once.
-    fn may_vote(&self, is_transfer: bool) -> Result<(), String> {
-        if !is_transfer && Instant::now() < *self.vote_blocked_until.lock() {
-            return Err("vote refused: this node restarted less than one election timeout ago".into());
-        }
-        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use kv_vfs::SystemClock;
 
     use super::*;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::disk::{DiskGuard, Keeps};
-use crate::raft::repairs::Healer;
+use crate::healing::requests::Healer;
 
 use super::connection::{CallError, Contact, PeerConnection, SnapshotProgress};
 use super::wire::{SnapshotBegun, SnapshotHead, SnapshotPage, WireRecord, WireVote};

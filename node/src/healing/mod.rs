@@ -6,7 +6,12 @@
 //!
 //! In the background, the log is purged beyond each damaged **segment**, and value GC writes its file anew.
 
+pub(crate) mod contents;
+pub(crate) mod requests;
+
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -16,17 +21,18 @@ use futures::stream::FuturesUnordered;
 use kv_lsm::compaction::KeyRange;
 use kv_lsm::{DamagedValue, Evaluation, ExportRecord, Store, StoreError, TableDamage, VersionList};
 use kv_vlog::DamagedEntry;
-use openraft::RaftMetrics;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::node::RaftNode;
-use super::peer::wire::{VersionRange, WireEntry};
-use super::peer::{CallError, PeerConnection};
-use super::repairs::{Healing, REQUESTS_MAX, RoundRequest};
-use super::storage::Undecided;
-use super::types::{TypeConfig, to_vlog_entry};
+use self::contents::Contents;
+use self::requests::{Healing, REQUESTS_MAX, RoundRequest};
+use crate::members::state::Members;
+use crate::raft::peer::wire::{VersionRange, WireEntry};
+use crate::raft::peer::{CallError, PeerConnection};
+use crate::raft::{Core, Undecided, to_vlog_entry};
 
+/// Target of the log messages. Filters in `RUST_LOG` depend on it.
+const LOG: &str = "kvnode::raft::healing";
 /// Maximum time in which a member must answer, while bytes move.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 /// Time without an answer after which the next member is asked, too.
@@ -42,8 +48,6 @@ const FAILED_TIME_MAX: Duration = Duration::from_secs(1);
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two repairs in the background.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum time that a purge waits for followers that lack the entries, and for its own end.
-const PURGE_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Number of attempts of one round to repair a table, which compactions may replace meanwhile.
 const TABLE_ATTEMPTS: usize = 3;
 /// Maximum length of the keys and short values that a table has lost, in bytes.
@@ -111,7 +115,7 @@ impl<T: PartialEq> Attempts<T> {
 
 /// One round of repairs.
 struct Round<'a> {
-    node: &'a RaftNode,
+    repairer: &'a Repairer,
     /// Members to ask, without those that were unreachable in this round. The connections are not those for votes,
     /// which must not wait for long values.
     members: Vec<(u64, PeerConnection)>,
@@ -123,10 +127,12 @@ impl Round<'_> {
     async fn run(&mut self, failures: &mut Failures) -> Healing {
         let is_alone = self.members.is_empty();
         // Entries come first: the repair of a table waits until they are applied.
-        for entry in self.node.store().log().take_lost_entries() {
+        for entry in self.repairer.core.store().log().take_lost_entries() {
             match self.fetch_entry(&entry).await {
-                Ok(()) => _ = self.node.healer.counts.entries.fetch_add(1, Relaxed),
-                Err(why) => tracing::debug!(why, index = entry.at.index, "no copy of a damaged entry"),
+                Ok(()) => _ = self.repairer.counts.entries.fetch_add(1, Relaxed),
+                Err(why) => {
+                    tracing::debug!(target: LOG, why, index = entry.at.index, "no copy of a damaged entry")
+                }
             }
         }
         self.fetch_values(&mut failures.values).await;
@@ -159,7 +165,7 @@ impl Round<'_> {
                 }
                 (_, Ok(None)) => {}
                 (id, Err(error)) => {
-                    tracing::debug!(%error, id, "a member has sent no copy of damaged data");
+                    tracing::debug!(target: LOG, %error, id, "a member has sent no copy of damaged data");
                     let is_unreachable = matches!(error, CallError::Unreachable(_));
                     self.members.retain(|(member, _)| *member != id || !is_unreachable);
                 }
@@ -179,27 +185,29 @@ impl Round<'_> {
         // This verifies the values.
         let copy = copy.into_raft().map_err(|error| error.to_string())?;
         let copy = to_vlog_entry(copy).map_err(|error| error.to_string())?;
-        self.node.store().log().add_entry_copy(damaged, copy).map_err(|error| error.to_string())?;
-        tracing::warn!("a damaged log entry is replaced by a copy from another node: check the disk");
+        self.repairer.core.store().log().add_entry_copy(damaged, copy).map_err(|error| error.to_string())?;
+        tracing::warn!(target: LOG, "a damaged log entry is replaced by a copy from another node: check the disk");
         Ok(())
     }
 
     async fn fetch_values(&mut self, attempts: &mut Attempts<DamagedValue>) {
-        let Ok(lost) = self.node.in_store(|store| Ok(store.lost_values())).await else { return };
+        let Ok(lost) = self.repairer.in_store(|store| Ok(store.lost_values())).await else { return };
         attempts.begin_round(lost, self.attempt_interval);
         while let Some(value) = attempts.begin_next() {
             let added = match self.fetch_value(&value.owner, value.revision).await {
-                Some(copy) => self.node.store().add_copy(&value, copy).map_err(|error| error.to_string()),
+                Some(copy) => {
+                    self.repairer.core.store().add_copy(&value, copy).map_err(|error| error.to_string())
+                }
                 None => Err("no other member has it".to_owned()),
             };
             match added {
                 Ok(()) => {
-                    self.node.healer.counts.values.fetch_add(1, Relaxed);
-                    tracing::warn!("a damaged value is replaced by a copy from another node: check the disk");
+                    self.repairer.counts.values.fetch_add(1, Relaxed);
+                    tracing::warn!(target: LOG, "a damaged value is replaced by a copy from another node: check the disk");
                 }
                 Err(why) => {
                     if attempts.note_failure(value) {
-                        tracing::warn!(why, "no copy of a damaged value was added; trying again");
+                        tracing::warn!(target: LOG, why, "no copy of a damaged value was added; trying again");
                     }
                 }
             }
@@ -224,7 +232,7 @@ impl Round<'_> {
         let mut is_delayed = false;
         for _ in 0..TABLE_ATTEMPTS {
             let damaged: Vec<u64> =
-                self.node.store().damaged_tables().into_iter().map(|(id, _)| id).collect();
+                self.repairer.core.store().damaged_tables().into_iter().map(|(id, _)| id).collect();
             failed.retain(|table, _| damaged.contains(table));
             let interval = self.attempt_interval;
             if damaged.iter().all(|table| failed.get(table).is_some_and(|at| at.elapsed() < interval)) {
@@ -232,7 +240,7 @@ impl Round<'_> {
             }
             is_delayed = false;
             let mut outcomes = Vec::new();
-            match self.node.in_store(Store::lost_versions).await {
+            match self.repairer.in_store(Store::lost_versions).await {
                 Ok(damages) => {
                     for damage in damages {
                         outcomes.push((damage.table(), self.repair_table(damage).await));
@@ -245,16 +253,16 @@ impl Round<'_> {
             for (table, outcome) in outcomes {
                 match outcome {
                     Ok(()) => {
-                        self.node.healer.counts.tables.fetch_add(1, Relaxed);
-                        tracing::warn!(table, "a damaged table was written anew: check the disk");
+                        self.repairer.counts.tables.fetch_add(1, Relaxed);
+                        tracing::warn!(target: LOG, table, "a damaged table was written anew: check the disk");
                     }
                     Err(Unrepaired::Delayed(why)) => {
-                        tracing::debug!(why, table, "the repair of a table is delayed");
+                        tracing::debug!(target: LOG, why, table, "the repair of a table is delayed");
                         is_delayed = true;
                     }
                     Err(Unrepaired::Failed(why)) => {
                         if failed.insert(table, Instant::now()).is_none() {
-                            tracing::warn!(why, table, "a damaged table was not repaired; trying again");
+                            tracing::warn!(target: LOG, why, table, "a damaged table was not repaired; trying again");
                         }
                     }
                 }
@@ -288,21 +296,22 @@ impl Round<'_> {
             }
         }
         if let Some(at) = lists.iter().map(|list| list.at).max() {
-            self.node.wait_applied(at).await.map_err(|error| Unrepaired::Delayed(error.to_string()))?;
+            let applied = self.repairer.core.wait_applied(at).await;
+            applied.map_err(|error| Unrepaired::Delayed(error.to_string()))?;
         }
-        let mut repair = self.node.in_store(move |store| store.plan_repair(damage, &lists)).await?;
+        let mut repair = self.repairer.in_store(move |store| store.plan_repair(damage, &lists)).await?;
         for (key, revision) in repair.without_value() {
             let copy = self.fetch_value(&key, revision).await.ok_or("no other member has a lost value")?;
             repair.add_value(copy).map_err(|error| error.to_string())?;
         }
-        self.node.in_store(move |store| store.repair_table(repair)).await
+        self.repairer.in_store(move |store| store.repair_table(repair)).await
     }
 
     async fn list_versions(&mut self, range: &KeyRange) -> Option<VersionList> {
         let range = VersionRange {
             first: Bytes::copy_from_slice(&range.smallest),
             last: Bytes::copy_from_slice(&range.largest),
-            applied: self.node.store().applied().map_or(0, |at| at.index),
+            applied: self.repairer.core.store().applied().map_or(0, |at| at.index),
         };
         let ask = |member: PeerConnection| {
             let range = range.clone();
@@ -326,124 +335,81 @@ impl Round<'_> {
     }
 }
 
-impl RaftNode {
-    /// Fetches the values that reads could not read, and repairs damaged tables. Reads at the same time wait for one
-    /// attempt.
-    pub async fn heal(&self) -> Healing {
-        if self.others().next().is_none() { Healing::Alone } else { self.healer.round().await }
+/// Numbers of repairs since the start of the node.
+#[derive(Default)]
+struct RepairCounts {
+    values: AtomicU64,
+    entries: AtomicU64,
+    tables: AtomicU64,
+    segments: AtomicU64,
+}
+
+/// Carries out the repairs that readers request through their [`Healer`](requests::Healer).
+pub(crate) struct Repairer {
+    core: Arc<Core>,
+    members: Arc<Members>,
+    counts: RepairCounts,
+    /// Held while files of values are written anew.
+    rewriting: Mutex<()>,
+}
+
+impl Repairer {
+    pub(crate) fn new(core: Arc<Core>, members: Arc<Members>) -> Self {
+        Self { core, members, counts: RepairCounts::default(), rewriting: Mutex::default() }
+    }
+
+    /// Fetches the values that reads could not read, and repairs damaged tables.
+    pub(crate) async fn heal(&self) -> Healing {
+        let is_alone = self.core.others().next().is_none();
+        if is_alone { Healing::Alone } else { self.core.peers().healer.round().await }
     }
 
     /// Returns the numbers of repairs since the start, each with the name of what was repaired.
     pub(crate) fn repair_counts(&self) -> [(&'static str, u64); 4] {
-        self.healer.counts.by_name()
+        let RepairCounts { values, entries, tables, segments } = &self.counts;
+        [("value", values), ("entry", entries), ("table", tables), ("segment", segments)]
+            .map(|(name, count)| (name, count.load(Relaxed)))
     }
 
     /// Runs a round of repairs for all waiting requests, and at intervals. Runs until aborted.
-    pub(super) async fn run_rounds(self, mut requests: mpsc::Receiver<RoundRequest>) {
+    pub(crate) async fn run(self: Arc<Self>, mut requests: mpsc::Receiver<RoundRequest>) {
         let mut failures = Failures::default();
         loop {
             let mut waiting = Vec::new();
             // The channel stays open, because this node has a sender.
             _ = timeout(REPAIR_INTERVAL, requests.recv_many(&mut waiting, REQUESTS_MAX)).await;
-            let mut members: Vec<_> = self.others().map(|id| (id, self.separate_connection(id))).collect();
-            members.sort_by_key(|(id, _)| self.health().members().durable_next(*id).is_none());
+            let mut members: Vec<_> =
+                self.core.others().map(|id| (id, self.core.peers().separate(id))).collect();
+            members.sort_by_key(|(id, _)| self.members.durable_next(*id).is_none());
             let attempt_interval =
                 if waiting.is_empty() { BACKGROUND_ATTEMPT_INTERVAL } else { ATTEMPT_INTERVAL };
-            let healing = Round { node: &self, members, attempt_interval }.run(&mut failures).await;
+            let healing = Round { repairer: &self, members, attempt_interval }.run(&mut failures).await;
             for request in waiting {
                 _ = request.send(healing);
             }
         }
     }
 
-    /// Returns the members to ask for copies.
-    pub(super) fn others(&self) -> impl Iterator<Item = u64> + use<> {
-        let own = self.id();
-        self.addresses().into_iter().map(|(id, _)| id).filter(move |id| *id != own)
-    }
-
-    /// Asks the other members about log entries with checks whose keys are damaged here. Runs until aborted.
-    pub(super) async fn decide_checks(self, mut undecided: mpsc::Receiver<Undecided>) {
-        while let Some((index, answer)) = undecided.recv().await {
-            // Without an answer, the node stops: it must not guess.
-            if let Some(evaluation) = self.decide(index).await {
-                _ = answer.send(evaluation);
-            }
-        }
-        // The state machine has ended.
-        std::future::pending().await
-    }
-
-    /// Asks until a member knows how the entry was applied. Returns `None` if no member can know.
-    async fn decide(&self, index: u64) -> Option<Evaluation> {
-        loop {
-            let mut unaware = 0;
-            for id in self.others() {
-                let asking = self
-                    .control_connection(id)
-                    .call(ANSWER_DEADLINE, |peer, context, from| async move {
-                        peer.outcome(context, from, index).await
-                    })
-                    .await;
-                match asking {
-                    Ok(Some(encoded)) => return Evaluation::decode(&encoded).ok(),
-                    Ok(None) => unaware += 1,
-                    Err(error) => tracing::debug!(%error, id, index, "no outcome of an entry"),
-                }
-            }
-            if unaware == self.others().count() {
-                return None;
-            }
-            sleep(ASK_INTERVAL).await;
-        }
-    }
-
-    /// Writes the files anew in which reads, scrubs and value GC have found damage. Runs until aborted.
-    pub(super) async fn repair_in_background(self) {
-        loop {
-            sleep(REPAIR_INTERVAL).await;
-            self.end_idle_comparison().await;
-            self.repair_segments().await;
-        }
-    }
-
     /// Repairs all damage that is known, as far as that is possible now.
     pub(crate) async fn repair_once(&self) -> Healing {
-        let healing = self.healer.round().await;
+        let healing = self.core.peers().healer.round().await;
         self.repair_segments().await;
         healing
     }
 
     async fn repair_segments(&self) {
-        let _rewriting = self.healer.rewriting.lock().await;
+        let _rewriting = self.rewriting.lock().await;
         let repairing = async {
             if let Some(last) = self.in_store(Store::damaged_log_end).await? {
-                self.purge_early(last, None).await;
+                self.core.purge_early(last, None).await;
             }
             self.in_store(Store::repair_files).await
         };
         match repairing.await {
-            Ok(files) => _ = self.healer.counts.segments.fetch_add(files as u64, Relaxed),
+            Ok(files) => _ = self.counts.segments.fetch_add(files as u64, Relaxed),
             Err(Unrepaired::Delayed(why) | Unrepaired::Failed(why)) => {
-                tracing::warn!(why, "a damaged file was not repaired; trying again");
+                tracing::warn!(target: LOG, why, "a damaged file was not repaired; trying again");
             }
-        }
-    }
-
-    /// Purges the log up to the entry `last`, which is in tables. A leader first waits briefly until all members
-    /// except `without` have it, because the others need a snapshot afterwards.
-    pub(super) async fn purge_early(&self, last: u64, without: Option<u64>) {
-        let wait = self.raft().wait(Some(PURGE_WAIT_MAX));
-        let all_have_it = |now: &RaftMetrics<TypeConfig>| {
-            let mut members = now.replication.iter().flatten().filter(|(id, _)| Some(**id) != without);
-            members.all(|(_, has)| has.as_ref().is_some_and(|has| has.index() >= last))
-        };
-        _ = wait.metrics(all_have_it, "all members have the entries").await;
-        self.purge_floor.raise(last + 1);
-        let until = Instant::now() + PURGE_WAIT_MAX;
-        let is_purged = || self.store().log().state().purged.is_some_and(|purged| purged.index >= last);
-        while !is_purged() && Instant::now() < until {
-            sleep(ASK_INTERVAL).await;
         }
     }
 
@@ -452,11 +418,55 @@ impl RaftNode {
         &self,
         work: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, Unrepaired> {
-        let store = self.store().clone();
+        let store = self.core.store().clone();
         match crate::tasks::run_blocking(move || work(&store)).await.map_err(|panic| panic.to_string())? {
             Err(StoreError::Cancelled(why)) => Err(Unrepaired::Delayed(why)),
             done => done.map_err(|error| error.to_string().into()),
         }
+    }
+}
+
+/// Releases the state of an idle comparison, and writes the files anew in which reads, scrubs and value GC have found
+/// damage. Runs until aborted.
+pub(crate) async fn repair_in_background(repairer: Arc<Repairer>, contents: Arc<Contents>) {
+    loop {
+        sleep(REPAIR_INTERVAL).await;
+        contents.end_idle_comparison().await;
+        repairer.repair_segments().await;
+    }
+}
+
+/// Asks the other members about log entries with checks whose keys are damaged here. Runs until aborted.
+pub(crate) async fn decide_checks(core: Arc<Core>, mut undecided: mpsc::Receiver<Undecided>) {
+    while let Some((index, answer)) = undecided.recv().await {
+        // Without an answer, the node stops: it must not guess.
+        if let Some(evaluation) = decide(&core, index).await {
+            _ = answer.send(evaluation);
+        }
+    }
+    // The state machine has ended.
+    std::future::pending().await
+}
+
+/// Asks until a member knows how the entry was applied. Returns `None` if no member can know.
+async fn decide(core: &Core, index: u64) -> Option<Evaluation> {
+    loop {
+        let mut unaware = 0;
+        for id in core.others() {
+            let member = core.peers().control(id);
+            let asking = member.call(ANSWER_DEADLINE, |peer, context, from| async move {
+                peer.outcome(context, from, index).await
+            });
+            match asking.await {
+                Ok(Some(encoded)) => return Evaluation::decode(&encoded).ok(),
+                Ok(None) => unaware += 1,
+                Err(error) => tracing::debug!(target: LOG, %error, id, index, "no outcome of an entry"),
+            }
+        }
+        if unaware == core.others().count() {
+            return None;
+        }
+        sleep(ASK_INTERVAL).await;
     }
 }
 

@@ -18,18 +18,19 @@ use futures::future::join_all;
 use kv_api::KvError;
 use kv_api::admin::{ContentsReport, DifferingRange, Problem};
 use kv_lsm::{DamagedValue, RangeHash, ScanRange, StateExport, Store};
-use openraft::{RaftMetrics, ServerState};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::members::command;
-use super::node::RaftNode;
-use super::peer::wire::ComparisonStep;
-use super::peer::{CallError, Contact, PeerConnection};
-use super::repairs::{ContentsState, Healer};
-use super::restored::DIFFERS;
-use super::types::TypeConfig;
+use super::Repairer;
+use crate::members::MemberPoll;
+use crate::members::state::rebuild_command;
+use crate::raft::peer::wire::ComparisonStep;
+use crate::raft::peer::{CallError, Contact, PeerConnection};
+use crate::raft::{Core, DIFFERS, Handover};
 use crate::tasks::run_blocking;
 
+/// Target of the log messages. Filters in `RUST_LOG` depend on it.
+const LOG: &str = "kvnode::raft::contents";
 /// Number of repairs after which a rebuild takes a value of the leader for lost.
 const REPAIR_ROUNDS_MAX: u32 = 3;
 /// Part of the node that reports the result of the last comparison.
@@ -65,7 +66,7 @@ fn differing(hashes: &BTreeMap<u64, u64>) -> Vec<u64> {
 
 /// A comparison, as its leader runs it.
 struct Comparing<'a> {
-    node: &'a RaftNode,
+    contents: &'a Contents,
     others: Vec<(u64, PeerConnection)>,
     /// Last entry of the pinned states, and the time at which they were pinned.
     pinned: Option<(u64, Instant)>,
@@ -98,14 +99,14 @@ impl Comparing<'_> {
 
     /// Makes all members pin the same state. Returns its last entry.
     async fn pin(&self) -> Result<u64, String> {
-        let applied = || self.node.store().applied().map_or(0, |at| at.index);
+        let applied = || self.contents.core.store().applied().map_or(0, |at| at.index);
         // Members that are behind catch up before writes wait for them.
         let index = applied();
         self.step(STEP_DEADLINE, |_| ComparisonStep::Pin { index }).await?;
         let pinning = async {
-            let _no_writes = self.node.writing.write().await;
+            let _no_writes = self.contents.core.pause_writes().await;
             let index = applied();
-            let own = self.node.comparison_step(ComparisonStep::Pin { index }).await?;
+            let own = self.contents.comparison_step(ComparisonStep::Pin { index }).await?;
             let others = self.step(STEP_DEADLINE, |_| ComparisonStep::Pin { index }).await?;
             let are_equal = others.values().chain([&own]).all(|pinned| *pinned == index);
             are_equal.then_some(index).ok_or_else(|| "the nodes have applied further entries".to_owned())
@@ -128,9 +129,9 @@ impl Comparing<'_> {
                 }
             }
         };
-        let own = self.node.contents.range_end(&self.node.healer, index, from.clone());
+        let own = self.contents.range_end(index, from.clone());
         let (own, others) = tokio::join!(own, join_all(self.others.iter().map(ask)));
-        let own = own.map_err(|why| format!("node {}: {why}", self.node.id()));
+        let own = own.map_err(|why| format!("node {}: {why}", self.contents.core.id()));
         let ends: Vec<_> = [own].into_iter().chain(others).collect::<Result<_, _>>()?;
         Ok(ends.into_iter().flatten().filter(|end| end > from).min())
     }
@@ -145,16 +146,17 @@ impl Comparing<'_> {
         let to = self.range_end(index, from).await?;
         let range = ScanRange { from: from.clone(), to: to.clone() };
         let step = |_| ComparisonStep::Hash { index, from: from.clone(), to: to.clone() };
-        let own = self.node.contents.hash_range(&self.node.healer, index, range);
+        let own = self.contents.hash_range(index, range);
         let (own, hashes) = tokio::join!(own, self.step(HASH_DEADLINE, step));
-        let (own, mut hashes) = (own.map_err(|why| format!("node {}: {why}", self.node.id()))?, hashes?);
-        hashes.insert(self.node.id(), own.hash);
+        let (own, mut hashes) =
+            (own.map_err(|why| format!("node {}: {why}", self.contents.core.id()))?, hashes?);
+        hashes.insert(self.contents.core.id(), own.hash);
         self.pinned = Some((index, since));
         Ok((own, differing(&hashes)))
     }
 
     async fn run(&mut self) -> Result<ContentsReport, String> {
-        let nodes = self.node.addresses().into_iter().map(|(id, _)| id).collect();
+        let nodes = self.contents.core.addresses().into_iter().map(|(id, _)| id).collect();
         let mut report = ContentsReport { nodes, has_majority: true, ..ContentsReport::default() };
         let (mut next, mut all_differing) = (Some(Bytes::new()), BTreeSet::new());
         while let Some(from) = next {
@@ -179,13 +181,47 @@ impl Comparing<'_> {
             differs: report.differing.contains(&id),
             has_majority: report.has_majority,
         };
-        self.node.comparison_step(end(self.node.id())).await?;
+        self.contents.comparison_step(end(self.contents.core.id())).await?;
         self.step(STEP_DEADLINE, end).await?;
         Ok(report)
     }
 }
 
-impl ContentsState {
+/// State that is being compared, and the time at which it was pinned.
+type PinnedState = Option<(Arc<StateExport>, Instant)>;
+
+/// Comparisons and rebuilds on this node.
+pub(crate) struct Contents {
+    core: Arc<Core>,
+    poll: Arc<MemberPoll>,
+    handover: Arc<Handover>,
+    repairer: Arc<Repairer>,
+    pinned: Arc<Mutex<PinnedState>>,
+    /// Held by a leader while it compares, or begins a rebuild.
+    job: tokio::sync::Mutex<()>,
+}
+
+impl Contents {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        poll: Arc<MemberPoll>,
+        handover: Arc<Handover>,
+        repairer: Arc<Repairer>,
+    ) -> Self {
+        Self { core, poll, handover, repairer, pinned: Arc::default(), job: Default::default() }
+    }
+
+    /// Compares all keys, revisions, expiries and values of all members.
+    pub(crate) async fn compare_contents(&self) -> Result<ContentsReport, KvError> {
+        self.core.read_index().await?;
+        let _alone = self.job.try_lock().map_err(|_| busy())?;
+        let others = self.core.others().map(|id| (id, self.core.peers().separate(id))).collect();
+        let compared = Comparing { contents: self, others, pinned: None }.run().await;
+        compared.map_err(|why| {
+            KvError::Failed(format!("the contents were not compared: {why}; see `kvadmin cluster health`"))
+        })
+    }
+
     /// Returns the pinned state, whose last entry must be `index`.
     fn pinned_at(&self, index: u64) -> Result<Arc<StateExport>, String> {
         let state = self.pinned.lock().as_ref().map(|(state, _)| state.clone());
@@ -194,61 +230,38 @@ impl ContentsState {
     }
 
     /// Returns the end of the range of [`RANGE_BYTES`] that begins with `from` on this node.
-    pub(super) async fn range_end(
-        &self,
-        healer: &Healer,
-        index: u64,
-        from: Bytes,
-    ) -> Result<Option<Bytes>, String> {
+    pub(crate) async fn range_end(&self, index: u64, from: Bytes) -> Result<Option<Bytes>, String> {
         let find = move |state: &StateExport| state.range_end(from.clone(), RANGE_BYTES);
-        healer.read_export(&self.pinned_at(index)?, Duration::ZERO, find).await
+        self.core.peers().healer.read_export(&self.pinned_at(index)?, Duration::ZERO, find).await
     }
 
-    async fn hash_range(&self, healer: &Healer, index: u64, range: ScanRange) -> Result<RangeHash, String> {
+    async fn hash_range(&self, index: u64, range: ScanRange) -> Result<RangeHash, String> {
         let hash = move |state: &StateExport| state.hash_range(range.clone(), u64::MAX);
-        healer.read_export(&self.pinned_at(index)?, Duration::ZERO, hash).await
-    }
-}
-
-impl RaftNode {
-    /// Compares all keys, revisions, expiries and values of all members. Each member reads all of its data.
-    ///
-    /// # Errors
-    /// This node does not lead; another comparison or a rebuild runs; a member does not answer, or cannot read its data.
-    pub async fn compare_contents(&self) -> Result<ContentsReport, KvError> {
-        self.read_index().await?;
-        let _alone = self.contents.job.try_lock().map_err(|_| busy())?;
-        let others = self.others().map(|id| (id, self.separate_connection(id))).collect();
-        let compared = Comparing { node: self, others, pinned: None }.run().await;
-        compared.map_err(|why| {
-            KvError::Failed(format!("the contents were not compared: {why}; see `kvadmin cluster health`"))
-        })
+        self.core.peers().healer.read_export(&self.pinned_at(index)?, Duration::ZERO, hash).await
     }
 
     /// Does one step of a comparison. Returns the last entry of the pinned state, or the hash.
-    pub(super) async fn comparison_step(&self, step: ComparisonStep) -> Result<u64, String> {
+    pub(crate) async fn comparison_step(&self, step: ComparisonStep) -> Result<u64, String> {
         match step {
             ComparisonStep::Pin { index } => {
-                self.wait_applied(index).await.map_err(|error| error.to_string())?;
-                let (store, contents) = (self.store().clone(), self.contents.clone());
+                self.core.wait_applied(index).await.map_err(|error| error.to_string())?;
+                let (store, pinned) = (self.core.store().clone(), self.pinned.clone());
                 let now = Instant::now();
                 let pin = move || {
                     let state = store.export();
                     let index = state.at().map_or(0, |at| at.index);
-                    let _older = contents.pinned.lock().replace((Arc::new(state), now));
+                    let _older = pinned.lock().replace((Arc::new(state), now));
                     index
                 };
                 run_blocking(pin).await.map_err(|panic| panic.to_string())
             }
             ComparisonStep::Hash { index, from, to } => {
-                Ok(self.contents.hash_range(&self.healer, index, ScanRange { from, to }).await?.hash)
+                Ok(self.hash_range(index, ScanRange { from, to }).await?.hash)
             }
             ComparisonStep::End { differs, has_majority } => {
                 self.release_state(Duration::ZERO).await;
-                self.set_problems(
-                    PART,
-                    differs.then(|| self.other_contents(has_majority)).into_iter().collect(),
-                );
+                let problem = differs.then(|| self.other_contents(has_majority));
+                self.core.health().set_problems(PART, problem.into_iter().collect());
                 Ok(0)
             }
         }
@@ -260,7 +273,7 @@ impl RaftNode {
     }
 
     async fn release_state(&self, age_min: Duration) {
-        let released = self.contents.pinned.lock().take_if(|(_, since)| since.elapsed() >= age_min);
+        let released = self.pinned.lock().take_if(|(_, since)| since.elapsed() >= age_min);
         if released.is_some() {
             // This may delete files.
             _ = run_blocking(move || drop(released)).await;
@@ -268,69 +281,58 @@ impl RaftNode {
     }
 
     fn other_contents(&self, has_majority: bool) -> Problem {
-        let id = self.id();
+        let id = self.core.id();
         let message = match has_majority {
             true => format!("node {id} has other contents than the majority of the nodes"),
             false => format!(
                 "node {id} has other contents than other nodes, and no majority agrees: see docs/runbook.md"
             ),
         };
-        let command = has_majority.then(|| self.rebuild_command(id));
+        let command = has_majority.then(|| rebuild_command(&self.core, id));
         Problem { node: Some(id), kind: DIFFERS.into(), message, command }
     }
 
     /// Forgets the result of the last comparison, because a snapshot has replaced the contents.
-    pub(super) fn forget_comparison(&self) {
-        self.set_problems(PART, Vec::new());
+    pub(crate) fn forget_comparison(&self) {
+        self.core.health().set_problems(PART, Vec::new());
     }
 
-    /// Returns the command that rebuilds a member.
-    pub(crate) fn rebuild_command(&self, id: u64) -> String {
-        command(
-            &format!("cluster rebuild-node {id}"),
-            self.addresses().into_iter().map(|(_, address)| address),
-        )
-    }
-
-    /// Replaces the contents of a running member by those of this leader. Returns when the member has installed them.
-    /// If this node is the member, it hands over its leadership, and names the new leader.
-    ///
-    /// # Errors
-    /// This node does not lead, or differs itself; the member does not answer; the others are no majority.
-    pub async fn rebuild_member(&self, id: u64) -> Result<(), KvError> {
-        self.read_index().await?;
-        let term = self.leading_term().ok_or_else(|| self.not_leading())?;
-        let job = self.contents.job.try_lock().map_err(|_| busy())?;
+    /// Replaces the contents of a running member by those of this leader.
+    pub(crate) async fn rebuild_member(&self, id: u64) -> Result<(), KvError> {
+        self.core.read_index().await?;
+        let term = self.core.leading_term().ok_or_else(|| self.core.not_leading())?;
+        let job = self.job.try_lock().map_err(|_| busy())?;
         let sources = self.check_rebuild(id).await?;
-        if id == self.id() {
-            let mut refusal = self.not_leading();
+        if id == self.core.id() {
+            let mut refusal = self.core.not_leading();
             for successor in sources {
-                match self.transfer_leader(successor).await {
-                    Ok(()) => return Err(self.not_leading()),
+                match self.handover.transfer_leader(successor).await {
+                    Ok(()) => return Err(self.core.not_leading()),
                     Err(error) => refusal = error,
                 }
             }
             return Err(refusal);
         }
-        if !sources.contains(&self.id()) {
+        if !sources.contains(&self.core.id()) {
             return Err(KvError::Invalid(format!(
                 "node {}, the leader, differs from other nodes itself: rebuild it first",
-                self.id()
+                self.core.id()
             )));
         }
         self.check_transfer(id)
             .await
             .map_err(|why| not_rebuilt(id, format!("{why}; nothing was changed")))?;
-        let withheld = self.peers.transfers.withhold_entries(id);
+        let withheld = self.core.peers().transfers.withhold_entries(id);
         let unconfirmed = "without it, no majority confirms writes; see `kvadmin cluster health`";
-        timeout(WITHHOLD_MAX, self.write(Vec::new())).await.map_err(|_| not_rebuilt(id, unconfirmed))??;
-        let store = self.store().clone();
+        let written = timeout(WITHHOLD_MAX, self.core.write_timestamp()).await;
+        written.map_err(|_| not_rebuilt(id, unconfirmed))??;
+        let store = self.core.store().clone();
         let last = store.applied().map_or(0, |at| at.index);
         let flushed = run_blocking(move || store.flush()).await.map_err(|panic| not_rebuilt(id, panic))?;
         flushed.map_err(|error| not_rebuilt(id, error))?;
-        self.purge_early(last, Some(id)).await;
+        self.core.purge_early(last, Some(id)).await;
         drop((withheld, job));
-        tracing::info!("node {id} is rebuilt from a snapshot");
+        tracing::info!(target: LOG, "node {id} is rebuilt from a snapshot");
         self.wait_installed(id, term, last).await
     }
 
@@ -343,9 +345,9 @@ impl RaftNode {
         let mut rounds = 0;
         let (lost, bytes) = loop {
             // The repair of a file may find further lost values. The next round fetches them.
-            self.repair_once().await;
+            self.repairer.repair_once().await;
             rounds += 1;
-            let store = self.store().clone();
+            let store = self.core.store().clone();
             let (lost, bytes) =
                 run_blocking(move || inspect(store)).await.map_err(|panic| panic.to_string())?;
             if lost.is_none() || rounds == REPAIR_ROUNDS_MAX {
@@ -358,7 +360,7 @@ impl RaftNode {
                 lost.key.escape_ascii()
             ));
         }
-        let member = self.separate_connection(id);
+        let member = self.core.peers().separate(id);
         let asking = member.call(STEP_DEADLINE, |peer, context, from| async move {
             peer.space_for_snapshot(context, from, bytes).await
         });
@@ -367,19 +369,12 @@ impl RaftNode {
 
     /// Waits until the member has the entry `last`, which this leader of `term` has purged.
     async fn wait_installed(&self, id: u64, term: u64, last: u64) -> Result<(), KvError> {
-        // `None`: this node no longer leads, or the member was removed.
-        let has_installed = |now: &RaftMetrics<TypeConfig>| {
-            let leads = now.state == ServerState::Leader && now.current_term == term;
-            let has = now.replication.as_ref().filter(|_| leads)?.get(&id)?;
-            Some(has.as_ref().is_some_and(|has| has.index() >= last))
-        };
-        let (wait, contact, mut failed_checks) = (self.raft().wait(None), self.contacts().of(id), 0);
+        let (contact, mut failed_checks) = (self.core.peers().contacts.of(id), 0);
         loop {
-            let ending = wait.metrics(|now| has_installed(now) != Some(false), "a member is rebuilt");
-            if let Ok(ended) = timeout(CHECK_INTERVAL, ending).await {
+            if let Ok(ended) = timeout(CHECK_INTERVAL, self.core.wait_replicated(id, term, last)).await {
                 let changed = "the leader or the members have changed; run the command again";
-                let now = ended.map_err(|error| not_rebuilt(id, error))?;
-                return has_installed(&now).map(drop).ok_or_else(|| not_rebuilt(id, changed));
+                let has_installed = ended.map_err(|why| not_rebuilt(id, why))?;
+                return if has_installed { Ok(()) } else { Err(not_rebuilt(id, changed)) };
             }
             if let Some(why) = contact.refusal().filter(|_| contact.snapshot_progress().is_none()) {
                 failed_checks += 1;
@@ -393,7 +388,7 @@ impl RaftNode {
 
     /// Checks that the member can be rebuilt now. Returns the other voters that answer, and are not known to differ.
     async fn check_rebuild(&self, id: u64) -> Result<Vec<u64>, KvError> {
-        let answers = self.ask_all().await;
+        let answers = self.poll.ask_all().await;
         match answers.iter().find(|answer| answer.id == id).map(|answer| &answer.report) {
             None => return Err(KvError::Invalid(format!("there is no node {id} in this cluster"))),
             Some(Err(why)) => {
@@ -406,12 +401,12 @@ impl RaftNode {
         let reports = || answers.iter().filter_map(|answer| Some((answer.id, answer.report.as_ref().ok()?)));
         let problems = || reports().flat_map(|(_, report)| &report.problems);
         let differs = |id: &u64| problems().any(|found| found.node == Some(*id) && found.kind == DIFFERS);
-        let voters: Vec<u64> = self.raft().voter_ids().collect();
+        let voters = self.core.voters();
         let mut sources: Vec<u64> = reports().map(|(id, _)| id).filter(|other| *other != id).collect();
         // A voter that refuses entries, or receives a snapshot, confirms no write.
         let confirms =
             |contact: Contact| contact.refusal().is_none() && contact.snapshot_progress().is_none();
-        sources.retain(|other| voters.contains(other) && confirms(self.contacts().of(*other)));
+        sources.retain(|other| voters.contains(other) && confirms(self.core.peers().contacts.of(*other)));
         if 2 * sources.len() <= voters.len() {
             return Err(KvError::Invalid(format!(
                 "without node {id}, no majority of the voters confirms writes, so these would wait until it is rebuilt"

@@ -1,17 +1,18 @@
-//! Requests for the repair of damage, from all parts of a node that read. `healing.rs` carries them out.
+//! Requests for the repair of damage, from all parts of a node that read. [`Repairer`](super::Repairer) carries them out.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kv_lsm::{StateExport, Store, StoreError, cold};
 use kv_vfs::Patience;
 use kv_vlog::{Entry, VlogError};
-use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
+/// Target of the log messages. Filters in `RUST_LOG` depend on it.
+const LOG: &str = "kvnode::raft::repairs";
 /// Maximum number of queued requests. Further callers wait for a place.
 pub(super) const REQUESTS_MAX: usize = 1_024;
 /// Time between two attempts to read from object storage that fails.
@@ -23,15 +24,6 @@ const ENTRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of rounds for one read of an export. Each round gets the read past one damaged value.
 const EXPORT_ROUNDS_MAX: usize = 1_000;
-
-/// State of comparisons and rebuilds on this node: see `contents.rs`.
-#[derive(Debug, Default)]
-pub(super) struct ContentsState {
-    /// State that is being compared, and the time at which it was pinned.
-    pub pinned: parking_lot::Mutex<Option<(Arc<StateExport>, Instant)>>,
-    /// Held by a leader while it compares, or begins a rebuild.
-    pub job: Mutex<()>,
-}
 
 /// Result of a round of repairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,40 +37,19 @@ pub enum Healing {
 }
 
 /// Request for a round of repairs that begins after it.
-pub(super) type RoundRequest = oneshot::Sender<Healing>;
+pub(crate) type RoundRequest = oneshot::Sender<Healing>;
 
 /// Access to the repairs of a node. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Healer {
     requests: mpsc::Sender<RoundRequest>,
-    pub(super) counts: Arc<RepairCounts>,
-    /// Held while files of values are written anew.
-    pub(super) rewriting: Arc<Mutex<()>>,
-}
-
-/// Numbers of repairs since the start of the node.
-#[derive(Debug, Default)]
-pub(super) struct RepairCounts {
-    pub values: AtomicU64,
-    pub entries: AtomicU64,
-    pub tables: AtomicU64,
-    pub segments: AtomicU64,
-}
-
-impl RepairCounts {
-    /// Returns each number with the name of what was repaired.
-    pub(super) fn by_name(&self) -> [(&'static str, u64); 4] {
-        let Self { values, entries, tables, segments } = self;
-        [("value", values), ("entry", entries), ("table", tables), ("segment", segments)]
-            .map(|(name, count)| (name, count.load(Ordering::Relaxed)))
-    }
 }
 
 impl Healer {
     /// Returns the access, and the requests that it makes. Without the receiver, nothing is repaired.
-    pub(super) fn new() -> (Self, mpsc::Receiver<RoundRequest>) {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<RoundRequest>) {
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
-        (Self { requests, counts: Arc::default(), rewriting: Arc::default() }, received)
+        (Self { requests }, received)
     }
 
     /// Waits for a round of repairs, which covers all damage that reads have met before this call.
@@ -92,7 +63,7 @@ impl Healer {
     /// Runs `read` on a separate thread, which may wait for object storage. Repeats it after a round of repairs as
     /// long as it meets other damage than before. An export keeps its damaged tables, so only a new export gets past these.
     /// While the object storage fails, repeats it for `outage_max`.
-    pub(super) async fn read_export<T: Send + 'static>(
+    pub(crate) async fn read_export<T: Send + 'static>(
         &self,
         export: &Arc<StateExport>,
         outage_max: Duration,
@@ -108,7 +79,7 @@ impl Healer {
                 Ok(found) => return Ok(found),
                 // No repair helps while the object storage fails.
                 Err(error) if error.object_error().is_some() => {
-                    tracing::warn!(%error, "cannot read cold values for a snapshot or a comparison");
+                    tracing::warn!(target: LOG, %error, "cannot read cold values for a snapshot or a comparison");
                     return Err(error.public_text());
                 }
                 Err(error) if error.to_string() == last_error => break,
@@ -121,7 +92,7 @@ impl Healer {
 
     /// Reads entries from the disk as [`kv_vlog::Vlog::entries`] does, with copies in place of damaged ones. The outer
     /// error is a panic of the read.
-    pub(super) async fn read_entries(
+    pub(crate) async fn read_entries(
         &self,
         store: &Arc<Store>,
         range: Range<u64>,

@@ -21,31 +21,28 @@ const LEAP_MAX: LogTime = 30 * 86_400;
 
 /// Source of log time. Clones share its state.
 #[derive(Clone, Debug)]
-pub(super) struct NodeClock {
+pub(crate) struct NodeClock {
     store: Arc<Store>,
     clock: Arc<dyn Clock>,
     log_clock: Arc<Mutex<LogClock>>,
     /// True if the store had values that expire when the node started.
     had_expiring_values: bool,
-    /// Held while a timestamp entry is in progress.
-    pub(super) timestamp_in_progress: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl NodeClock {
-    pub(super) fn new(store: Arc<Store>, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(store: Arc<Store>, clock: Arc<dyn Clock>) -> Self {
         let log_clock = LogClock::with_leap_max(store.log_time(), LEAP_MAX);
         let log_clock = log_clock.with_offsets(store.clock_offsets(), clock.boot_id());
         let had_expiring_values = store.has_expiring_values();
         let log_clock = Arc::new(Mutex::new(log_clock));
-        let time =
-            Self { store, clock, log_clock, had_expiring_values, timestamp_in_progress: Arc::default() };
+        let time = Self { store, clock, log_clock, had_expiring_values };
         // The first call reads the wall clock. Later jumps of that clock have no effect.
         time.stamp(None);
         time
     }
 
     /// Returns the log time for a new entry. `leads`: term in which this node leads.
-    pub(super) fn stamp(&self, leads: Option<u64>) -> LogTime {
+    pub(crate) fn stamp(&self, leads: Option<u64>) -> LogTime {
         let applied = self.store.log_time();
         let mut log_clock = self.log_clock.lock();
         if let Some(term) = leads {
@@ -62,7 +59,7 @@ impl NodeClock {
     ///
     /// # Errors
     /// The clock offsets cannot be recorded.
-    pub(super) async fn follow(
+    pub(crate) async fn follow(
         &self,
         timestamps: impl IntoIterator<Item = (u64, LogTime)>,
     ) -> Result<(), String> {
@@ -81,7 +78,7 @@ impl NodeClock {
     ///
     /// # Errors
     /// A failed write or sync.
-    pub(super) async fn record_offsets(&self) -> Result<(), String> {
+    pub(crate) async fn record_offsets(&self) -> Result<(), String> {
         if self.offsets_to_record(self.store.clock_offsets()).is_none() {
             return Ok(());
         }
@@ -122,7 +119,7 @@ impl NodeClock {
     }
 
     /// Returns the time by the wall clock, in seconds since 1970, at which log time reaches `time`.
-    pub(super) fn to_wall_clock(&self, time: LogTime) -> u64 {
+    pub(crate) fn to_wall_clock(&self, time: LogTime) -> u64 {
         let offset_ms = self.store.clock_offsets().unwrap_or_default().wall_offset_ms;
         let offset = offset_ms.saturating_add(500).div_euclid(1000);
         u64::from(time).saturating_add_signed(offset)
@@ -135,5 +132,5 @@ pub(super) fn format_minutes(seconds: LogTime) -> humantime::FormattedDuration {
 }
 
 #[cfg(test)]
-#[path = "node_clock_tests.rs"]
+#[path = "clock_tests.rs"]
 mod tests;

@@ -12,11 +12,12 @@ use kv_api::cause::texts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::peer::connection::Contacts;
-use super::peer::wire::StatusReport;
-use super::restored::DIFFERS;
 use crate::disk::{DISK_FULL, DISK_LOW};
+use crate::raft::peer::{Contacts, StatusReport};
+use crate::raft::{Core, DIFFERS};
 
+/// Target of the log messages. Filters in `RUST_LOG` depend on it.
+const LOG: &str = "kvnode::raft::members";
 /// Time between two polls of all members.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// Time without an answer after which a member is unreachable: two missed polls, so that a single lost answer
@@ -28,7 +29,7 @@ const STUCK_TIMEOUTS: u32 = 10;
 
 /// Answer of a member to a poll, or the reason why there is none.
 #[derive(Clone)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     pub id: u64,
     pub addr: String,
     pub report: Result<StatusReport, String>,
@@ -212,23 +213,16 @@ pub struct MemberMetrics {
 }
 
 /// Last known state of all members.
-pub(super) struct Members {
+pub(crate) struct Members {
     stuck_after: Duration,
     /// Longest round trip at which heartbeats still prevent elections.
     round_trip_max: Duration,
     seen: Mutex<BTreeMap<u64, ObservedMember>>,
-    /// Answers to the last poll.
-    pub(super) answers: Mutex<Vec<Answer>>,
 }
 
 impl Members {
-    pub(super) fn new(election_timeout_max: Duration, round_trip_max: Duration) -> Self {
-        Self {
-            stuck_after: election_timeout_max * STUCK_TIMEOUTS,
-            round_trip_max,
-            seen: Mutex::default(),
-            answers: Mutex::default(),
-        }
+    pub(crate) fn new(election_timeout_max: Duration, round_trip_max: Duration) -> Self {
+        Self { stuck_after: election_timeout_max * STUCK_TIMEOUTS, round_trip_max, seen: Mutex::default() }
     }
 
     /// Updates the state of all members from their answers, and logs the changes.
@@ -253,8 +247,8 @@ impl Members {
                 continue;
             }
             match &member.state {
-                State::Reachable => tracing::info!("node {id} at {addr} is reachable"),
-                state => tracing::warn!("node {id} at {addr} {state}"),
+                State::Reachable => tracing::info!(target: LOG, "node {id} at {addr} is reachable"),
+                state => tracing::warn!(target: LOG, "node {id} at {addr} {state}"),
             }
         }
     }
@@ -313,7 +307,7 @@ impl Members {
 
     /// Returns an error if no majority of the voters has disk space for puts. Without this check, the cluster
     /// would accept puts until the disks of a majority are full.
-    pub(super) fn check_space(&self, voters: impl Iterator<Item = u64>) -> Result<(), KvError> {
+    pub(crate) fn check_space(&self, voters: impl Iterator<Item = u64>) -> Result<(), KvError> {
         let seen = self.seen.lock();
         let is_short = |id: &u64| seen.get(id).is_some_and(|member| member.is_short_of_space);
         let (short, with_space): (Vec<u64>, Vec<u64>) = voters.partition(is_short);
@@ -329,16 +323,16 @@ impl Members {
     }
 
     /// Returns the end of a member's log by its last answer; `None` if it does not answer.
-    pub(super) fn durable_next(&self, id: u64) -> Option<u64> {
+    pub(crate) fn durable_next(&self, id: u64) -> Option<u64> {
         let seen = self.seen.lock();
         let member = seen.get(&id)?;
         (!matches!(member.state, State::Unknown | State::Unreachable(_))).then_some(member.durable_next)
     }
 
-    /// Returns the last known state of all members, for the metrics.
-    pub(super) fn metrics(&self) -> Vec<MemberMetrics> {
+    /// Returns the last known state of all members except `own`.
+    pub(crate) fn others(&self, own: u64) -> Vec<MemberMetrics> {
         let seen = self.seen.lock();
-        let figures = seen.iter().map(|(id, member)| MemberMetrics {
+        let figures = seen.iter().filter(|(id, _)| **id != own).map(|(id, member)| MemberMetrics {
             id: *id,
             is_reachable: !matches!(member.state, State::Unknown | State::Unreachable(_)),
             is_stuck: matches!(member.state, State::Stuck(_) | State::Refuses(_)),
@@ -349,11 +343,16 @@ impl Members {
 }
 
 /// Returns a `kvadmin` command that works on every machine, because it names the nodes to ask.
-pub(super) fn command(what: &str, endpoints: impl Iterator<Item = String>) -> String {
+pub(crate) fn command(what: &str, endpoints: impl Iterator<Item = String>) -> String {
     let endpoints: Vec<_> = endpoints.collect();
     let option =
         if endpoints.is_empty() { String::new() } else { format!(" --endpoints {}", endpoints.join(",")) };
     format!("kvadmin {what}{option}")
+}
+
+/// Returns the command that rebuilds a member.
+pub(crate) fn rebuild_command(core: &Core, id: u64) -> String {
+    command(&format!("cluster rebuild-node {id}"), core.addresses().into_iter().map(|(_, address)| address))
 }
 
 /// Returns the last entry that any member knows to be committed.
