@@ -12,8 +12,6 @@
 
 use bytes::Bytes;
 
-pub(crate) use crate::members::facts::{Figures, LoadCounts};
-
 /// Feature that all members must support before it is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {

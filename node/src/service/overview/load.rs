@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv_api::overview::{LoadHistory, LoadMark};
 
-use crate::raft::features::{Figures, LoadCounts};
+use crate::members::facts::{Figures, LoadCounts};
 
 /// Time between two samples.
 pub(super) const STEP: Duration = Duration::from_secs(5);

@@ -18,8 +18,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use self::load::{STEP, Samples};
 use super::reports::{keep_settings, level};
 use super::shared::Shared;
+use crate::members::facts::{Figures, LoadCounts};
 use crate::raft::RaftNode;
-use crate::raft::features::{Figures, LoadCounts};
 
 /// Time for which viewers of the page get the same document.
 const DOCUMENT_AGE_MAX: Duration = Duration::from_secs(2);
