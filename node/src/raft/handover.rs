@@ -1,4 +1,5 @@
-//! Hand-over of leadership: on request, before a clean stop, and when the disk of the leader is full or hangs.
+//! Hand-over of leadership. The leader hands over by itself when its disk is full or hangs. It is asked to by an operator,
+//! and before it stops, loses its vote, or is rebuilt.
 //!
 //! A leader does not need its own disk to commit entries, because the other members can be a majority. But it cannot
 //! flush its memtables, so after some time all writes would wait. So it hands over to a member that stores entries.
@@ -51,7 +52,7 @@ impl DurableLog {
     }
 }
 
-/// Decides when this leader hands over, and to which member.
+/// Watches the disk of this leader, chooses and checks its successor, and hands over.
 pub(crate) struct Handover {
     core: Arc<Core>,
     poll: Arc<MemberPoll>,
