@@ -1,4 +1,5 @@
 //! Replication with Raft, through the library openraft. Only this folder uses openraft.
+//! `RaftNode::start` creates the parts of a member, and spawns their background jobs.
 //!
 //! ```text
 //! service -> RaftNode -> Core::write -> openraft -> LogStore::append -> kv-vlog   (durable, then committed)
