@@ -93,7 +93,11 @@ impl Form {
 
     fn open(&self, body: Body, memory: BodyMemory) -> Result<RequestBody, &'static str> {
         let signer = self.signed.as_deref().and_then(head).and_then(|head| {
-            Signature::parse(&head).unwrap().unwrap().verify(&head, SECRET, NOW, None).unwrap()
+            Signature::parse(&head)
+                .unwrap()
+                .unwrap()
+                .verify(&head, SECRET, NOW, None, &Default::default())
+                .unwrap()
         });
         let mut body = RequestBody::new(&self.headers, body, memory);
         body.decode_as_s3(&self.headers, signer, self.role).map_err(|error| error.s3_code())?;

@@ -1,7 +1,7 @@
 //! Answers in JSON, and the status of each error.
 
 use std::borrow::Cow;
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Body;
@@ -120,7 +120,9 @@ fn without_middle(text: &str, bytes_max: usize) -> Cow<'_, str> {
 
 /// Sets a header. All values of this module are valid.
 pub(super) fn set(response: &mut Response, name: HeaderName, value: impl Display) {
-    if let Ok(value) = HeaderValue::try_from(value.to_string()) {
+    // Enough for an ETag or a date, which are written in several pieces.
+    let mut text = String::with_capacity(40);
+    if let (Ok(()), Ok(value)) = (write!(text, "{value}"), HeaderValue::from_str(&text)) {
         response.headers_mut().insert(name, value);
     }
 }

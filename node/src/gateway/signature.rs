@@ -9,6 +9,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, DATE};
 use axum::http::request::Parts;
@@ -16,6 +17,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, NaiveDate};
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::{digest, hmac};
 
@@ -175,12 +177,15 @@ impl Signature {
         secret: &str,
         now_seconds: u64,
         host_bucket: Option<&str>,
+        last_key: &LastDayKey,
     ) -> Result<Option<ChunkSigner>, SignatureError> {
         match &self.version {
             SignatureVersion::Two(version) => {
                 version.verify(head, secret, now_seconds, host_bucket).map(|()| None)
             }
-            SignatureVersion::Four(version) => version.verify(head, secret, now_seconds),
+            SignatureVersion::Four(version) => {
+                version.verify(head, last_key.get(&self.access_key, secret, &version.scope), now_seconds)
+            }
         }
     }
 }
@@ -190,9 +195,11 @@ pub(super) fn is_signature_parameter(name: &str) -> bool {
     PARAMETERS.split(' ').any(|known| known.eq_ignore_ascii_case(name))
 }
 
+/// Time of a signature, such as `20260131T235959Z`.
+type Timestamp = [u8; 16];
+
 struct Version4 {
-    /// Time of the signature, such as `20260131T235959Z`.
-    timestamp: String,
+    timestamp: Timestamp,
     /// The same time in seconds since 1970.
     seconds: u64,
     /// Time for which the URL is valid. `None`: the signature is in the header.
@@ -254,7 +261,7 @@ impl Version4 {
         credential: &str,
         signed_headers: &str,
         tag: &str,
-        (timestamp, seconds): (String, u64),
+        (timestamp, seconds): (Timestamp, u64),
         url_seconds: Option<u64>,
     ) -> Result<Signature, SignatureError> {
         let malformed = if url_seconds.is_some() {
@@ -271,7 +278,7 @@ impl Version4 {
         if service != "s3" {
             return Err(SignatureError::Service);
         }
-        if timestamp.get(..8) != Some(date) {
+        if timestamp.get(..8) != Some(date.as_bytes()) {
             return Err(malformed("the credential must have the date of the request"));
         }
         // With repeated names, a short request would make a long text to sign.
@@ -290,14 +297,14 @@ impl Version4 {
     fn verify(
         &self,
         head: &Parts,
-        secret: &str,
+        key: Arc<DayKey>,
         now_seconds: u64,
     ) -> Result<Option<ChunkSigner>, SignatureError> {
         self.check_time(now_seconds)?;
         let query = SignedQuery::new(head);
         let body_hash = self.body_hash(&head.headers, &query)?;
         let after_path = self.text_after_path(&head.headers, &query, body_hash)?;
-        let key = SigningKey::new(secret, &self.timestamp, &self.scope);
+        let key = SigningKey { key, timestamp: self.timestamp };
         let matches = |path: &str| {
             let mut request = digest::Context::new(&digest::SHA256);
             [head.method.as_str(), "\n", path, "\n"].iter().for_each(|text| request.update(text.as_bytes()));
@@ -329,7 +336,7 @@ impl Version4 {
 
     /// Returns the last line of the signed text.
     fn body_hash<'a>(&self, headers: &'a HeaderMap, query: &SignedQuery) -> Result<&'a [u8], SignatureError> {
-        let mut values = headers.get_all(SIGNED_HASH).iter();
+        let mut values = headers.get_all(const { HeaderName::from_static(SIGNED_HASH) }).iter();
         let body_hash = match (values.next(), values.next()) {
             (Some(value), None) => value.as_bytes(),
             (None, _) if self.url_seconds.is_some() => UNSIGNED_BODY.as_bytes(),
@@ -380,29 +387,48 @@ impl Version4 {
     }
 }
 
+/// Key of version 4 for one user, day and region.
+struct DayKey {
+    /// Access key, scope and secret key.
+    source: [String; 3],
+    key: hmac::Key,
+}
+
+/// Key of the last request of a connection. To derive it takes two thirds of the hashing for a request.
+#[derive(Default)]
+pub(super) struct LastDayKey(Mutex<Option<Arc<DayKey>>>);
+
+impl LastDayKey {
+    fn get(&self, access_key: &str, secret: &str, scope: &str) -> Arc<DayKey> {
+        // The secret key is last, so that it is never compared with that of another user.
+        let (source, mut last) = ([access_key, scope, secret], self.0.lock());
+        last.take_if(|last| last.source != source);
+        let derive = || {
+            let first = hmac::Key::new(hmac::HMAC_SHA256, ["AWS4", secret].concat().as_bytes());
+            let key = scope.split('/').fold(first, |key, field| {
+                hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, field.as_bytes()).as_ref())
+            });
+            Arc::new(DayKey { source: source.map(str::to_owned), key })
+        };
+        last.get_or_insert_with(derive).clone()
+    }
+}
+
 /// Key of version 4 for one request.
 struct SigningKey {
-    key: hmac::Key,
-    /// Time and scope, each after a newline.
-    context: String,
+    key: Arc<DayKey>,
+    timestamp: Timestamp,
 }
 
 impl SigningKey {
-    fn new(secret: &str, timestamp: &str, scope: &str) -> Self {
-        let first = hmac::Key::new(hmac::HMAC_SHA256, ["AWS4", secret].concat().as_bytes());
-        let key = scope.split('/').fold(first, |key, field| {
-            hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, field.as_bytes()).as_ref())
-        });
-        Self { key, context: ["\n", timestamp, "\n", scope].concat() }
-    }
-
     /// Returns true if `tag` is the signature of these lines. Compares in constant time.
     fn has_signed(&self, algorithm: &str, lines: &[&str], tag: &str) -> bool {
         let mut text = Vec::with_capacity(320);
-        push_all(&mut text, [algorithm.as_bytes(), self.context.as_bytes()]);
+        let DayKey { source: [_, scope, _], key } = &*self.key;
+        push_all(&mut text, [algorithm.as_bytes(), b"\n", &self.timestamp, b"\n", scope.as_bytes()]);
         lines.iter().for_each(|line| push_all(&mut text, [b"\n", line.as_bytes()]));
         from_hex::<{ digest::SHA256_OUTPUT_LEN }>(tag)
-            .is_some_and(|tag| hmac::verify(&self.key, &text, &tag).is_ok())
+            .is_some_and(|tag| hmac::verify(key, &text, &tag).is_ok())
     }
 }
 
@@ -547,8 +573,12 @@ fn check_expiry(end_seconds: u64, now_seconds: u64) -> Result<(), SignatureError
 }
 
 /// Returns the time in the headers as a timestamp of version 4, and in seconds since 1970.
-fn request_time(headers: &HeaderMap) -> Option<(String, u64)> {
-    let text = headers.get("x-amz-date").or_else(|| headers.get(DATE))?.to_str().ok()?;
+fn request_time(headers: &HeaderMap) -> Option<(Timestamp, u64)> {
+    let text = headers
+        .get(const { HeaderName::from_static("x-amz-date") })
+        .or_else(|| headers.get(DATE))?
+        .to_str()
+        .ok()?;
     parse_timestamp(text).or_else(|| {
         let time = DateTime::parse_from_rfc2822(text).ok()?.to_utc();
         parse_timestamp(&time.format("%Y%m%dT%H%M%SZ").to_string())
@@ -556,14 +586,13 @@ fn request_time(headers: &HeaderMap) -> Option<(String, u64)> {
 }
 
 /// Returns a text such as `20260131T235959Z`, and its seconds since 1970.
-fn parse_timestamp(text: &str) -> Option<(String, u64)> {
-    let (date, time) =
-        text.strip_suffix('Z')?.split_once('T').filter(|(date, _)| date.len() == 8 && text.len() == 16)?;
+fn parse_timestamp(text: &str) -> Option<(Timestamp, u64)> {
+    let (date, time) = (text.get(..8)?, text.get(8..)?.strip_prefix('T')?.strip_suffix('Z')?);
     let [date, time] = [date, time].map(|digits| u32::try_from(parse_number(digits)?).ok());
     let (date, time) = (date?, time?);
     let day = NaiveDate::from_ymd_opt(i32::try_from(date / 10_000).ok()?, date / 100 % 100, date % 100)?;
     let seconds = day.and_hms_opt(time / 10_000, time / 100 % 100, time % 100)?.and_utc().timestamp();
-    Some((text.to_owned(), seconds.try_into().ok()?))
+    Some((text.as_bytes().try_into().ok()?, seconds.try_into().ok()?))
 }
 
 /// Parses decimal digits. Unlike `str::parse`, refuses a sign.

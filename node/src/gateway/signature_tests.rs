@@ -94,7 +94,9 @@ fn header_examples() -> [String; 4] {
 fn verdict(text: &str, now: u64, host_bucket: Option<&str>) -> Result<String, &'static str> {
     let head = head(text).ok_or("no HTTP")?;
     let signature = Signature::parse(&head).map_err(|error| error.code())?.ok_or("not signed")?;
-    signature.verify(&head, SECRET, now, host_bucket).map_err(|error| error.code())?;
+    signature
+        .verify(&head, SECRET, now, host_bucket, &LastDayKey::default())
+        .map_err(|error| error.code())?;
     Ok(signature.access_key().to_owned())
 }
 
@@ -115,10 +117,27 @@ fn examples_of_aws_are_accepted_with_their_secret_only() {
         let signature = Signature::parse(&head).unwrap().unwrap();
         assert_eq!(signature.is_presigned(), !text.contains("authorization"));
         assert_eq!(
-            signature.verify(&head, "other", now, None).err().map(|error| (error.code(), error.status())),
+            signature
+                .verify(&head, "other", now, None, &LastDayKey::default())
+                .err()
+                .map(|error| (error.code(), error.status())),
             Some(("SignatureDoesNotMatch", StatusCode::FORBIDDEN))
         );
     }
+}
+
+/// Catches: a connection that keeps the key of a replaced secret, or of another day or region.
+#[test]
+fn remembered_key_serves_only_its_own_secret_and_scope() {
+    let ([text, ..], last_key) = (header_examples(), LastDayKey::default());
+    let is_accepted = |text: &str, secret| {
+        let head = head(text).unwrap();
+        Signature::parse(&head).unwrap().unwrap().verify(&head, secret, NOW, None, &last_key).is_ok()
+    };
+    let elsewhere = text.replace("us-east-1", "eu-west-1");
+    let requests =
+        [(&text, SECRET), (&text, "other"), (&text, SECRET), (&elsewhere, SECRET), (&text, SECRET)];
+    assert_eq!(requests.map(|(text, secret)| is_accepted(text, secret)), [true, false, true, false, true]);
 }
 
 /// Catches: a path that is normalised or escaped twice; spaces in a header; the resource of version 2.
@@ -264,7 +283,9 @@ fn arbitrary_requests_cause_no_panic() {
             continue;
         };
         let verified = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            Signature::parse(&head)?.map(|signature| signature.verify(&head, SECRET, now, None)).transpose()
+            Signature::parse(&head)?
+                .map(|signature| signature.verify(&head, SECRET, now, None, &LastDayKey::default()))
+                .transpose()
         }));
         let error = verified.unwrap_or_else(|_| panic!("seed {seed}")).err();
         assert!(error.is_none_or(|error| error.to_string().len() < 400), "seed {seed}");

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::http::Method;
+use axum::http::header::HOST;
 use axum::http::request::Parts;
 use kv_api::users::SecretKey;
 use kv_client::{Client, User};
@@ -17,7 +18,7 @@ use crate::config::Settings;
 use crate::gateway::browser::subdomain;
 use crate::gateway::request::{check_host, header};
 use crate::gateway::resources::GatewayResources;
-use crate::gateway::signature::{ChunkSigner, Signature};
+use crate::gateway::signature::{ChunkSigner, LastDayKey, Signature};
 use crate::service::{Shared, s3_user};
 
 /// Time for which a node remembers that a bucket exists.
@@ -82,7 +83,7 @@ impl S3Api {
 
     /// Returns the bucket that the header `Host` names.
     pub(super) fn host_bucket(&self, head: &Parts) -> Option<String> {
-        subdomain(header(&head.headers, "host")?, &self.domains)
+        subdomain(header(&head.headers, HOST)?, &self.domains)
     }
 
     /// Verifies a signature. Returns its user, and a client with the rights of this user.
@@ -90,6 +91,7 @@ impl S3Api {
         &self,
         head: &Parts,
         signature: &Signature,
+        last_key: &LastDayKey,
     ) -> Result<(Option<Arc<User>>, Client, Option<ChunkSigner>), S3Error> {
         if !self.is_enabled {
             return Err(
@@ -99,7 +101,8 @@ impl S3Api {
         let GatewayResources { rules, clients, .. } = &*self.resources;
         check_host(head.version, &head.headers)?;
         let (user, secret) = self.find_user(signature.access_key()).await?;
-        let signer = signature.verify(head, &secret, self.now(), self.host_bucket(head).as_deref())?;
+        let signer =
+            signature.verify(head, &secret, self.now(), self.host_bucket(head).as_deref(), last_key)?;
         // Any page can sign as `anonymous`.
         if !is_link_of_user(head, signature) {
             rules.check(&head.headers, user.is_some(), || clients.member_addresses())?;

@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::http::HeaderMap;
+use axum::http::header::{AsHeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use bytes::Bytes;
 use kv_client::{Batch, Client, Error, Expect, Revision};
 
@@ -23,7 +24,7 @@ pub(super) fn no_such_key() -> S3Error {
 }
 
 /// Returns all headers with this name as one list.
-fn list_in(headers: &HeaderMap, name: &str) -> Option<String> {
+fn list_in(headers: &HeaderMap, name: impl AsHeaderName) -> Option<String> {
     let lists = headers.get_all(name).iter().map(|list| list.to_str().unwrap_or_default());
     lists.map(str::to_owned).reduce(|all, list| format!("{all},{list}"))
 }
@@ -54,7 +55,7 @@ pub(super) struct ReadConditions {
 
 impl ReadConditions {
     pub(super) fn of_read(headers: &HeaderMap) -> Self {
-        Self::named(headers, ["if-match", "if-none-match", "if-modified-since", "if-unmodified-since"])
+        Self::named(headers, [IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE])
     }
 
     pub(super) fn of_copy(headers: &HeaderMap) -> Self {
@@ -62,7 +63,7 @@ impl ReadConditions {
     }
 
     /// Ignores a date that is not valid, as RFC 9110 demands.
-    fn named(headers: &HeaderMap, [matches, differs, modified, unmodified]: [&str; 4]) -> Self {
+    fn named(headers: &HeaderMap, [matches, differs, modified, unmodified]: [impl AsHeaderName; 4]) -> Self {
         let time = |name| header(headers, name).and_then(parse_time);
         Self {
             matches: list_in(headers, matches),

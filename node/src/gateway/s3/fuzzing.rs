@@ -25,7 +25,7 @@ pub fn verify_signature(
 ) -> Result<Option<String>, (&'static str, String)> {
     let refusal = |error: SignatureError| (error.code(), error.to_string());
     let Some(signature) = Signature::parse(head).map_err(refusal)? else { return Ok(None) };
-    signature.verify(head, secret, now_seconds, host_bucket).map_err(refusal)?;
+    signature.verify(head, secret, now_seconds, host_bucket, &Default::default()).map_err(refusal)?;
     Ok(Some(signature.access_key().to_owned()))
 }
 
@@ -39,7 +39,7 @@ pub fn decode_chunks<'a>(
 ) -> Option<(Vec<u8>, Option<String>)> {
     let signer = match signed {
         Some((head, secret, now)) => {
-            Some(Signature::parse(head).ok()??.verify(head, secret, now, None).ok()??)
+            Some(Signature::parse(head).ok()??.verify(head, secret, now, None, &Default::default()).ok()??)
         }
         None => None,
     };

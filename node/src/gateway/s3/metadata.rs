@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::error::{REVISION, S3Code, S3Error};
 use super::xml_writer::XmlWriter;
 use crate::gateway::browser::content_type;
-use crate::gateway::checksum::{Checksum, ChecksumAlgorithm};
+use crate::gateway::checksum::{Checksum, ChecksumAlgorithm, to_hex};
 use crate::gateway::coding::BodyDigests;
 use crate::gateway::reply::{http_date, set};
 
@@ -184,10 +184,8 @@ impl ContentDigests {
 
     /// Returns the ETag without its quotes.
     pub(super) fn etag(&self) -> String {
-        let md5 = u128::from_be_bytes(self.md5);
-        self.parts
-            .as_ref()
-            .map_or_else(|| format!("{md5:032x}"), |parts| format!("{md5:032x}-{}", parts.count))
+        let md5 = to_hex(&self.md5);
+        if let Some(parts) = &self.parts { format!("{md5}-{}", parts.count) } else { md5 }
     }
 
     /// Returns the kind of the checksum, and its text.
@@ -309,12 +307,12 @@ impl ObjectInfo {
     }
 
     pub(super) fn quoted_etag(&self) -> String {
-        format!("\"{}\"", self.etag)
+        ["\"", &self.etag, "\""].concat()
     }
 
     /// Sets the headers that also the answer "not modified" has.
     pub(super) fn set_cache_headers(&self, response: &mut Response) {
-        set(response, ETAG, self.quoted_etag());
+        set(response, ETAG, format_args!("\"{}\"", self.etag));
         set(response, REVISION, self.revision);
         set(response, LAST_MODIFIED, http_date(self.modified));
         self.set_stored(response, &[ContentHeader::CacheControl, ContentHeader::Expires]);

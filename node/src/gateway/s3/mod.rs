@@ -40,7 +40,7 @@ use self::request::{S3Operation, S3Request};
 use super::body::RequestBody;
 use super::browser::RESOURCE_POLICY;
 use super::reply::{set, shortened};
-use super::signature::{Signature, SignatureError};
+use super::signature::{LastDayKey, Signature, SignatureError};
 
 /// State of the S3 API for one connection.
 pub(super) struct S3Connection {
@@ -48,13 +48,20 @@ pub(super) struct S3Connection {
     /// Address of the client.
     peer: String,
     replies: Account,
+    last_key: LastDayKey,
     /// True if a refusal was logged. Further ones are not, so that a client cannot fill the log.
     has_logged_refusal: AtomicBool,
 }
 
 impl S3Connection {
     pub(super) fn new(api: Arc<S3Api>, peer: String, replies: Account) -> Self {
-        Self { api, peer, replies, has_logged_refusal: AtomicBool::new(false) }
+        Self {
+            api,
+            peer,
+            replies,
+            last_key: LastDayKey::default(),
+            has_logged_refusal: AtomicBool::new(false),
+        }
     }
 
     pub(super) async fn respond(
@@ -69,7 +76,7 @@ impl S3Connection {
         let timer = api.shared.requests.begin_s3(name);
         let answer = async {
             let signature = signature.as_ref().map_err(S3Error::clone)?;
-            let (user, client, signer) = api.authenticate(&head, signature).await?;
+            let (user, client, signer) = api.authenticate(&head, signature, &self.last_key).await?;
             let may_be_embedded = is_link_of_user(&head, signature);
             let (api, replies, id) = (api.clone(), self.replies.clone(), id.clone());
             let request = request?.with_headers(head.headers)?;
@@ -94,7 +101,7 @@ impl S3Connection {
             }
             error.into_response(&id)
         });
-        set(&mut response, HeaderName::from_static("x-amz-request-id"), id);
+        set(&mut response, const { HeaderName::from_static("x-amz-request-id") }, id);
         response
     }
 

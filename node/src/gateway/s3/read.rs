@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use axum::http::header::{ACCEPT_RANGES, CONTENT_LENGTH};
+use axum::http::header::{ACCEPT_RANGES, CONTENT_LENGTH, IF_RANGE, RANGE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use kv_client::ContentHeader;
@@ -17,6 +17,9 @@ use crate::gateway::get::{FirstRead, as_body, set_partial};
 use crate::gateway::reply::set;
 use crate::gateway::request::AskedRange;
 
+/// Number of headers that suffices for most answers.
+const HEADERS_USUAL: usize = 12;
+
 /// Bytes of an object that an answer has.
 struct AnsweredBytes {
     /// `None`: all.
@@ -28,8 +31,8 @@ struct AnsweredBytes {
 impl S3Call {
     pub(super) async fn get_object(&self) -> Result<Response, S3Error> {
         let (request, key) = (&self.request, self.request.key());
-        let (conditions, if_range) = (ReadConditions::of_read(&request.headers), request.header("if-range"));
-        let (asked, part) = (request.header("range").and_then(AskedRange::parse), self.part_number()?);
+        let (conditions, if_range) = (ReadConditions::of_read(&request.headers), request.header(IF_RANGE));
+        let (asked, part) = (request.header(RANGE).and_then(AskedRange::parse), self.part_number()?);
         if asked.is_some() && part.is_some() {
             return Err(
                 S3Code::InvalidRequest.because("a request can have a Range or a partNumber, not both")
@@ -44,6 +47,7 @@ impl S3Call {
             return Err(self.missing_object(&request.bucket).await);
         };
         let (object, mut response) = (ObjectInfo::new(download.stored_info()), Response::default());
+        response.headers_mut().reserve(HEADERS_USUAL);
         object.set_cache_headers(&mut response);
         if !conditions.is_wanted(&object)? {
             *response.status_mut() = StatusCode::NOT_MODIFIED;

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use axum::http::header::AsHeaderName;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use base64::Engine as _;
@@ -75,7 +76,7 @@ enum PathLevel {
 struct S3Route {
     name: &'static str,
     operation: S3Operation,
-    method: &'static str,
+    method: Method,
     level: PathLevel,
     /// Parameters that the request must have, or [`COPY_SOURCE`].
     selectors: &'static [&'static str],
@@ -141,7 +142,7 @@ macro_rules! routes {
         &[$(S3Route {
             name: stringify!($name),
             operation: routes!(@operation $name $($operation)?),
-            method: stringify!($method),
+            method: Method::$method,
             level: PathLevel::$level,
             selectors: &$selectors,
             parameters: $parameters,
@@ -153,7 +154,7 @@ macro_rules! routes {
 }
 
 /// The first route that fits is taken.
-const ROUTES: &[S3Route] = {
+static ROUTES: &[S3Route] = {
     use FixedSetting::*;
     use S3Operation::{GetObject, GetSetting, ListObjects};
     routes! {
@@ -254,7 +255,7 @@ impl S3Request {
             parameters.contains_key(*name) || *name == COPY_SOURCE && head.headers.contains_key(*name)
         };
         let fits = |route: &&S3Route| {
-            (route.method, route.level) == (head.method.as_str(), level) && route.selectors.iter().all(has)
+            (route.level, &route.method) == (level, &head.method) && route.selectors.iter().all(has)
         };
         let route = ROUTES.iter().find(fits).ok_or_else(|| S3Error::not_implemented("this operation"))?;
         let (operation, name, is_head, headers) =
@@ -321,7 +322,7 @@ impl S3Request {
         [&self.bucket, "/", object].concat().into()
     }
 
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    pub(super) fn header(&self, name: impl AsHeaderName) -> Option<&str> {
         header(&self.headers, name)
     }
 
