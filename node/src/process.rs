@@ -54,7 +54,8 @@ pub(crate) fn cannot_write(why: &str) -> String {
 
 /// Reason why the program ends early: an exit code for scripts, and a message that says what happened and
 /// what to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct ExitError {
     /// Exit code of the process.
     pub code: Code,
@@ -78,14 +79,6 @@ impl ExitError {
         Self { code: Code::Damaged, message: message.to_string() }
     }
 }
-
-impl fmt::Display for ExitError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for ExitError {}
 
 impl From<ConfigError> for ExitError {
     fn from(e: ConfigError) -> Self {

@@ -97,7 +97,7 @@ impl FromStr for Address {
         let wrong = |hint| AddressError::Host { text: text.into(), host: host.into(), hint };
         let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let host = match bracketed {
-            Some(inner) if is_ipv6(inner) => inner,
+            Some(inner) if inner.parse::<std::net::Ipv6Addr>().is_ok() => inner,
             Some(_) => return Err(wrong("")),
             None if host.contains(':') => return Err(wrong("; write an IPv6 address as [ADDRESS]:PORT")),
             None if is_ipv4_or_name(host) => host,
@@ -110,10 +110,6 @@ impl FromStr for Address {
 fn parse_port(text: &str) -> Option<u16> {
     // `u16::from_str` would accept `+7400`.
     text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok()).flatten()
-}
-
-fn is_ipv6(text: &str) -> bool {
-    text.parse::<std::net::Ipv6Addr>().is_ok()
 }
 
 fn is_ipv4_or_name(text: &str) -> bool {

@@ -73,20 +73,16 @@ impl ConfigFile {
         if let Some(spec) = all().find(|spec| spec.key == key) {
             return Ok(Assignment { spec, raw: raw(value), origin });
         }
-        if is_section(key) {
-            let what = format!("setting {key:?}: it is a section, to be written as [{key}]");
-            return Err(ConfigError::Unknown { at: origin, what, hint: String::new() });
-        }
-        if let Some(hint) = misplaced(key) {
-            return Err(ConfigError::Unknown { at: origin, what: format!("setting {key:?}"), hint });
-        }
-        // A key with a dot is inside a known section. So it is an unknown setting, even if it is a table.
-        if value.is_table() && !key.contains('.') {
-            let hint = hint(key, sections());
-            return Err(ConfigError::Unknown { at: origin, what: format!("section {key:?}"), hint });
-        }
-        let hint = hint(key, all().map(|spec| spec.key));
-        Err(ConfigError::Unknown { at: origin, what: format!("setting {key:?}"), hint })
+        let (what, hint) = if is_section(key) {
+            (format!("setting {key:?}: it is a section, to be written as [{key}]"), String::new())
+        } else if value.is_table() && !key.contains('.') {
+            // A key with a dot is inside a known section. So it is an unknown setting, even if it is a table.
+            (format!("section {key:?}"), hint(key, sections()))
+        } else {
+            let similar = || hint(key, all().map(|spec| spec.key));
+            (format!("setting {key:?}"), misplaced(key).unwrap_or_else(similar))
+        };
+        Err(ConfigError::Unknown { at: origin, what, hint })
     }
 
     /// Returns the line that contains this byte.

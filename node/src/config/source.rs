@@ -62,10 +62,6 @@ impl Origins {
     pub fn of(&self, key: &str) -> &Origin {
         self.by_key.get(key).unwrap_or(&Origin::Default)
     }
-
-    pub(super) fn note(&mut self, key: &'static str, origin: Origin) {
-        self.by_key.insert(key, origin);
-    }
 }
 
 /// Raw value of a setting, with its source.
@@ -81,9 +77,9 @@ impl Assignment {
     pub fn apply(self, settings: &mut Settings, origins: &mut Origins) -> Result<(), ConfigError> {
         let Self { spec, raw, origin } = self;
         match (spec.field_mut)(settings).set(spec.kind, raw) {
-            Ok(()) => origins.note(spec.key, origin),
+            Ok(()) => origins.by_key.insert(spec.key, origin),
             Err(why) => return Err(ConfigError::Value { at: origin, key: spec.key, why }),
-        }
+        };
         Ok(())
     }
 }

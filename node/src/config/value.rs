@@ -72,17 +72,13 @@ impl SettingKind {
     pub(super) fn expected(self) -> &'static str {
         match self {
             SettingKind::Directory | SettingKind::File => "a path",
-            SettingKind::Address => "HOST:PORT",
-            SettingKind::Addresses => "HOST:PORT,...",
-            SettingKind::Members => "ID=HOST:PORT,...",
-            SettingKind::Hosts => "HOST,...",
-            SettingKind::Origins => "https://HOST,...",
             SettingKind::Storage => "a URL such as \"s3://bucket/path\", or a path",
             SettingKind::Switch => "true or false",
             SettingKind::Level => "one of off, error, warn, info, debug, trace",
             SettingKind::Count { .. } => "a whole number",
             SettingKind::Bytes { .. } => "a number of bytes such as 65536 or \"64MiB\"",
             SettingKind::Millis { .. } => "a whole number of milliseconds, or a time such as \"5s\"",
+            _ => self.value_name(),
         }
     }
 
@@ -112,6 +108,11 @@ impl SettingKind {
             | SettingKind::Millis { min, max } => Some((min, max)),
             _ => None,
         }
+    }
+
+    /// Returns true if the value is a list: then a TOML array of its items is accepted, too.
+    fn is_list(self) -> bool {
+        matches!(self, Self::Addresses | Self::Members | Self::Hosts | Self::Origins)
     }
 
     /// Formats a number of this kind for messages.
@@ -300,13 +301,10 @@ impl SettingValue for Address {
 }
 
 /// An empty text means `None`. So a flag can undo a value from the file.
-impl<T: FromStr<Err: fmt::Display> + fmt::Display> SettingValue for Option<T>
-where
-    T: Textual,
-{
+impl<T: Textual> SettingValue for Option<T> {
     fn set(&mut self, kind: SettingKind, raw: Raw) -> Result<(), String> {
         let text = match raw {
-            Raw::List(list) if T::LIST => list.join(","),
+            Raw::List(list) if kind.is_list() => list.join(","),
             other => text(kind.expected(), other)?,
         };
         *self = if text.is_empty() { None } else { Some(text.parse().map_err(|e: T::Err| e.to_string())?) };
@@ -319,34 +317,14 @@ where
 }
 
 /// Type of an optional setting that is written as a text, such as an address.
-pub(super) trait Textual {
-    /// True if the value is a list: then a TOML array of its items is accepted, too.
-    const LIST: bool;
-}
+pub(super) trait Textual: FromStr<Err: fmt::Display> + fmt::Display {}
 
-impl Textual for Address {
-    const LIST: bool = false;
-}
-
-impl Textual for StorageUrl {
-    const LIST: bool = false;
-}
-
-impl Textual for Addresses {
-    const LIST: bool = true;
-}
-
-impl Textual for WebHosts {
-    const LIST: bool = true;
-}
-
-impl Textual for WebOrigins {
-    const LIST: bool = true;
-}
-
-impl Textual for Cluster {
-    const LIST: bool = true;
-}
+impl Textual for Address {}
+impl Textual for StorageUrl {}
+impl Textual for Addresses {}
+impl Textual for WebHosts {}
+impl Textual for WebOrigins {}
+impl Textual for Cluster {}
 
 /// Log level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,6 +25,8 @@ use crate::raft::{MemberMetrics, RaftNode};
 
 /// Microseconds per second: converts the numbers of a histogram of durations.
 const MICROS: f64 = 1e6;
+/// Labels of a histogram that has none.
+const NO_LABELS: &str = "";
 
 /// Appends metrics to a text.
 #[derive(Debug)]
@@ -38,7 +40,12 @@ impl<'a> Metrics<'a> {
 
     /// Adds a gauge: a value that can increase and decrease.
     pub fn gauge(&mut self, name: &str, help: &str, value: u64) {
-        self.head(name, help, "gauge");
+        self.single(name, help, "gauge", value);
+    }
+
+    /// Adds a metric with one line.
+    fn single(&mut self, name: &str, help: &str, metric_type: &str, value: impl Display) {
+        self.head(name, help, metric_type);
         self.line(name, value);
     }
 
@@ -53,15 +60,13 @@ impl<'a> Metrics<'a> {
 
     /// Adds a counter: a value that only increases, until the node restarts.
     pub fn counter(&mut self, name: &str, help: &str, value: u64) {
-        self.head(name, help, "counter");
-        self.line(name, value);
+        self.single(name, help, "counter", value);
     }
 
     /// Adds a gauge with a fraction. Adds nothing if there is no value.
     fn ratio(&mut self, name: &str, help: &str, value: Option<f64>) {
         if let Some(value) = value {
-            self.head(name, help, "gauge");
-            self.line(name, value);
+            self.single(name, help, "gauge", value);
         }
     }
 
@@ -72,7 +77,7 @@ impl<'a> Metrics<'a> {
         help: &str,
         metric_type: &str,
         label: &str,
-        values: &[(&str, u64)],
+        values: &[(impl Display, impl Display)],
     ) {
         self.head(name, help, metric_type);
         for (label_value, value) in values {
@@ -106,21 +111,17 @@ impl<'a> Metrics<'a> {
         self.line(&format!("{name}_sum{labels}"), counts.sum as f64 / per_unit);
         self.line(&format!("{name}_count{labels}"), count);
     }
-}
 
-impl Metrics<'_> {
     /// Adds the version, and the use of processor, memory and files by the process. `started_ms`: start of the
     /// process, in milliseconds since 1970. The names `process_*` are those of all Prometheus clients.
     pub fn process(&mut self, started_ms: u64) {
         let version = [(env!("CARGO_PKG_VERSION"), 1)];
         self.by_label("kvnode_build_info", "Version of kvnode.", "gauge", "version", &version);
-        let name = "process_start_time_seconds";
-        self.head(name, "Start of the process, as a Unix timestamp in seconds.", "gauge");
-        self.line(name, started_ms as f64 / 1e3);
+        let help = "Start of the process, as a Unix timestamp in seconds.";
+        self.single("process_start_time_seconds", help, "gauge", started_ms as f64 / 1e3);
         let usage = process::usage();
-        let name = "process_cpu_seconds_total";
-        self.head(name, "Processor time in user and system mode, in seconds.", "counter");
-        self.line(name, usage.processor_time.as_secs_f64());
+        let help = "Processor time in user and system mode, in seconds.";
+        self.single("process_cpu_seconds_total", help, "counter", usage.processor_time.as_secs_f64());
         for (name, help, value) in [
             ("process_resident_memory_bytes", "Resident memory in bytes.", usage.resident_bytes),
             ("process_open_fds", "Open files and connections.", usage.open_files),
@@ -134,28 +135,18 @@ impl Metrics<'_> {
 
     /// Adds the use of connections, by kind.
     pub fn connections(&mut self, kinds: &[(&str, SlotStats)]) {
-        type Figure = (&'static str, &'static str, &'static str, fn(&SlotStats) -> u64);
-        let figures: [Figure; 4] = [
-            ("kvnode_connections", "Open connections, by kind.", "gauge", |slots| slots.open),
-            ("kvnode_connections_max", "Limit of open connections, by kind.", "gauge", |slots| slots.max),
-            ("kvnode_connections_accepted_total", "Connections accepted since start.", "counter", |slots| {
-                slots.accepted
-            }),
-            (
-                "kvnode_connections_refused_total",
-                "Connections refused since start, or closed before their first answer, because all others were busy.",
-                "counter",
-                |slots| slots.refused,
-            ),
-        ];
-        for (name, help, metric_type, value_of) in figures {
+        let mut add = |name, help, metric_type, value_of: fn(&SlotStats) -> u64| {
             let values: Vec<_> = kinds.iter().map(|(kind, slots)| (*kind, value_of(slots))).collect();
             self.by_label(name, help, metric_type, "kind", &values);
-        }
+        };
+        add("kvnode_connections", "Open connections, by kind.", "gauge", |slots| slots.open);
+        add("kvnode_connections_max", "Limit of open connections, by kind.", "gauge", |slots| slots.max);
+        let help = "Connections accepted since start.";
+        add("kvnode_connections_accepted_total", help, "counter", |slots| slots.accepted);
+        let help = "Connections refused since start, or closed before their first answer, because all others were busy.";
+        add("kvnode_connections_refused_total", help, "counter", |slots| slots.refused);
     }
-}
 
-impl Metrics<'_> {
     /// Adds the state of this member, and its view of the others.
     pub fn raft(&mut self, raft: &RaftNode) {
         let (status, leader) = (raft.own_status(), raft.leader());
@@ -189,23 +180,17 @@ impl Metrics<'_> {
 
     /// Adds reachability and progress of the other members.
     fn peers(&mut self, peers: &[MemberMetrics]) {
-        type Figure = (&'static str, &'static str, fn(&MemberMetrics) -> f64);
         if peers.is_empty() {
             return;
         }
-        let figures: [Figure; 3] = [
-            ("kvnode_peer_reachable", "1 if the member answers, else 0.", |peer| peer.is_reachable.into()),
-            ("kvnode_peer_stuck", "1 if the member makes no progress, else 0.", |peer| peer.is_stuck.into()),
-            ("kvnode_peer_last_contact_seconds", "Seconds since the member last answered.", |peer| {
-                peer.silence.as_secs_f64()
-            }),
-        ];
-        for (name, help, value_of) in figures {
-            self.head(name, help, "gauge");
-            for peer in peers {
-                self.line(&format!("{name}{{node=\"{}\"}}", peer.id), value_of(peer));
-            }
-        }
+        let mut add = |name, help, value_of: fn(&MemberMetrics) -> f64| {
+            let values: Vec<_> = peers.iter().map(|peer| (peer.id, value_of(peer))).collect();
+            self.by_label(name, help, "gauge", "node", &values);
+        };
+        add("kvnode_peer_reachable", "1 if the member answers, else 0.", |peer| peer.is_reachable.into());
+        add("kvnode_peer_stuck", "1 if the member makes no progress, else 0.", |peer| peer.is_stuck.into());
+        let help = "Seconds since the member last answered.";
+        add("kvnode_peer_last_contact_seconds", help, |peer| peer.silence.as_secs_f64());
     }
 
     /// Adds the problems that this node knows.
@@ -223,12 +208,7 @@ impl Metrics<'_> {
             self.line(&format!("{name}{{kind=\"{kind}\"{node}}}"), 1);
         }
     }
-}
 
-/// Labels of a histogram that has none.
-const NO_LABELS: &str = "";
-
-impl Metrics<'_> {
     /// Adds the metrics of the log, and of the applied entries. Never waits for a disk.
     pub fn log(&mut self, store: &Store) {
         let applied = store.applied().map_or(0, |at| at.index);
@@ -277,23 +257,15 @@ impl Metrics<'_> {
     }
 
     fn levels(&mut self, levels: &[Level]) {
-        type Figure = (&'static str, &'static str, fn(&Level) -> u64);
-        let figures: [Figure; 4] = [
-            ("kvnode_level_tables", "Tables of a level.", |level| level.tables),
-            ("kvnode_level_bytes", "Table bytes by level.", |level| level.bytes),
-            ("kvnode_level_entries", "Versions by level.", |level| level.entries),
-            (
-                "kvnode_level_value_bytes",
-                "Bytes of value log data that the tables of a level point to.",
-                |level| level.value_bytes,
-            ),
-        ];
-        for (name, help, value_of) in figures {
-            self.head(name, help, "gauge");
-            for level in levels {
-                self.line(&format!("{name}{{level=\"{}\"}}", level.level), value_of(level));
-            }
-        }
+        let mut add = |name, help, value_of: fn(&Level) -> u64| {
+            let values: Vec<_> = levels.iter().map(|level| (level.level, value_of(level))).collect();
+            self.by_label(name, help, "gauge", "level", &values);
+        };
+        add("kvnode_level_tables", "Tables of a level.", |level| level.tables);
+        add("kvnode_level_bytes", "Table bytes by level.", |level| level.bytes);
+        add("kvnode_level_entries", "Versions by level.", |level| level.entries);
+        let help = "Bytes of value log data that the tables of a level point to.";
+        add("kvnode_level_value_bytes", help, |level| level.value_bytes);
     }
 
     fn sizes(&mut self, stats: &Stats) {
@@ -373,24 +345,14 @@ impl Metrics<'_> {
 
     fn caches(&mut self, stats: &Stats) {
         let (blocks, values) = (&stats.block_cache, &stats.value_cache);
-        let both = |blocks, values| [("blocks", blocks), ("values", values)];
+        let mut add = |name, help, metric_type, blocks: u64, values: u64| {
+            self.by_label(name, help, metric_type, "cache", &[("blocks", blocks), ("values", values)]);
+        };
         let help = "Cache hits since start, by cache.";
-        self.by_label("kvnode_cache_hits_total", help, "counter", "cache", &both(blocks.hits, values.hits));
+        add("kvnode_cache_hits_total", help, "counter", blocks.hits, values.hits);
         let help = "Cache misses since start, by cache.";
-        self.by_label(
-            "kvnode_cache_misses_total",
-            help,
-            "counter",
-            "cache",
-            &both(blocks.misses, values.misses),
-        );
-        self.by_label(
-            "kvnode_cache_bytes",
-            "Bytes in memory.",
-            "gauge",
-            "cache",
-            &both(blocks.bytes, values.bytes),
-        );
+        add("kvnode_cache_misses_total", help, "counter", blocks.misses, values.misses);
+        add("kvnode_cache_bytes", "Bytes in memory.", "gauge", blocks.bytes, values.bytes);
         self.gauge("kvnode_open_tables", "Open table files.", blocks.open_files);
     }
 

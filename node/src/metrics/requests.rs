@@ -37,7 +37,7 @@ pub struct Requests {
 }
 
 /// Requests of one service. All its connections share this.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ServiceRequests {
     /// Value of the label `service`.
     name: &'static str,
@@ -137,7 +137,7 @@ fn kind_of_refusal(declined: &Declined) -> &'static str {
 
 impl Default for Requests {
     fn default() -> Self {
-        let service = |name| Arc::new(ServiceRequests::new(name));
+        let service = |name| Arc::new(ServiceRequests { name, ..ServiceRequests::default() });
         let (reads, writes) = Default::default();
         Self {
             kv: service("kv"),
@@ -209,17 +209,6 @@ impl Requests {
 }
 
 impl ServiceRequests {
-    fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            methods: List::default(),
-            in_progress: AtomicU64::default(),
-            received_bytes: AtomicU64::default(),
-            sent_bytes: AtomicU64::default(),
-            refused: Arc::default(),
-        }
-    }
-
     /// Wraps the byte stream of a connection, so that its bytes are counted.
     pub fn count_bytes(self: &Arc<Self>, io: BoxIo) -> BoxIo {
         let (receiver, sender) = (self.clone(), self.clone());
