@@ -303,7 +303,9 @@ impl DiskGuard {
         // Each sync writes whole blocks, and even a short entry may be synced alone.
         let bytes = bytes.max(1).next_multiple_of(BLOCK as u64);
         let admitted = self.0.admitted.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        if admitted > self.unmeasured_max() {
+        let reserve_bytes = self.0.reserve_file.bytes_max();
+        let unmeasured_max = if reserve_bytes == 0 { UNMEASURED_MAX } else { reserve_bytes / 2 };
+        if admitted > unmeasured_max {
             let (guard, store) = (self.clone(), store.clone());
             let measured = crate::tasks::run_blocking(move || guard.measure(&store)).await;
             measured.map_err(|error| {
@@ -314,14 +316,6 @@ impl DiskGuard {
         let subtract = |available: u64| Some(available.saturating_sub(bytes));
         let _ = self.0.available.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
         Ok(())
-    }
-
-    /// Returns the number of bytes that may be admitted before the free space is measured again.
-    fn unmeasured_max(&self) -> u64 {
-        match self.0.reserve_file.bytes_max() {
-            0 => UNMEASURED_MAX,
-            bytes => bytes / 2,
-        }
     }
 
     /// Returns an error unless `bytes` bytes fit on the disk, and 1/`kept_divisor` of the reserve file then

@@ -25,8 +25,8 @@ use super::Repairer;
 use crate::members::MemberPoll;
 use crate::members::state::rebuild_command;
 use crate::raft::peer::wire::ComparisonStep;
-use crate::raft::peer::{CallError, Contact, PeerConnection};
-use crate::raft::{Core, DIFFERS, Handover};
+use crate::raft::peer::{CallError, Contact, PeerConnection, peer_call};
+use crate::raft::{Core, DIFFERS, Handover, problem_of};
 use crate::tasks::run_blocking;
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
@@ -82,10 +82,7 @@ impl Comparing<'_> {
         let ask = |(id, member): &(u64, PeerConnection)| {
             let (id, member, step) = (*id, member.clone(), step(*id));
             async move {
-                let asking = member.call(deadline, |peer, context, from| async move {
-                    peer.compare(context, from, step).await
-                });
-                match asking.await {
+                match member.call(deadline, peer_call!(compare(step))).await {
                     Ok(answer) => Ok((id, answer)),
                     Err(CallError::UnknownCall(_)) => {
                         Err(format!("node {id} runs an older version of kvnode"))
@@ -120,10 +117,7 @@ impl Comparing<'_> {
         let ask = |(id, member): &(u64, PeerConnection)| {
             let (id, member, from) = (*id, member.clone(), from.clone());
             async move {
-                let asking = member.call(HASH_DEADLINE, |peer, context, envelope| async move {
-                    peer.range_end(context, envelope, index, from).await
-                });
-                match asking.await {
+                match member.call(HASH_DEADLINE, peer_call!(range_end(index, from))).await {
                     Err(CallError::UnknownCall(_)) => Ok(None),
                     end => end.map_err(|error| format!("node {id}: {error}")),
                 }
@@ -289,7 +283,7 @@ impl Contents {
             ),
         };
         let command = has_majority.then(|| rebuild_command(&self.core, id));
-        Problem { node: Some(id), kind: DIFFERS.into(), message, command }
+        Problem { command, ..problem_of(id, DIFFERS, message) }
     }
 
     /// Forgets the result of the last comparison, because a snapshot has replaced the contents.
@@ -361,9 +355,7 @@ impl Contents {
             ));
         }
         let member = self.core.peers().separate(id);
-        let asking = member.call(STEP_DEADLINE, |peer, context, from| async move {
-            peer.space_for_snapshot(context, from, bytes).await
-        });
+        let asking = member.call(STEP_DEADLINE, peer_call!(space_for_snapshot(bytes)));
         asking.await.map_err(|error| error.to_string())
     }
 

@@ -1,6 +1,6 @@
 //! Repairs damaged data with copies from other members.
 //!
-//! A read that meets damage waits for a round of repairs, and then succeeds:
+//! A read that meets damage waits for a round of repairs, and tries again. It fails if no other member has sent a copy.
 //! - A damaged **value** or **log entry** is fetched, and returned from memory.
 //! - A damaged **table** is written anew at once. Other members list the versions that it has lost.
 //!
@@ -28,7 +28,7 @@ use self::contents::Contents;
 use self::requests::{Healing, REQUESTS_MAX, RoundRequest};
 use crate::members::state::Members;
 use crate::raft::peer::wire::{VersionRange, WireEntry};
-use crate::raft::peer::{CallError, PeerConnection};
+use crate::raft::peer::{CallError, PeerConnection, peer_call};
 use crate::raft::{Core, Undecided, to_vlog_entry};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
@@ -176,10 +176,7 @@ impl Round<'_> {
     async fn fetch_entry(&mut self, damaged: &DamagedEntry) -> Result<(), String> {
         let at = damaged.at.into();
         let ask = |member: PeerConnection| async move {
-            let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
-                peer.entry(context, from, at).await
-            });
-            asking.await
+            member.call_while_moving(ANSWER_DEADLINE, peer_call!(entry(at))).await
         };
         let copy: WireEntry = self.ask(ask).await.ok_or("no other member has it")?;
         // This verifies the values.
@@ -218,9 +215,7 @@ impl Round<'_> {
         let ask = |member: PeerConnection| {
             let key = key.clone();
             async move {
-                let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
-                    peer.value(context, from, key, revision).await
-                });
+                let asking = member.call_while_moving(ANSWER_DEADLINE, peer_call!(value(key, revision)));
                 Ok(asking.await?.and_then(|found| found.unpack().ok()))
             }
         };
@@ -317,17 +312,14 @@ impl Round<'_> {
             let range = range.clone();
             async move {
                 let same_range = range.clone();
-                let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
-                    peer.versions_with_metadata(context, from, same_range).await
-                });
+                let asking =
+                    member.call_while_moving(ANSWER_DEADLINE, peer_call!(versions_with_metadata(same_range)));
                 match asking.await {
                     // Such a member answers only if it has applied `range.applied`. No version has metadata then.
                     Err(CallError::UnknownCall(_)) => {}
                     page => return page.map(|page| page.try_into().ok()),
                 }
-                let asking = member.call_while_moving(ANSWER_DEADLINE, |peer, context, from| async move {
-                    peer.versions(context, from, range).await
-                });
+                let asking = member.call_while_moving(ANSWER_DEADLINE, peer_call!(versions(range)));
                 asking.await.map(|page| page.try_into().ok())
             }
         };
@@ -453,11 +445,7 @@ async fn decide(core: &Core, index: u64) -> Option<Evaluation> {
     loop {
         let mut unaware = 0;
         for id in core.others() {
-            let member = core.peers().control(id);
-            let asking = member.call(ANSWER_DEADLINE, |peer, context, from| async move {
-                peer.outcome(context, from, index).await
-            });
-            match asking.await {
+            match core.peers().control(id).call(ANSWER_DEADLINE, peer_call!(outcome(index))).await {
                 Ok(Some(encoded)) => return Evaluation::decode(&encoded).ok(),
                 Ok(None) => unaware += 1,
                 Err(error) => tracing::debug!(target: LOG, %error, id, index, "no outcome of an entry"),

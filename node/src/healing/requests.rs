@@ -28,7 +28,7 @@ const EXPORT_ROUNDS_MAX: usize = 1_000;
 /// Result of a round of repairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Healing {
-    /// The damage is repaired, as far as other members have sent the data.
+    /// The round has ended. Damage remains where a repair has failed, or no other member has sent the data.
     Done,
     /// The repair of a table waits until a scan has ended. Other members can answer meanwhile.
     Delayed,

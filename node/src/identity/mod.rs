@@ -319,18 +319,11 @@ impl MembershipView {
     /// # Errors
     /// The reason why the sender refuses the directory.
     pub(crate) fn accepted_by(&self, envelope: &Envelope) -> Result<(), MessageRefusal> {
-        let own = &self.credentials;
         // A sender without client writes refuses no directory: its membership may be outdated.
         if planted_bug::is("any data directory counts") || !envelope.from.cluster.holds_writes() {
             return Ok(());
         }
-        match envelope.recorded {
-            None => Err(MessageRefusal::NotAMember),
-            Some(Directory::Awaited) => Ok(()),
-            Some(Directory::Is(number)) if number == own.directory => Ok(()),
-            Some(Directory::Unrecorded) if own.cluster.holds_writes() => Ok(()),
-            Some(Directory::Is(_) | Directory::Unrecorded) => Err(MessageRefusal::Replaced),
-        }
+        check_recorded(envelope.recorded, &self.credentials)
     }
 
     /// Returns true if the sender has a later membership of the same bootstrap.
@@ -352,13 +345,18 @@ impl MembershipView {
             // ends before that change.
             return Ok(());
         }
-        match self.directories.get(&sender.node) {
-            None => Err(MessageRefusal::NotAMember),
-            Some(Directory::Awaited) => Ok(()),
-            Some(Directory::Is(number)) if *number == sender.directory => Ok(()),
-            Some(Directory::Unrecorded) if sender.cluster.holds_writes() => Ok(()),
-            Some(Directory::Is(_) | Directory::Unrecorded) => Err(MessageRefusal::Replaced),
-        }
+        check_recorded(self.directories.get(&sender.node).copied(), sender)
+    }
+}
+
+/// Checks whether the directory of a node counts for a membership that has this record of it.
+fn check_recorded(recorded: Option<Directory>, node: &Credentials) -> Result<(), MessageRefusal> {
+    match recorded {
+        None => Err(MessageRefusal::NotAMember),
+        Some(Directory::Awaited) => Ok(()),
+        Some(Directory::Is(number)) if number == node.directory => Ok(()),
+        Some(Directory::Unrecorded) if node.cluster.holds_writes() => Ok(()),
+        Some(Directory::Is(_) | Directory::Unrecorded) => Err(MessageRefusal::Replaced),
     }
 }
 

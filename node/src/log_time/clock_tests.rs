@@ -106,16 +106,16 @@ async fn clock_far_ahead_is_adopted_at_once_on_request() {
     node.write(put(Expiry::after(now, Duration::from_secs(3600)))).await.unwrap();
     set(in_90_days);
     assert_eq!(node.log_time().await.unwrap(), now, "the clock of a running node jumps");
-    assert_eq!(node.time().problem(1), None);
+    assert_eq!(node.core().time().problem(1), None);
     set(NOW);
-    node.time().record_offsets().await.unwrap();
+    node.core().time().record_offsets().await.unwrap();
     node.shutdown().await;
     store.close().unwrap();
 
     set(in_90_days);
     let (node, store) = start_on(&disk, wall).await;
     assert_eq!(node.log_time().await.unwrap(), now);
-    let problem = node.time().problem(1).unwrap();
+    let problem = node.core().time().problem(1).unwrap();
     // 90 days, as `humantime` formats them.
     assert!(problem.message.contains("2months 29days"), "{}", problem.message);
     assert_eq!(problem.command.as_deref(), Some("kvadmin cluster trust-clock"));
@@ -123,7 +123,7 @@ async fn clock_far_ahead_is_adopted_at_once_on_request() {
     node.trust_clock().await.unwrap();
     assert_eq!(u64::from(store.log_time()), in_90_days);
     assert_eq!(store.get(b"k", None).unwrap(), None);
-    assert_eq!(node.time().problem(1), None);
+    assert_eq!(node.core().time().problem(1), None);
     node.shutdown().await;
     store.close().unwrap();
 }

@@ -11,8 +11,8 @@ use kv_api::transport::client::connect_to_node;
 use kv_api::transport::{PreambleError, TlsError};
 use tokio::time::timeout;
 
-use crate::raft::Core;
 use crate::raft::peer::CONTROL;
+use crate::raft::{Core, problem_of};
 use crate::tls;
 
 /// Time limit for the connection to one member.
@@ -44,7 +44,7 @@ async fn check_connection(core: &Core, id: u64, address: String) -> Result<(), O
         core.id(),
         tls::explain(&error)
     );
-    Err(Some(Problem { node: Some(id), kind: "certificate-refused".into(), message, command: None }))
+    Err(Some(problem_of(id, "certificate-refused", message)))
 }
 
 /// Returns true if one side refuses the certificate of the other. A wrong name does not count: another node

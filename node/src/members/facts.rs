@@ -30,8 +30,8 @@ use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
 use crate::raft::features::{Feature, LOG_CHECKSUM, PREFIX};
-use crate::raft::peer::{CallError, StatusReport};
-use crate::raft::{Bootstrap, Core, DIFFERS};
+use crate::raft::peer::{CallError, StatusReport, peer_call};
+use crate::raft::{Bootstrap, Core, DIFFERS, problem_of};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
 const LOG: &str = "kvnode::raft::facts";
@@ -57,7 +57,7 @@ pub(crate) struct Facts {
     /// ([`kv_lsm::Store::log_checksums`]).
     pub checksums: Vec<(u64, u64)>,
     /// True while value GC is paused.
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub gc_paused: bool,
     /// Figures for the status page.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -110,10 +110,6 @@ impl LoadCounts {
             write_micros: increase(self.write_micros, earlier.write_micros),
         }
     }
-}
-
-fn is_false(value: &bool) -> bool {
-    !value
 }
 
 impl Facts {
@@ -265,13 +261,7 @@ impl MemberFacts {
         match last {
             Some(Told::Nothing(asked)) if asked.elapsed() < OLD_VERSION_INTERVAL => Told::Nothing(*asked),
             _ if id == self.core.id() => Told::Facts(self.own()),
-            _ => {
-                let member = self.core.peers().control(id);
-                let asked = member.call(ANSWER_DEADLINE, |peer, context, from| async move {
-                    peer.facts(context, from).await
-                });
-                Told::by(asked).await
-            }
+            _ => Told::by(self.core.peers().control(id).call(ANSWER_DEADLINE, peer_call!(facts()))).await,
         }
     }
 
@@ -406,10 +396,7 @@ impl MemberFacts {
             return Ok(());
         }
         let stranger = self.core.peers().separate(id);
-        let asked = stranger.call_at(addr, ANSWER_DEADLINE, |peer, context, from| async move {
-            peer.facts(context, from).await
-        });
-        match Told::by(asked).await {
+        match Told::by(stranger.call_at(addr, ANSWER_DEADLINE, peer_call!(facts()))).await {
             // The node may not run yet. It gets no vote until it has named all features.
             Told::NoAnswer(_) => Ok(()),
             told => match self.missing_in(Some(&told)) {
@@ -449,11 +436,11 @@ impl MemberFacts {
         let others = told.map(|(id, told)| (id, matches!(told, Told::Facts(Facts { gc_paused: true, .. }))));
         let paused = others.filter(|(id, _)| *id != own.0).chain([own]).filter(|(_, is_paused)| *is_paused);
         let addresses: BTreeMap<u64, String> = self.core.addresses().into_iter().collect();
-        let notice = |(id, _)| Problem {
-            node: Some(id),
-            kind: "gc-paused".into(),
-            message: format!("value GC of node {id} is paused, so overwritten values keep their disk space"),
-            command: Some(command("vlog gc resume", addresses.get(&id).cloned().into_iter())),
+        let notice = |(id, _)| {
+            let message =
+                format!("value GC of node {id} is paused, so overwritten values keep their disk space");
+            let command = Some(command("vlog gc resume", addresses.get(&id).cloned().into_iter()));
+            Problem { command, ..problem_of(id, "gc-paused", message) }
         };
         paused.map(notice).collect()
     }
@@ -465,11 +452,8 @@ impl MemberFacts {
         if members.len() == 1 || members.iter().any(|(id, _)| !told.contains_key(id)) {
             return Vec::new();
         }
-        let notice = |feature: Feature, (id, why): (u64, String)| Problem {
-            node: Some(id),
-            kind: "feature".into(),
-            message: format!("{} begins once all nodes support it, and {why}", feature.title),
-            command: None,
+        let notice = |Feature { title, .. }, (id, why): (u64, String)| {
+            problem_of(id, "feature", format!("{title} begins once all nodes support it, and {why}"))
         };
         let waits = |feature| self.waits_for(feature).into_iter().map(move |member| notice(feature, member));
         self.waiting().flat_map(waits).collect()
@@ -505,7 +489,7 @@ impl MemberFacts {
                 )
             };
             let command = has_majority.then(|| rebuild_command(&self.core, *id));
-            Problem { node: Some(*id), kind: DIFFERS.into(), message, command }
+            Problem { command, ..problem_of(*id, DIFFERS, message) }
         };
         differing.iter().map(problem).collect()
     }

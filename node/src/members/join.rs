@@ -269,8 +269,7 @@ impl Joining {
                 answer = call(admin.client.clone()) => Ok((welcome, answer.map_err(unavailable)?)),
             }
         };
-        let late = || KvError::Unavailable("no answer in time".into());
-        timeout(ADMIN_DEADLINE, asking).await.map_err(|_| late())?
+        timeout(ADMIN_DEADLINE, asking).await.map_err(|_| unavailable("no answer in time"))?
     }
 }
 

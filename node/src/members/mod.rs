@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::facts::MemberFacts;
 use self::state::{Answer, INTERVAL, Members, committed};
-use crate::raft::peer::StatusReport;
+use crate::raft::peer::{StatusReport, peer_call};
 use crate::raft::{Core, Directories};
 
 /// Poll of all members, and the reports that follow from it.
@@ -76,9 +76,7 @@ impl MemberPoll {
         let connection = self.core.peers().control(id);
         let deadline = self.core.health().answer_deadline();
         let started = Instant::now();
-        let asked =
-            connection.call(deadline, |peer, context, from| async move { peer.status(context, from).await });
-        let report = match timeout(deadline, asked).await {
+        let report = match timeout(deadline, connection.call(deadline, peer_call!(status()))).await {
             Ok(Ok(report)) => Ok(report),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("no answer within {} ms", deadline.as_millis())),

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::disk::{DISK_FULL, DISK_LOW};
 use crate::raft::peer::{Contacts, StatusReport};
-use crate::raft::{Core, DIFFERS};
+use crate::raft::{Core, DIFFERS, problem_of};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
 const LOG: &str = "kvnode::raft::members";
@@ -262,8 +262,7 @@ impl Members {
     ) -> Option<Problem> {
         let Answer { id, addr, report, .. } = answer;
         let problem = |kind: &str, state: &State, command| {
-            let message = format!("node {id} at {addr} {state}");
-            Some(Problem { node: Some(*id), kind: kind.into(), message, command })
+            Some(Problem { command, ..problem_of(*id, kind, format!("node {id} at {addr} {state}")) })
         };
         if let Err(why) = report {
             // Names no command that replaces the member: it may be healthy, and only its address wrong.
@@ -271,7 +270,7 @@ impl Members {
                 "node {id} at {addr} {}; start it, or check its address and the network (docs/runbook.md)",
                 State::Unreachable(why.clone())
             );
-            return Some(Problem { node: Some(*id), kind: "down".into(), message, command: None });
+            return Some(problem_of(*id, "down", message));
         }
         let (state, round_trip) = {
             let seen = self.seen.lock();
@@ -286,7 +285,7 @@ impl Members {
                      set raft.election_timeout_ms_min to {at_least} or more on all nodes, and \
                      raft.election_timeout_ms_max to twice that"
                 );
-                Some(Problem { node: Some(*id), kind: "distant".into(), message, command: None })
+                Some(problem_of(*id, "distant", message))
             }
             State::Refuses(_) => problem("refuses", &state, None),
             // The member receives no entries. Suggest another leader, because a new leader determines again

@@ -167,7 +167,7 @@ impl<'a> Metrics<'a> {
         let help = "Index of the last entry that this node knows to be committed.";
         self.gauge("kvnode_raft_commit_index", help, status.committed);
         let help = "Repairs of damaged data since start, by what was repaired.";
-        self.by_label("kvnode_repairs_total", help, "counter", "of", &raft.repair_counts());
+        self.by_label("kvnode_repairs_total", help, "counter", "of", &raft.repairer().repair_counts());
     }
 
     /// Adds the results of scrubs.

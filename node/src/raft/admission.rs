@@ -169,7 +169,11 @@ impl Admission {
         {
             return view.clone();
         }
-        let view = Arc::new(self.compute_view(&membership, &basis));
+        let at = membership.log_id().as_ref().map(position);
+        let Inner { node, directory, cluster_id, .. } = *self.0;
+        let members = membership.membership().nodes().map(|(id, member)| (*id, member.clone())).collect();
+        let (own, holds) = ((node, directory), (holds_entries, has_data));
+        let view = Arc::new(MembershipView::new(own, cluster_id, holds, is_committed, at, &members));
         *last = Some((basis, view.clone()));
         view
     }
@@ -184,14 +188,6 @@ impl Admission {
             self.0.is_committed.store(true, Ordering::Relaxed);
         }
         self.0.is_committed.load(Ordering::Relaxed)
-    }
-
-    fn compute_view(&self, membership: &StoredRaftMembership, basis: &Basis) -> MembershipView {
-        let at = membership.log_id().as_ref().map(position);
-        let Inner { node, directory, cluster_id, .. } = *self.0;
-        let members = membership.membership().nodes().map(|(id, member)| (*id, member.clone())).collect();
-        let holds = (basis.holds_entries, basis.has_data);
-        MembershipView::new((node, directory), cluster_id, holds, basis.is_committed, at, &members)
     }
 
     /// Returns the credentials that go with each message.
@@ -282,12 +278,8 @@ impl Admission {
         self.view().admit(from)
     }
 
-    /// Records that another node has refused a message of this node.
-    pub(super) fn record_refusal(&self, from: &Credentials, why: MessageRefusal) {
-        self.remember(from, Some(why));
-    }
-
-    fn remember(&self, from: &Credentials, their_refusal: Option<MessageRefusal>) {
+    /// Records the last message of another node, and the reason if that node refuses this one.
+    pub(super) fn remember(&self, from: &Credentials, their_refusal: Option<MessageRefusal>) {
         let mut messages = self.0.messages.lock();
         if messages.len() < PEERS_MAX || messages.contains_key(&from.node) {
             messages.insert(from.node, Message { received: Instant::now(), from: *from, their_refusal });

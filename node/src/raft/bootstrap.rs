@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::core::Core;
-use super::peer::ReportedBy;
+use super::peer::{ReportedBy, peer_call};
 use super::restored::DIFFERS;
 use super::types::{RaftMembership, Step, StoredRaftMembership};
 use crate::config::Address;
@@ -381,10 +381,7 @@ impl DirectoryRecorder {
         if own.is_empty() || member == self.core.id() {
             return true;
         }
-        let connection = self.core.peers().control(member);
-        let sent = connection
-            .call(ANSWER_DEADLINE, |peer, context, from| async move { peer.moved(context, from, own).await });
-        let sent = sent.await;
+        let sent = self.core.peers().control(member).call(ANSWER_DEADLINE, peer_call!(moved(own))).await;
         if let Err(error) = &sent {
             tracing::debug!(%error, "node {member} has not taken the address of this node");
         }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::admission::Admission;
 use super::health::Health;
-use super::peer::{PeerConnection, Peers};
+use super::peer::{Peers, peer_call};
 use super::restored::Comparison;
 use super::start::NodeConfig;
 use super::storage::StateMachine;
@@ -57,7 +57,6 @@ type ReadIndexes = Combiner<(), ReadIndex>;
 pub(crate) struct Core {
     node_id: u64,
     raft: Raft<TypeConfig, StateMachine>,
-    store: Arc<Store>,
     peers: Peers,
     health: Health,
     time: NodeClock,
@@ -87,7 +86,6 @@ impl Core {
         Self {
             node_id: config.node_id,
             raft,
-            store: peers.store.clone(),
             comparison: Comparison::new(&peers.store),
             peers,
             health: Health::new(&config.election_timeout_ms),
@@ -105,7 +103,7 @@ impl Core {
     }
 
     pub(crate) fn store(&self) -> &Arc<Store> {
-        &self.store
+        &self.peers.store
     }
 
     pub(crate) fn peers(&self) -> &Peers {
@@ -143,10 +141,8 @@ impl Core {
 
     /// Returns all members and their addresses.
     pub(crate) fn addresses(&self) -> Vec<(u64, String)> {
-        let metrics = self.raft.metrics();
-        let now = metrics.borrow_watched();
-        let nodes = now.membership_config.membership().nodes();
-        nodes.map(|(id, node)| (*id, node.addr.clone())).collect()
+        let membership = self.admission().membership();
+        membership.membership().nodes().map(|(id, node)| (*id, node.addr.clone())).collect()
     }
 
     /// Returns true if this node leads, as far as it knows.
@@ -269,12 +265,12 @@ impl Core {
                 ServerState::Shutdown => Role::Down,
             },
             term: metrics.current_term,
-            first_log: self.store.log().state().purged.map_or(0, |at| at.index + 1),
+            first_log: self.store().log().state().purged.map_or(0, |at| at.index + 1),
             last_log: metrics.last_log_index.unwrap_or_default(),
-            committed: self.store.log().committed_next().saturating_sub(1),
-            applied: self.store.applied().map_or(0, |at| at.index),
-            flushed: self.store.flushed().map_or(0, |at| at.index),
-            log_time: self.store.log_time().into(),
+            committed: self.store().log().committed_next().saturating_sub(1),
+            applied: self.store().applied().map_or(0, |at| at.index),
+            flushed: self.store().flushed().map_or(0, |at| at.index),
+            log_time: self.store().log_time().into(),
         }
     }
 
@@ -287,7 +283,7 @@ impl Core {
                     let core = self.clone();
                     move |reads: Vec<()>| async move { for_all(&reads, core.ask_read_index_of_leader().await) }
                 };
-                self.read_indexes_of_leader.join((), |_, ()| true, ask).await.unwrap_or_else(aborted)?
+                self.read_indexes_of_leader.join((), |_, ()| true, ask).await.ok_or_else(stopping)??
             }
             other => other?,
         };
@@ -297,7 +293,7 @@ impl Core {
 
     /// Returns once this node has applied the entry `index`, which must be committed.
     pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), KvError> {
-        if self.store.applied().is_some_and(|applied| applied.index >= index) {
+        if self.store().applied().is_some_and(|applied| applied.index >= index) {
             return Ok(());
         }
         let wait = self.raft.wait(Some(READ_DEADLINE));
@@ -315,7 +311,7 @@ impl Core {
             let core = self.clone();
             move |reads: Vec<()>| async move { for_all(&reads, core.confirm_read_index().await) }
         };
-        self.read_indexes.join((), |_, ()| true, confirm).await.unwrap_or_else(aborted)
+        self.read_indexes.join((), |_, ()| true, confirm).await.ok_or_else(stopping)?
     }
 
     /// Asks the leader that this node knows when the round begins: there may have been an election since the
@@ -323,7 +319,10 @@ impl Core {
     async fn ask_read_index_of_leader(&self) -> Result<Option<Position>, KvError> {
         match self.not_leading() {
             KvError::NotLeader { leader: Some((id, _)) } if id != self.node_id => {
-                let index = ask_leader(&self.peers.control(id)).await?;
+                let answer = self.peers.control(id).call(READ_DEADLINE, peer_call!(read_index())).await;
+                let silent = |why| KvError::Unavailable(format!("the leader does not answer: {why}"));
+                // The inner error is the answer of the leader.
+                let index = answer.map_err(silent)??.map(Position::from);
                 let checked = index.map_or(Ok(()), |at| self.comparison.check_read(at));
                 checked.map(|()| index).map_err(KvError::Unavailable)
             }
@@ -334,7 +333,7 @@ impl Core {
     /// Makes a majority confirm that this node leads, and returns its read index.
     async fn confirm_read_index(self: &Arc<Self>) -> Result<Option<Position>, KvError> {
         if planted_bug::is("lease outlives its leader") && self.is_leader() {
-            return Ok(self.store.applied());
+            return Ok(self.store().applied());
         }
         let heartbeat_if_outdated = true;
         let confirmation = LinearizerOption::new(Some(self.read_lease), heartbeat_if_outdated);
@@ -346,7 +345,7 @@ impl Core {
                 self.advance_log_time().await;
                 // `advance_log_time` may have applied a timestamp entry. A follower that reads must apply it,
                 // too.
-                Ok(self.store.applied().max(Some(position(id.log_id()))))
+                Ok(self.store().applied().max(Some(position(id.log_id()))))
             }
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(self.not_leading()),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
@@ -360,15 +359,15 @@ impl Core {
     /// nothing on a follower. One caller appends a timestamp entry and waits for it. Concurrent callers use
     /// the current log time if it is recent enough; else they wait for the same entry.
     pub(crate) async fn advance_log_time(self: &Arc<Self>) {
-        if !self.store.has_expiring_values() {
+        if !self.store().has_expiring_values() {
             return;
         }
         let Some(term) = self.leading_term() else { return };
         let now = self.time.stamp(Some(term));
-        if !self.store.expires_until(now) {
+        if !self.store().expires_until(now) {
             return;
         }
-        let (now, log_time) = (u64::from(now), u64::from(self.store.log_time()));
+        let (now, log_time) = (u64::from(now), u64::from(self.store().log_time()));
         // If the entry is not written by the deadline, it stays in progress, and later reads start no other
         // one.
         if let Some(writing) = self.propose_timestamp() {
@@ -400,7 +399,7 @@ impl Core {
     pub(crate) async fn wait_term_applied(&self, term: u64) -> Result<(), KvError> {
         // A new leader begins with an entry of its own term. Once this entry is applied, all earlier ones are,
         // too.
-        if self.store.applied().is_none_or(|at| at.term < term) {
+        if self.store().applied().is_none_or(|at| at.term < term) {
             let wait = self.raft.wait(Some(READY_DEADLINE));
             let is_ready_or_replaced = |now: &RaftMetrics<TypeConfig>| {
                 let applied = now.last_applied.as_ref();
@@ -436,7 +435,7 @@ impl Core {
         _ = wait.metrics(all_have_it, "all members have the entries").await;
         self.peers.floor.raise(last + 1);
         let until = Instant::now() + PURGE_WAIT_MAX;
-        let is_purged = || self.store.log().state().purged.is_some_and(|purged| purged.index >= last);
+        let is_purged = || self.store().log().state().purged.is_some_and(|purged| purged.index >= last);
         while !is_purged() && Instant::now() < until {
             sleep(PURGE_INTERVAL).await;
         }
@@ -482,17 +481,7 @@ fn for_all(reads: &[()], index: ReadIndex) -> Vec<ReadIndex> {
     vec![index; reads.len()]
 }
 
-/// Returns the result of a round whose task has ended early.
-fn aborted() -> ReadIndex {
-    Err(KvError::Unavailable("this node is stopping: send the request to another one".into()))
-}
-
-/// Asks the leader for its read index.
-async fn ask_leader(leader: &PeerConnection) -> Result<Option<Position>, KvError> {
-    let answer = leader
-        .call(READ_DEADLINE, |peer, context, from| async move { peer.read_index(context, from).await })
-        .await;
-    let index = answer.map_err(|why| KvError::Unavailable(format!("the leader does not answer: {why}")))?;
-    // An error here is the answer of the leader.
-    Ok(index?.map(Position::from))
+/// Returns the error for a request that ends because the node stops.
+pub(crate) fn stopping() -> KvError {
+    KvError::Unavailable("this node is stopping: send the request to another one".into())
 }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::core::Core;
+use super::health::problem_of;
 use super::restored::{DIFFERS, Difference};
 use super::types::{RaftVote, log_id, position};
 use crate::identity::{BootstrapPhase, ClusterState, Directory, MessageRefusal, Stage};
@@ -217,22 +218,16 @@ impl Directories {
         let refused = self.core.admission().refused().into_iter().map(|(id, why)| {
             let address = addresses.get(&id).map_or("HOST:PORT", String::as_str);
             let command = (why == MessageRefusal::Replaced).then(|| self.replace_command(id, address));
-            Problem {
-                node: Some(id),
-                kind: if command.is_some() { "replaced" } else { "stranger" }.into(),
-                message: format!("node {id} is refused: {why}"),
-                command,
-            }
+            let kind = if command.is_some() { "replaced" } else { "stranger" };
+            Problem { command, ..problem_of(id, kind, format!("node {id} is refused: {why}")) }
         });
-        let own_copy = self.core.admission().runs_with_copy().then(|| Problem {
-            node: Some(self.core.id()),
-            kind: "copy".into(),
-            message: format!(
-                "node {} runs with a new directory or a copy, and has no vote until it has caught up; if you \
-                 moved the directory after a clean stop, and the original has not run since, start once with --moved",
-                self.core.id()
-            ),
-            command: None,
+        let own_copy = self.core.admission().runs_with_copy().then(|| {
+            let id = self.core.id();
+            let message = format!(
+                "node {id} runs with a new directory or a copy, and has no vote until it has caught up; if you \
+                 moved the directory after a clean stop, and the original has not run since, start once with --moved"
+            );
+            problem_of(id, "copy", message)
         });
         let membership = self.core.admission().membership();
         let change_in_progress = match self.core.admission().stage(&membership) {
@@ -267,11 +262,8 @@ impl Directories {
             view.directories.len() > 1 && matches!(view.credentials.cluster, ClusterState::Bootstrapped(_));
         let awaited =
             view.directories.iter().filter(|(_, known)| is_bootstrapped && **known == Directory::Awaited);
-        let without_vote = awaited.map(|(id, _)| Problem {
-            node: Some(*id),
-            kind: "joining".into(),
-            message: format!("node {id} has no vote yet: {}", self.joining_progress(*id)),
-            command: None,
+        let without_vote = awaited.map(|(&id, _)| {
+            problem_of(id, "joining", format!("node {id} has no vote yet: {}", self.joining_progress(id)))
         });
         let own = self.difference_problem().into_iter().chain(own_copy);
         refused.chain(own).chain(change_in_progress).chain(without_vote).collect()
@@ -319,7 +311,7 @@ impl Directories {
                 None,
             ),
         };
-        Some(Problem { node: Some(id), kind: DIFFERS.into(), message, command })
+        Some(Problem { command, ..problem_of(id, DIFFERS, message) })
     }
 
     /// Returns the last message of a node that holds other data than the cluster.
@@ -403,16 +395,12 @@ impl Directories {
 
 /// Returns the problem of a member that reports two addresses in turn.
 fn cloned_member((id, [one, other]): (u64, [String; 2])) -> Problem {
-    Problem {
-        node: Some(id),
-        kind: "cloned".into(),
-        message: format!(
-            "node {id} runs on two machines, at {one} and {other}: one of them is a clone. Stop the clone at \
-             once, because both could vote. To use it as a further node, empty its data directory, and start \
-             it with a --node-id of its own and --join"
-        ),
-        command: None,
-    }
+    let message = format!(
+        "node {id} runs on two machines, at {one} and {other}: one of them is a clone. Stop the clone at \
+         once, because both could vote. To use it as a further node, empty its data directory, and start \
+         it with a --node-id of its own and --join"
+    );
+    problem_of(id, "cloned", message)
 }
 
 /// Membership in force on a node, and the node's own data directory.

@@ -117,7 +117,7 @@ impl Health {
         let mut problems: Vec<_> = known.values().flatten().cloned().collect();
         drop(known);
         if let Err(message) = self.watchdog.check() {
-            problems.push(Problem { node: Some(node), kind: "hangs".into(), message, command: None });
+            problems.push(problem_of(node, "hangs", message));
         }
         problems.truncate(StatusReport::PROBLEMS_MAX);
         problems
@@ -145,6 +145,11 @@ impl Health {
     pub(super) fn watchdog(&self) -> &Watchdog {
         &self.watchdog
     }
+}
+
+/// Returns a problem of one node that no command repairs.
+pub(crate) fn problem_of(node: u64, kind: &str, message: String) -> Problem {
+    Problem { node: Some(node), kind: kind.into(), message, command: None }
 }
 
 /// Guard of [`Health::mark_receiving_snapshot`].

@@ -44,13 +44,14 @@ mod storage;
 pub(crate) mod storage_tests;
 mod types;
 
-pub(crate) use self::core::Core;
+pub(crate) use self::core::{Core, stopping};
 pub use crate::healing::requests::Healing;
 pub use crate::members::state::MemberMetrics;
 pub(crate) use bootstrap::{Bootstrap, DirectoryRecorder};
 pub(crate) use directories::Directories;
 pub use directories::Observed;
 pub(crate) use handover::Handover;
+pub(crate) use health::problem_of;
 pub use node::RaftNode;
 pub(crate) use restored::DIFFERS;
 pub use start::{Join, NodeConfig};

@@ -15,7 +15,7 @@ use kv_api::once::{SessionGrant, WriteId};
 use kv_api::overview::MemberOverview;
 use kv_lsm::{EntryEffect, LogTime, Store};
 use kv_vfs::planted_bug;
-use kv_vlog::{Expiry, OnFatal, Op};
+use kv_vlog::{Expiry, Op};
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ use tokio::task::AbortHandle;
 
 use super::admission::Admission;
 use super::bootstrap::{Bootstrap, DirectoryRecorder};
-use super::core::Core;
+use super::core::{Core, stopping};
 use super::directories::{Directories, Observed};
 use super::features::Feature;
 use super::handover::Handover;
@@ -43,8 +43,7 @@ use crate::identity::{BootstrapId, BootstrapPhase, ClusterState, Stage, unnumber
 use crate::log_time::Timekeeper;
 use crate::log_time::clock::NodeClock;
 use crate::members::MemberPoll;
-use crate::members::certificates::check_certificates;
-use crate::members::facts::{Figures, MemberFacts, SwitchedOn};
+use crate::members::facts::{MemberFacts, SwitchedOn};
 use crate::members::join::Joining;
 use crate::members::state::{MemberMetrics, Members};
 use crate::tasks;
@@ -114,12 +113,12 @@ impl RaftNode {
             transfers: SnapshotTransfers::default(),
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
         };
-        let log = LogStore::new(store.clone()).with_healer(healer);
-        let pending_purge = log.pending_purge().clone();
+        let log = LogStore::new(store.clone(), healer);
+        let pending_purge = log.pending_purge.clone();
         let (state_machine, undecided) = StateMachine::new(store.clone());
-        let outcomes = state_machine.outcomes().clone();
+        let outcomes = state_machine.outcomes.clone();
         let (recovery_done, recovered) = watch::channel(false);
-        let system_changes = state_machine.system_changes().clone();
+        let system_changes = state_machine.system_changes.clone();
         let applied = state_machine.applied.clone();
         let progress = Progress { recovered, elections: Arc::default(), system_changes, applied };
         let options = Arc::new(raft_config(config).validate()?);
@@ -194,27 +193,35 @@ impl RaftNode {
             core, timekeeper, facts, joining, directories, poll, handover, repairer, contents, ..
         } = &*node.0;
         // `is_initialized` is true if the log has an entry or a vote, so this is a restart.
-        if raft.is_initialized().await? {
-            if let Err(why) = directories.check_settings(&config.members, joins) {
+        let is_restart = raft.is_initialized().await?;
+        if is_restart {
+            let checking = async {
+                directories.check_settings(&config.members, joins).map_err(anyhow::Error::msg)?;
+                check_can_apply(core).await
+            };
+            if let Err(error) = checking.await {
                 node.shutdown().await;
-                anyhow::bail!(why);
-            }
-            if let Err(damage) = check_can_apply(core).await {
-                node.shutdown().await;
-                return Err(damage);
+                return Err(error);
             }
             directories.resume_after_restart(timeout_max + DRIFT).await?;
-            if let Some(cluster) = config.join.clone() {
-                join_result.send_replace(Some(Ok(())));
-                node.spawn_join(joining.clone().join_again(cluster), join_result, &config.on_fatal);
-            }
-        } else if let Some(cluster) = config.join.clone() {
-            node.spawn_join(joining.clone().join(cluster), join_result, &config.on_fatal);
-        } else {
+        } else if !joins {
             // All members start with the same first entry, so any of them can become the first leader.
             let members = first_membership(&config.members)?;
             let members = members.nodes().map(|(id, member)| (*id, member.clone()));
             raft.initialize(members.collect::<BTreeMap<_, _>>()).await?;
+        }
+        let on_fatal = &config.on_fatal;
+        if let Some(cluster) = config.join.clone() {
+            if is_restart {
+                join_result.send_replace(Some(Ok(())));
+            }
+            let joining = joining.clone();
+            let task = tasks::spawn_vital("the task that joins the cluster", on_fatal, async move {
+                let result =
+                    if is_restart { joining.join_again(cluster).await } else { joining.join(cluster).await };
+                join_result.send_replace(Some(result));
+            });
+            node.0.workers.lock().push(task.abort_handle());
         }
         let search_addresses: Vec<String> = match &config.join {
             Some(join) => join.addresses.clone(),
@@ -223,7 +230,6 @@ impl RaftNode {
                 others.map(|(_, address)| address.clone()).collect()
             }
         };
-        let on_fatal = &config.on_fatal;
         let watchdog = core.health().watchdog().clone().watch(raft.clone(), on_fatal.clone());
         let heartbeats = send_heartbeats(raft.clone(), Duration::from_millis(config.heartbeat_ms));
         let repairing = repair_in_background(repairer.clone(), contents.clone());
@@ -256,25 +262,24 @@ impl RaftNode {
         Ok(node)
     }
 
-    /// Runs a task that joins the cluster, and stores its result.
-    fn spawn_join(
-        &self,
-        joining: impl Future<Output = Result<(), String>> + Send + 'static,
-        join_result: watch::Sender<Option<Result<(), String>>>,
-        on_fatal: &OnFatal,
-    ) {
-        let joining = tasks::spawn_vital("the task that joins the cluster", on_fatal, async move {
-            join_result.send_replace(Some(joining.await));
-        });
-        self.0.workers.lock().push(joining.abort_handle());
-    }
-
     /// Stops Raft and all background tasks of this member.
     pub async fn shutdown(&self) {
         self.0.workers.lock().drain(..).for_each(|worker| worker.abort());
         if let Err(error) = self.0.core.raft().shutdown().await {
             tracing::warn!(%error, "Raft did not stop cleanly");
         }
+    }
+
+    pub(crate) fn core(&self) -> &Core {
+        &self.0.core
+    }
+
+    pub(crate) fn facts(&self) -> &MemberFacts {
+        &self.0.facts
+    }
+
+    pub(crate) fn repairer(&self) -> &Repairer {
+        &self.0.repairer
     }
 
     pub(super) fn responder(&self) -> Arc<Responder> {
@@ -313,14 +318,6 @@ impl RaftNode {
     /// Returns once this node has applied everything that was acknowledged before the call.
     pub fn read_barrier(&self) -> impl Future<Output = Result<(), KvError>> {
         self.0.core.read_barrier()
-    }
-
-    pub(crate) fn wait_applied(&self, index: u64) -> impl Future<Output = Result<(), KvError>> {
-        self.0.core.wait_applied(index)
-    }
-
-    pub(crate) fn address(&self) -> String {
-        self.0.core.address()
     }
 
     /// Returns the leader if a majority of the voters has acknowledged it recently, and if Raft works on this
@@ -374,12 +371,7 @@ impl RaftNode {
     /// Returns once reads of the local state see at least what they saw before the restart.
     pub async fn wait_recovered(&self) -> Result<(), KvError> {
         let mut recovered = self.0.progress.recovered.clone();
-        match recovered.wait_for(|recovered| *recovered).await {
-            Ok(_) => Ok(()),
-            Err(_) => {
-                Err(KvError::Unavailable("this node is stopping: send the request to another one".into()))
-            }
-        }
+        recovered.wait_for(|recovered| *recovered).await.map(drop).map_err(|_| stopping())
     }
 
     /// Returns the number of changes of keys that are reserved for the system, since the start of the node.
@@ -423,12 +415,7 @@ impl RaftNode {
     /// never.
     #[must_use]
     pub fn expires_at(&self, expires: Expiry) -> Option<u64> {
-        expires.time().map(|time| self.wall_clock_at(time))
-    }
-
-    /// Converts a log time to the wall clock of this node, in seconds since 1970.
-    pub(crate) fn wall_clock_at(&self, time: LogTime) -> u64 {
-        self.0.core.time().to_wall_clock(time)
+        expires.time().map(|time| self.0.core.time().to_wall_clock(time))
     }
 
     /// Returns the log time by the clock of this node. The log may be behind it, because it only advances with entries.
@@ -588,20 +575,6 @@ impl RaftNode {
         self.0.facts.switch_on(feature)
     }
 
-    pub(crate) fn require(
-        &self,
-        feature: Feature,
-    ) -> impl Future<Output = Result<Result<(), String>, KvError>> {
-        self.0.facts.require(feature)
-    }
-
-    pub(crate) fn can_switch_on(
-        &self,
-        feature: Feature,
-    ) -> impl Future<Output = Result<Result<(), String>, KvError>> {
-        self.0.facts.can_switch_on(feature)
-    }
-
     /// Returns messages for operators that are no problems: the members whose value GC is paused, and
     /// those for which features wait.
     #[must_use]
@@ -609,26 +582,10 @@ impl RaftNode {
         self.0.facts.notices()
     }
 
-    pub(crate) fn set_figures(&self, figures: Figures) {
-        self.0.facts.set_figures(figures);
-    }
-
-    pub(crate) fn figures(&self) -> BTreeMap<u64, Option<Figures>> {
-        self.0.facts.figures()
-    }
-
     /// Fetches the values that reads could not read, and repairs damaged tables. Reads at the same time wait for one
     /// attempt.
     pub fn heal(&self) -> impl Future<Output = Healing> {
         self.0.repairer.heal()
-    }
-
-    pub(crate) fn repair_once(&self) -> impl Future<Output = Healing> {
-        self.0.repairer.repair_once()
-    }
-
-    pub(crate) fn repair_counts(&self) -> [(&'static str, u64); 4] {
-        self.0.repairer.repair_counts()
     }
 
     /// Compares all keys, revisions, expiries and values of all members. Each member reads all of its data.
@@ -647,10 +604,6 @@ impl RaftNode {
     pub fn rebuild_member(&self, id: u64) -> impl Future<Output = Result<(), KvError>> {
         self.0.contents.rebuild_member(id)
     }
-
-    pub(crate) fn check_certificates(&self) -> impl Future<Output = bool> {
-        check_certificates(&self.0.core)
-    }
 }
 
 impl std::fmt::Debug for RaftNode {
@@ -663,9 +616,5 @@ impl std::fmt::Debug for RaftNode {
 impl RaftNode {
     pub(crate) fn raft(&self) -> &Raft<super::types::TypeConfig, StateMachine> {
         self.0.core.raft()
-    }
-
-    pub(crate) fn time(&self) -> &NodeClock {
-        self.0.core.time()
     }
 }

@@ -94,7 +94,7 @@ impl Retention {
                 true => self.keep_bytes_max.min(SPARE_BYTES_MIN),
                 false => self.keep_bytes_max,
             };
-            let purgeable = last_purgeable(&self.store, self.needed(), keep_bytes_max);
+            let purgeable = last_purgeable(&self.store, self.first_needed(), keep_bytes_max);
             // While a snapshot is being sent, keep the entries that it does not include, however long that
             // takes: the follower needs them next. On a disk that runs low, purge them nevertheless.
             let first_after_snapshots =
@@ -111,21 +111,21 @@ impl Retention {
         }
     }
 
-    /// Returns the log that followers may need. The leader has the positions of its followers. A follower
-    /// keeps what the leader keeps.
-    fn needed(&self) -> Needed {
+    /// Returns the first entry that followers may need; `None`: there are no other members. The leader has the
+    /// positions of its followers. A follower keeps what the leader keeps.
+    fn first_needed(&self) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.membership_config.membership().nodes().count() == 1 {
-            return Needed::Nothing;
+            return None;
         }
         match (&metrics.replication, metrics.state) {
             (Some(replication), ServerState::Leader) => {
                 let first_lacking =
                     replication.values().map(|has| has.as_ref().map_or(0, |id| id.index() + 1));
-                Needed::From(first_lacking.min().unwrap_or_default())
+                Some(first_lacking.min().unwrap_or_default())
             }
-            _ => Needed::From(self.leader_first_entry.0.load(Ordering::Acquire)),
+            _ => Some(self.leader_first_entry.0.load(Ordering::Acquire)),
         }
     }
 
@@ -138,23 +138,11 @@ impl Retention {
     }
 }
 
-/// Log that followers may still need.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Needed {
-    /// No entry: there are no other members.
-    Nothing,
-    /// This entry, and all that follow.
-    From(u64),
-}
-
-/// Returns the last entry that may be purged, if any.
-fn last_purgeable(store: &Store, needed: Needed, keep_bytes_max: u64) -> Option<Position> {
-    let from = match needed {
-        Needed::Nothing => {
-            let keep_bytes = 0;
-            return store.purge_candidate(keep_bytes);
-        }
-        Needed::From(from) => from,
+/// Returns the last entry that may be purged, if any. `first_needed`: see [`Retention::first_needed`].
+fn last_purgeable(store: &Store, first_needed: Option<u64>, keep_bytes_max: u64) -> Option<Position> {
+    let Some(from) = first_needed else {
+        let keep_bytes = 0;
+        return store.purge_candidate(keep_bytes);
     };
     // Followers have the entries before `from`. Keep some of them nevertheless.
     let local_bytes = store.live_bytes().saturating_sub(store.cold_status().bytes);

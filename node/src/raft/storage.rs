@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
+use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, WriteOutcome};
 use kv_vfs::planted_bug;
 use kv_vlog::{Entry, Op, Payload, Position, Vlog, VlogError};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
@@ -44,12 +44,6 @@ impl PendingPurge {
         *self.0.lock()
     }
 
-    /// Requests a purge up to this entry.
-    fn request(&self, at: Position) {
-        let mut last = self.0.lock();
-        *last = (*last).max(Some(at));
-    }
-
     /// Purges the log of the store up to the recorded entry.
     pub(super) async fn run(&self, store: &Arc<Store>) -> io::Result<()> {
         let Some(at) = self.last() else { return Ok(()) };
@@ -66,26 +60,18 @@ impl PendingPurge {
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     store: Arc<Store>,
-    pending_purge: PendingPurge,
+    /// Purge that the store has still to do.
+    pub(super) pending_purge: PendingPurge,
     /// Commit index at the start. openraft may know a lower one: see [`LogStore::read_committed`].
     committed_at_start: u64,
+    /// Fetches damaged entries from other members.
     healer: Healer,
 }
 
 impl LogStore {
-    pub(crate) fn new(store: Arc<Store>) -> Self {
+    pub(crate) fn new(store: Arc<Store>, healer: Healer) -> Self {
         let committed_at_start = store.log().committed_next();
-        Self { store, pending_purge: PendingPurge::default(), committed_at_start, healer: Healer::new().0 }
-    }
-
-    /// Makes the log fetch damaged entries from other members.
-    pub(super) fn with_healer(self, healer: Healer) -> Self {
-        Self { healer, ..self }
-    }
-
-    /// Returns the purge that the store has still to do.
-    pub(super) fn pending_purge(&self) -> &PendingPurge {
-        &self.pending_purge
+        Self { store, pending_purge: PendingPurge::default(), committed_at_start, healer }
     }
 
     /// Returns the last entry that openraft has purged. The store may still have it.
@@ -267,7 +253,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// Only records the entry. [`PendingPurge::run`] purges the log of the store later. After a crash in
     /// between, the log still has some entries that openraft has purged, which is harmless.
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
-        self.pending_purge.request(position(&upto));
+        let mut last = self.pending_purge.0.lock();
+        *last = (*last).max(Some(position(&upto)));
         Ok(())
     }
 }
@@ -345,10 +332,10 @@ pub(crate) type Undecided = (u64, oneshot::Sender<Evaluation>);
 #[derive(Clone, Debug)]
 pub(crate) struct StateMachine {
     store: Arc<Store>,
-    outcomes: Outcomes,
+    pub(super) outcomes: Outcomes,
     undecided: mpsc::Sender<Undecided>,
-    /// Number of changes of keys that are reserved for the system.
-    system_changes: Arc<AtomicU64>,
+    /// Number of changes of keys that are reserved for the system. Once it has increased, a cache of such keys is outdated.
+    pub(super) system_changes: Arc<AtomicU64>,
     /// Notified after entries were applied, or a snapshot was installed.
     pub(super) applied: Arc<Notify>,
 }
@@ -362,10 +349,6 @@ impl StateMachine {
         (Self { store, outcomes, undecided, system_changes, applied }, questions)
     }
 
-    pub(super) fn outcomes(&self) -> &Outcomes {
-        &self.outcomes
-    }
-
     /// Applies an entry on a thread that may wait. If a check names a damaged key, waits until another member says whether
     /// the check holds.
     async fn apply_slowly(&self, entry: Entry) -> io::Result<EntryEffect> {
@@ -375,26 +358,16 @@ impl StateMachine {
             _ => Ok(store.apply_as(&checked, None)),
         });
         let damage = match applying.await.map_err(io::Error::other)? {
-            Ok(applied) => return applied.map_err(store_error),
+            Ok(applied) => return applied.map_err(io::Error::other),
             Err(damage) => damage,
         };
         tracing::warn!(%damage, index = entry.at.index, "another node must say whether a condition holds");
         let (answer, answered) = oneshot::channel();
         let asked = self.undecided.send((entry.at.index, answer)).await.is_ok();
-        let Some(known) = answered.await.ok().filter(|_| asked) else { return Err(store_error(damage)) };
+        let Some(known) = answered.await.ok().filter(|_| asked) else { return Err(io::Error::other(damage)) };
         let store = self.store.clone();
         let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, Some(known)));
-        applying.await.map_err(io::Error::other)?.map_err(store_error)
-    }
-
-    /// Returns the counter of changes of keys that are reserved for the system. Once the counter has
-    /// increased, a cache of such keys is outdated.
-    pub(crate) fn system_changes(&self) -> &Arc<AtomicU64> {
-        &self.system_changes
-    }
-
-    fn state(&self) -> io::Result<(Option<RaftLogId>, StoredRaftMembership)> {
-        Ok((self.store.applied().map(log_id), stored_membership(self.store.membership())?))
+        applying.await.map_err(io::Error::other)?.map_err(io::Error::other)
     }
 
     /// Returns a snapshot of the current state in constant time: nothing is written or copied.
@@ -421,7 +394,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> io::Result<(Option<RaftLogId>, StoredRaftMembership)> {
-        self.state()
+        Ok((self.store.applied().map(log_id), stored_membership(self.store.membership())?))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -444,7 +417,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 // Applying this entry has to wait for a flush or read from disk, so it must not block the
                 // async runtime.
                 Ok(None) => self.apply_slowly(entry).await?,
-                Err(error) => return Err(store_error(error)),
+                Err(error) => return Err(io::Error::other(error)),
             };
             if reads_keys {
                 self.outcomes.add(index, &applied);
@@ -478,7 +451,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (membership_at, blob) = encode_stored_membership(&meta.last_membership)?;
         let membership = membership_at.map(|at| (at, blob));
         let installing = crate::tasks::run_blocking(move || store.install(*received, at, time, membership));
-        installing.await.map_err(io::Error::other)?.map_err(store_error)?;
+        installing.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         // The snapshot may contain other system keys than the old state.
         self.system_changes.fetch_add(1, Ordering::Release);
         self.applied.notify_one();
@@ -501,10 +474,6 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     }
 }
 
-fn store_error(error: StoreError) -> io::Error {
-    io::Error::other(error)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -515,7 +484,7 @@ mod tests {
     #[tokio::test]
     async fn purge_does_not_wait_for_the_store() {
         let store = new_store();
-        let mut log = LogStore::new(store.clone());
+        let mut log = LogStore::new(store.clone(), Healer::new().0);
         let at = Position { term: 1, index: 0 };
         let (done, durable) = oneshot::channel();
         let entry = kv_vlog::Entry { at, time: 0, payload: kv_vlog::Payload::Blank };
@@ -531,7 +500,7 @@ mod tests {
     #[tokio::test]
     async fn reading_a_purged_entry_for_a_follower_is_no_error() {
         let store = new_store();
-        let mut log = LogStore::new(store.clone());
+        let mut log = LogStore::new(store.clone(), Healer::new().0);
         let at = |index| Position { term: 1, index };
         let entries = [0, 1].map(|n| kv_vlog::Entry { at: at(n), time: 0, payload: kv_vlog::Payload::Blank });
         let (done, durable) = oneshot::channel();
@@ -552,7 +521,7 @@ mod tests {
         store.log().append(entries.to_vec(), Box::new(|_| {})).unwrap();
         store.log().set_committed(2);
         store.apply(&entries[0]).unwrap();
-        let mut log = LogStore::new(store.clone());
+        let mut log = LogStore::new(store.clone(), Healer::new().0);
         let committed = log.read_committed().await.unwrap();
         assert_eq!(committed, Some(log_id(at(0))));
         log.truncate_after(committed).await.unwrap();

@@ -32,6 +32,7 @@ use super::start::NodeConfig;
 use super::storage::{LogStore, StateMachine};
 use super::types::TypeConfig;
 use crate::disk::DiskGuard;
+use crate::healing::requests::Healer;
 use reopened::ReopenedNode;
 
 /// Store that is stopped when dropped, so that its threads end. It is not closed: `close` would wait for
@@ -103,7 +104,11 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, StoppedOnDrop> for Builder
         &self,
     ) -> Result<(StoppedOnDrop, LogStore, StateMachine), openraft::StorageError<TypeConfig>> {
         let store = new_store();
-        Ok((StoppedOnDrop(store.clone()), LogStore::new(store.clone()), StateMachine::new(store).0))
+        Ok((
+            StoppedOnDrop(store.clone()),
+            LogStore::new(store.clone(), Healer::new().0),
+            StateMachine::new(store).0,
+        ))
     }
 }
 

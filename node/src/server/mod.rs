@@ -23,6 +23,7 @@ use crate::config::{Address, Settings, TlsSettings};
 use crate::datadir::{self, DataDirError};
 use crate::gateway::BrowserRules;
 use crate::http::{self, HealthSource};
+use crate::members::certificates::check_certificates;
 use crate::metrics::Metrics;
 use crate::process::{ExitError, Shutdown};
 use crate::raft::RaftNode;
@@ -91,7 +92,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let (shared, connections) = (node.shared.clone(), node.connections.clone());
     let (http, shutdown_of_node) = (http_slots.clone(), shutdown.clone());
     let has_page = has_page(&settings, http_address);
-    let page = has_page.then(|| page_url(&settings, &shared.raft.address(), http_address)).flatten();
+    let page = has_page.then(|| page_url(&settings, &shared.raft.core().address(), http_address)).flatten();
     let sampling = shared.clone().sample_load(clock.clone(), page);
     let health = NodeHealth {
         shared,
@@ -186,7 +187,7 @@ async fn follow_files(
         let ca_problem = context.ca_expiry().and_then(|at| problem(tls::Expiring::Ca(ca.display()), at));
         raft.set_problems("certificate", own_problem.into_iter().chain(ca_problem).collect());
         let changes = context.changes();
-        if changes != checked && raft.check_certificates().await {
+        if changes != checked && check_certificates(raft.core()).await {
             checked = changes;
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -278,7 +279,7 @@ impl HealthSource for NodeHealth {
     fn knows_host(&self, host: &str) -> bool {
         self.rules.knows(host, || {
             let members = self.shared.raft.members().into_iter().map(|member| member.addr);
-            members.chain([self.shared.raft.address(), self.http_address.clone()]).collect()
+            members.chain([self.shared.raft.core().address(), self.http_address.clone()]).collect()
         })
     }
 

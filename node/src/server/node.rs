@@ -131,9 +131,10 @@ impl RunningNode {
         };
         let disk = DiskGuard::new(reserve_file);
         disk.measure(&store);
+        let address = settings.advertise.as_ref().map_or_else(|| address.to_owned(), ToString::to_string);
         let config = NodeConfig {
             node_id: settings.node_id,
-            members: members(settings, address),
+            members: members(settings, &address),
             directory_number,
             is_moved,
             dialer: world.dialer.clone(),
@@ -171,7 +172,6 @@ impl RunningNode {
             Shared::with_uploads(raft, store, settings.limits.wire(), disk, settings.require_tokens, uploads);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
-        let address = settings.advertise.as_ref().map_or_else(|| address.to_owned(), ToString::to_string);
         let serving = tokio::spawn(serve(
             acceptor,
             settings,
@@ -289,10 +289,7 @@ fn members(settings: &Settings, address: &str) -> BTreeMap<u64, String> {
         Some(cluster) => {
             cluster.members().iter().map(|member| (member.id, member.address.to_string())).collect()
         }
-        None => {
-            let own = settings.advertise.as_ref().map_or_else(|| address.to_owned(), ToString::to_string);
-            BTreeMap::from([(settings.node_id, own)])
-        }
+        None => BTreeMap::from([(settings.node_id, address.to_owned())]),
     }
 }
 

@@ -79,7 +79,7 @@ pub(super) async fn begin(call: ClientCall) -> Result<PinnedBackup, KvError> {
     // Index of the last log entry in the files. Its log time is known once the entry is applied.
     let last_entry = files.last();
     if let Some(index) = last_entry {
-        call.raft.wait_applied(index).await?;
+        call.raft.core().wait_applied(index).await?;
     }
     let (number_of_files, bytes) = files.size();
     let request = call.memory.clone();

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::metrics::Metrics;
-use crate::raft::RaftNode;
+use crate::raft::{RaftNode, problem_of};
 
 /// Duration from which on an outage of the object storage is a problem, in ms.
 const UNREACHABLE_AFTER_MS: u64 = 60_000;
@@ -127,12 +127,7 @@ impl ColdMonitor {
 /// Returns the problems of node `id` with its object storage. They have neither its address nor its answer: all users,
 /// and the status page, can read them.
 fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
-    let problem = |kind: &str, what: String, command: Option<String>| Problem {
-        node: Some(id),
-        kind: kind.into(),
-        message: format!("node {id} {what}"),
-        command,
-    };
+    let problem = |kind: &str, what: String| problem_of(id, kind, format!("node {id} {what}"));
     let failure = stats.failure.as_ref().and_then(|failure| {
         let ms = now_ms.saturating_sub(failure.since_unix_ms);
         let effect = "so it cannot read or move cold values";
@@ -140,10 +135,10 @@ fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
         if failure.error.kind == ObjectErrorKind::Denied {
             let what =
                 format!("has no access to its object storage, {effect}; check cold.url and the credentials");
-            return Some(problem("cold-denied", format!("{what}; {details}"), None));
+            return Some(problem("cold-denied", format!("{what}; {details}")));
         }
         let what = format!("has not reached its object storage for {} s, {effect}; {details}", ms / 1000);
-        (ms >= UNREACHABLE_AFTER_MS).then(|| problem("cold-unreachable", what, None))
+        (ms >= UNREACHABLE_AFTER_MS).then(|| problem("cold-unreachable", what))
     });
     let lost = stats.lost_objects.first().map(|first| {
         let what = format!("misses {} of its objects, such as {first}", stats.lost_objects.len());
@@ -151,7 +146,7 @@ fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
             true => "these are all, so it moves no file; check cold.url",
             false => "remove any lifecycle rule",
         };
-        problem("cold-lost", format!("{what}: {advice}, then see docs/runbook.md"), None)
+        problem("cold-lost", format!("{what}: {advice}, then see docs/runbook.md"))
     });
     let clone = stats.foreign_claims.first().map(|claim| {
         let home = cold::home_name(stats.home);
@@ -159,7 +154,8 @@ fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
             "deletes no objects, because a clone of its machine uses the folder {home}, too: stop the clone for \
              good, and release its claim"
         );
-        problem("cold-home", what, Some(format!("kvadmin cold release {home}/claims/{claim:016x}")))
+        let command = Some(format!("kvadmin cold release {home}/claims/{claim:016x}"));
+        Problem { command, ..problem("cold-home", what) }
     });
     failure.into_iter().chain(lost).chain(clone).collect()
 }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::reports;
 use super::shared::Shared;
 use crate::disk::Keeps;
+use crate::raft::problem_of;
 use crate::tasks::OwnThread;
 
 /// Time between two rounds.
@@ -106,11 +107,6 @@ fn damage(id: u64, store: &Store) -> Vec<Problem> {
     let tables = store.damaged_tables();
     let in_tables = tables.first().map(|(_, why)| format!("in {} of its tables: {why}", tables.len()));
     let in_values = store.damaged_values().map(|why| format!("in its segments: {why}"));
-    let problem = |what: String| Problem {
-        node: Some(id),
-        kind: "damaged".into(),
-        message: format!("node {id} serves all that it can read, but has damage {what}"),
-        command: None,
-    };
-    in_tables.into_iter().chain(in_values).map(problem).collect()
+    let message = |what| format!("node {id} serves all that it can read, but has damage {what}");
+    in_tables.into_iter().chain(in_values).map(|what| problem_of(id, "damaged", message(what))).collect()
 }

@@ -127,7 +127,8 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
                 history.value_bytes += value.value_bytes();
                 history.revisions.extend((history.count <= limit.min(ROWS_MAX).into()).then(|| {
                     // Versions without a write time have that of their log entry, while it is known.
-                    let logged_at = || store.time_of(*revision).map(|time| node.raft.wall_clock_at(time));
+                    let logged_at =
+                        || store.time_of(*revision).map(|time| node.raft.core().time().to_wall_clock(time));
                     KeyRevision {
                         revision: *revision,
                         written_at: metadata.written_at().map(u64::from).or_else(logged_at),

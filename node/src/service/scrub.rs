@@ -127,13 +127,16 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
 /// Repairs all known damage. Ends early if further attempts repair no more files.
 async fn repair(shared: &Shared) {
     let repaired_files = || {
-        let counts = shared.raft.repair_counts().into_iter();
+        let counts = shared.raft.repairer().repair_counts().into_iter();
         counts.filter(|(of, _)| ["table", "segment"].contains(of)).map(|(_, count)| count).sum::<u64>()
     };
     let (mut repaired, mut since, mut attempts) = (repaired_files(), Instant::now(), 0);
     while !shared.store.damages().is_empty() {
-        let patience =
-            if shared.raft.repair_once().await == Healing::Alone { Duration::ZERO } else { PATIENCE };
+        let patience = if shared.raft.repairer().repair_once().await == Healing::Alone {
+            Duration::ZERO
+        } else {
+            PATIENCE
+        };
         attempts += 1;
         if repaired_files() > repaired {
             (repaired, since, attempts) = (repaired_files(), Instant::now(), 0);

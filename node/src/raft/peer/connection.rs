@@ -52,6 +52,18 @@ pub(crate) enum CallError {
     UnknownCall(String),
 }
 
+/// Result of a call as tarpc returns it.
+type RpcResult<T> = Result<Answer<T>, tarpc::client::RpcError>;
+
+/// Returns the argument `call` of [`PeerConnection::call`] for a method of [`Peer`](super::Peer), with its arguments
+/// after the envelope: `peer_call!(value(key, revision))`.
+macro_rules! peer_call {
+    ($method:ident($($argument:expr),*)) => {
+        |peer, context, envelope| async move { peer.$method(context, envelope, $($argument),*).await }
+    };
+}
+pub(crate) use peer_call;
+
 /// Connection to a peer for one service. Clones share it.
 #[derive(Clone)]
 pub(crate) struct PeerConnection {
@@ -73,26 +85,12 @@ struct ConnectionState {
 }
 
 impl ConnectionState {
-    fn record_call(&self) {
-        self.waiting_since.lock().get_or_insert_with(Instant::now);
-    }
-
-    fn record_answer(&self) {
-        *self.waiting_since.lock() = None;
-    }
-
     /// Returns true if the connection is open and not silent.
     fn is_usable(&self) -> bool {
         let silent = self.waiting_since.lock().is_some_and(|since| since.elapsed() > RESPONSE_TIMEOUT)
             && self.progress.silence() > RESPONSE_TIMEOUT;
         !self.dispatch.is_finished() && !silent
     }
-}
-
-/// Returns a client for this connection, if the connection is usable.
-fn usable(live: &Option<Arc<ConnectionState>>) -> Option<(PeerClient, Weak<ConnectionState>)> {
-    let live = live.as_ref().filter(|live| live.is_usable())?;
-    Some((live.client.clone(), Arc::downgrade(live)))
 }
 
 impl Drop for ConnectionState {
@@ -108,44 +106,35 @@ impl PeerConnection {
 
     /// Makes one call. `call` receives the client, the context and the envelope. After a failure, the next
     /// call opens a new connection.
-    pub(crate) async fn call<T, F>(
+    pub(crate) async fn call<T, F: Future<Output = RpcResult<T>>>(
         &self,
         deadline: Duration,
         call: impl FnOnce(PeerClient, tarpc::context::Context, Envelope) -> F,
-    ) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<Answer<T>, tarpc::client::RpcError>>,
-    {
+    ) -> Result<T, CallError> {
         self.connect().await.map_err(CallError::Unreachable)?.call(deadline, call).await
     }
 
     /// [`PeerConnection::call`] for long messages: continues while bytes move, and ends after `silence_max`
     /// without any.
-    pub(crate) async fn call_while_moving<T, F>(
+    pub(crate) async fn call_while_moving<T, F: Future<Output = RpcResult<T>>>(
         &self,
         silence_max: Duration,
         call: impl FnOnce(PeerClient, tarpc::context::Context, Envelope) -> F,
-    ) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<Answer<T>, tarpc::client::RpcError>>,
-    {
+    ) -> Result<T, CallError> {
         let connected = self.connect().await.map_err(CallError::Unreachable)?;
         connected.call_while_moving(silence_max, call).await
     }
 
     /// Makes one call to the node at `address`, on a connection for this call only. Does not check the data directory
     /// of the node, which may be no member yet.
-    pub(crate) async fn call_at<T, F>(
+    pub(crate) async fn call_at<T, F: Future<Output = RpcResult<T>>>(
         &self,
         address: &str,
         deadline: Duration,
         call: impl FnOnce(PeerClient, tarpc::context::Context, Envelope) -> F,
-    ) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<Answer<T>, tarpc::client::RpcError>>,
-    {
-        let PeerTarget { node_id, dialer, admission, .. } = &self.target;
-        let dialled = self.dial_address(&**dialer, address).await.map_err(CallError::Unreachable)?;
+    ) -> Result<T, CallError> {
+        let PeerTarget { node_id, admission, .. } = &self.target;
+        let dialled = self.dial_address(address).await.map_err(CallError::Unreachable)?;
         match call(dialled.client.clone(), context(deadline), admission.envelope(*node_id)).await {
             Ok(Ok((_, answer))) => Ok(answer),
             Ok(Err(Declined::Refused(_, why))) => Err(CallError::Declined(why.to_string())),
@@ -166,43 +155,40 @@ impl PeerConnection {
 
     /// Returns the current connection, or opens one.
     pub(crate) async fn connect(&self) -> Result<OpenConnection, String> {
-        let (client, state) = self.client().await?;
-        Ok(OpenConnection { connection: self.clone(), client, state })
-    }
-
-    /// Returns a client, and the connection that it uses.
-    async fn client(&self) -> Result<(PeerClient, Weak<ConnectionState>), String> {
-        if let Some(live) = usable(&*self.live.lock().await) {
-            return Ok(live);
+        if let Some(live) = self.live.lock().await.as_ref().filter(|live| live.is_usable()) {
+            return Ok(self.bound_to(live));
         }
         // Dial in a separate task. A heartbeat may be cancelled before a distant peer has accepted the
         // connection, and the next heartbeat needs this connection.
         let connection = self.clone();
         let dialling = tokio::spawn(async move {
             let mut live = connection.live.lock().await;
-            if let Some(live) = usable(&live) {
-                return Ok(live);
+            if let Some(live) = live.as_ref().filter(|live| live.is_usable()) {
+                return Ok(connection.bound_to(live));
             }
             *live = None;
             let made = connection.dial().await?;
-            let made = live.insert(Arc::new(made));
-            Ok((made.client.clone(), Arc::downgrade(made)))
+            Ok(connection.bound_to(live.insert(Arc::new(made))))
         });
         dialling.await.map_err(|error| error.to_string())?
     }
 
+    fn bound_to(&self, live: &Arc<ConnectionState>) -> OpenConnection {
+        OpenConnection { connection: self.clone(), client: live.client.clone(), state: Arc::downgrade(live) }
+    }
+
     /// Dials the next address of the peer: the previous one may be outdated.
     async fn dial(&self) -> Result<ConnectionState, String> {
-        let PeerTarget { node_id, addresses, dialer, .. } = &self.target;
+        let PeerTarget { node_id, addresses, .. } = &self.target;
         let attempt = self.attempts.fetch_add(1, Ordering::Relaxed);
         let address =
             addresses.nth(*node_id, attempt).ok_or_else(|| format!("node {node_id} has no address"))?;
-        self.dial_address(&**dialer, &address).await.map_err(|why| format!("{address}: {why}"))
+        self.dial_address(&address).await.map_err(|why| format!("{address}: {why}"))
     }
 
     /// Dials this address, and checks which node answers.
-    async fn dial_address(&self, dialer: &dyn Dialer, address: &str) -> Result<ConnectionState, String> {
-        let connecting = connect_to_node(dialer, address, self.target.node_id, self.service);
+    async fn dial_address(&self, address: &str) -> Result<ConnectionState, String> {
+        let connecting = connect_to_node(&*self.target.dialer, address, self.target.node_id, self.service);
         let (io, welcome) = tokio::time::timeout(CONNECT_TIMEOUT, connecting)
             .await
             .map_err(|_| "no connection in time".to_string())?
@@ -241,28 +227,22 @@ pub(crate) struct OpenConnection {
 impl OpenConnection {
     /// [`PeerConnection::call`] without dialling. The first poll of the returned future queues the request.
     /// So requests are sent in the order in which their futures are first polled.
-    pub(crate) async fn call<T, F>(
+    pub(crate) async fn call<T, F: Future<Output = RpcResult<T>>>(
         &self,
         deadline: Duration,
         call: impl FnOnce(PeerClient, tarpc::context::Context, Envelope) -> F,
-    ) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<Answer<T>, tarpc::client::RpcError>>,
-    {
+    ) -> Result<T, CallError> {
         let asked = call(self.client.clone(), context(deadline), self.begin());
         let answer = tokio::time::timeout(deadline, asked).await.ok();
         self.end(answer, deadline).await
     }
 
     /// See [`PeerConnection::call_while_moving`].
-    pub(crate) async fn call_while_moving<T, F>(
+    pub(crate) async fn call_while_moving<T, F: Future<Output = RpcResult<T>>>(
         &self,
         silence_max: Duration,
         call: impl FnOnce(PeerClient, tarpc::context::Context, Envelope) -> F,
-    ) -> Result<T, CallError>
-    where
-        F: Future<Output = Result<Answer<T>, tarpc::client::RpcError>>,
-    {
+    ) -> Result<T, CallError> {
         let asked = call(self.client.clone(), context(MOVING_MAX), self.begin());
         let Some(progress) = self.state.upgrade().map(|state| state.progress.clone()) else {
             return Err(CallError::Unreachable("the connection was closed".into()));
@@ -272,20 +252,21 @@ impl OpenConnection {
 
     /// Records the start of a call, and returns its envelope.
     fn begin(&self) -> Envelope {
-        self.update_state(ConnectionState::record_call);
+        if let Some(state) = self.state.upgrade() {
+            state.waiting_since.lock().get_or_insert_with(Instant::now);
+        }
         let PeerTarget { node_id, admission, .. } = &self.connection.target;
         admission.envelope(*node_id)
     }
 
     /// Converts an answer, or a timeout, into the result of the call, and drops a failed connection.
-    async fn end<T>(
-        &self,
-        answer: Option<Result<Answer<T>, tarpc::client::RpcError>>,
-        waited: Duration,
-    ) -> Result<T, CallError> {
+    async fn end<T>(&self, answer: Option<RpcResult<T>>, waited: Duration) -> Result<T, CallError> {
+        let has_answered = matches!(answer, Some(Ok(_) | Err(tarpc::client::RpcError::Server(_))));
+        if has_answered && let Some(state) = self.state.upgrade() {
+            *state.waiting_since.lock() = None;
+        }
         let why = match answer {
             Some(Ok(answer)) => {
-                self.update_state(ConnectionState::record_answer);
                 let (result, is_other_cluster) = self.judge(answer);
                 if is_other_cluster
                     && self.connection.target.addresses.has_several(self.connection.target.node_id)
@@ -296,10 +277,7 @@ impl OpenConnection {
                 }
                 return result;
             }
-            Some(Err(tarpc::client::RpcError::Server(error))) => {
-                self.update_state(ConnectionState::record_answer);
-                return Err(declined(error));
-            }
+            Some(Err(tarpc::client::RpcError::Server(error))) => return Err(declined(error)),
             Some(Err(error)) => error.to_string(),
             None => format!("no answer within {} ms", waited.as_millis()),
         };
@@ -317,19 +295,12 @@ impl OpenConnection {
                 Err(why) => (format!("node {node_id} is refused: {why}"), Some(why)),
             },
             Err(Declined::Refused(by, why)) => {
-                admission.record_refusal(&by, why);
+                admission.remember(&by, Some(why));
                 (format!("node {node_id} refuses this one: {why}"), Some(why))
             }
             Err(Declined::Failed(why)) => (why, None),
         };
         (Err(CallError::Declined(message)), refusal == Some(MessageRefusal::OtherBootstrap))
-    }
-
-    /// Calls `update` with the state of the connection, if it still exists.
-    fn update_state(&self, update: fn(&ConnectionState)) {
-        if let Some(state) = self.state.upgrade() {
-            update(&state);
-        }
     }
 }
 

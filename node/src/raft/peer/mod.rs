@@ -16,7 +16,7 @@ use std::sync::Arc;
 use kv_api::transport::{ServeOptions, Service};
 use parking_lot::Mutex;
 
-pub(crate) use connection::{CallError, Contact, Contacts, PeerConnection};
+pub(crate) use connection::{CallError, Contact, Contacts, PeerConnection, peer_call};
 pub(crate) use deferral::Deferral;
 pub(crate) use network::Peers;
 pub(crate) use snapshot::{SnapshotReceiver, SnapshotTransfers};

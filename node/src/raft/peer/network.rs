@@ -25,7 +25,9 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 
-use super::connection::{CallError, Contact, Contacts, OpenConnection, PeerConnection, PeerTarget};
+use super::connection::{
+    CallError, Contact, Contacts, OpenConnection, PeerConnection, PeerTarget, peer_call,
+};
 use super::deferral::Deferral;
 use super::snapshot::{SnapshotTransfers, TransferTarget, send_snapshot};
 use super::wire::{
@@ -79,8 +81,7 @@ impl Peers {
 
     /// Returns the connection to a member for votes, status requests and other small messages.
     pub(crate) fn control(&self, node_id: u64) -> PeerConnection {
-        let make = || PeerConnection::new(self.target(node_id), CONTROL);
-        self.control.lock().entry(node_id).or_insert_with(make).clone()
+        self.control.lock().entry(node_id).or_insert_with(|| self.separate(node_id)).clone()
     }
 }
 
@@ -99,10 +100,7 @@ pub(crate) struct PeerNetwork {
 /// State of this leader that each request to one follower needs.
 struct Leader {
     member: u64,
-    admission: Admission,
-    deferral: Deferral,
-    transfers: SnapshotTransfers,
-    floor: PurgeFloor,
+    peers: Peers,
     contact: Contact,
 }
 
@@ -110,14 +108,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, member: u64, _: &RaftMember) -> PeerNetwork {
-        let leader = Leader {
-            member,
-            admission: self.admission.clone(),
-            deferral: self.deferral.clone(),
-            transfers: self.transfers.clone(),
-            floor: self.floor.clone(),
-            contact: self.contacts.of(member),
-        };
+        let leader = Leader { member, peers: self.clone(), contact: self.contacts.of(member) };
         let target = self.target(member);
         PeerNetwork {
             control: self.control(member),
@@ -187,7 +178,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                     .then(move |rpc| heartbeat(connected.clone(), leader.clone(), rpc))
                     .boxed());
             }
-            let mut deferral = leader.deferral.stream();
+            let mut deferral = leader.peers.deferral.stream();
             let sent = requests.then(move |rpc| {
                 let (bare, last) = (rpc.entries.is_empty(), last_of(&rpc));
                 let is_due = deferral.next(bare && rpc.leader_commit >= last);
@@ -214,10 +205,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = vote_request(&rpc);
-        let call = self.control.call(option.hard_ttl(), |peer, context, from| async move {
-            peer.vote(context, from, request).await
-        });
-        voted(call.await)
+        voted(self.control.call(option.hard_ttl(), peer_call!(vote(request))).await)
     }
 
     async fn pre_vote(
@@ -226,10 +214,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = vote_request(&rpc);
-        let call = self.control.call(option.hard_ttl(), |peer, context, from| async move {
-            peer.pre_vote(context, from, request).await
-        });
-        voted(call.await)
+        voted(self.control.call(option.hard_ttl(), peer_call!(pre_vote(request))).await)
     }
 
     async fn full_snapshot(
@@ -246,7 +231,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return Err(local_error("there is nothing to send yet").into());
         };
         let (membership_at, blob) = encode_stored_membership(&meta.last_membership).map_err(local_error)?;
-        let _under_way = self.leader.transfers.begin(self.leader.member, at.index());
+        let _under_way = self.leader.peers.transfers.begin(self.leader.member, at.index());
         let head = SnapshotHead {
             vote: to_wire_vote(&vote),
             at: position(&at).into(),
@@ -285,12 +270,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             to: *request.to_node_id(),
             last: request.last_log_id().map(|id| position(id).into()),
         };
-        self.control
-            .call(option.hard_ttl(), |peer, context, from| async move {
-                peer.transfer(context, from, transfer).await
-            })
-            .await
-            .map_err(unreachable)?;
+        self.control.call(option.hard_ttl(), peer_call!(transfer(transfer))).await.map_err(unreachable)?;
         let accepted = Ok(());
         Ok(accepted)
     }
@@ -303,7 +283,7 @@ async fn append(
     leader: &Leader,
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-    let Leader { floor, admission, contact, .. } = leader;
+    let Leader { peers: Peers { floor, admission, .. }, contact, .. } = leader;
     let has_entries = !rpc.entries.is_empty();
     let request = AppendEntries {
         vote: to_wire_vote(&rpc.vote),
@@ -319,11 +299,7 @@ async fn append(
             .map_err(local_error)?,
     };
     let sending = has_entries.then(|| contact.sending());
-    let answer = connected
-        .call_while_moving(ENTRIES_DEADLINE, |peer, context, from| async move {
-            peer.append(context, from, request).await
-        })
-        .await;
+    let answer = connected.call_while_moving(ENTRIES_DEADLINE, peer_call!(append(request))).await;
     drop(sending);
     match &answer {
         Ok(_) => contact.record_accepted(has_entries),
@@ -349,7 +325,7 @@ async fn heartbeat(
     leader: Arc<Leader>,
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> StreamAnswer {
-    let Leader { member, admission, deferral, .. } = &*leader;
+    let Leader { member, peers: Peers { admission, deferral, .. }, .. } = &*leader;
     let voters: Vec<u64> = admission.membership().membership().voter_ids().collect();
     deferral.heartbeat_due(*member, admission.credentials().node, &voters).await;
     deferral.time_heartbeat(*member, append_in_stream(connected, leader.clone(), rpc)).await.0
@@ -363,12 +339,12 @@ async fn append_in_stream(
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> (StreamAnswer, bool) {
     let previous = rpc.prev_log_id;
-    if !rpc.entries.is_empty() && leader.transfers.withholds_entries(leader.member) {
+    if !rpc.entries.is_empty() && leader.peers.transfers.withholds_entries(leader.member) {
         return (Err(unreachable("the follower is rebuilt: it gets a snapshot")), false);
     }
     // Requests without entries are still sent: heartbeats must continue while the follower receives a
     // snapshot.
-    if !rpc.entries.is_empty() && previous.map_or(0, |id| id.index() + 1) < leader.floor.next_kept() {
+    if !rpc.entries.is_empty() && previous.map_or(0, |id| id.index() + 1) < leader.peers.floor.next_kept() {
         return (Err(local_error("the follower is too far behind: it gets a snapshot")), false);
     }
     let last = last_of(&rpc);

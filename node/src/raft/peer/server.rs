@@ -319,9 +319,7 @@ impl Peer for PeerService {
         transfer: u64,
         checksum: u64,
     ) -> Answer<()> {
-        let receiving = self.parts.receiving.clone();
-        self.answer_leader(envelope, async move { receiving.set_log_checksum(transfer, checksum).await })
-            .await
+        self.answer_leader(envelope, self.parts.receiving.set_log_checksum(transfer, checksum)).await
     }
 
     async fn snapshot_sessions(
@@ -331,8 +329,7 @@ impl Peer for PeerService {
         transfer: u64,
         sessions: Bytes,
     ) -> Answer<()> {
-        let receiving = self.parts.receiving.clone();
-        self.answer_leader(envelope, async move { receiving.set_sessions(transfer, &sessions).await }).await
+        self.answer_leader(envelope, self.parts.receiving.set_sessions(transfer, &sessions)).await
     }
 
     async fn facts(self, _: Context, envelope: Envelope) -> Answer<Bytes> {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::disk::{DiskGuard, Keeps};
 use crate::healing::requests::Healer;
 
-use super::connection::{CallError, Contact, PeerConnection, SnapshotProgress};
+use super::connection::{CallError, Contact, PeerConnection, SnapshotProgress, peer_call};
 use super::wire::{SnapshotBegun, SnapshotHead, SnapshotPage, WireRecord, WireVote};
 
 /// Size of the records in a page. For each follower, two pages are in memory: the one that is being sent, and
@@ -104,18 +104,12 @@ pub(super) async fn send_snapshot(
     export: Arc<StateExport>,
 ) -> Result<WireVote, CallError> {
     let (connection, total) = (&target.connection, export.bytes());
-    let checking_space = connection.call(PAGE_DEADLINE, |peer, context, from| async move {
-        peer.space_for_snapshot(context, from, total).await
-    });
-    checking_space.await?;
+    connection.call(PAGE_DEADLINE, peer_call!(space_for_snapshot(total))).await?;
     // Damage shows in a page, where it is repaired.
     let counting = export.clone();
     let total =
         crate::tasks::run_blocking(move || counting.count_bytes().ok()).await.ok().flatten().unwrap_or(total);
-    let begun = connection.call(PAGE_DEADLINE, |peer, context, from| async move {
-        peer.begin_snapshot(context, from, head).await
-    });
-    let transfer = match begun.await? {
+    let transfer = match connection.call(PAGE_DEADLINE, peer_call!(begin_snapshot(head))).await? {
         SnapshotBegun::Transfer(transfer) => transfer,
         SnapshotBegun::HigherVote(vote) => return Ok(vote),
     };
@@ -155,10 +149,7 @@ pub(super) async fn send_snapshot(
         records = next.map_err(CallError::Declined)?;
         sent_pages += 1;
     }
-    let ended = connection.call(END_DEADLINE, |peer, context, from| async move {
-        peer.end_snapshot(context, from, transfer, sent_pages).await
-    });
-    ended.await
+    connection.call(END_DEADLINE, peer_call!(end_snapshot(transfer, sent_pages))).await
 }
 
 /// Sends the running checksum of the log, if it is known.
@@ -168,10 +159,7 @@ async fn send_log_checksum(
     export: &StateExport,
 ) -> Result<(), CallError> {
     let Some(checksum) = export.log_checksum() else { return Ok(()) };
-    let sending = connection.call(PAGE_DEADLINE, |peer, context, from| async move {
-        peer.snapshot_checksum(context, from, transfer, checksum).await
-    });
-    match sending.await {
+    match connection.call(PAGE_DEADLINE, peer_call!(snapshot_checksum(transfer, checksum))).await {
         // All members know this call when the checksum begins. But a new member may run an older version, and has no vote
         // then.
         Err(CallError::UnknownCall(_)) => Ok(()),
@@ -189,10 +177,7 @@ async fn send_sessions(
     if sessions.is_empty() || kv_vfs::planted_bug::is("snapshot without sessions") {
         return Ok(());
     }
-    let sending = connection.call_while_moving(PAGE_DEADLINE, |peer, context, from| async move {
-        peer.snapshot_sessions(context, from, transfer, sessions).await
-    });
-    sending.await
+    connection.call_while_moving(PAGE_DEADLINE, peer_call!(snapshot_sessions(transfer, sessions))).await
 }
 
 /// Returns the time that a page takes at this rate; 0: unlimited.
@@ -204,9 +189,7 @@ fn page_time(bytes: u64, bytes_per_second_max: u64) -> Duration {
 async fn deliver(connection: &PeerConnection, page: SnapshotPage) -> Result<(), CallError> {
     loop {
         let request = page.clone();
-        let sent = connection.call_while_moving(PAGE_DEADLINE, |peer, context, from| async move {
-            peer.snapshot_page(context, from, request).await
-        });
+        let sent = connection.call_while_moving(PAGE_DEADLINE, peer_call!(snapshot_page(request)));
         let lost = match sent.await {
             Ok(()) => return Ok(()),
             Err(CallError::Unreachable(why)) => why,
@@ -230,10 +213,7 @@ async fn resume(
     let until = Instant::now() + RESUME_MAX;
     while Instant::now() < until {
         sleep(RESUME_INTERVAL).await;
-        let asked = connection.call(PAGE_DEADLINE, |peer, context, from| async move {
-            peer.snapshot_pages(context, from, transfer).await
-        });
-        match asked.await {
+        match connection.call(PAGE_DEADLINE, peer_call!(snapshot_pages(transfer))).await {
             Ok(Some(pages)) => return Ok(pages),
             Ok(None) => {
                 let why = "the follower no longer has this transfer; the snapshot is sent again from the \
@@ -352,11 +332,7 @@ impl SnapshotReceiver {
         let cancelled = slot.take_if(|transfer| transfer.last_page_at.elapsed() > IDLE_MAX);
         if cancelled.is_some() {
             tracing::warn!("incoming snapshot cancelled: the leader has stopped sending; it sends a new one");
-            let removed = blocking(move || {
-                drop(cancelled);
-                Ok(())
-            });
-            let _ = removed.await;
+            _ = crate::tasks::run_blocking(move || drop(cancelled)).await;
         }
     }
 }

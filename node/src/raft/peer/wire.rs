@@ -4,14 +4,13 @@ use bytes::Bytes;
 use kv_api::encoding;
 use kv_lsm::{ExportRecord, ExportValue, VersionMetadata};
 use kv_vlog::format::KEY_BYTES_MAX;
-use kv_vlog::{Codec, Expect, Expiry, LogTime, Op, OpValue, Position, RangeCheck, StoredValue};
-use openraft::EntryPayload;
+use kv_vlog::{
+    Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, Payload, Position, RangeCheck, StoredValue,
+};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::identity::{Credentials, Envelope, MessageRefusal};
-use crate::raft::types::{
-    Command, RaftEntry, RaftVote, decode_membership, encode_membership, log_id, position,
-};
+use crate::raft::types::{RaftEntry, RaftVote, from_vlog_entry, to_vlog_entry};
 
 #[cfg(test)]
 mod golden;
@@ -268,18 +267,14 @@ impl WireEntry {
 
     /// Converts an entry for sending. It must contain its values: a pointer is valid on this node only.
     pub(crate) fn from_raft(entry: RaftEntry) -> Result<Self, MalformedMessage> {
-        // Only client writes and timestamp entries have a timestamp. 0 does not change log time.
-        let (time, payload) = match entry.payload {
-            EntryPayload::Blank => (0, WirePayload::Blank),
-            EntryPayload::Membership(membership) => {
-                let blob = encode_membership(&membership).map_err(|e| MalformedMessage(e.to_string()))?;
-                (0, WirePayload::Membership(blob))
-            }
-            EntryPayload::Normal(Command { time, ops }) => {
-                (time, WirePayload::Ops(ops.into_iter().map(pack_op).collect::<Result<_, _>>()?))
-            }
+        let Entry { at, time, payload } =
+            to_vlog_entry(entry).map_err(|e| MalformedMessage(e.to_string()))?;
+        let payload = match payload {
+            Payload::Blank => WirePayload::Blank,
+            Payload::Membership(blob) => WirePayload::Membership(blob),
+            Payload::Ops(ops) => WirePayload::Ops(ops.into_iter().map(pack_op).collect::<Result<_, _>>()?),
         };
-        Ok(Self { at: position(&entry.log_id).into(), time, payload })
+        Ok(Self { at: at.into(), time, payload })
     }
 
     /// Converts a received entry, and verifies its values. So a value that was damaged on the way is never
@@ -289,16 +284,12 @@ impl WireEntry {
     /// A value or the membership is damaged.
     pub fn into_raft(self) -> Result<RaftEntry, MalformedMessage> {
         let payload = match self.payload {
-            WirePayload::Blank => EntryPayload::Blank,
-            WirePayload::Membership(blob) => EntryPayload::Membership(
-                decode_membership(&blob).map_err(|e| MalformedMessage(e.to_string()))?,
-            ),
-            WirePayload::Ops(ops) => EntryPayload::Normal(Command {
-                time: self.time,
-                ops: ops.into_iter().map(unpack_op).collect::<Result<_, _>>()?,
-            }),
+            WirePayload::Blank => Payload::Blank,
+            WirePayload::Membership(blob) => Payload::Membership(blob),
+            WirePayload::Ops(ops) => Payload::Ops(ops.into_iter().map(unpack_op).collect::<Result<_, _>>()?),
         };
-        Ok(RaftEntry { log_id: log_id(self.at.into()), payload })
+        let entry = Entry { at: self.at.into(), time: self.time, payload };
+        from_vlog_entry(entry).map_err(|e| MalformedMessage(e.to_string()))
     }
 }
 
@@ -495,8 +486,10 @@ mod tests {
 
     use kv_vlog::Compression;
 
+    use openraft::EntryPayload;
+
     use super::*;
-    use crate::raft::types::first_membership;
+    use crate::raft::types::{Command, first_membership, log_id};
 
     fn entry_of(ops: Vec<Op>) -> RaftEntry {
         let command = Command { time: 1_700_000_000, ops };

@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{IDENTITY, dir, disk_with_directory};
+use crate::healing::requests::Healer;
 use crate::raft::storage::{LogStore, SnapshotData, StateMachine};
 use crate::raft::types::{RaftEntry, RaftLogId, RaftVote, StoredRaftMembership, TypeConfig, to_vlog_entry};
 
@@ -102,7 +103,7 @@ impl ReopenedNode {
     }
 
     fn log(&self) -> LogStore {
-        LogStore::new(self.store())
+        LogStore::new(self.store(), Healer::new().0)
     }
 
     fn machine(&self) -> StateMachine {
@@ -242,7 +243,7 @@ impl RaftLogStorage<TypeConfig> for ReopenedNode {
         let (mut log, store) = (self.log(), self.store());
         let purged = async {
             log.purge(upto).await?;
-            log.pending_purge().run(&store).await
+            log.pending_purge.run(&store).await
         };
         self.lose_power_after(purged).await
     }

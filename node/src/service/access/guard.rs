@@ -84,7 +84,7 @@ impl Guard {
         handle: impl FnOnce(ClientCall, R) -> F,
     ) -> Answer<R> {
         if self.stop.is_cancelled() {
-            return Ok(request.refusal()(request.end().unwrap_or_else(stopping::unavailable)));
+            return Ok(request.refusal()(request.end().unwrap_or_else(crate::raft::stopping)));
         }
         let (refusal, role, waits) = (request.refusal(), request.role(), request.waits());
         // Otherwise watchers would keep new clients out.

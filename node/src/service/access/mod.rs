@@ -194,7 +194,7 @@ pub(super) async fn add_s3_user(call: ClientCall, user: User, secret: SecretKey)
         )));
     }
     // Older members would ignore the user.
-    call.raft.require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
+    call.raft.facts().require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
     add_user(call, user, secret.token().hash(), Some(secret)).await
 }
 

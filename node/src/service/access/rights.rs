@@ -6,7 +6,6 @@ use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::{GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteRequest};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::users::{User, UserRole};
-use kv_api::watch::WatchRequest;
 use kv_lsm::{ScanOrder, ScanRange};
 use tarpc::RequestName;
 
@@ -106,19 +105,17 @@ methods! {
         FindWrite { } needs Write, Keys::None, "";
         Verify { write } needs Read, Keys::Atomic(write), "all keys and ranges of the conditions";
         GetMany { request } needs Read, Keys::Several(&request.gets), "all keys";
-        Uploads { request } needs Write,
-            Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() }), "the range";
+        Uploads { request } needs Write, between(&request.from, &request.to), "the range";
         Parts { name } needs Write, Keys::One(&name.key), "the key";
         EndUpload { name } needs Write, Keys::One(&name.key), "the key";
-        Watch { request } needs Read, watched(request), "the range";
-        WatchedKeys { request } needs Read, watched(request), "the range";
+        Watch { request } needs Read, between(&request.from, &request.to), "the range";
+        WatchedKeys { request } needs Read, between(&request.from, &request.to), "the range";
         Open { request } needs Read, Keys::One(&request.get.key), "the key";
         Piece { key } needs Read, Keys::One(key), "the key";
         Close { key } needs Read, Keys::One(key), "the key";
         List { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
         Receipts { name } needs Write, Keys::One(&name.key), "the key";
-        Multiparts { request } needs Write,
-            Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() }), "the range";
+        Multiparts { request } needs Write, between(&request.from, &request.to), "the range";
         Read { request } needs Read, Keys::One(&request.get.key), "the key";
     }
 }
@@ -134,8 +131,7 @@ methods! {
         GcRun { } needs Admin, Keys::None, "";
         GcPause { } needs Admin, Keys::None, "";
         Stats { } needs Read, Keys::None, "";
-        Compact { from, to } needs Admin,
-            Keys::Range(ScanRange { from: from.clone(), to: to.clone() }), "the range";
+        Compact { from, to } needs Admin, between(from, to), "the range";
         Checkpoint { } needs Admin, Keys::All, "all keys";
         VerifyTables { } needs Admin, Keys::None, "";
         ClusterHealth { } needs Read, Keys::None, "";
@@ -170,8 +166,8 @@ fn range(request: &ScanRequest, order: ScanOrder) -> Keys<'_> {
     Keys::Range(remaining_range(request, order))
 }
 
-fn watched(request: &WatchRequest) -> Keys<'_> {
-    Keys::Range(ScanRange { from: request.from.clone(), to: request.to.clone() })
+fn between(from: &Bytes, to: &Option<Bytes>) -> Keys<'static> {
+    Keys::Range(ScanRange { from: from.clone(), to: to.clone() })
 }
 
 impl Keys<'_> {
@@ -195,9 +191,7 @@ impl Keys<'_> {
             Keys::Atomic(write) => {
                 let is_within = |condition: &Condition| match condition {
                     Condition::Key(check) => has_prefix(&check.key),
-                    Condition::Range { from, to, .. } => {
-                        Keys::Range(ScanRange { from: from.clone(), to: to.clone() }).are_within(prefixes)
-                    }
+                    Condition::Range { from, to, .. } => between(from, to).are_within(prefixes),
                     _ => false,
                 };
                 write.conditions.iter().all(is_within)

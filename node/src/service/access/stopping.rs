@@ -17,6 +17,7 @@ use kv_api::users::UserRole;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::raft::stopping;
 use crate::service::downloads::DownloadName;
 
 /// Time for requests that only read. Short, because another node can answer them.
@@ -80,12 +81,8 @@ pub(super) async fn interruption(stop: &CancellationToken, role: UserRole, waits
     stop.cancelled().await;
     if role == UserRole::Read {
         sleep(if waits { Duration::ZERO } else { READ_TIME_MAX }).await;
-        return unavailable();
+        return stopping();
     }
     sleep(WRITE_TIME_MAX).await;
     KvError::Unknown("the node stopped before the request was complete; it may still take effect".into())
-}
-
-pub(super) fn unavailable() -> KvError {
-    KvError::Unavailable("this node is stopping: send the request to another one".into())
 }

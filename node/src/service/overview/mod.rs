@@ -60,7 +60,7 @@ impl Overviews {
         steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for round in 0u64.. {
             steps.tick().await;
-            self.raft.set_figures(Figures {
+            self.raft.facts().set_figures(Figures {
                 started_ms,
                 disk_bytes: shared.stats().map(|stats| stats.disk.bytes),
                 free_bytes: Some(shared.disk.bytes().0).filter(|free| *free != u64::MAX),
@@ -71,7 +71,7 @@ impl Overviews {
                 },
             });
             if round > 0 && round.is_multiple_of(FIGURES_PER_STEP.into()) {
-                self.samples.lock().add(self.raft.leader(), self.raft.figures());
+                self.samples.lock().add(self.raft.leader(), self.raft.facts().figures());
             }
         }
     }

@@ -265,7 +265,7 @@ fn each_upload(
 /// Returns the next uploads of a range of keys. Only the leader answers, because it decides whether there can be any.
 pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<UploadsReply, KvError> {
     let now = call.raft.log_time().await?;
-    if let Err(why) = call.raft.can_switch_on(PARTS).await? {
+    if let Err(why) = call.raft.facts().can_switch_on(PARTS).await? {
         return Ok(UploadsReply::Off(why));
     }
     let listed = list_some(call, request, now, |number| !is_multipart(number)).await?;

@@ -95,7 +95,7 @@ pub(super) async fn write_once(call: ClientCall, request: OnceRequest) -> Result
         let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
         return Err(KvError::TooLarge { limit: Limit::BatchOps, max, actual });
     }
-    if let Err(why) = call.raft.require(SESSIONS).await? {
+    if let Err(why) = call.raft.facts().require(SESSIONS).await? {
         return Ok(OnceReply::Off(why));
     }
     // Before the checks of disk space: a write that has happened must not be refused.
@@ -105,7 +105,7 @@ pub(super) async fn write_once(call: ClientCall, request: OnceRequest) -> Result
     if !call.raft.has_feature(ATTRIBUTES) && write.changes.iter().any(KeyChange::stores_value) {
         // Other writes do without a write time.
         let is_described = write.changes.iter().any(|change| matches!(change, KeyChange::Describe { .. }));
-        if let (Err(why), true) = (call.raft.require(ATTRIBUTES).await?, is_described) {
+        if let (Err(why), true) = (call.raft.facts().require(ATTRIBUTES).await?, is_described) {
             return Err(texts::feature_off(why));
         }
     }
@@ -237,13 +237,13 @@ async fn prepare_parts(
     call: &ClientCall,
     write: &AtomicWrite,
 ) -> Result<(WriteContext, Option<CountedWrite>), KvError> {
-    call.raft.require(PARTS).await?.map_err(KvError::Failed)?;
+    call.raft.facts().require(PARTS).await?.map_err(KvError::Failed)?;
     let needs_numbers = |change: &KeyChange| match change {
         KeyChange::BeginUpload { name } => is_multipart(name.number),
         _ => matches!(change, KeyChange::JoinPieces { .. }),
     };
     if write.changes.iter().any(needs_numbers) {
-        call.raft.require(NUMBERED_PARTS).await?.map_err(texts::feature_off)?;
+        call.raft.facts().require(NUMBERED_PARTS).await?.map_err(texts::feature_off)?;
     }
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;

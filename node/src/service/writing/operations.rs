@@ -135,16 +135,12 @@ pub(super) fn to_ops(
     for (number, attributes) in context.attributes.iter().filter(|(_, attributes)| !attributes.is_empty()) {
         ops.push(Op::Attributes { op: (first_change + number) as u16, attributes: attributes.clone() });
     }
-    let (count, count_max) = (ops.len() + usize::from(session.is_some()), BATCH_OPS_MAX as usize);
-    if count > count_max {
+    let (count, max) = (ops.len() as u64 + u64::from(session.is_some()), u64::from(BATCH_OPS_MAX));
+    if count > max {
         // The client cannot count the attributes that its touches keep.
-        return Err(KvError::TooLarge {
-            limit: Limit::BatchOps,
-            max: count_max as u64,
-            actual: count as u64,
-        });
+        return Err(KvError::TooLarge { limit: Limit::BatchOps, max, actual: count });
     }
-    ops.extend(context.written_at.filter(|_| count < count_max).map(|seconds| Op::WriteTime { seconds }));
+    ops.extend(context.written_at.filter(|_| count < max).map(|seconds| Op::WriteTime { seconds }));
     ops.extend(session);
     Ok(ops)
 }
