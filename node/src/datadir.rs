@@ -176,7 +176,9 @@ impl DataDir {
         // files.
         let listing = list_directory(vfs, path)?;
         listing.refuse_foreign(path)?;
-        listing.refuse_damaged(path)?;
+        if let Some(found) = listing.first_data_file.filter(|_| !listing.has_current) {
+            return Err(DataDirError::Damaged { path: path.into(), found });
+        }
         let identity = vfs.identity(&path.join(names::LOCK))?;
         Ok(Self { path: path.into(), is_new: !listing.has_current, identity, _lock: lock })
     }
@@ -238,15 +240,6 @@ impl DirectoryListing {
             more => names.push_str(&format!(" and {more} more")),
         }
         Err(DataDirError::Foreign { path: path.into(), names })
-    }
-
-    fn refuse_damaged(&self, path: &Path) -> Result<(), DataDirError> {
-        match &self.first_data_file {
-            Some(found) if !self.has_current => {
-                Err(DataDirError::Damaged { path: path.into(), found: found.clone() })
-            }
-            _ => Ok(()),
-        }
     }
 }
 

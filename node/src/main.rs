@@ -39,13 +39,11 @@ const WORKER_THREADS_MIN: usize = 2;
 fn main() -> ExitCode {
     return_memory_sooner();
     let args = Args::parse(std::env::args_os()).unwrap_or_else(|e| e.exit());
-    match start(&args) {
-        Ok(()) => {
-            log::flush();
-            Code::Stopped.into()
-        }
+    let ended = start(&args);
+    log::flush();
+    match ended {
+        Ok(()) => Code::Stopped.into(),
         Err(failure) => {
-            log::flush();
             write_last_message(&format!("kvnode: {failure}\n"));
             failure.code.into()
         }

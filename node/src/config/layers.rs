@@ -224,8 +224,8 @@ pub struct Args {
     /// True if the user says that the data directory was moved here by copying it. This is not a setting, because
     /// it is valid for one start only.
     pub moved: bool,
-    /// Settings from flags: key of the setting, and value.
-    settings: Vec<(&'static str, String)>,
+    /// Settings from flags: setting, flag and value.
+    settings: Vec<(&'static Spec, &'static str, String)>,
 }
 
 impl Args {
@@ -241,19 +241,17 @@ impl Args {
         let task = tasks.into_iter().find(|(flag, _)| matches.get_flag(flag));
         let task = task.map_or(Task::Run, |(_, task)| task);
         let settings =
-            flagged().filter_map(|(spec, _)| Some((spec.key, value_of_flag(&matches, spec)?))).collect();
+            flagged().filter_map(|(spec, flag)| Some((spec, flag, value_of_flag(&matches, spec)?))).collect();
         let moved = matches.get_flag("moved");
         Ok(Self { task, config: matches.get_one("config").cloned(), moved, settings })
     }
 
     pub(super) fn assignments(&self) -> impl Iterator<Item = Assignment> {
-        flagged().flat_map(|(spec, flag)| {
-            let values = self.settings.iter().filter(|(key, _)| *key == spec.key);
-            values.map(move |(_, value)| Assignment {
-                spec,
-                raw: Raw::Word(value.clone()),
-                origin: Origin::Flag(flag),
-            })
+        let settings = self.settings.iter().cloned();
+        settings.map(|(spec, flag, value)| Assignment {
+            spec,
+            raw: Raw::Word(value),
+            origin: Origin::Flag(flag),
         })
     }
 }

@@ -56,13 +56,6 @@ impl Spec {
     }
 }
 
-/// Struct whose fields are settings. It is a part of [`Settings`].
-trait Section {
-    const SPECS: &'static [Spec];
-    fn of(settings: &Settings) -> &Self;
-    fn of_mut(settings: &mut Settings) -> &mut Self;
-}
-
 /// Declares a struct of settings. It begins with `Name at "prefix.", of, of_mut;`: the prefix of its keys,
 /// and closures that return this struct from `Settings`. Each setting is declared as
 /// `name: type = default, kind [, flag "name"];`. Its doc comment is the description in `--help` and
@@ -94,27 +87,23 @@ macro_rules! section {
             }
         }
 
-        impl Section for $name {
+        impl $name {
             const SPECS: &'static [Spec] = &[$(
                 Spec {
                     key: concat!($prefix, stringify!($field)),
                     kind: $kind,
                     flag: section!(@flag $($flag)?),
                     doc: concat!($($doc),+),
-                    field: |settings| &<$name as Section>::of(settings).$field,
-                    field_mut: |settings| &mut <$name as Section>::of_mut(settings).$field,
+                    field: |settings| {
+                        let of: fn(&Settings) -> &$name = $of;
+                        &of(settings).$field
+                    },
+                    field_mut: |settings| {
+                        let of_mut: fn(&mut Settings) -> &mut $name = $of_mut;
+                        &mut of_mut(settings).$field
+                    },
                 },
             )+];
-
-            fn of(settings: &Settings) -> &Self {
-                let of: fn(&Settings) -> &Self = $of;
-                of(settings)
-            }
-
-            fn of_mut(settings: &mut Settings) -> &mut Self {
-                let of_mut: fn(&mut Settings) -> &mut Self = $of_mut;
-                of_mut(settings)
-            }
         }
     };
     (@flag) => { None };

@@ -42,7 +42,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Time after which the members pin a newer state. A pinned state keeps the files of overwritten values.
 const PIN_INTERVAL: Duration = Duration::from_secs(30);
 /// Time after which a member releases its pinned state without a request.
-const PIN_MAX: Duration = Duration::from_secs(120);
+pub(super) const PIN_MAX: Duration = Duration::from_secs(120);
 /// Maximum time in which a member must hash a range.
 const HASH_DEADLINE: Duration = Duration::from_secs(60);
 /// Maximum time in which a member must answer any other step.
@@ -261,12 +261,8 @@ impl Contents {
         }
     }
 
-    /// Releases the pinned state of a comparison whose leader has not ended it.
-    pub(super) async fn end_idle_comparison(&self) {
-        self.release_state(PIN_MAX).await;
-    }
-
-    async fn release_state(&self, age_min: Duration) {
+    /// Releases the pinned state if it has this age.
+    pub(super) async fn release_state(&self, age_min: Duration) {
         let released = self.pinned.lock().take_if(|(_, since)| since.elapsed() >= age_min);
         if released.is_some() {
             // This may delete files.

@@ -24,7 +24,7 @@ use kv_vlog::DamagedEntry;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::contents::Contents;
+use self::contents::{Contents, PIN_MAX};
 use self::requests::{Healing, REQUESTS_MAX, RoundRequest};
 use crate::members::state::Members;
 use crate::raft::peer::wire::{VersionRange, WireEntry};
@@ -423,7 +423,7 @@ impl Repairer {
 pub(crate) async fn repair_in_background(repairer: Arc<Repairer>, contents: Arc<Contents>) {
     loop {
         sleep(REPAIR_INTERVAL).await;
-        contents.end_idle_comparison().await;
+        contents.release_state(PIN_MAX).await;
         repairer.repair_segments().await;
     }
 }

@@ -5,7 +5,7 @@
 //! member without any feature.
 //!
 //! The logs are compared by their running checksums ([`kv_lsm::Store::log_checksums`]). Two members that have applied
-//! different entries have different data from there on, although Raft sees equal terms and indexes: for example after all
+//! different entries have different data from there on, although Raft sees equal terms and indexes. This can happen after all
 //! nodes were restored from copies that were made at different times.
 //!
 //! The facts that nodes tell each other about themselves are a JSON document, so that later versions can add fields
@@ -466,12 +466,9 @@ impl MemberFacts {
             Told::Nothing(_) | Told::NoAnswer(_) => None,
         });
         let difference = compare_checksums(&checksums.collect());
-        let problems = difference.map(|difference| self.difference_problems(&difference)).unwrap_or_default();
-        self.core.health().set_problems("checksums", problems);
-    }
-
-    fn difference_problems(&self, difference: &Difference) -> Vec<Problem> {
-        let Difference { index, differing, majority } = difference;
+        let Some(Difference { index, differing, majority }) = &difference else {
+            return self.core.health().set_problems("checksums", Vec::new());
+        };
         let problem = |id: &u64| {
             let has_majority = !majority.is_empty();
             let message = if has_majority {
@@ -491,7 +488,7 @@ impl MemberFacts {
             let command = has_majority.then(|| rebuild_command(&self.core, *id));
             Problem { command, ..problem_of(*id, DIFFERS, message) }
         };
-        differing.iter().map(problem).collect()
+        self.core.health().set_problems("checksums", differing.iter().map(problem).collect());
     }
 
     /// Reads again which features are on, unless the number of changes of system keys is still the same.

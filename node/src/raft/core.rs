@@ -47,11 +47,9 @@ const PURGE_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum duration of a membership change.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(8);
 
-/// Position that a node must have applied before it answers a linearizable read.
-type ReadIndex = Result<Option<Position>, KvError>;
-
-/// Rounds of messages that return a read index. Concurrent reads share a round.
-type ReadIndexes = Combiner<(), ReadIndex>;
+/// Rounds of messages that return a read index: the position that a node must have applied before it answers a
+/// linearizable read. Concurrent reads share a round.
+type ReadIndexes = Combiner<(), Result<Option<Position>, KvError>>;
 
 /// Core of the Raft member. All other parts use it.
 pub(crate) struct Core {
@@ -281,7 +279,7 @@ impl Core {
             Err(KvError::NotLeader { leader: Some((id, _)) }) if id != self.node_id => {
                 let ask = || {
                     let core = self.clone();
-                    move |reads: Vec<()>| async move { for_all(&reads, core.ask_read_index_of_leader().await) }
+                    move |reads: Vec<()>| async move { vec![core.ask_read_index_of_leader().await; reads.len()] }
                 };
                 self.read_indexes_of_leader.join((), |_, ()| true, ask).await.ok_or_else(stopping)??
             }
@@ -309,7 +307,7 @@ impl Core {
     pub(crate) async fn read_index(self: &Arc<Self>) -> Result<Option<Position>, KvError> {
         let confirm = || {
             let core = self.clone();
-            move |reads: Vec<()>| async move { for_all(&reads, core.confirm_read_index().await) }
+            move |reads: Vec<()>| async move { vec![core.confirm_read_index().await; reads.len()] }
         };
         self.read_indexes.join((), |_, ()| true, confirm).await.ok_or_else(stopping)?
     }
@@ -474,11 +472,6 @@ fn read_lease(config: &NodeConfig) -> Duration {
     // A follower waits for this time, and then for the random part of the timeout, before an election.
     let lease = Duration::from_millis(config.election_timeout_ms.end);
     if config.lease_reads { lease * 9 / 10 } else { Duration::ZERO }
-}
-
-/// Returns the read index for each of the reads that share a round of messages.
-fn for_all(reads: &[()], index: ReadIndex) -> Vec<ReadIndex> {
-    vec![index; reads.len()]
 }
 
 /// Returns the error for a request that ends because the node stops.

@@ -250,12 +250,7 @@ impl Directories {
                     .into(),
             ),
         };
-        let change_in_progress = change_in_progress.map(|message| Problem {
-            node: None,
-            kind: "joining".into(),
-            message,
-            command: None,
-        });
+        let of_cluster = |message| Problem { node: None, kind: "joining".into(), message, command: None };
         let view = self.core.admission().view();
         // In a single-node cluster, the directory of the only node may stay awaited. That is no problem.
         let is_bootstrapped =
@@ -266,7 +261,7 @@ impl Directories {
             problem_of(id, "joining", format!("node {id} has no vote yet: {}", self.joining_progress(id)))
         });
         let own = self.difference_problem().into_iter().chain(own_copy);
-        refused.chain(own).chain(change_in_progress).chain(without_vote).collect()
+        refused.chain(own).chain(change_in_progress.map(of_cluster)).chain(without_vote).collect()
     }
 
     /// Describes how far a member without a vote has caught up.

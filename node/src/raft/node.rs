@@ -425,7 +425,7 @@ impl RaftNode {
     }
 
     /// Returns the session ids for a new connection. They have no log time unless it is sure that each later leader
-    /// accepts it: a node that has just started or joined has only its own clock, which may be wrong.
+    /// accepts it. A node that has just started or joined has only its own clock, which may be wrong.
     #[must_use]
     pub fn offer_sessions(&self) -> SessionGrant {
         let grant = self.grant_sessions();

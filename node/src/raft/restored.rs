@@ -34,11 +34,11 @@ pub(crate) const DIFFERS: &str = "differs";
 /// Time for which a node reports that it holds other data, before it stops. All members ask each other for
 /// their problems every second, so each of them learns the reason.
 const STOP_AFTER: Duration = Duration::from_millis(2_500);
-/// Comparison of the committed entries of this node with the logs of leaders. Clones share the result.
-#[derive(Clone)]
+
+/// Comparison of the committed entries of this node with the logs of leaders.
 pub(super) struct Comparison {
     log: Arc<Vlog>,
-    difference: Arc<Mutex<Option<Difference>>>,
+    difference: Mutex<Option<Difference>>,
 }
 
 /// Leader whose log contradicts committed entries of this node.
@@ -53,7 +53,7 @@ pub(super) struct Difference {
 
 impl Comparison {
     pub(super) fn new(store: &Store) -> Self {
-        Self { log: store.log().clone(), difference: Arc::default() }
+        Self { log: store.log().clone(), difference: Mutex::default() }
     }
 
     /// Checks a request of a leader with this vote. `entries` are positions in its log, and `committed` is

@@ -228,7 +228,7 @@ pub(super) async fn watch_raft(
 mod tests {
     use super::*;
 
-    /// Catches: reads that wait until clients pause, because newer entries arrive all the time; a wait for entries
+    /// Catches: reads that wait until clients pause, because newer entries arrive all the time. Also a wait for entries
     /// that a new leader has removed.
     #[test]
     fn recovery_needs_only_the_log_from_before_the_restart() {

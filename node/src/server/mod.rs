@@ -89,22 +89,21 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let ready_line = format!("{ready_line} data_dir={}", data_dir.display());
     tracing::info!("node {} works in {}", settings.node_id, data_dir.display());
     let http_slots = http::slots(crate::process::http_connections_max(settings.limits.connections_max));
-    let (shared, connections) = (node.shared.clone(), node.connections.clone());
-    let (http, shutdown_of_node) = (http_slots.clone(), shutdown.clone());
     let has_page = has_page(&settings, http_address);
-    let page = has_page.then(|| page_url(&settings, &shared.raft.core().address(), http_address)).flatten();
-    let sampling = shared.clone().sample_load(clock.clone(), page);
+    let page =
+        has_page.then(|| page_url(&settings, &node.shared.raft.core().address(), http_address)).flatten();
+    let sampling = node.shared.clone().sample_load(clock.clone(), page);
     let health = NodeHealth {
-        shared,
-        connections,
-        http,
+        shared: node.shared.clone(),
+        connections: node.connections.clone(),
+        http: http_slots.clone(),
         has_page,
         rules: BrowserRules::new(&settings),
         http_address: settings.http.to_string(),
         keys_port: settings.web.enabled.then_some(address.port()),
         tls: tls.clone(),
         started_ms,
-        shutdown: shutdown_of_node,
+        shutdown: shutdown.clone(),
     };
     let http_shutdown = Shutdown::new();
     let serving_http =

@@ -52,7 +52,8 @@ fn count(
         versions += 1;
         !versions.is_multiple_of(1024) || !given_up.is_cancelled()
     })?;
-    Ok(groups.finish())
+    groups.end_group();
+    Ok(PrefixUsage { groups: groups.largest.into_values().collect(), ..groups.usage })
 }
 
 /// Sums up versions that come in the order of their keys.
@@ -105,11 +106,6 @@ impl Groups {
             self.prefix_bytes -= smallest.prefix.len();
             self.usage.other_groups += 1;
         }
-    }
-
-    fn finish(mut self) -> PrefixUsage {
-        self.end_group();
-        PrefixUsage { groups: self.largest.into_values().collect(), ..self.usage }
     }
 }
 

@@ -57,13 +57,8 @@ pub(crate) struct MemberAddresses {
     /// Addresses from the settings.
     configured: Arc<BTreeMap<u64, String>>,
     /// Reported addresses.
-    reported: Arc<Mutex<BTreeMap<u64, Reported>>>,
+    reported: Arc<Mutex<BTreeMap<u64, (String, ReportedBy)>>>,
     admission: Admission,
-}
-
-struct Reported {
-    address: String,
-    reported_by: ReportedBy,
 }
 
 /// Node that has reported the address of a member.
@@ -86,7 +81,7 @@ impl MemberAddresses {
         let recorded = membership.membership().get_node(&node).map(|member| member.addr.clone());
         let known = [
             self.configured.get(&node).cloned(),
-            self.reported.lock().get(&node).map(|reported| reported.address.clone()),
+            self.reported.lock().get(&node).map(|(address, _)| address.clone()),
             recorded,
         ];
         let mut addresses: Vec<String> = Vec::new();
@@ -109,15 +104,15 @@ impl MemberAddresses {
     /// only a few.
     pub(crate) fn add(&self, node: u64, address: String, reported_by: ReportedBy) {
         let mut reported = self.reported.lock();
-        let is_from_member = reported.get(&node).is_some_and(|known| known.reported_by == ReportedBy::Itself);
+        let is_from_member = reported.get(&node).is_some_and(|(_, by)| *by == ReportedBy::Itself);
         if reported_by == ReportedBy::Itself || !is_from_member {
-            reported.insert(node, Reported { address, reported_by });
+            reported.insert(node, (address, reported_by));
         }
     }
 
     /// Returns the reported addresses.
     pub(crate) fn reported(&self) -> BTreeMap<u64, String> {
-        self.reported.lock().iter().map(|(id, reported)| (*id, reported.address.clone())).collect()
+        self.reported.lock().iter().map(|(id, (address, _))| (*id, address.clone())).collect()
     }
 
     /// Returns the address that the settings contain for a node.
