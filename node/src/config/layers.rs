@@ -73,20 +73,16 @@ impl ConfigFile {
         if let Some(spec) = all().find(|spec| spec.key == key) {
             return Ok(Assignment { spec, raw: raw(value), origin });
         }
-        if is_section(key) {
-            let what = format!("setting {key:?}: it is a section, to be written as [{key}]");
-            return Err(ConfigError::Unknown { at: origin, what, hint: String::new() });
-        }
-        if let Some(hint) = misplaced(key) {
-            return Err(ConfigError::Unknown { at: origin, what: format!("setting {key:?}"), hint });
-        }
-        // A key with a dot is inside a known section. So it is an unknown setting, even if it is a table.
-        if value.is_table() && !key.contains('.') {
-            let hint = hint(key, sections());
-            return Err(ConfigError::Unknown { at: origin, what: format!("section {key:?}"), hint });
-        }
-        let hint = hint(key, all().map(|spec| spec.key));
-        Err(ConfigError::Unknown { at: origin, what: format!("setting {key:?}"), hint })
+        let (what, hint) = if is_section(key) {
+            (format!("setting {key:?}: it is a section, to be written as [{key}]"), String::new())
+        } else if value.is_table() && !key.contains('.') {
+            // A key with a dot is inside a known section. So it is an unknown setting, even if it is a table.
+            (format!("section {key:?}"), hint(key, sections()))
+        } else {
+            let similar = || hint(key, all().map(|spec| spec.key));
+            (format!("setting {key:?}"), misplaced(key).unwrap_or_else(similar))
+        };
+        Err(ConfigError::Unknown { at: origin, what, hint })
     }
 
     /// Returns the line that contains this byte.
@@ -228,8 +224,8 @@ pub struct Args {
     /// True if the user says that the data directory was moved here by copying it. This is not a setting, because
     /// it is valid for one start only.
     pub moved: bool,
-    /// Settings from flags: key of the setting, and value.
-    settings: Vec<(&'static str, String)>,
+    /// Settings from flags: setting, flag and value.
+    settings: Vec<(&'static Spec, &'static str, String)>,
 }
 
 impl Args {
@@ -245,19 +241,17 @@ impl Args {
         let task = tasks.into_iter().find(|(flag, _)| matches.get_flag(flag));
         let task = task.map_or(Task::Run, |(_, task)| task);
         let settings =
-            flagged().filter_map(|(spec, _)| Some((spec.key, value_of_flag(&matches, spec)?))).collect();
+            flagged().filter_map(|(spec, flag)| Some((spec, flag, value_of_flag(&matches, spec)?))).collect();
         let moved = matches.get_flag("moved");
         Ok(Self { task, config: matches.get_one("config").cloned(), moved, settings })
     }
 
     pub(super) fn assignments(&self) -> impl Iterator<Item = Assignment> {
-        flagged().flat_map(|(spec, flag)| {
-            let values = self.settings.iter().filter(|(key, _)| *key == spec.key);
-            values.map(move |(_, value)| Assignment {
-                spec,
-                raw: Raw::Word(value.clone()),
-                origin: Origin::Flag(flag),
-            })
+        let settings = self.settings.iter().cloned();
+        settings.map(|(spec, flag, value)| Assignment {
+            spec,
+            raw: Raw::Word(value),
+            origin: Origin::Flag(flag),
         })
     }
 }

@@ -25,8 +25,8 @@ use super::Repairer;
 use crate::members::MemberPoll;
 use crate::members::state::rebuild_command;
 use crate::raft::peer::wire::ComparisonStep;
-use crate::raft::peer::{CallError, Contact, PeerConnection};
-use crate::raft::{Core, DIFFERS, Handover};
+use crate::raft::peer::{CallError, Contact, PeerConnection, peer_call};
+use crate::raft::{Core, DIFFERS, Handover, problem_of};
 use crate::tasks::run_blocking;
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
@@ -42,7 +42,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Time after which the members pin a newer state. A pinned state keeps the files of overwritten values.
 const PIN_INTERVAL: Duration = Duration::from_secs(30);
 /// Time after which a member releases its pinned state without a request.
-const PIN_MAX: Duration = Duration::from_secs(120);
+pub(super) const PIN_MAX: Duration = Duration::from_secs(120);
 /// Maximum time in which a member must hash a range.
 const HASH_DEADLINE: Duration = Duration::from_secs(60);
 /// Maximum time in which a member must answer any other step.
@@ -82,10 +82,7 @@ impl Comparing<'_> {
         let ask = |(id, member): &(u64, PeerConnection)| {
             let (id, member, step) = (*id, member.clone(), step(*id));
             async move {
-                let asking = member.call(deadline, |peer, context, from| async move {
-                    peer.compare(context, from, step).await
-                });
-                match asking.await {
+                match member.call(deadline, peer_call!(compare(step))).await {
                     Ok(answer) => Ok((id, answer)),
                     Err(CallError::UnknownCall(_)) => {
                         Err(format!("node {id} runs an older version of kvnode"))
@@ -120,10 +117,7 @@ impl Comparing<'_> {
         let ask = |(id, member): &(u64, PeerConnection)| {
             let (id, member, from) = (*id, member.clone(), from.clone());
             async move {
-                let asking = member.call(HASH_DEADLINE, |peer, context, envelope| async move {
-                    peer.range_end(context, envelope, index, from).await
-                });
-                match asking.await {
+                match member.call(HASH_DEADLINE, peer_call!(range_end(index, from))).await {
                     Err(CallError::UnknownCall(_)) => Ok(None),
                     end => end.map_err(|error| format!("node {id}: {error}")),
                 }
@@ -267,12 +261,8 @@ impl Contents {
         }
     }
 
-    /// Releases the pinned state of a comparison whose leader has not ended it.
-    pub(super) async fn end_idle_comparison(&self) {
-        self.release_state(PIN_MAX).await;
-    }
-
-    async fn release_state(&self, age_min: Duration) {
+    /// Releases the pinned state if it has this age.
+    pub(super) async fn release_state(&self, age_min: Duration) {
         let released = self.pinned.lock().take_if(|(_, since)| since.elapsed() >= age_min);
         if released.is_some() {
             // This may delete files.
@@ -289,7 +279,7 @@ impl Contents {
             ),
         };
         let command = has_majority.then(|| rebuild_command(&self.core, id));
-        Problem { node: Some(id), kind: DIFFERS.into(), message, command }
+        Problem { command, ..problem_of(id, DIFFERS, message) }
     }
 
     /// Forgets the result of the last comparison, because a snapshot has replaced the contents.
@@ -361,9 +351,7 @@ impl Contents {
             ));
         }
         let member = self.core.peers().separate(id);
-        let asking = member.call(STEP_DEADLINE, |peer, context, from| async move {
-            peer.space_for_snapshot(context, from, bytes).await
-        });
+        let asking = member.call(STEP_DEADLINE, peer_call!(space_for_snapshot(bytes)));
         asking.await.map_err(|error| error.to_string())
     }
 

@@ -23,6 +23,7 @@ use crate::config::{Address, Settings, TlsSettings};
 use crate::datadir::{self, DataDirError};
 use crate::gateway::BrowserRules;
 use crate::http::{self, HealthSource};
+use crate::members::certificates::check_certificates;
 use crate::metrics::Metrics;
 use crate::process::{ExitError, Shutdown};
 use crate::raft::RaftNode;
@@ -88,22 +89,21 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let ready_line = format!("{ready_line} data_dir={}", data_dir.display());
     tracing::info!("node {} works in {}", settings.node_id, data_dir.display());
     let http_slots = http::slots(crate::process::http_connections_max(settings.limits.connections_max));
-    let (shared, connections) = (node.shared.clone(), node.connections.clone());
-    let (http, shutdown_of_node) = (http_slots.clone(), shutdown.clone());
     let has_page = has_page(&settings, http_address);
-    let page = has_page.then(|| page_url(&settings, &shared.raft.address(), http_address)).flatten();
-    let sampling = shared.clone().sample_load(clock.clone(), page);
+    let page =
+        has_page.then(|| page_url(&settings, &node.shared.raft.core().address(), http_address)).flatten();
+    let sampling = node.shared.clone().sample_load(clock.clone(), page);
     let health = NodeHealth {
-        shared,
-        connections,
-        http,
+        shared: node.shared.clone(),
+        connections: node.connections.clone(),
+        http: http_slots.clone(),
         has_page,
         rules: BrowserRules::new(&settings),
         http_address: settings.http.to_string(),
         keys_port: settings.web.enabled.then_some(address.port()),
         tls: tls.clone(),
         started_ms,
-        shutdown: shutdown_of_node,
+        shutdown: shutdown.clone(),
     };
     let http_shutdown = Shutdown::new();
     let serving_http =
@@ -186,7 +186,7 @@ async fn follow_files(
         let ca_problem = context.ca_expiry().and_then(|at| problem(tls::Expiring::Ca(ca.display()), at));
         raft.set_problems("certificate", own_problem.into_iter().chain(ca_problem).collect());
         let changes = context.changes();
-        if changes != checked && raft.check_certificates().await {
+        if changes != checked && check_certificates(raft.core()).await {
             checked = changes;
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -278,7 +278,7 @@ impl HealthSource for NodeHealth {
     fn knows_host(&self, host: &str) -> bool {
         self.rules.knows(host, || {
             let members = self.shared.raft.members().into_iter().map(|member| member.addr);
-            members.chain([self.shared.raft.address(), self.http_address.clone()]).collect()
+            members.chain([self.shared.raft.core().address(), self.http_address.clone()]).collect()
         })
     }
 

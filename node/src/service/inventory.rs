@@ -52,7 +52,8 @@ fn count(
         versions += 1;
         !versions.is_multiple_of(1024) || !given_up.is_cancelled()
     })?;
-    Ok(groups.finish())
+    groups.end_group();
+    Ok(PrefixUsage { groups: groups.largest.into_values().collect(), ..groups.usage })
 }
 
 /// Sums up versions that come in the order of their keys.
@@ -106,11 +107,6 @@ impl Groups {
             self.usage.other_groups += 1;
         }
     }
-
-    fn finish(mut self) -> PrefixUsage {
-        self.end_group();
-        PrefixUsage { groups: self.largest.into_values().collect(), ..self.usage }
-    }
 }
 
 /// Returns the revisions of a key that this node can read.
@@ -127,7 +123,8 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
                 history.value_bytes += value.value_bytes();
                 history.revisions.extend((history.count <= limit.min(ROWS_MAX).into()).then(|| {
                     // Versions without a write time have that of their log entry, while it is known.
-                    let logged_at = || store.time_of(*revision).map(|time| node.raft.wall_clock_at(time));
+                    let logged_at =
+                        || store.time_of(*revision).map(|time| node.raft.core().time().to_wall_clock(time));
                     KeyRevision {
                         revision: *revision,
                         written_at: metadata.written_at().map(u64::from).or_else(logged_at),
