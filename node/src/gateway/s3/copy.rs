@@ -115,7 +115,7 @@ impl S3Call {
         let changes_something = replaced.is_some()
             || ["x-amz-storage-class", "x-amz-checksum-algorithm"]
                 .iter()
-                .any(|name| self.request.header(name).is_some());
+                .any(|name| self.request.header(*name).is_some());
         if source.key == self.request.key() && !changes_something {
             let why =
                 "a copy of an object to itself must change something: send x-amz-metadata-directive: REPLACE";
