@@ -32,7 +32,7 @@ use super::deferral::Deferral;
 use super::snapshot::{SnapshotTransfers, TransferTarget, send_snapshot};
 use super::wire::{
     AppendEntries, AppendEntriesReply, RequestVote, SnapshotHead, TransferLeadership, WireEntry,
-    WirePosition, from_wire_vote, to_wire_vote,
+    WirePosition, WireVote, from_wire_vote, to_wire_vote,
 };
 use super::{CONTROL, ENTRIES, MemberAddresses, SNAPSHOTS};
 use crate::disk::DiskGuard;
@@ -41,7 +41,7 @@ use crate::identity::RaftMember;
 use crate::raft::admission::Admission;
 use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;
-use crate::raft::types::{TypeConfig, encode_stored_membership, log_id, position};
+use crate::raft::types::{RaftVote, TypeConfig, encode_stored_membership, log_id, position};
 
 /// Maximum time in which a follower must make received entries durable. It is long, because a slow disk does
 /// not mean that the node is down.
@@ -205,7 +205,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = vote_request(&rpc);
-        voted(self.control.call(option.hard_ttl(), peer_call!(vote(request))).await)
+        let answer = self.control.call(option.hard_ttl(), peer_call!(vote(request))).await;
+        voted(answer, &rpc.vote, self.leader.member)
     }
 
     async fn pre_vote(
@@ -214,7 +215,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = vote_request(&rpc);
-        voted(self.control.call(option.hard_ttl(), peer_call!(pre_vote(request))).await)
+        let answer = self.control.call(option.hard_ttl(), peer_call!(pre_vote(request))).await;
+        // The request has the next term, in which this node has not voted yet.
+        let own = RaftVote::new(rpc.vote.leader_id.term.saturating_sub(1), rpc.vote.leader_id.voted_for);
+        voted(answer, &own, self.leader.member)
     }
 
     async fn full_snapshot(
@@ -243,9 +247,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let ended = tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = send_snapshot(&self.snapshots, head, export) => match sent {
-                Ok(vote) => {
+                Ok(answered) => {
                     self.leader.contact.record_accepted(has_entries);
-                    Ok(SnapshotResponse::new(from_wire_vote(vote)))
+                    Ok(SnapshotResponse::new(vote_of_member(answered, &vote, self.leader.member)))
                 }
                 Err(why) => {
                     if let CallError::Declined(why) | CallError::UnknownCall(why) = &why {
@@ -283,7 +287,7 @@ async fn append(
     leader: &Leader,
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-    let Leader { peers: Peers { floor, admission, .. }, contact, .. } = leader;
+    let Leader { peers: Peers { floor, admission, .. }, contact, member } = leader;
     let has_entries = !rpc.entries.is_empty();
     let request = AppendEntries {
         vote: to_wire_vote(&rpc.vote),
@@ -315,7 +319,9 @@ async fn append(
             AppendEntriesResponse::PartialSuccess(at.map(|at| log_id(at.into())))
         }
         AppendEntriesReply::Conflict => AppendEntriesResponse::Conflict,
-        AppendEntriesReply::HigherVote(vote) => AppendEntriesResponse::HigherVote(from_wire_vote(vote)),
+        AppendEntriesReply::HigherVote(vote) => {
+            AppendEntriesResponse::HigherVote(vote_of_member(vote, &rpc.vote, *member))
+        }
     })
 }
 
@@ -373,10 +379,24 @@ fn vote_request(rpc: &VoteRequest<TypeConfig>) -> RequestVote {
 
 fn voted(
     answer: Result<super::wire::RequestVoteReply, CallError>,
+    own: &RaftVote,
+    member: u64,
 ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
     let answer = answer.map_err(unreachable)?;
     let last = answer.last.map(|at| log_id(at.into()));
-    Ok(VoteResponse::new(from_wire_vote(answer.vote), last, answer.granted))
+    Ok(VoteResponse::new(vote_of_member(answer.vote, own, member), last, answer.granted))
+}
+
+/// Converts the vote with which `member` has answered a request that this node sent with the vote `own`.
+///
+/// A vote for this node in a later term may be for an earlier data directory. openraft would take it as its own: it would
+/// keep leading the old term, or lead the later one without an election. So it becomes a vote for the member, which cannot
+/// be a candidate in that term. This node then steps down, and votes for no other in that term.
+fn vote_of_member(answered: WireVote, own: &RaftVote, member: u64) -> RaftVote {
+    let vote = from_wire_vote(answered);
+    let is_forgotten =
+        vote.leader_id.voted_for == own.leader_id.voted_for && vote.leader_id.term > own.leader_id.term;
+    if is_forgotten { RaftVote::new(vote.leader_id.term, member) } else { vote }
 }
 
 /// Maximum number of requests in flight to one follower.

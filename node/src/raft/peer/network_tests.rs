@@ -111,3 +111,15 @@ async fn requests_are_submitted_in_order_while_the_first_one_waits_for_its_admis
     assert!(first.is_ok() && second.is_ok());
     assert_eq!(*submitted.lock(), [1, 2]);
 }
+
+/// Catches: a leader with an emptied directory that takes the vote for its earlier directory as its own.
+#[test]
+fn vote_for_this_node_in_a_later_term_makes_it_step_down() {
+    let seen = |vote| vote_of_member(to_wire_vote(&vote), &RaftVote::new_committed(2, 1), 3);
+    for forgotten in [RaftVote::new(4, 1), RaftVote::new_committed(4, 1)] {
+        assert_eq!(seen(forgotten), RaftVote::new(4, 3));
+    }
+    for usual in [RaftVote::new(2, 1), RaftVote::new_committed(2, 1), RaftVote::new_committed(4, 2)] {
+        assert_eq!(seen(usual), usual);
+    }
+}
