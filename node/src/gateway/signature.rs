@@ -177,7 +177,7 @@ impl Signature {
         secret: &str,
         now_seconds: u64,
         host_bucket: Option<&str>,
-        last_key: &LastDayKey,
+        last_key: &RememberedKey,
     ) -> Result<Option<ChunkSigner>, SignatureError> {
         match &self.version {
             SignatureVersion::Two(version) => {
@@ -394,11 +394,11 @@ struct DayKey {
     key: hmac::Key,
 }
 
-/// Key of the last request of a connection. To derive it takes two thirds of the hashing for a request.
+/// Key of the last request of a connection. Deriving it again would be most of the hashing for a request.
 #[derive(Default)]
-pub(super) struct LastDayKey(Mutex<Option<Arc<DayKey>>>);
+pub(super) struct RememberedKey(Mutex<Option<Arc<DayKey>>>);
 
-impl LastDayKey {
+impl RememberedKey {
     fn get(&self, access_key: &str, secret: &str, scope: &str) -> Arc<DayKey> {
         // The secret key is last, so that it is never compared with that of another user.
         let (source, mut last) = ([access_key, scope, secret], self.0.lock());

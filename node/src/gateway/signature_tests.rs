@@ -95,7 +95,7 @@ fn verdict(text: &str, now: u64, host_bucket: Option<&str>) -> Result<String, &'
     let head = head(text).ok_or("no HTTP")?;
     let signature = Signature::parse(&head).map_err(|error| error.code())?.ok_or("not signed")?;
     signature
-        .verify(&head, SECRET, now, host_bucket, &LastDayKey::default())
+        .verify(&head, SECRET, now, host_bucket, &RememberedKey::default())
         .map_err(|error| error.code())?;
     Ok(signature.access_key().to_owned())
 }
@@ -118,7 +118,7 @@ fn examples_of_aws_are_accepted_with_their_secret_only() {
         assert_eq!(signature.is_presigned(), !text.contains("authorization"));
         assert_eq!(
             signature
-                .verify(&head, "other", now, None, &LastDayKey::default())
+                .verify(&head, "other", now, None, &RememberedKey::default())
                 .err()
                 .map(|error| (error.code(), error.status())),
             Some(("SignatureDoesNotMatch", StatusCode::FORBIDDEN))
@@ -129,7 +129,7 @@ fn examples_of_aws_are_accepted_with_their_secret_only() {
 /// Catches: a connection that keeps the key of a replaced secret, or of another day or region.
 #[test]
 fn remembered_key_serves_only_its_own_secret_and_scope() {
-    let ([text, ..], last_key) = (header_examples(), LastDayKey::default());
+    let ([text, ..], last_key) = (header_examples(), RememberedKey::default());
     let is_accepted = |text: &str, secret| {
         let head = head(text).unwrap();
         Signature::parse(&head).unwrap().unwrap().verify(&head, secret, NOW, None, &last_key).is_ok()
@@ -284,7 +284,7 @@ fn arbitrary_requests_cause_no_panic() {
         };
         let verified = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             Signature::parse(&head)?
-                .map(|signature| signature.verify(&head, SECRET, now, None, &LastDayKey::default()))
+                .map(|signature| signature.verify(&head, SECRET, now, None, &RememberedKey::default()))
                 .transpose()
         }));
         let error = verified.unwrap_or_else(|_| panic!("seed {seed}")).err();

@@ -147,7 +147,7 @@ impl Health {
     }
 }
 
-/// Returns a problem of one node that no command repairs.
+/// Returns a problem of one node, without a command.
 pub(crate) fn problem_of(node: u64, kind: &str, message: String) -> Problem {
     Problem { node: Some(node), kind: kind.into(), message, command: None }
 }

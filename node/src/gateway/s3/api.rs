@@ -18,7 +18,7 @@ use crate::config::Settings;
 use crate::gateway::browser::subdomain;
 use crate::gateway::request::{check_host, header};
 use crate::gateway::resources::GatewayResources;
-use crate::gateway::signature::{ChunkSigner, LastDayKey, Signature};
+use crate::gateway::signature::{ChunkSigner, RememberedKey, Signature};
 use crate::service::{Shared, s3_user};
 
 /// Time for which a node remembers that a bucket exists.
@@ -91,7 +91,7 @@ impl S3Api {
         &self,
         head: &Parts,
         signature: &Signature,
-        last_key: &LastDayKey,
+        last_key: &RememberedKey,
     ) -> Result<(Option<Arc<User>>, Client, Option<ChunkSigner>), S3Error> {
         if !self.is_enabled {
             return Err(

@@ -40,7 +40,7 @@ use self::request::{S3Operation, S3Request};
 use super::body::RequestBody;
 use super::browser::RESOURCE_POLICY;
 use super::reply::{set, shortened};
-use super::signature::{LastDayKey, Signature, SignatureError};
+use super::signature::{RememberedKey, Signature, SignatureError};
 
 /// State of the S3 API for one connection.
 pub(super) struct S3Connection {
@@ -48,7 +48,7 @@ pub(super) struct S3Connection {
     /// Address of the client.
     peer: String,
     replies: Account,
-    last_key: LastDayKey,
+    last_key: RememberedKey,
     /// True if a refusal was logged. Further ones are not, so that a client cannot fill the log.
     has_logged_refusal: AtomicBool,
 }
@@ -59,7 +59,7 @@ impl S3Connection {
             api,
             peer,
             replies,
-            last_key: LastDayKey::default(),
+            last_key: RememberedKey::default(),
             has_logged_refusal: AtomicBool::new(false),
         }
     }

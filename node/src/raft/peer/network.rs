@@ -389,14 +389,14 @@ fn voted(
 
 /// Converts the vote with which `member` has answered a request that this node sent with the vote `own`.
 ///
-/// A vote for this node in a later term may be for an earlier data directory. openraft would take it as its own: it would
-/// keep leading the old term, or lead the later one without an election. So it becomes a vote for the member, which cannot
-/// be a candidate in that term. This node then steps down, and votes for no other in that term.
+/// The member may have voted for this node in a later term, before this node lost its data directory. openraft would
+/// adopt that vote, and keep leading without an election. So it is passed on as a vote for the member, and this node steps
+/// down. That vote elects nobody: a member that has voted for another node is no candidate in the same term.
 fn vote_of_member(answered: WireVote, own: &RaftVote, member: u64) -> RaftVote {
     let vote = from_wire_vote(answered);
-    let is_forgotten =
+    let is_later_vote_for_this_node =
         vote.leader_id.voted_for == own.leader_id.voted_for && vote.leader_id.term > own.leader_id.term;
-    if is_forgotten { RaftVote::new(vote.leader_id.term, member) } else { vote }
+    if is_later_vote_for_this_node { RaftVote::new(vote.leader_id.term, member) } else { vote }
 }
 
 /// Maximum number of requests in flight to one follower.

@@ -1,4 +1,4 @@
-//! Tests of the pipeline of requests to one follower.
+//! Tests of the pipeline of requests to one follower, and of the votes in its answers.
 
 use futures::FutureExt as _;
 use tokio::sync::oneshot;
@@ -114,7 +114,7 @@ async fn requests_are_submitted_in_order_while_the_first_one_waits_for_its_admis
 
 /// Catches: a leader with an emptied directory that takes the vote for its earlier directory as its own.
 #[test]
-fn vote_for_this_node_in_a_later_term_makes_it_step_down() {
+fn vote_for_this_node_in_a_later_term_becomes_one_for_the_member() {
     let seen = |vote| vote_of_member(to_wire_vote(&vote), &RaftVote::new_committed(2, 1), 3);
     for forgotten in [RaftVote::new(4, 1), RaftVote::new_committed(4, 1)] {
         assert_eq!(seen(forgotten), RaftVote::new(4, 3));
