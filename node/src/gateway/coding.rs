@@ -374,10 +374,10 @@ impl ContentCheck {
                 checksum.ok_or(BodyFault::NoDigest { header })?.digest,
             );
         }
-        if self.named.is_none()
-            && let Some(name) = single(headers, "x-amz-sdk-checksum-algorithm")?
-        {
-            self.named = Some(ChecksumAlgorithm::parse(name).ok_or_else(unknown)?);
+        for header in ["x-amz-sdk-checksum-algorithm", "x-amz-checksum-algorithm"] {
+            if let (None, Some(name)) = (self.named, single(headers, header)?) {
+                self.named = Some(ChecksumAlgorithm::parse(name).ok_or_else(unknown)?);
+            }
         }
         Ok(())
     }

@@ -97,8 +97,7 @@ impl Gateway {
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
         // So a request runs to its end, even if the other side has left: an interrupted upload must delete its parts.
         builder.half_close(true);
-        let service =
-            service_fn(|request| async { Ok::<_, Infallible>(Box::pin(caller.respond(request)).await) });
+        let service = service_fn(|request| async { Ok::<_, Infallible>(caller.respond(request).await) });
         let mut connection = pin!(builder.serve_connection(io, service));
         let ended = match stop.run_until_cancelled(connection.as_mut()).await {
             Some(ended) => ended,
@@ -121,9 +120,10 @@ impl Caller {
         let origin = self.gateway.resources.rules.listed_origin(&head.headers).cloned();
         // A browser asks with the presigned URL of its next request.
         let may_be_s3 = head.method != Method::OPTIONS;
+        // In boxes, so that neither an idle connection nor the other API pays for the size of a future.
         let mut response = match may_be_s3.then(|| Signature::parse(&head).transpose()).flatten() {
             Some(signature) => Box::pin(self.s3.respond(head, signature, &mut body)).await,
-            None => self.route(&head, &mut body).await.unwrap_or_else(HttpError::into_response),
+            None => Box::pin(self.route(&head, &mut body)).await.unwrap_or_else(HttpError::into_response),
         };
         // The client got no `100 Continue`: its body may still come. After an empty body, botocore would also take this
         // status for that of its next request.

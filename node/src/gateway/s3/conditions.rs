@@ -9,7 +9,7 @@ use kv_client::{Batch, Client, Error, Expect, Revision};
 
 use super::error::{S3Code, S3Error};
 use super::metadata::ObjectInfo;
-use super::request::S3Request;
+use super::request::{OF_COPY, S3Request};
 use crate::gateway::request::header;
 
 /// Maximum number of attempts of a write whose key gets new revisions that fulfil the condition, too.
@@ -40,8 +40,9 @@ fn has_etag(list: &str, etag: &str, accepts_weak: bool) -> bool {
 
 /// Parses the date of a header or of an XML field. Returns seconds since 1970.
 pub(super) fn parse_time(text: &str) -> Option<u64> {
-    let time: SystemTime =
-        httpdate::parse_http_date(text).ok().or_else(|| humantime::parse_rfc3339(text).ok())?;
+    let time: SystemTime = (httpdate::parse_http_date(text).ok())
+        .or_else(|| humantime::parse_rfc3339(text).ok())
+        .or_else(|| chrono::DateTime::parse_from_rfc2822(text).ok().map(Into::into))?;
     time.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs())
 }
 
@@ -58,8 +59,13 @@ impl ReadConditions {
         Self::named(headers, [IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE])
     }
 
-    pub(super) fn of_copy(headers: &HeaderMap) -> Self {
-        Self::named(headers, super::request::OF_COPY)
+    /// Refuses a date that is not valid: the copy would replace its target without the condition.
+    pub(super) fn of_copy(headers: &HeaderMap) -> Result<Self, S3Error> {
+        let [_, _, dates @ ..] = OF_COPY;
+        for text in dates.into_iter().filter_map(|name| list_in(headers, name)) {
+            WriteConditions::time(&text)?;
+        }
+        Ok(Self::named(headers, OF_COPY))
     }
 
     /// Ignores a date that is not valid, as RFC 9110 demands.
@@ -100,6 +106,8 @@ pub(super) struct WriteConditions {
     pub modified: Option<u64>,
     /// True for a delete: a missing object fulfils all its conditions.
     pub accepts_missing: bool,
+    /// For a copy of an object to itself: the version that it has read. Otherwise it would undo a later write.
+    pub source: Option<Revision>,
 }
 
 impl WriteConditions {
@@ -109,7 +117,7 @@ impl WriteConditions {
             differs: list_in(&request.headers, "if-none-match"),
             bytes: request.number("x-amz-if-match-size")?,
             modified: request.header("x-amz-if-match-last-modified-time").map(Self::time).transpose()?,
-            accepts_missing: false,
+            ..Self::default()
         })
     }
 
@@ -119,7 +127,7 @@ impl WriteConditions {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        matches!(self, Self { matches: None, differs: None, bytes: None, modified: None, .. })
+        matches!(self, Self { matches: None, differs: None, bytes: None, modified: None, source: None, .. })
     }
 
     /// Refuses a write for which the conditions do not hold now.
@@ -143,6 +151,10 @@ impl WriteConditions {
     pub(super) async fn look_up(&self, client: &Client, key: &Bytes) -> Result<Expect, S3Error> {
         let object = client.stored_info(key.clone()).await?.map(|stored| ObjectInfo::new(&stored));
         self.check(object.as_ref())?;
+        if self.source.is_some() && self.source != object.as_ref().map(|object| object.revision) {
+            let why = "the object has changed while it was copied to itself: try again";
+            return Err(S3Code::ConditionalRequestConflict.because(why));
+        }
         Ok(object.map_or(Expect::Absent, |object| Expect::Revision(object.revision)))
     }
 

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::call::S3Call;
 use super::conditions::{ReadConditions, WriteConditions};
-use super::error::{S3Code, S3Error};
+use super::error::{S3Code, S3Error, outcome};
 use super::metadata::{ObjectInfo, attributes_of, check_attributes, write_part_checksum};
 use super::request::{COPY_SOURCE, check_version, decode_text};
 use super::write::check_length;
@@ -24,6 +24,7 @@ use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::get::{FirstRead, as_body};
 use crate::gateway::request::AskedRange;
+use crate::metrics::requests::Call;
 
 /// Time after which the answer to a copy begins, and between the spaces that show the client that the copy goes on.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -36,24 +37,30 @@ struct CopySource {
 }
 
 /// Waits for a copy. If it takes long, sends status 200 at once, and later the result or the error as the body.
+/// It then takes the timer of the request, because the status does not tell the outcome.
 async fn answer_in_time(
     copying: impl Future<Output = Result<XmlWriter, S3Error>> + Send + 'static,
     request_id: String,
+    timer: &mut Option<Call>,
 ) -> Result<Response, S3Error> {
     let mut copying = Box::pin(copying);
     if let Ok(copied) = timeout(SILENCE_MAX, &mut copying).await {
         return copied.map(XmlWriter::into_response);
     }
-    let rest = stream::unfold(Some((copying, request_id)), |running| async move {
-        let (mut copying, request_id) = running?;
-        let Ok(copied) = timeout(SILENCE_MAX, &mut copying).await else {
-            return Some((" ".to_owned(), Some((copying, request_id))));
-        };
-        let document = copied.unwrap_or_else(|error| {
+    let timer = timer.take();
+    let ending = Box::pin(async move {
+        let copied = copying.await;
+        timer.into_iter().for_each(|timer| timer.end(outcome(&copied)));
+        copied.unwrap_or_else(|error| {
             tracing::warn!(%error, "a copy over S3 has failed after its answer had begun");
             error.document(&request_id)
-        });
-        Some((document.finish().split_off(DECLARATION.len()), None))
+        })
+    });
+    let rest = stream::unfold(Some(ending), |mut ending| async move {
+        Some(match timeout(SILENCE_MAX, ending.as_mut()?).await {
+            Ok(document) => (document.finish().split_off(DECLARATION.len()), None),
+            Err(_) => (" ".to_owned(), ending),
+        })
     });
     let text = stream::once(ready(DECLARATION.to_owned())).chain(rest);
     Ok(response_with(Body::from_stream(text.map(Ok::<_, Infallible>))))
@@ -83,7 +90,7 @@ impl S3Call {
             return Err(self.missing_object(bucket).await);
         };
         let object = ObjectInfo::new(download.stored_info());
-        if !ReadConditions::of_copy(&self.request.headers).is_wanted(&object)? {
+        if !ReadConditions::of_copy(&self.request.headers)?.is_wanted(&object)? {
             return Err(S3Code::PreconditionFailed
                 .because("the source has not changed, and a condition demands that"));
         }
@@ -100,7 +107,7 @@ impl S3Call {
         Ok(body)
     }
 
-    pub(super) async fn copy_object(self) -> Result<Response, S3Error> {
+    pub(super) async fn copy_object(self, timer: &mut Option<Call>) -> Result<Response, S3Error> {
         let replaced = match self.request.header("x-amz-metadata-directive") {
             None | Some("COPY") => None,
             Some("REPLACE") => Some(attributes_of(&self.request.headers)?),
@@ -124,40 +131,44 @@ impl S3Call {
         let attributes =
             replaced.unwrap_or_else(|| source.object.attributes.clone().with_digests(Bytes::new()));
         check_attributes(&attributes)?;
-        answer_in_time(async move { self.copy(source, attributes).await.map_err(of_source) }, request_id)
-            .await
+        let copying = async move { self.copy(source, attributes).await.map_err(of_source) };
+        answer_in_time(copying, request_id, timer).await
     }
 
     async fn copy(&self, source: CopySource, attributes: Attributes) -> Result<XmlWriter, S3Error> {
         let (mut xml, algorithm) = (XmlWriter::new("CopyObjectResult"), self.asked_algorithm()?);
         let CopySource { key, object, download } = source;
-        if key == self.request.key()
-            && algorithm.is_none()
-            && let Some(touched) = self.replace_attributes(&object, &attributes).await?
-        {
-            xml.field("ETag", touched.quoted_etag()).time("LastModified", touched.modified);
-            touched.digests.iter().for_each(|digests| digests.write_checksum(&mut xml));
-            return Ok(xml);
+        let mut conditions = WriteConditions::of(&self.request)?;
+        if key == self.request.key() {
+            conditions.source = Some(object.revision);
+            conditions.check(Some(&object))?;
+            if algorithm.is_none()
+                && let Some(etag) = self.replace_attributes(&object, &attributes).await?
+            {
+                xml.field("ETag", etag).time("LastModified", self.api.now());
+                object.digests.iter().for_each(|digests| digests.write_checksum(&mut xml));
+                return Ok(xml);
+            }
         }
         check_length(object.bytes)?;
         let mut body = self.body_from(download, 0..object.bytes).await?;
         let of_source =
             object.digests.and_then(|digests| digests.checksum).map(|checksum| checksum.algorithm);
         algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
-        let (digests, _) = self.store_object(&mut body, &attributes).await?;
+        let (digests, _) = self.store_object(&mut body, &attributes, &conditions).await?;
         digests.write_checksum(
             xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.api.now()),
         );
         Ok(xml)
     }
 
-    /// Gives the request's object other attributes without a copy. Returns `None` if it is not stored in parts, or has changed.
+    /// Gives the request's object other attributes without a copy, and returns its ETag. Returns `None` if it is not
+    /// stored in parts, or has changed.
     async fn replace_attributes(
         &self,
         object: &ObjectInfo,
         attributes: &Attributes,
-    ) -> Result<Option<ObjectInfo>, S3Error> {
-        WriteConditions::of(&self.request)?.check(Some(object))?;
+    ) -> Result<Option<String>, S3Error> {
         let encoded = object
             .digests
             .as_ref()
@@ -168,14 +179,17 @@ impl S3Call {
         else {
             return Ok(None);
         };
+        if object.digests.is_some() {
+            return Ok(Some(object.quoted_etag()));
+        }
         // The ETag of a native value depends on the time that the leader has recorded.
         let touched =
             self.client.stored_info(key).await.ok().flatten().filter(|stored| stored.revision == revision);
         let why = "the metadata were replaced, but the object has changed again, or cannot be read";
-        touched.map(|stored| Some(ObjectInfo::new(&stored))).ok_or_else(|| S3Code::InternalError.because(why))
+        Ok(Some(ObjectInfo::new(&touched.ok_or_else(|| S3Code::InternalError.because(why))?).quoted_etag()))
     }
 
-    pub(super) async fn upload_part_copy(self) -> Result<Response, S3Error> {
+    pub(super) async fn upload_part_copy(self, timer: &mut Option<Call>) -> Result<Response, S3Error> {
         let (upload, part) = (self.upload()?, self.required_part_number()?);
         let CopySource { object, download, .. } = self.open_source().await?;
         let range = match self.request.header("x-amz-copy-source-range").map(AskedRange::parse) {
@@ -200,20 +214,22 @@ impl S3Call {
             write_part_checksum(&mut xml, digests.checksum.as_ref());
             Ok(xml)
         };
-        answer_in_time(copying, request_id).await
+        answer_in_time(copying, request_id, timer).await
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::Metrics;
+    use crate::metrics::requests::Requests;
 
     async fn answer(seconds: u64, copied: Result<XmlWriter, S3Error>) -> Result<String, &'static str> {
         let copying = async move {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             copied
         };
-        let response = answer_in_time(copying, "7".into()).await.map_err(|error| error.code())?;
+        let response = answer_in_time(copying, "7".into(), &mut None).await.map_err(|error| error.code())?;
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
         Ok(String::from_utf8(body.into()).unwrap().strip_prefix(DECLARATION).unwrap().into())
     }
@@ -227,5 +243,19 @@ mod tests {
         assert_eq!(answer(35, done()).await.unwrap(), "  <Done></Done>");
         let error = "<Error><Code>SlowDown</Code><Message>why</Message><RequestId>7</RequestId></Error>";
         assert_eq!(answer(15, failed()).await.unwrap(), error);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_failure_of_a_copy_counts_as_a_failure() {
+        let (requests, mut text) = (Requests::default(), String::new());
+        let copying = async {
+            tokio::time::sleep(2 * SILENCE_MAX).await;
+            Err(S3Code::SlowDown.because("why"))
+        };
+        let mut timer = Some(requests.begin_s3("CopyObject"));
+        let response = answer_in_time(copying, "7".into(), &mut timer).await.unwrap();
+        axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        Metrics::new(&mut text).requests(&requests);
+        assert!(text.contains("outcome=\"SlowDown\"} 1"), "{text}");
     }
 }

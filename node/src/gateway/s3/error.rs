@@ -114,9 +114,14 @@ impl S3Error {
     }
 }
 
+/// Returns the label of a result in the metrics.
+pub(super) fn outcome<T>(result: &Result<T, S3Error>) -> &'static str {
+    result.as_ref().map_or_else(S3Error::code, |_| "ok")
+}
+
 pub(super) fn no_such_upload() -> S3Error {
     S3Code::NoSuchUpload
-        .because("the key has no upload with this id: it was completed or aborted, or has expired")
+        .because("the upload is unknown, was completed or aborted, or has expired: begin a new one")
 }
 
 impl Display for S3Error {

@@ -23,6 +23,8 @@ const METADATA_PREFIX: &str = "x-amz-meta-";
 pub(super) const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
 /// Maximum length of the names and texts of the user's metadata.
 const METADATA_BYTES_MAX: usize = 2 << 10;
+/// Maximum number of their entries. Python refuses an answer with 100 headers.
+const METADATA_ENTRIES_MAX: usize = 75;
 /// Space in the attributes that headers leave for ETag and checksum.
 const DIGESTS_BYTES: usize = 128;
 /// Maximum length of the checksums of all parts that an object keeps. Each list reads them.
@@ -92,9 +94,12 @@ pub(super) fn attributes_of(headers: &HeaderMap) -> Result<Attributes, S3Error> 
             }
         }
     }
-    if metadata_bytes > METADATA_BYTES_MAX {
-        let why =
-            format!("the metadata have {metadata_bytes} bytes; at most {METADATA_BYTES_MAX} are allowed");
+    let entries = attributes.all_metadata().count();
+    if metadata_bytes > METADATA_BYTES_MAX || entries > METADATA_ENTRIES_MAX {
+        let why = format!(
+            "the metadata have {metadata_bytes} bytes in {entries} entries; at most {METADATA_BYTES_MAX} bytes in \
+             {METADATA_ENTRIES_MAX} entries are allowed"
+        );
         return Err(S3Code::MetadataTooLarge.because(why));
     }
     check_attributes(&attributes).map(|()| attributes)

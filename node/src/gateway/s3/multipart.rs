@@ -250,12 +250,8 @@ impl S3Call {
         let digests = match self.join(&upload, &named).await {
             Err(error) if error.is(S3Code::NoSuchUpload) || error.is(S3Code::PreconditionFailed) => {
                 // Another attempt may have succeeded, and so have ended the upload or broken the condition.
-                let object = self.client.stored_info(self.request.key()).await?;
-                let is_own = |digests: &ContentDigests| {
-                    digests.md5 == md5_of_parts(&named)
-                        && digests.parts.as_ref().is_some_and(|parts| parts.token() == upload.ticket().token)
-                };
-                object.and_then(|stored| ObjectInfo::new(&stored).digests).filter(is_own).ok_or(error)?
+                let completed = self.completed(&upload).await?;
+                completed.filter(|digests| digests.md5 == md5_of_parts(&named)).ok_or(error)?
             }
             joined => joined?,
         };
@@ -267,6 +263,13 @@ impl S3Call {
         xml.field("Bucket", &request.bucket).field("Key", &request.object);
         digests.write_checksum(xml.field("ETag", format!("\"{}\"", digests.etag())));
         Ok(xml.into_response())
+    }
+
+    /// Returns the digests of the request's object, if this upload has made it.
+    async fn completed(&self, upload: &Multipart) -> Result<Option<ContentDigests>, S3Error> {
+        let object = self.client.stored_info(self.request.key()).await?;
+        let (digests, token) = (object.and_then(|it| ObjectInfo::new(&it).digests), upload.ticket().token);
+        Ok(digests.filter(|digests| digests.parts.as_ref().is_some_and(|parts| parts.token() == token)))
     }
 
     async fn join(&self, upload: &Multipart, named: &[NamedPart]) -> Result<ContentDigests, S3Error> {
@@ -348,6 +351,10 @@ impl S3Call {
         // No part has the number 0, so this reads only the record.
         upload.receipts(0..=0).await?;
         upload.end().await?;
+        // A completion may have come between these two calls. After an error here, the upload has ended nevertheless.
+        if self.completed(&upload).await.map_err(|error| S3Code::InternalError.because(error))?.is_some() {
+            return Err(no_such_upload());
+        }
         Ok(empty_response(StatusCode::NO_CONTENT))
     }
 

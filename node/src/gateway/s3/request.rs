@@ -14,6 +14,8 @@ use bytes::Bytes;
 use percent_encoding::utf8_percent_encode;
 
 use super::error::{S3Code, S3Error};
+use super::metadata::CHECKSUM_TYPE;
+use crate::gateway::checksum::ChecksumAlgorithm;
 use crate::gateway::reply::shortened;
 use crate::gateway::request::{ENCODED, decode, header};
 use crate::gateway::signature::is_signature_parameter;
@@ -91,13 +93,7 @@ const ALWAYS_ALLOWED: &[&str] = &[
     "x-amz-api-version",
     "x-amz-bypass-governance-retention",
     "x-amz-checksum-algorithm",
-    "x-amz-checksum-crc32",
-    "x-amz-checksum-crc32c",
-    "x-amz-checksum-crc64nvme",
     "x-amz-checksum-mode",
-    "x-amz-checksum-sha1",
-    "x-amz-checksum-sha256",
-    "x-amz-checksum-type",
     "x-amz-content-sha256",
     "x-amz-date",
     "x-amz-decoded-content-length",
@@ -109,11 +105,13 @@ const ALWAYS_ALLOWED: &[&str] = &[
     "x-amz-user-agent",
 ];
 /// Headers that are allowed only with the values that say what holds anyway.
-const ONLY_AS: [(&str, &[&str]); 4] = [
+const ONLY_AS: [(&str, &[&str]); 6] = [
     ("x-amz-acl", &["", "private", "bucket-owner-read", "bucket-owner-full-control"]),
     ("x-amz-bucket-object-lock-enabled", &["false"]),
+    (CHECKSUM_TYPE, &["FULL_OBJECT"]),
     ("x-amz-object-ownership", &["BucketOwnerEnforced"]),
     ("x-amz-tagging", &[""]),
+    ("x-amz-tagging-directive", &["COPY", "REPLACE"]),
 ];
 /// Some clients repeat these with each request of an upload.
 const OF_OBJECT: &[&str] = &["x-amz-meta-*", "x-amz-storage-class"];
@@ -167,16 +165,17 @@ static ROUTES: &[S3Route] = {
         HeadObject as GetObject, HEAD Object [], OF_READ, [READ_CONDITIONS];
         UploadPartCopy, PUT Object ["uploadId", COPY_SOURCE], &["partNumber"],
             [&OF_COPY, OF_OBJECT, &["x-amz-copy-source-range"]];
-        UploadPart, PUT Object ["uploadId"], &["partNumber"], [OF_OBJECT];
+        UploadPart, PUT Object ["uploadId"], &["partNumber"], [OF_OBJECT, &[CHECKSUM_TYPE]];
         CopyObject, PUT Object [COPY_SOURCE], &[],
-            [&OF_COPY, OF_OBJECT, WRITE_CONDITIONS, &["x-amz-metadata-directive", "x-amz-tagging-directive"]];
+            [&OF_COPY, OF_OBJECT, WRITE_CONDITIONS, &["x-amz-metadata-directive"]];
         PutObject, PUT Object [], &[], [OF_OBJECT, WRITE_CONDITIONS];
         AbortMultipartUpload, DELETE Object ["uploadId"], &[], [];
         DeleteObject, DELETE Object [], &["versionId"],
             [&["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"]];
         CreateMultipartUpload, POST Object ["uploads"], &[],
-            [OF_OBJECT, &["x-amz-metadata-directive", "x-amz-tagging-directive"]];
-        CompleteMultipartUpload, POST Object ["uploadId"], &[], [OF_OBJECT, WRITE_CONDITIONS, &["x-amz-mp-object-size"]];
+            [OF_OBJECT, &["x-amz-metadata-directive", CHECKSUM_TYPE]];
+        CompleteMultipartUpload, POST Object ["uploadId"], &[],
+            [OF_OBJECT, WRITE_CONDITIONS, &["x-amz-mp-object-size", CHECKSUM_TYPE]];
         GetBucketLocation as GetSetting(Location), GET Bucket ["location"], &[], [];
         GetBucketVersioning as GetSetting(Versioning), GET Bucket ["versioning"], &[], [];
         GetBucketAcl as GetSetting(Acl), GET Bucket ["acl"], &[], [];
@@ -285,8 +284,9 @@ impl S3Request {
         }
         for (name, value) in &headers {
             let name = name.as_str();
-            let changes_meaning =
-                name.starts_with("x-amz-") || name.starts_with("if-") || name == "content-range";
+            let changes_meaning = name.starts_with("x-amz-")
+                || name.starts_with("if-")
+                || matches!(name, "content-range" | "content-digest");
             if !changes_meaning || self.allows(name) {
                 continue;
             }
@@ -310,6 +310,8 @@ impl S3Request {
     fn allows(&self, header: &str) -> bool {
         ALWAYS_ALLOWED.contains(&header)
             || self.route.selectors.contains(&header)
+            // A copy would not verify its content.
+            || ChecksumAlgorithm::of_header(header).is_some() && !self.route.selectors.contains(&COPY_SOURCE)
             || self.route.headers.iter().any(|names| lists(names, header))
     }
 
@@ -435,6 +437,7 @@ mod tests {
             ("x-amz-checksum-sha512", "AAAA"),
             ("if-unmodified-since", "Sun, 06 Nov 1994 08:49:37 GMT"),
             ("content-range", "bytes 0-1/5"),
+            ("content-digest", "sha-256=:AAAA:"),
         ] {
             assert_eq!(parse("PUT", "/b/k", &[header]).err(), Some("NotImplemented"), "{header:?}");
         }

@@ -98,10 +98,10 @@ impl S3Call {
             );
         }
         check_length(body.length.unwrap_or(0))?;
-        let attributes = attributes_of(headers)?;
+        let (attributes, conditions) = (attributes_of(headers)?, WriteConditions::of(&self.request)?);
         self.admit_write().await?;
-        let ((digests, revision), mut response) =
-            (self.store_object(body, &attributes).await?, Response::default());
+        let (digests, revision) = self.store_object(body, &attributes, &conditions).await?;
+        let mut response = Response::default();
         digests.set_headers(&mut response);
         set(&mut response, REVISION, revision);
         Ok(response)
@@ -112,9 +112,9 @@ impl S3Call {
         &self,
         body: &mut RequestBody,
         attributes: &Attributes,
+        conditions: &WriteConditions,
     ) -> Result<(ContentDigests, Revision), S3Error> {
-        let (client, key, conditions) =
-            (&self.client, self.request.key(), WriteConditions::of(&self.request)?);
+        let (client, key) = (&self.client, self.request.key());
         if !conditions.is_empty() && body.length.is_none_or(|bytes| bytes > SHORT_BYTES_MAX) {
             conditions.look_up(client, &key).await?;
         }
@@ -122,6 +122,8 @@ impl S3Call {
         let digests = digests_of(body);
         let writing = async {
             let digests = digests?;
+            // The bucket may have been deleted while the body arrived.
+            self.require_bucket(&self.request.bucket).await?;
             let batch = Batch::new()
                 .put_upload(content.upload(), Ttl::Never)
                 .described(digests.encode_with(attributes));
@@ -146,7 +148,8 @@ impl S3Call {
         conditions.commit(&self.client, &key, Batch::new().delete(key.clone())).await
     }
 
-    /// Deletes all objects without a condition in one write, and each other one in a write of its own.
+    /// Deletes all objects without a condition in one write, and each other one in a write of its own. If a key is
+    /// denied, the answer has this error as an extension, for the audit log.
     pub(super) async fn delete_objects(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
         self.require_bucket(&self.request.bucket).await?;
         let (mut objects, mut is_quiet) = (Vec::new(), false);
@@ -163,6 +166,8 @@ impl S3Call {
             return Err(malformed("it names no object"));
         }
         let (this, memory) = (&*self, self.document_memory().await);
+        let mut refusals = objects.iter().filter_map(|object| object.conditions.as_ref().err());
+        let denial = refusals.find(|error| error.is(S3Code::AccessDenied)).cloned();
         let plain =
             objects.iter().filter(|object| object.conditions.as_ref().is_ok_and(WriteConditions::is_empty));
         let plain: Vec<_> = plain.map(|object| Ok(this.request.key_of(&object.name))).collect();
@@ -185,7 +190,9 @@ impl S3Call {
                 Err(error) => _ = xml.element("Error", |xml| error.write_fields(xml.field("Key", name))),
             }
         }
-        Ok(xml.into_long_response(memory))
+        let mut response = xml.into_long_response(memory);
+        denial.into_iter().for_each(|denial| _ = response.extensions_mut().insert(denial));
+        Ok(response)
     }
 
     fn object_to_delete(&self, mut record: XmlRecord) -> Result<ObjectToDelete, S3Error> {

@@ -12,6 +12,8 @@ use kv_tests::{Cluster, IDS, Launch, NO_NODE, Node, Process, kvadmin_command, pr
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpListener, TcpStream};
 
 use self::client::{S3Client, encoded};
 use crate::bit_rot::noise;
@@ -213,6 +215,57 @@ async fn access_keys_have_the_rights_of_their_users() {
         (vec!["<Key>img/a</Key>"], vec!["AccessDenied"])
     );
     assert_eq!(reader.ask("GET /shop").await.ok().fields("Key"), ["secret"]);
+    let log = node.terminate().stderr;
+    assert!(
+        log.lines().any(|line| line.contains("access denied") && line.contains("S3.DeleteObjects")),
+        "{log}"
+    );
+}
+
+/// Catches: a success without the checksum or the condition that a header names; an object that boto3 cannot read.
+#[tokio::test(flavor = "multi_thread")]
+async fn headers_of_writes_are_honoured_or_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_node, s3) = node_with_bucket(Launch::new(dir.path())).await;
+    let put = s3.send("PUT /shop/a", &[("x-amz-checksum-algorithm", "CRC32")], "hello").await.ok();
+    assert_eq!(put.header("x-amz-checksum-crc32"), Some("NhCmhg=="));
+    for header in [("x-amz-checksum-algorithm", "NEW"), ("x-amz-checksum-type", "COMPOSITE")] {
+        s3.send("PUT /shop/b", &[header], "").await.fails(501, "NotImplemented");
+    }
+    let unmodified = "x-amz-copy-source-if-unmodified-since";
+    for (header, status, code) in [
+        (("x-amz-checksum-crc32", "AAAAAA=="), 501, "NotImplemented"),
+        (("x-amz-tagging-directive", "NEW"), 501, "NotImplemented"),
+        ((unmodified, "Mon, 1 Jan 2001 00:00:00 +0000"), 412, "PreconditionFailed"),
+        ((unmodified, "yesterday"), 400, "InvalidArgument"),
+    ] {
+        s3.send("PUT /shop/b", &[("x-amz-copy-source", "shop/a"), header], "").await.fails(status, code);
+    }
+    let names: Vec<_> = (0..76).map(|number| format!("x-amz-meta-{number}")).collect();
+    let metadata: Vec<_> = names.iter().map(|name| (&**name, "x")).collect();
+    s3.send("PUT /shop/b", &metadata, "").await.fails(400, "MetadataTooLarge");
+    s3.ask("GET /shop/b").await.fails(404, "NoSuchKey");
+    s3.send("PUT /shop/b", &metadata[1..], "").await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_put_does_not_bring_back_its_bucket() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, s3) = node_with_bucket(Launch::new(dir.path())).await;
+    let link = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let slow = S3Client::new(&link.local_addr().unwrap().to_string());
+    let deleting = async {
+        let (mut near, mut far) =
+            (link.accept().await.unwrap().0, TcpStream::connect(&node.listen).await.unwrap());
+        tokio::io::copy(&mut (&mut near).take(9 << 20), &mut far).await.unwrap();
+        let client = node.client();
+        while client.uploads(kv_client::Scan::all()).await.unwrap().is_empty() {}
+        s3.ask("DELETE /shop").await.ok();
+        _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+    };
+    let (put, ()) = tokio::join!(slow.send("PUT /shop/a", &[], noise(1, 10 << 20)), deleting);
+    put.fails(404, "NoSuchBucket");
+    assert_eq!(node.client().uploads(kv_client::Scan::all()).await, Ok(vec![]));
 }
 
 /// Catches: attributes in a log that an older member cannot read; an object that is stored without them.

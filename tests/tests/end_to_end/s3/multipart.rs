@@ -163,3 +163,39 @@ async fn completion_can_be_repeated_at_any_time_but_needs_its_bucket() {
     complete(&s3, &second, &parts).await.fails(404, "NoSuchBucket");
     assert_eq!(node.client().uploads(Scan::all()).await, Ok(vec![]));
 }
+
+/// Catches: new metadata that bring back the content from before an acknowledged put or delete.
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_of_an_object_to_itself_undoes_no_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, s3) = node_with_bucket(Launch::new(dir.path())).await;
+    let (client, copy) =
+        (node.client(), [("x-amz-copy-source", "shop/a"), ("x-amz-metadata-directive", "REPLACE")]);
+    for bytes in [100, 100, 100, 1 << 20, 1 << 20, PART_BYTES] {
+        for (write, expected) in [("PUT /shop/a", Some(0)), ("DELETE /shop/a", None)] {
+            s3.send("PUT /shop/a", &[], noise(1, bytes)).await.ok();
+            let (copied, written) = tokio::join!(s3.send("PUT /shop/a", &copy, ""), s3.ask(write));
+            written.ok();
+            assert!([200, 404, 409].contains(&copied.status), "{copied:?}");
+            assert_eq!(client.info("shop/a").await.unwrap().map(|info| info.value_bytes), expected);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn either_the_completion_or_the_abort_of_an_upload_succeeds() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_node, s3) = node_with_bucket(Launch::new(dir.path())).await;
+    for round in 0..40 {
+        let upload = begin(&s3, &format!("/shop/{round}")).await;
+        let etag = s3.send(&format!("PUT {upload}&partNumber=1"), &[], noise(1, 100)).await.ok().etag();
+        let (parts, abort) = ([(1, &*etag)], format!("DELETE {upload}"));
+        let (completed, aborted) = tokio::join!(complete(&s3, &upload, &parts), s3.ask(&abort));
+        let found = s3.ask(&format!("HEAD /shop/{round}")).await;
+        let statuses = [completed.status, aborted.status, found.status];
+        assert!(
+            [[200, 404, 200], [404, 204, 404]].contains(&statuses),
+            "{completed:?}, {aborted:?}, {found:?}"
+        );
+    }
+}
