@@ -1,5 +1,8 @@
 //! Tests of `extras.rs`: each path that copies a version keeps its write time, its attributes and the numbers of its parts.
 
+#[path = "extras_history_tests.rs"]
+mod histories;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -195,6 +198,29 @@ impl Replica {
         offline::check(&self.environment.vfs, dir, &|_| {}).unwrap().content_hash.unwrap()
     }
 
+    /// Installs a snapshot of `source`.
+    fn install(&self, source: &Arc<Store>, page_bytes: usize) {
+        let (export, mut import, mut position) = (source.export(), self.store.begin_import().unwrap(), None);
+        loop {
+            let page = export.page_at(position.as_ref(), page_bytes).unwrap();
+            let Some(end) = page.last().map(ExportRecord::position) else { break };
+            page.into_iter().for_each(|record| import.add(record).unwrap());
+            position = Some(end);
+        }
+        assert!(self.store.install(import, export.at().unwrap(), export.time(), None).unwrap());
+    }
+
+    /// Makes a backup, and restores it in a new directory.
+    fn restore_backup(&self, into: &Path) {
+        let export = self.store.export_files().unwrap();
+        self.disk.create_dir_all(into).unwrap();
+        for file in export.files_after("", usize::MAX) {
+            let bytes = export.read(&file.name, 0, file.bytes as u32).unwrap();
+            self.disk.write_file(&into.join(file.name), &bytes).unwrap();
+        }
+        make_independent(&self.environment, into, 1).unwrap();
+    }
+
     /// Repairs the directory of the closed store.
     fn repaired(&self) -> (Arc<Store>, RepairReport) {
         let into = Path::new("/repaired");
@@ -318,22 +344,15 @@ fn each_range_of_a_value_with_empty_parts_can_be_read() {
 
 #[test]
 fn a_snapshot_brings_the_extras_to_another_replica() {
-    let export = Replica::filled().store.export();
+    let source = Replica::filled();
     for page_bytes in [1, usize::MAX] {
         let replica = Replica::new(options());
-        let (mut import, mut position) = (replica.store.begin_import().unwrap(), None);
-        loop {
-            let page = export.page_at(position.as_ref(), page_bytes).unwrap();
-            let Some(end) = page.last().map(ExportRecord::position) else { break };
-            page.into_iter().for_each(|record| import.add(record).unwrap());
-            position = Some(end);
-        }
-        assert!(replica.store.install(import, export.at().unwrap(), export.time(), None).unwrap());
+        replica.install(&source.store, page_bytes);
         assert_complete(&replica.store);
         let all = || ScanRange::default();
         assert_eq!(
             replica.store.export().hash_range(all(), u64::MAX).unwrap(),
-            export.hash_range(all(), u64::MAX).unwrap()
+            source.store.export().hash_range(all(), u64::MAX).unwrap()
         );
     }
 }
@@ -436,13 +455,7 @@ fn checkpoints_and_restored_backups_have_the_extras() {
         }
         let (checkpoint, backup) = (Path::new("/checkpoint"), Path::new("/backup"));
         replica.store.checkpoint(checkpoint).unwrap();
-        let export = replica.store.export_files().unwrap();
-        replica.disk.create_dir_all(backup).unwrap();
-        for file in export.files_after("", usize::MAX) {
-            let bytes = export.read(&file.name, 0, file.bytes as u32).unwrap();
-            replica.disk.write_file(&backup.join(file.name), &bytes).unwrap();
-        }
-        make_independent(&replica.environment, backup, 1).unwrap();
+        replica.restore_backup(backup);
         for copy in [checkpoint, backup] {
             assert_complete(&open(&replica.environment, copy, options()));
         }

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::cold::{self, home_name, waiting};
-use kv_lsm::{ExportRecord, ExportValue, Options, ScanItem, ScanRange, Store, StoreError, StoreIdentity};
+use kv_lsm::{
+    ExportRecord, ExportValue, Options, ScanItem, ScanRange, Store, StoreError, StoreIdentity,
+    VersionMetadata,
+};
 use kv_manifest::cross_check;
 use kv_vfs::{Patience, Vfs};
 use kv_vlog::{Expiry, Op, OpValue, Payload, Position};
@@ -159,18 +162,19 @@ impl ColdNode {
     /// Those of the store.
     pub fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<(), StoreError> {
         let mut after = self.process.known().values.clone();
-        let op = match value {
+        let ops = match value {
             Some(value) => {
                 after.insert(key.clone(), value.clone());
-                Op::Put { value: OpValue::Full(stored(&key, value, Expiry::NEVER)), key }
+                let attributes = Op::Attributes { op: 0, attributes: attributes_of(&value) };
+                vec![Op::Put { value: OpValue::Full(stored(&key, value, Expiry::NEVER)), key }, attributes]
             }
             None => {
                 after.remove(&key);
-                Op::Delete { key }
+                vec![Op::Delete { key }]
             }
         };
         self.process.known().pending = Some(after.clone());
-        self.append(Payload::Ops(vec![op]))?;
+        self.append(Payload::Ops(ops))?;
         {
             let mut known = self.process.known();
             (known.values, known.pending) = (after, None);
@@ -281,6 +285,14 @@ impl ColdNode {
         Ok(())
     }
 
+    /// Returns the record of a snapshot with this value, and with the attributes that the model expects.
+    #[must_use]
+    pub fn snapshot_record(key: Bytes, seq: u64, value: Bytes) -> ExportRecord {
+        let metadata = VersionMetadata::new(None, attributes_of(&value));
+        let value = ExportValue::Stored(stored(&key, value, Expiry::NEVER)).with_metadata(metadata);
+        ExportRecord { key, seq, value }
+    }
+
     fn install(&mut self) -> Result<(), StoreError> {
         // With this reserve, each disk is nearly full.
         self.restart(|options| options.gc.reserve_bytes = u64::MAX / 4)?;
@@ -289,8 +301,7 @@ impl ColdNode {
         let mut import = self.store.begin_import()?;
         let values = self.process.known().values.clone();
         for (key, value) in values {
-            let value = ExportValue::Stored(stored(&key, value, Expiry::NEVER));
-            import.add(ExportRecord { key, seq: at.index << 16, value })?;
+            import.add(Self::snapshot_record(key, at.index << 16, value))?;
         }
         assert!(self.store.install(import, at, self.store.log_time(), None)?);
         self.restart(|_| {})
@@ -397,7 +408,16 @@ fn apply_all(store: &Store) -> Result<(), StoreError> {
         .try_for_each(|entry| store.apply(entry).map(drop))
 }
 
+/// Returns the attributes that belong to a value. A quarter of the values has none.
+fn attributes_of(value: &Bytes) -> Bytes {
+    value.iter().copied().take(value.first().map_or(0, |first| usize::from(first % 4))).collect()
+}
+
+/// Returns all values, and checks their attributes.
 fn values(store: &Store) -> Result<Values, StoreError> {
-    let contents = waiting(Patience::Client, || contents(store))?;
-    Ok(contents.into_iter().map(|(key, (_, value, ..))| (key, value)).collect())
+    let found = waiting(Patience::Client, || contents(store))?;
+    for (key, (_, value, _, metadata)) in &found {
+        assert_eq!(metadata.attributes()[..], attributes_of(value), "attributes of {key:?}");
+    }
+    Ok(found.into_iter().map(|(key, (_, value, ..))| (key, value)).collect())
 }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use kv_lsm::cold::ColdDecision;
 use kv_lsm::gc::Priority;
-use kv_lsm::{ExportRecord, ExportValue, Options, Position};
+use kv_lsm::{Options, Position};
 use kv_proof::cold::ColdStep::{Put, Read, Settle, Thin};
 use kv_proof::cold::{ColdModel, ColdNode};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::world::{TestProcess, shared};
 use kv_vfs::{FaultVfs, MemVfs, ObjectService, OpKind, Vfs};
-use kv_vlog::{Compression, StoredValue};
 
 use super::{FILL, cold_node, empty_node};
 
@@ -102,8 +101,7 @@ fn a_snapshot_may_be_larger_than_the_disk() {
         let mut import = node.store.begin_import().unwrap();
         for key in (1000..1200).map(key) {
             node.process.known().values.insert(key.clone(), value.clone());
-            let value = ExportValue::Stored(StoredValue::new(&key, value.clone(), &Compression::default()));
-            import.add(ExportRecord { key, seq: 1, value }).unwrap();
+            import.add(ColdNode::snapshot_record(key, 1, value.clone())).unwrap();
         }
         import
     };
