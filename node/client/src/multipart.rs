@@ -22,6 +22,7 @@ use crate::{
     error::mismatch,
     part_sender::{PartFailure, PartSender},
     retry::Repeat,
+    upload::before_join,
     writes::upload_is_gone,
 };
 
@@ -126,7 +127,7 @@ impl Multipart {
             let Batch(write) = Batch::new()
                 .with(KeyChange::ClaimPiece { ticket: self.ticket.clone(), number: receipt.number() });
             if let WriteReply::Done { .. } =
-                self.client.inner.write(&write, None, self.client.until()).await?.reply
+                self.client.inner.write(&write, None, self.client.until()).await.map_err(before_join)?.reply
             {
                 return Ok((PartAttempt { upload: self, receipt }, page.attributes));
             }
@@ -178,7 +179,7 @@ impl PartAttempt<'_> {
         match sender.send_all(pieces(reader, length, piece_bytes), &[]).await {
             Ok(_) => Ok(()),
             Err(PartFailure::Gone) => Err(upload_is_gone()),
-            Err(PartFailure::Other(error)) => Err(error),
+            Err(PartFailure::Other(error)) => Err(before_join(error)),
         }
     }
 

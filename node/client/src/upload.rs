@@ -569,7 +569,7 @@ impl Client {
 }
 
 /// Returns the error of an upload whose join was not sent. A part may have been stored, but the key is unchanged.
-fn before_join(error: Error) -> Error {
+pub(crate) fn before_join(error: Error) -> Error {
     match error {
         Error::Deadline { last, .. } | Error::Unknown(last) => {
             Error::Deadline { may_have_happened: false, last }

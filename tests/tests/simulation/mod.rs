@@ -213,8 +213,9 @@ fn counters_accounts_and_queues_stay_exact_under_faults() {
 /// Catches: a join that happens twice, or without a part; parts that stay on the disk without a value.
 #[test]
 fn joined_values_stay_whole_under_faults() {
-    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
-    for seed in seeds().take(count) {
+    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 1 };
+    // With seed 213, a piece gets no answer, and a full disk refuses its repetition. Its part is unchanged then.
+    for seed in seeds().take(count).chain([213]) {
         let output = simulate(&[&seed.to_string(), "--upload"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
     }
