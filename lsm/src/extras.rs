@@ -1,10 +1,11 @@
-//! What a version has besides its value: parts, write time and attributes.
+//! What a version has besides its value: parts, write time, attributes, and its revision for clients.
 //!
 //! Memtables, tables and cursors pass them on as one [`VersionExtras`]. Its [`VersionMetadata`] is the same on all
 //! replicas, so snapshots, repairs and hashes of contents include it. No value record has any of it.
 //!
 //! To add a field to the metadata, give it the next flag, and give tables that use it a new format version.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,6 +19,8 @@ use crate::parts::PartPointers;
 const WRITE_TIME: u8 = 1;
 /// Flag of the attributes, which are stored with their length.
 const ATTRIBUTES: u8 = 2;
+/// Flag of the revision for clients, which is stored as a varint.
+const REVISION: u8 = 4;
 
 /// Write time and attributes of a version. The engine does not interpret them. Clones are cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,19 +28,34 @@ pub struct VersionMetadata {
     written_at: Option<u32>,
     /// Invariant: 1 to [`ATTRIBUTES_BYTES_MAX`] bytes. Behind a pointer, because each read moves this type several times.
     attributes: Option<Arc<Bytes>>,
+    revision: Option<NonZeroU64>,
 }
 
 impl VersionMetadata {
     /// Creates metadata. Attributes that are empty, or longer than [`ATTRIBUTES_BYTES_MAX`], count as none.
     #[must_use]
     pub fn new(written_at: Option<u32>, attributes: Bytes) -> Self {
-        Self { written_at, attributes: is_in_bounds(&attributes).then(|| attributes.into()) }
+        Self { written_at, attributes: is_in_bounds(&attributes).then(|| attributes.into()), revision: None }
     }
 
     /// Creates metadata without attributes.
     #[inline]
     pub(crate) const fn of_time(written_at: Option<u32>) -> Self {
-        Self { written_at, attributes: None }
+        Self { written_at, attributes: None, revision: None }
+    }
+
+    /// Sets the revision that clients see; 0: the sequence number.
+    #[inline]
+    #[must_use]
+    pub fn with_revision(self, revision: u64) -> Self {
+        Self { revision: NonZeroU64::new(revision), ..self }
+    }
+
+    /// Returns the revision that clients see, unless that is the sequence number: see [`Ownership`](crate::Ownership).
+    #[inline]
+    #[must_use]
+    pub fn revision(&self) -> Option<u64> {
+        self.revision.map(NonZeroU64::get)
     }
 
     /// Returns the wall clock of the leader at the write, in seconds since 1970.
@@ -52,7 +70,7 @@ impl VersionMetadata {
         self.attributes.as_deref().cloned().unwrap_or_default()
     }
 
-    /// Returns true if there is neither a write time nor attributes.
+    /// Returns true if no field is present.
     #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -64,6 +82,7 @@ impl VersionMetadata {
     pub fn bytes(&self) -> usize {
         self.written_at.map_or(0, |_| size_of::<u32>())
             + self.attributes.as_ref().map_or(0, |bytes| bytes.len())
+            + self.revision.map_or(0, |_| size_of::<u64>())
     }
 
     /// Encodes the flags, and then the fields.
@@ -88,7 +107,9 @@ impl VersionMetadata {
     /// Returns one bit for each field that is present.
     #[inline]
     pub(crate) fn flags(&self) -> u8 {
-        self.written_at.map_or(0, |_| WRITE_TIME) | self.attributes.as_ref().map_or(0, |_| ATTRIBUTES)
+        self.written_at.map_or(0, |_| WRITE_TIME)
+            | self.attributes.as_ref().map_or(0, |_| ATTRIBUTES)
+            | self.revision.map_or(0, |_| REVISION)
     }
 
     /// Appends the fields that are present, in the order of their flags.
@@ -99,6 +120,9 @@ impl VersionMetadata {
         }
         if let Some(attributes) = &self.attributes {
             varint::put_bytes(out, attributes);
+        }
+        if let Some(revision) = self.revision() {
+            varint::put(out, revision);
         }
     }
 }
@@ -111,6 +135,7 @@ fn is_in_bounds(attributes: &[u8]) -> bool {
 pub(crate) struct MetadataFields<'a> {
     written_at: Option<u32>,
     attributes: Option<&'a [u8]>,
+    revision: Option<NonZeroU64>,
 }
 
 impl<'a> MetadataFields<'a> {
@@ -118,7 +143,7 @@ impl<'a> MetadataFields<'a> {
     /// field.
     #[inline(always)]
     pub(crate) fn take(flags: u8, mut rest: &'a [u8]) -> Option<(Self, &'a [u8])> {
-        let mut fields = Self { written_at: None, attributes: None };
+        let mut fields = Self { written_at: None, attributes: None, revision: None };
         if flags & WRITE_TIME != 0 {
             let (seconds, after) = rest.split_first_chunk()?;
             (fields.written_at, rest) = (Some(u32::from_le_bytes(*seconds)), after);
@@ -127,14 +152,18 @@ impl<'a> MetadataFields<'a> {
             let (attributes, after) = varint::get_bytes(rest).filter(|(bytes, _)| is_in_bounds(bytes))?;
             (fields.attributes, rest) = (Some(attributes), after);
         }
-        (flags & !(WRITE_TIME | ATTRIBUTES) == 0).then_some((fields, rest))
+        if flags & REVISION != 0 {
+            let (revision, after) = varint::get(rest)?;
+            (fields.revision, rest) = (Some(NonZeroU64::new(revision)?), after);
+        }
+        (flags & !(WRITE_TIME | ATTRIBUTES | REVISION) == 0).then_some((fields, rest))
     }
 
     /// Returns the metadata. The fields must come from `owner`, of which the attributes become a slice.
     #[inline]
     pub(crate) fn within(self, owner: &Bytes) -> VersionMetadata {
         let attributes = self.attributes.map(|attributes| owner.slice_ref(attributes).into());
-        VersionMetadata { written_at: self.written_at, attributes }
+        VersionMetadata { written_at: self.written_at, attributes, revision: self.revision }
     }
 }
 
@@ -174,6 +203,10 @@ pub(crate) struct StoredVersion {
 }
 
 impl StoredVersion {
+    pub(crate) fn client_revision(&self) -> u64 {
+        self.extras.metadata.revision().unwrap_or(self.seq)
+    }
+
     pub(crate) fn without_extras(self) -> (Seq, InternalValue) {
         (self.seq, self.value)
     }

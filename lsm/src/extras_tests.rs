@@ -2,6 +2,8 @@
 
 #[path = "extras_history_tests.rs"]
 mod histories;
+#[path = "extras_ownership_tests.rs"]
+mod ownership;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -207,6 +209,7 @@ impl Replica {
             page.into_iter().for_each(|record| import.add(record).unwrap());
             position = Some(end);
         }
+        import.set_sessions(&export.sessions()).unwrap();
         assert!(self.store.install(import, export.at().unwrap(), export.time(), None).unwrap());
     }
 

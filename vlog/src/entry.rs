@@ -66,6 +66,10 @@ pub enum Payload {
 /// object storage: a node that cannot read its users refuses all tokens.
 pub const USER_PREFIX: &[u8] = b"\0kv/user/";
 
+/// Key that says which keys a group owns. Its value is in tables, because applying an entry reads no segment.
+#[doc(hidden)]
+pub const OWNERSHIP_KEY: &[u8] = b"\0kv/own";
+
 /// Maximum length of the attributes of a version, in bytes.
 #[doc(hidden)]
 pub const ATTRIBUTES_BYTES_MAX: usize = 8 << 10;
@@ -123,6 +127,22 @@ pub enum Op {
     WriteTime {
         /// Wall clock of the leader, in seconds since 1970.
         seconds: u32,
+    },
+    /// Condition that the group owns a key. For uploads, whose own keys are hashes.
+    #[doc(hidden)]
+    Owned {
+        /// The key.
+        key: Bytes,
+    },
+    /// Gives a version that has moved from another group its revision and write time. It follows the changes and checks.
+    #[doc(hidden)]
+    Kept {
+        /// Number of the put in the entry. If this operation is no put, the rest is ignored.
+        op: u16,
+        /// Revision that clients see; 0: none.
+        revision: u64,
+        /// Write time, in seconds since 1970.
+        written_at: Option<u32>,
     },
 }
 
@@ -248,7 +268,8 @@ impl Op {
             Op::CheckRange(range) => &range.bounds,
             Op::Session { id, .. } => id,
             Op::Attributes { attributes, .. } => attributes,
-            Op::WriteTime { .. } => &NOTHING,
+            Op::Owned { key } => key,
+            Op::WriteTime { .. } | Op::Kept { .. } => &NOTHING,
         }
     }
 

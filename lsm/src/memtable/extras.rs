@@ -10,6 +10,8 @@ use crate::key::{InternalValue, Seq};
 pub(super) struct ExtrasBySeq {
     /// Write times of whole log entries, ascending. Under load, there is about one run for each second.
     runs: Vec<TimeRun>,
+    /// First log entry with each shift of revisions, and this shift.
+    shifts: Vec<(u64, u64)>,
     /// All extras of single versions. They take precedence over `runs`.
     of_versions: BTreeMap<Seq, VersionExtras>,
 }
@@ -38,6 +40,13 @@ impl ExtrasBySeq {
         }
     }
 
+    /// Sets the shift of the revisions from this log entry on. Entries must come in order.
+    pub(super) fn set_shift(&mut self, index: u64, shift: u64) {
+        if self.shifts.last().is_none_or(|(_, last)| *last != shift) {
+            self.shifts.push((index, shift));
+        }
+    }
+
     /// Sets the extras of one version. Returns the added memory in bytes.
     pub(super) fn set(&mut self, seq: Seq, extras: VersionExtras) -> usize {
         let bytes = extras.memory_bytes();
@@ -57,6 +66,9 @@ impl ExtrasBySeq {
         }
         let index = seq >> 16;
         let run = self.runs.get(self.runs.partition_point(|run| run.last_index < index));
-        VersionMetadata::of_time(run.filter(|run| run.first_index <= index).map(|run| run.seconds)).into()
+        let revision =
+            self.shifts.iter().rfind(|(first, _)| *first <= index).map_or(0, |(_, shift)| seq + shift);
+        let written_at = run.filter(|run| run.first_index <= index).map(|run| run.seconds);
+        VersionMetadata::of_time(written_at).with_revision(revision).into()
     }
 }

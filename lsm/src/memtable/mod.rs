@@ -146,6 +146,11 @@ impl Memtable {
         }
     }
 
+    /// Sets the shift of the revisions from this log entry on. Call it like [`Memtable::set_write_time`].
+    pub(crate) fn set_shift(&self, index: u64, shift: u64) {
+        self.map.write().extras.set_shift(index, shift);
+    }
+
     fn copy_key(&self, key: &[u8]) -> Key {
         Key::short(key).unwrap_or_else(|| Key::Long(self.copies.lock().copy(key)))
     }

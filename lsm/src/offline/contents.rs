@@ -137,7 +137,7 @@ impl DirectoryCheck<'_> {
         let applied = tree.progress().applied;
         self.report.applied = applied;
         let time = tree.progress().time;
-        let sessions = tree.sessions.lock().encode(time);
+        let sessions = tree.encode_sessions(time);
         self.report.sessions_hash = (!sessions.is_empty()).then(|| format!("{:032x}", xxh3_128(&sessions)));
         // Entries in tables are committed, even if no later group of the log records that.
         let pending = pending.iter().filter(|entry| Some(entry.at.index) > applied.map(|at| at.index));

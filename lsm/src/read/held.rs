@@ -81,7 +81,7 @@ impl HeldValue {
     /// Returns the revision of the write that stored the value.
     #[must_use]
     pub fn revision(&self) -> Seq {
-        self.hold.lock().version.seq
+        self.hold.lock().version.client_revision()
     }
 
     /// Returns the length of the value in bytes.

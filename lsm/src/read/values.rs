@@ -131,6 +131,14 @@ impl ScanItem {
         self.metadata().attributes()
     }
 
+    /// Returns the revision that the clients of a node see. In a store with ranges, it may differ from `revision`.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn client_revision(&self) -> u64 {
+        self.extras.metadata.revision().unwrap_or(self.revision)
+    }
+
     /// Returns write time and attributes.
     #[doc(hidden)]
     #[must_use]

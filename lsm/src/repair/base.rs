@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kv_manifest::ManifestState;
-use kv_vlog::{LogTime, Position};
+use kv_vlog::{LogTime, OWNERSHIP_KEY, Position};
 
 use super::found::Inventory;
+use crate::key::{InternalValue, Seq};
+use crate::store::Ownership;
 use crate::store::manifest::from_manifest;
 use crate::store::sessions::Sessions;
 use crate::table::TableReader;
@@ -21,6 +23,7 @@ pub(super) struct ReplayBase {
     pub replay_from: u64,
     pub time: LogTime,
     pub sessions: Sessions,
+    pub ownership: Option<Arc<Ownership>>,
 }
 
 impl ReplayBase {
@@ -46,12 +49,19 @@ impl ReplayBase {
     }
 
     fn recorded(state: &ManifestState, tables: Vec<Arc<TableReader>>) -> Self {
+        let (recorded, sessions) = Ownership::load(&state.sessions).unwrap_or_default();
+        // The end of the manifest may be lost.
+        let in_tables = tables.iter().filter_map(|table| match table.get(OWNERSHIP_KEY, Seq::MAX) {
+            Ok(Some((seq, InternalValue::Inline(record, _)))) => Ownership::decode(seq, &record),
+            _ => None,
+        });
         Self {
+            ownership: in_tables.chain(recorded).max_by_key(|ownership| ownership.seq()),
             tables,
             flushed: state.flushed.as_ref().map(from_manifest),
             replay_from: state.replay_from.unwrap_or_default(),
             time: state.times.last().map_or(0, |step| step.time),
-            sessions: Sessions::decode(&state.sessions).unwrap_or_default(),
+            sessions,
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::read::values::ScanRange;
+use crate::store::Ownership;
 use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate, versions};
 use crate::store::join::joined_keys;
 use crate::store::metadata::EntryMetadata;
@@ -46,6 +47,8 @@ pub(super) struct RestoredLog {
     pub time: LogTime,
     /// True if clients had sessions after the restored entries.
     pub had_sessions: bool,
+    /// Ownership after the restored entries.
+    pub ownership: Option<Arc<Ownership>>,
     /// Keys of the entries whose conditions or sums depend on lost versions, with the revision of the change.
     pub undecided: BTreeMap<Bytes, Seq>,
 }
@@ -76,6 +79,7 @@ pub(super) struct LogReading<'a> {
     is_broken: bool,
     sessions: Sessions,
     // The fields of `RestoredLog`.
+    ownership: Option<Arc<Ownership>>,
     last: Option<Position>,
     complete_from: u64,
     term: u64,
@@ -91,7 +95,7 @@ impl<'a> LogReading<'a> {
         report: &'a mut RepairReport,
         settings: LogSettings,
     ) -> Self {
-        let ReplayBase { tables, flushed, replay_from, time, sessions } = base;
+        let ReplayBase { tables, flushed, replay_from, time, sessions, ownership } = base;
         Self {
             tables,
             replay_from,
@@ -106,6 +110,7 @@ impl<'a> LogReading<'a> {
             is_cut_short: false,
             is_broken: false,
             sessions,
+            ownership,
             last: flushed,
             complete_from: INDEX_MAX,
             term: flushed.map_or(0, |at| at.term),
@@ -167,9 +172,9 @@ impl<'a> LogReading<'a> {
 
     fn into_result(self) -> Result<RestoredLog, StoreError> {
         self.scratch.spill()?;
-        let Self { last, complete_from, term, time, sessions, undecided, .. } = self;
+        let Self { last, complete_from, term, time, sessions, ownership, undecided, .. } = self;
         let had_sessions = !sessions.encode(time).is_empty();
-        Ok(RestoredLog { last, complete_from, term, time, had_sessions, undecided })
+        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, undecided })
     }
 
     fn segment(&mut self, found: &FoundSegment, is_newest: bool) -> Result<(), StoreError> {
@@ -319,7 +324,7 @@ impl<'a> LogReading<'a> {
         }
         let before = first_seq_of(entry.at.index).saturating_sub(1);
         let keys = FoundKeys { scratch: self.scratch, tables: &self.tables, seq_max: before };
-        let evaluation = evaluate(&keys, entry.at.index, ops, time)?;
+        let evaluation = evaluate(&keys, self.ownership.as_deref(), entry.at.index, ops, time)?;
         let is_certain = self.lost.is_empty() || self.knows_what_is_read(&keys, ops)?;
         if let Some((id, number)) = session {
             self.sessions.record(id, number, time, &evaluation);
@@ -333,7 +338,8 @@ impl<'a> LogReading<'a> {
             }
         }
         if is_done {
-            let metadata = EntryMetadata::of(entry);
+            let metadata = self.metadata_of(entry);
+            self.ownership = Ownership::set_by(entry).or(self.ownership.take());
             for version in versions(entry, &evaluation.sums) {
                 let (key, seq, value) = version?;
                 self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
@@ -343,6 +349,10 @@ impl<'a> LogReading<'a> {
             }
         }
         Ok(())
+    }
+
+    fn metadata_of<'e>(&self, entry: &'e Entry) -> EntryMetadata<'e> {
+        EntryMetadata::of(entry, Ownership::shift_of(self.ownership.as_deref(), entry.at.index))
     }
 
     /// Returns true if the keys that these operations read are as they were when the entry was applied.
@@ -362,7 +372,7 @@ impl<'a> LogReading<'a> {
                 // Only the manifest knows whether an earlier attempt was flushed.
                 Op::Session { is_repeated: true, .. } if self.lost.is_unbounded() => return Ok(false),
                 Op::Put { .. } | Op::Delete { .. } | Op::Session { .. } => continue,
-                Op::Attributes { .. } | Op::WriteTime { .. } => continue,
+                Op::Attributes { .. } | Op::WriteTime { .. } | Op::Owned { .. } | Op::Kept { .. } => continue,
             };
             let next =
                 self.undecided.range::<Bytes, _>((Bound::Included(&range.from), Bound::Unbounded)).next();
@@ -378,9 +388,15 @@ impl<'a> LogReading<'a> {
     /// Restores the versions of a flushed entry that lost tables may have held.
     fn restore_flushed(&mut self, entry: &Entry) -> Result<(), StoreError> {
         let (ops, lost) = (entry.payload.ops(), self.lost);
+        // Earlier ownerships are not known. They refuse few entries, so these are restored, as doubtful.
+        let is_of_earlier_owner = match &self.ownership {
+            Some(ownership) if ownership.seq() >> 16 >= entry.at.index => true,
+            Some(ownership) if !ownership.admits(ops) => return Ok(()),
+            _ => false,
+        };
         let may_be_refused =
             |op: &&Op| op.reads_keys() || matches!(op, Op::Session { is_repeated: true, .. });
-        if ops.iter().any(|op| may_be_refused(&op)) {
+        if is_of_earlier_owner || ops.iter().any(|op| may_be_refused(&op)) {
             // Compactions may have dropped the versions on which the checks of this entry depend. So it is
             // unknown whether the entry took effect, and it counts as missing.
             let mut changes = with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change());
@@ -391,11 +407,11 @@ impl<'a> LogReading<'a> {
             }
             // The join of an upload is refused only if the upload has ended. Its value is restored, as doubtful.
             let joins_upload = |op: &Op| matches!(op, Op::Put { value: OpValue::Parts { list, .. }, .. } if list.source == PartSource::Upload);
-            if !ops.iter().filter(may_be_refused).all(joins_upload) {
+            if !Ownership::is_move(ops) && !ops.iter().filter(may_be_refused).all(joins_upload) {
                 return Ok(());
             }
         }
-        let metadata = EntryMetadata::of(entry);
+        let metadata = self.metadata_of(entry);
         for version in versions(entry, &[]) {
             let (key, seq, value) = version?;
             // A compaction may have dropped a later deletion together with a version that is restored here.

@@ -279,11 +279,20 @@ impl KeysBefore for FoundKeys<'_> {
         Ok(versions.into_iter().flatten().max_by_key(|(seq, _)| *seq))
     }
 
+    fn client_revision(&self, key: &[u8], seq: Seq) -> Result<u64, StoreError> {
+        let mut versions = vec![self.scratch.memtable.find(key, seq)];
+        for table in self.tables() {
+            versions.push(table.find_version(key, seq)?);
+        }
+        let mut copies = versions.into_iter().flatten().filter(|version| version.seq == seq);
+        Ok(copies.find_map(|version| version.extras.metadata.revision()).unwrap_or(seq))
+    }
+
     fn visit(
         &self,
         range: ScanRange,
         time: LogTime,
-        each: &mut dyn FnMut(&[u8], Seq) -> bool,
+        each: &mut dyn FnMut(&[u8], Seq, u64) -> bool,
     ) -> Result<(), StoreError> {
         let mut sources: Vec<Box<dyn Cursor + Send>> = vec![Box::new(self.scratch.memtable.cursor())];
         sources.extend(self.tables().map(|table| Box::new(table.cursor()) as Box<_>));
@@ -292,7 +301,8 @@ impl KeysBefore for FoundKeys<'_> {
         while merge.valid() && range.to.as_ref().is_none_or(|to| merge.key() < &**to) {
             if merge.seq() <= self.seq_max && last_key.as_deref() != Some(merge.key()) {
                 last_key = Some(merge.key().to_vec());
-                if !merge.slot().is_deleted_or_expired(time) && !each(merge.key(), merge.seq()) {
+                let revision = merge.extras().metadata.revision().unwrap_or(merge.seq());
+                if !merge.slot().is_deleted_or_expired(time) && !each(merge.key(), merge.seq(), revision) {
                     break;
                 }
             }

@@ -180,6 +180,7 @@ fn fill(
     let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
     let values = open_values(inventory, report);
     let mut import = store.begin_import()?;
+    import.ownership = sources.log.ownership.take();
     if sources.log.had_sessions {
         // Writes may be lost, so no answer is valid any more.
         import.sessions = Sessions::forgotten_until(time);

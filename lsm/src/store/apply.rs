@@ -12,7 +12,7 @@ use super::sessions::{EntryEffect, session_of};
 use super::stalls::{CompactionBacklog, StallStats, in_micros, pressure, write_delay, write_delay_for_gc};
 use super::tree::Applier;
 use super::view::TreeView;
-use super::{Store, StoreInner};
+use super::{Ownership, Store, StoreInner};
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
 
@@ -126,7 +126,8 @@ impl Store {
         if session_of(ops).is_some_and(|(id, number)| self.find_write(id, number, time).is_some()) {
             return Ok(());
         }
-        evaluate(&ViewAt(&tree.view(), Seq::MAX), entry.at.index, ops, time).map(drop)
+        evaluate(&ViewAt(&tree.view(), Seq::MAX), Ownership::of(self).as_deref(), entry.at.index, ops, time)
+            .map(drop)
     }
 
     /// Returns an error if the keys that this join needs cannot be read. Call it before the join is in the log, as
@@ -146,7 +147,13 @@ impl Store {
     /// Damage or a failed read.
     pub fn evaluate(&self, ops: &[Op]) -> Result<(Seq, WriteOutcome), StoreError> {
         let (view, read_point) = self.shared.tree.current_read();
-        let evaluation = evaluate(&ViewAt(&view, read_point.seq), 0, ops, read_point.time)?;
+        let evaluation = evaluate(
+            &ViewAt(&view, read_point.seq),
+            Ownership::of(self).as_deref(),
+            0,
+            ops,
+            read_point.time,
+        )?;
         Ok((read_point.seq, evaluation.outcome))
     }
 

@@ -7,6 +7,7 @@ use kv_vfs::planted_bug;
 use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, Position, with_seqs};
 
 use super::entry::{Evaluation, WriteOutcome};
+use super::ownership::Ownership;
 use super::read_points::visible_after;
 use super::sessions::EntryEffect;
 use crate::key::{RESERVED_PREFIX, Seq};
@@ -52,9 +53,10 @@ impl ChangeList {
         }
     }
 
-    /// Adds the changes of an entry, except those of reserved keys.
+    /// Adds the changes of an entry, except those of reserved keys and of moves.
     pub(super) fn add(&mut self, entry: &Entry, effect: &EntryEffect, time: LogTime) {
         let mut sums = match effect {
+            _ if Ownership::is_move(entry.payload.ops()) => return,
             EntryEffect::New(Evaluation { outcome: WriteOutcome::Done { .. }, sums }) => sums.iter(),
             _ if planted_bug::is("refused write reported as a change") => [].iter(),
             _ => return,
@@ -71,7 +73,7 @@ impl ChangeList {
                 Op::Add { .. } => sums.next().map(|sum| (sum.value.to_string().len() as u64, sum.expires)),
                 Op::Delete { .. } => None,
                 Op::Check { .. } | Op::CheckRange(_) | Op::Session { .. } => continue,
-                Op::Attributes { .. } | Op::WriteTime { .. } => continue,
+                Op::Attributes { .. } | Op::WriteTime { .. } | Op::Owned { .. } | Op::Kept { .. } => continue,
             };
             if !op.key().starts_with(RESERVED_PREFIX) {
                 self.push(op.key(), revision, put, time);

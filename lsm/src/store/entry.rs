@@ -11,6 +11,7 @@ use kv_vlog::{
 
 use super::join::{insert_parts, keys_of_parts};
 use super::metadata::EntryMetadata;
+use super::ownership::Ownership;
 use super::view::TreeView;
 use crate::error::StoreError;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
@@ -84,17 +85,21 @@ pub(crate) trait KeysBefore {
     /// Returns the newest version of a key.
     fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError>;
 
+    /// Returns the revision for clients of the version `seq` of a key.
+    fn client_revision(&self, key: &[u8], seq: Seq) -> Result<u64, StoreError>;
+
     /// Returns true if the newest version of a key is known to have no parts.
     fn lacks_parts(&self, _key: &[u8]) -> Result<bool, StoreError> {
         Ok(false)
     }
 
-    /// Calls `each` with key and revision of the keys in the range that exist at `time`, until it returns false.
+    /// Calls `each` with key, sequence number and revision for clients of the keys in the range that exist at `time`, until
+    /// it returns false.
     fn visit(
         &self,
         range: ScanRange,
         time: LogTime,
-        each: &mut dyn FnMut(&[u8], Seq) -> bool,
+        each: &mut dyn FnMut(&[u8], Seq, u64) -> bool,
     ) -> Result<(), StoreError>;
 }
 
@@ -106,6 +111,10 @@ impl KeysBefore for ViewAt<'_> {
         self.0.get(key, self.1)
     }
 
+    fn client_revision(&self, key: &[u8], seq: Seq) -> Result<u64, StoreError> {
+        Ok(self.0.find(key, seq)?.map_or(seq, |version| version.client_revision()))
+    }
+
     fn lacks_parts(&self, key: &[u8]) -> Result<bool, StoreError> {
         Ok(self.0.find(key, self.1)?.is_none_or(|version| version.extras.parts.is_none()))
     }
@@ -114,12 +123,12 @@ impl KeysBefore for ViewAt<'_> {
         &self,
         range: ScanRange,
         time: LogTime,
-        each: &mut dyn FnMut(&[u8], Seq) -> bool,
+        each: &mut dyn FnMut(&[u8], Seq, u64) -> bool,
     ) -> Result<(), StoreError> {
         let read_point = ReadPoint { seq: self.1, time };
         for item in scan(self.0, range, ScanOrder::Ascending, read_point, CacheUse::Fill)? {
             let item = item?;
-            if !each(&item.key, item.revision) {
+            if !each(&item.key, item.revision, item.client_revision()) {
                 break;
             }
         }
@@ -130,10 +139,18 @@ impl KeysBefore for ViewAt<'_> {
 /// Evaluates the checks and computes the sums of the entry `index`, at the log time `time`. Changes nothing.
 pub(crate) fn evaluate(
     keys: &impl KeysBefore,
+    ownership: Option<&Ownership>,
     index: u64,
     ops: &[Op],
     time: LogTime,
 ) -> Result<Evaluation, StoreError> {
+    if ownership.is_some_and(|ownership| !ownership.admits(ops)) {
+        return Ok(WriteOutcome::Refused { check: Ownership::NOT_OWNED, current: None }.into());
+    }
+    let revision_of = |key: &[u8]| match existing(keys.newest(key)?, time) {
+        Some((seq, _)) if ownership.is_some() => keys.client_revision(key, seq).map(Some),
+        found => Ok(found.map(|(seq, _)| seq)),
+    };
     let (mut first_change, mut has_sums) = (None, false);
     for (check, (seq, op)) in (0u32..).zip(with_seqs(index, ops)) {
         match op {
@@ -141,11 +158,12 @@ pub(crate) fn evaluate(
                 return Ok(WriteOutcome::Refused { check, current: None }.into());
             }
             Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } => {
-                first_change.get_or_insert(seq);
+                first_change.get_or_insert_with(|| seq + Ownership::shift_of(ownership, index));
                 has_sums |= matches!(op, Op::Add { .. });
             }
             Op::Check { key, expect } => {
-                let current = existing(keys.newest(key)?, time).map(|(seq, _)| seq);
+                let is_ownership = check == 0 && Ownership::is_move(ops);
+                let current = if is_ownership { ownership.map(Ownership::seq) } else { revision_of(key)? };
                 let holds = match expect {
                     Expect::Absent => current.is_none(),
                     Expect::Seq(seq) => current == Some(*seq),
@@ -159,11 +177,15 @@ pub(crate) fn evaluate(
                     return Ok(WriteOutcome::Refused { check, current: None }.into());
                 }
             }
-            Op::Session { .. } | Op::Attributes { .. } | Op::WriteTime { .. } => {}
+            Op::Session { .. }
+            | Op::Attributes { .. }
+            | Op::WriteTime { .. }
+            | Op::Owned { .. }
+            | Op::Kept { .. } => {}
         }
     }
     let outcome = first_change.map_or(WriteOutcome::Nothing, |revision| WriteOutcome::Done { revision });
-    if has_sums { add_up(keys, ops, time, outcome) } else { Ok(outcome.into()) }
+    if has_sums { add_up(keys, ops, time, outcome, revision_of) } else { Ok(outcome.into()) }
 }
 
 fn existing(version: Option<(Seq, InternalValue)>, time: LogTime) -> Option<(Seq, InternalValue)> {
@@ -173,10 +195,10 @@ fn existing(version: Option<(Seq, InternalValue)>, time: LogTime) -> Option<(Seq
 /// Returns true if the condition on a range holds. Keys of the system do not count.
 fn is_unchanged(keys: &impl KeysBefore, check: &RangeCheck, time: LogTime) -> Result<bool, StoreError> {
     let (mut found, mut has_newer) = (0u64, false);
-    keys.visit(ScanRange { from: check.start(), to: check.end() }, time, &mut |key, seq| {
+    keys.visit(ScanRange { from: check.start(), to: check.end() }, time, &mut |key, _, revision| {
         if !key.starts_with(RESERVED_PREFIX) {
             found += 1;
-            has_newer |= seq > check.newest;
+            has_newer |= revision > check.newest;
         }
         !has_newer && found <= u64::from(check.keys)
     })?;
@@ -189,6 +211,7 @@ fn add_up(
     ops: &[Op],
     time: LogTime,
     outcome: WriteOutcome,
+    revision_of: impl Fn(&[u8]) -> Result<Option<u64>, StoreError>,
 ) -> Result<Evaluation, StoreError> {
     enum Written<'a> {
         By(&'a Op),
@@ -212,8 +235,7 @@ fn add_up(
         };
         let number = before.as_ref().map_or(Ok(Some(0)), |value| counter_in(value, lacks_parts))?;
         let Some(value) = number.and_then(|number| number.checked_add(*summand)) else {
-            let current = existing(keys.newest(key)?, time).map(|(seq, _)| seq);
-            return Ok(WriteOutcome::Refused { check, current }.into());
+            return Ok(WriteOutcome::Refused { check, current: revision_of(key)? }.into());
         };
         let sum = Sum { value, expires: before.map_or(Expiry::NEVER, |value| value.expires()) };
         sums.push(sum);
@@ -267,7 +289,7 @@ pub(super) fn has_all_parts(
         return Ok(newest.is_some_and(|(found, value)| found == seq && !value.is_deleted_or_expired(time)));
     }
     let mut missing = list.keys().peekable();
-    keys.visit(keys_of_parts(list), time, &mut |key, seq| {
+    keys.visit(keys_of_parts(list), time, &mut |key, seq, _| {
         // Keys between those of the list do not count.
         missing.next_if(|(next, name)| next == key && name.seq == seq).is_some()
             || missing.peek().is_some_and(|(next, _)| *key < next[..])
@@ -276,15 +298,21 @@ pub(super) fn has_all_parts(
 }
 
 /// Adds the [`versions`] of the entry to the active memtable.
-pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum]) -> Result<(), StoreError> {
+pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum], shift: u64) -> Result<(), StoreError> {
+    if shift > 0 {
+        view.active.set_shift(entry.at.index, shift);
+    }
     let has_extras = |op: &Op| {
         matches!(
             op,
-            Op::WriteTime { .. } | Op::Attributes { .. } | Op::Put { value: OpValue::Parts { .. }, .. }
+            Op::WriteTime { .. }
+                | Op::Attributes { .. }
+                | Op::Kept { .. }
+                | Op::Put { value: OpValue::Parts { .. }, .. }
         )
     };
     if entry.payload.ops().iter().any(has_extras) {
-        insert_extras(view, entry)?;
+        insert_extras(view, entry, shift)?;
     }
     let (memtable, mut sums) = (&view.active, sums.iter());
     for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
@@ -304,13 +332,13 @@ pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum]) -> Result<(),
 }
 
 /// Adds the extras of the entry's versions to the active memtable. The versions must follow.
-fn insert_extras(view: &TreeView, entry: &Entry) -> Result<(), StoreError> {
-    let metadata = EntryMetadata::of(entry);
+fn insert_extras(view: &TreeView, entry: &Entry, shift: u64) -> Result<(), StoreError> {
+    let metadata = EntryMetadata::of(entry, shift);
     if let Some(seconds) = metadata.written_at {
         view.active.set_write_time(entry.at.index, seconds);
     }
     let is_join = |seq: Seq| entry.payload.ops().get(usize::from(seq as u16)).is_some_and(Op::is_join);
-    for seq in metadata.with_attributes().filter(|seq| !is_join(*seq)) {
+    for seq in metadata.single_puts().filter(|seq| !is_join(*seq)) {
         view.active.set_extras(seq, metadata.of_version(seq).into());
     }
     if entry.payload.ops().iter().any(Op::is_join) { insert_parts(view, entry, &metadata) } else { Ok(()) }

@@ -12,6 +12,7 @@ use kv_vlog::{
 };
 
 use super::manifest::{checksum_edit, flushed_edit, to_manifest};
+use super::ownership::Ownership;
 use super::read_points::visible_after;
 use super::replication::{ExportRecord, ExportValue};
 use super::sessions::Sessions;
@@ -51,6 +52,7 @@ pub struct StateImport {
     joining: Option<Joining>,
     log_checksum: Option<u64>,
     pub(crate) sessions: Sessions,
+    pub(crate) ownership: Option<Arc<Ownership>>,
     /// Files that are deleted on drop: all files so far. Empty once the manifest may name them.
     files: Vec<PathBuf>,
     failed: bool,
@@ -97,6 +99,7 @@ impl Store {
             joining: None,
             log_checksum: None,
             sessions: Sessions::default(),
+            ownership: None,
             files: Vec::new(),
             failed: false,
         })
@@ -132,7 +135,7 @@ impl StateImport {
     /// # Errors
     /// [`StoreError::Received`] if the bytes do not come from [`StateExport::sessions`](super::StateExport::sessions).
     pub fn set_sessions(&mut self, encoded: &[u8]) -> Result<(), StoreError> {
-        self.sessions = Sessions::decode(encoded).map_err(StoreError::Received)?;
+        (self.ownership, self.sessions) = Ownership::load(encoded).map_err(StoreError::Received)?;
         Ok(())
     }
 
@@ -450,10 +453,11 @@ impl Store {
         let mut edits: Vec<Edit> =
             old.tables.iter().map(|table| Edit::RemoveTable { id: table.meta.id }).collect();
         let (log_checksum, sessions) = (received.log_checksum, std::mem::take(&mut received.sessions));
+        let ownership = received.ownership.take();
         let cold_files = std::mem::take(&mut received.cold_files);
         edits.extend(received.into_edits());
         edits.extend(cold_files.iter().map(TransferredFile::edit));
-        let encoded = sessions.encode(time);
+        let encoded = Ownership::store_with(ownership.as_deref(), sessions.encode(time));
         // Older programs do not know this edit, so a store without sessions does not write it.
         if manifest.with_state(|state| *state.sessions != encoded) {
             edits.push(Edit::Sessions(encoded));
@@ -475,6 +479,8 @@ impl Store {
         tables.into_iter().for_each(|table| next.add(table));
         self.shared.note_change();
         *tree.sessions.lock() = sessions;
+        // Before the tables: a read checks the ownership afterwards, and they may lack keys that have moved away.
+        *tree.ownership.write() = ownership;
         tree.replace(applier, next, at, time, membership, log_checksum);
         log.purge(at);
         log.set_committed(at.index + 1);

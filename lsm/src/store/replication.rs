@@ -143,7 +143,7 @@ impl Store {
             time: self.shared.tree.newest_read_point().time,
             membership: progress.membership,
             log_checksum: progress.log_checksum,
-            sessions: self.shared.tree.sessions.lock().encode(progress.time).into(),
+            sessions: self.shared.tree.encode_sessions(progress.time).into(),
             bytes: self.live_bytes(),
         }
     }
@@ -182,7 +182,7 @@ impl StateExport {
         self.log_checksum
     }
 
-    /// Returns the encoded client sessions; empty if there never was one. The receiver passes them to
+    /// Returns the encoded ownership and sessions; empty if there is neither. The receiver passes them to
     /// [`StateImport::set_sessions`](super::StateImport::set_sessions).
     #[must_use]
     pub fn sessions(&self) -> Bytes {

@@ -202,6 +202,11 @@ impl Sessions {
         self.by_id.len()
     }
 
+    /// Makes the next flush store the table, because the ownership that is stored with it has changed.
+    pub(crate) fn mark_changed(&mut self) {
+        self.is_changed = true;
+    }
+
     /// Returns the encoded table if it has changed since the last call. Also frees the memory of expired sessions.
     pub(crate) fn take_changed(&mut self, time: LogTime) -> Option<Vec<u8>> {
         self.remove_expired(time);

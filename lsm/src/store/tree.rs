@@ -16,6 +16,7 @@ use super::change_list::ChangeList;
 use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert};
 use super::log_checksum::{self, KeptChecksums};
 use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manifest};
+use super::ownership::Ownership;
 use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTracker, visible_after};
 use super::sessions::{EntryEffect, Sessions, session_of};
 use super::view::{ImmutableMemtable, Levels, Pin, Table, TreeView};
@@ -90,6 +91,8 @@ pub(crate) struct LsmTree {
     kept_checksums: Mutex<KeptChecksums>,
     /// Client sessions as of the last applied entry. Only the applier changes them. Lock order: after `progress`.
     pub sessions: Mutex<Sessions>,
+    /// Only the applier changes it. Other threads take no lock while they hold it.
+    pub(super) ownership: RwLock<Option<Arc<Ownership>>>,
     /// Lock order: after `progress`, `flushed` and `read_points`.
     pub(super) changes: Mutex<ChangeList>,
     /// The last flushed entry.
@@ -124,6 +127,7 @@ impl LsmTree {
         let progress =
             AppliedState { applied, membership, time, changed, log_checksum, ..AppliedState::default() };
         let disposal = Arc::default();
+        let (ownership, sessions) = Ownership::load(&state.sessions).map_err(StoreError::Damaged)?;
         let tree = Self {
             vfs,
             dir: dir.into(),
@@ -143,7 +147,8 @@ impl LsmTree {
             disposal,
             progress: Mutex::new(progress),
             kept_checksums: Mutex::default(),
-            sessions: Mutex::new(Sessions::decode(&state.sessions).map_err(StoreError::Damaged)?),
+            sessions: Mutex::new(sessions),
+            ownership: RwLock::new(ownership),
             flushed: Mutex::new(applied),
             read_points: Mutex::new(SnapshotTracker::new(applied.map(|at| at.index), history)),
         };
@@ -232,6 +237,12 @@ impl LsmTree {
 
     pub(crate) fn progress(&self) -> AppliedState {
         self.progress.lock().clone()
+    }
+
+    /// Returns ownership and sessions as a flush stores them. The bytes are equal on all replicas.
+    pub(crate) fn encode_sessions(&self, time: LogTime) -> Vec<u8> {
+        let sessions = self.sessions.lock().encode(time);
+        Ownership::store_with(self.ownership.read().as_deref(), sessions)
     }
 
     /// Returns the last entry applied.
@@ -418,6 +429,8 @@ impl LsmTree {
         let (membership, log_checksum) = (progress.membership.clone(), progress.log_checksum);
         // Copied now: by the time of the flush, they would include entries that recovery applies again.
         let sessions = self.sessions.lock().take_changed(progress.time);
+        let ownership = self.ownership.read().clone().filter(|_| !planted_bug::is("ownership not flushed"));
+        let sessions = sessions.map(|sessions| Ownership::store_with(ownership.as_deref(), sessions));
         self.update_view(|view| {
             let memtable = std::mem::replace(&mut view.active, Arc::new(Memtable::with(&self.disposal)));
             view.frozen.push(Arc::new(ImmutableMemtable {
@@ -527,13 +540,18 @@ impl LsmTree {
         if let Some(effect) = session.and_then(|(id, number)| self.sessions.lock().find(id, number, time)) {
             return Ok(effect);
         }
-        let view = self.view();
+        let (view, ownership) = (self.view(), self.ownership.read().clone());
+        let ownership = ownership.as_deref();
         let evaluation = match known {
             Some(known) => known,
-            None => evaluate(&ViewAt(&view, Seq::MAX), entry.at.index, ops, time)?,
+            None => evaluate(&ViewAt(&view, Seq::MAX), ownership, entry.at.index, ops, time)?,
         };
         if let WriteOutcome::Done { .. } = evaluation.outcome {
-            insert(&view, entry, &evaluation.sums)?;
+            insert(&view, entry, &evaluation.sums, Ownership::shift_of(ownership, entry.at.index))?;
+            if let Some(next) = Ownership::set_by(entry) {
+                *self.ownership.write() = Some(next);
+                self.sessions.lock().mark_changed();
+            }
         }
         if let Some((id, number)) = session {
             self.sessions.lock().record(id, number, time, &evaluation);

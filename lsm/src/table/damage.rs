@@ -444,8 +444,9 @@ impl TableReader {
             identity: *identity,
             has_gaps: holes > 0,
             has_parts: builder.has_parts,
-            // Only a footer that is written needs it.
+            // Only a footer that is written needs these.
             needs_format_4: false,
+            has_revisions: false,
         };
         let block_index = BlockIndex::Whole(Arc::new(partition));
         let file = TableFile::Shared { file, caches: caches.clone() };

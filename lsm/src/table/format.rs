@@ -14,7 +14,8 @@ pub const MAGIC: [u8; 8] = *b"KVTABLE\n";
 ///
 /// 1: the first version. 2: tables may have gaps, where versions of keys were lost. 3: versions may have parts, too.
 /// 4: versions may have write times, attributes and numbered parts; flags in the footer announce gaps and parts.
-pub const FORMAT_VERSION: u32 = 4;
+/// 5: versions may have revisions for clients.
+pub const FORMAT_VERSION: u32 = 5;
 
 /// Length of a stored block's header in bytes: codec u8, uncompressed length u32, CRC u32.
 pub const BLOCK_HEADER_BYTES: usize = 9;
@@ -173,6 +174,8 @@ pub struct Footer {
     pub has_parts: bool,
     /// True if a version has metadata or numbered parts.
     pub needs_format_4: bool,
+    /// True if a version has a revision for clients.
+    pub has_revisions: bool,
 }
 
 /// Reason why a footer cannot be decoded.
@@ -198,9 +201,10 @@ impl Footer {
             out.extend_from_slice(&number.to_le_bytes());
         }
         let (flags, version): (u32, u32) = match self {
-            Self { needs_format_4: true, .. } => {
-                (u32::from(self.has_gaps) * GAPS_FLAG + u32::from(self.has_parts) * PARTS_FLAG, 4)
-            }
+            Self { needs_format_4: true, .. } => (
+                u32::from(self.has_gaps) * GAPS_FLAG + u32::from(self.has_parts) * PARTS_FLAG,
+                4 + u32::from(self.has_revisions),
+            ),
             Self { has_parts: true, .. } => (0, 3),
             _ => (0, 1 + u32::from(self.has_gaps)),
         };
@@ -260,7 +264,18 @@ fn decode_fields(fields: &[u8], version: u32) -> Option<Footer> {
         }
         _ => return None,
     };
-    Some(Footer { filter, refs, properties, index, levels, identity, has_gaps, has_parts, needs_format_4 })
+    Some(Footer {
+        filter,
+        refs,
+        properties,
+        index,
+        levels,
+        identity,
+        has_gaps,
+        has_parts,
+        needs_format_4,
+        has_revisions: version >= 5,
+    })
 }
 
 /// Bytes that are not decoded yet. Every method returns `None` if the field is missing or invalid.

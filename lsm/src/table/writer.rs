@@ -112,6 +112,7 @@ pub struct TableWriter {
     last_seq: Seq,
     /// See [`Footer::needs_format_4`].
     needs_format_4: bool,
+    has_revisions: bool,
     /// Last recorded filter of missing keys, and the location of the gap that contains it.
     gap_keys: Option<(Filter, BlockHandle)>,
     /// Encoded blocks that are not written to the file yet.
@@ -149,6 +150,7 @@ impl TableWriter {
             properties_builder,
             last_seq: 0,
             needs_format_4: false,
+            has_revisions: false,
             gap_keys: None,
             buffer: AlignedBuf::with_capacity(WRITE_BYTES + BLOCK),
             offset: 0,
@@ -194,6 +196,7 @@ impl TableWriter {
         let VersionExtras { parts, metadata } =
             if matches!(value, InternalValue::Tombstone) { &NO_EXTRAS } else { extras };
         let parts = parts.as_ref().filter(|_| matches!(value, InternalValue::Pointer(..)));
+        self.has_revisions |= metadata.revision().is_some();
         self.needs_format_4 |= !metadata.is_empty() || parts.is_some_and(|parts| parts.list().is_numbered());
         let encoded_parts = parts.map(PartPointers::encode);
         // A long entry gets a block of its own, so that its neighbours stay cheap to read.
@@ -331,9 +334,19 @@ impl TableWriter {
         let index = self.put_section(&index)?;
         let (has_gaps, has_parts) =
             (self.properties_builder.properties.gaps > 0, self.properties_builder.has_parts);
-        let Self { identity, needs_format_4, .. } = *self;
-        let footer =
-            Footer { filter, refs, properties, index, levels, identity, has_gaps, has_parts, needs_format_4 };
+        let Self { identity, needs_format_4, has_revisions, .. } = *self;
+        let footer = Footer {
+            filter,
+            refs,
+            properties,
+            index,
+            levels,
+            identity,
+            has_gaps,
+            has_parts,
+            needs_format_4,
+            has_revisions,
+        };
         self.buffer.extend_from_slice(&footer.encode());
         Ok(())
     }

@@ -76,6 +76,8 @@ fn seeds() -> Vec<Vec<u8>> {
         Op::Add { key: key(), summand: -1 },
         Op::Attributes { op: 0, attributes: key() },
         Op::WriteTime { seconds: 5 },
+        Op::Owned { key: key() },
+        Op::Kept { op: 0, revision: 70_000, written_at: Some(5) },
         Op::Session { id: key(), number: 5, is_repeated: true },
     ];
     let puts = values().into_iter().map(|value| vec![Op::Put { key: key(), value: OpValue::Full(value) }]);

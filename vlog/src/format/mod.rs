@@ -82,8 +82,14 @@ pub mod op {
     /// Write time of all versions of the entry.
     #[doc(hidden)]
     pub const WRITE_TIME: u8 = 9;
+    /// Condition: the group owns the key.
+    #[doc(hidden)]
+    pub const OWNED: u8 = 10;
+    /// Revision and write time of a moved version.
+    #[doc(hidden)]
+    pub const KEPT: u8 = 11;
     /// Highest kind that this version knows.
-    pub const LAST: u8 = WRITE_TIME;
+    pub const LAST: u8 = KEPT;
 }
 
 /// Number of entry offsets in one page of a footer. Each page has a checksum of its own.

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kv_vfs::AlignedBuf;
 
 use crate::entry::{
-    Entry, Expect, Op, OpValue, Payload, Pointer, Position, RangeCheck, USER_PREFIX, ValueRecord, Vote,
-    with_seqs,
+    Entry, Expect, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck, USER_PREFIX,
+    ValueRecord, Vote, with_seqs,
 };
 use crate::format::header::{decode_vote, encode_vote};
 use crate::format::{
@@ -210,6 +210,15 @@ fn op_fields(op: &Op, seq: u64) -> OpHeader {
         },
         Op::Add { summand, .. } => OpHeader { kind: op::ADD, value_bytes: summand.cast_unsigned(), ..empty },
         Op::Attributes { op, .. } => OpHeader { kind: op::ATTRIBUTES, value_bytes: (*op).into(), ..empty },
+        Op::Owned { .. } => OpHeader { kind: op::OWNED, ..empty },
+        Op::Kept { op, revision, written_at } => OpHeader {
+            kind: op::KEPT,
+            codec: u8::from(written_at.is_some()),
+            value_bytes: *revision,
+            value_crc: (*op).into(),
+            expires: Expiry::from_stored(written_at.unwrap_or(0)),
+            ..empty
+        },
         Op::WriteTime { seconds } => {
             OpHeader { kind: op::WRITE_TIME, expires: Expiry::from_stored(*seconds), ..empty }
         }
@@ -493,6 +502,12 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
             let op = header.value_bytes.try_into().map_err(|_| "number of an operation makes no sense")?;
             Op::Attributes { op, attributes: key }
         }
+        op::OWNED => Op::Owned { key },
+        op::KEPT => Op::Kept {
+            op: header.value_crc as u16,
+            revision: header.value_bytes,
+            written_at: (header.codec != 0).then(|| header.expires.stored()),
+        },
         op::WRITE_TIME if !key.is_empty() => return Err("a write time has a key".into()),
         op::WRITE_TIME => Op::WriteTime { seconds: header.expires.stored() },
         other => {
@@ -508,10 +523,10 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
 
 /// Returns true if the operation sets a large value: one of at least `separate_bytes_min` bytes. Large values
 /// stay in the segment, and the tables have pointers to them. So do parts and their lists, however short they are.
-/// Users never do, however long they are.
+/// Users and the ownership never do, however long they are.
 pub(crate) fn is_large(op: &Op, separate_bytes_min: u64) -> bool {
     let Op::Put { key, value: OpValue::Full(value) } = op else { return false };
-    value.value_bytes >= separate_bytes_min && !key.starts_with(USER_PREFIX)
+    value.value_bytes >= separate_bytes_min && !key.starts_with(USER_PREFIX) && key != OWNERSHIP_KEY
         || value.codec == Codec::Parts
         || UploadId::of_key(key).is_some()
 }

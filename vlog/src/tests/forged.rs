@@ -102,6 +102,8 @@ fn decoded_entry_has_the_checksum_of_its_record() {
         Op::Session { id: key(), number: 5, is_repeated: false },
         Op::Attributes { op: 0, attributes: key() },
         Op::WriteTime { seconds: 5 },
+        Op::Owned { key: key() },
+        Op::Kept { op: 0, revision: 70_000, written_at: Some(5) },
     ];
     let payloads = ops.map(|op| Payload::Ops(vec![op])).into_iter();
     for payload in payloads.chain([Payload::Blank, Payload::Membership(key())]) {
