@@ -21,11 +21,13 @@ mod members;
 pub mod metrics;
 pub mod process;
 pub mod raft;
+mod ranges;
 pub mod server;
 pub mod service;
 mod systemd;
 mod tasks;
 pub mod tls;
+mod upload_record;
 
 #[cfg(fuzzing)]
 pub use gateway::fuzzing;

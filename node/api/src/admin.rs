@@ -391,6 +391,10 @@ pub trait Admin {
     async fn verify_cold() -> Result<VerifyReport, KvError>;
     /// Like `add_user`, for a user who may also sign S3 requests. Nodes of commit 2bea7820 do not support it.
     async fn add_s3_user(user: User, secret: SecretKey) -> Result<(), KvError>;
+    /// Changes groups, rules or moves. Only the leader of the first group accepts this call.
+    async fn change_ranges(command: crate::ranges::RangeCommand) -> Result<(), KvError>;
+    /// Asks the leaders of all groups for their state; `None`: the store has no ranges.
+    async fn store_status() -> Result<Option<crate::ranges::StoreStatus>, KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

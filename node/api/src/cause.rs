@@ -30,6 +30,11 @@ pub enum Cause {
     NotAMember,
     /// The request needs a feature that the cluster has not switched on. The text names the nodes for which it waits.
     FeatureOff,
+    /// The request is for another group of the store, or needs the map of ranges. The client follows by itself.
+    #[doc(hidden)]
+    Moved,
+    /// A batch, a transaction or a revision is used with keys of several units. `kvadmin range list` shows the rules.
+    SpansUnits,
 }
 
 /// Starts of the texts of a missing right.
@@ -37,7 +42,7 @@ const OF_DENIAL: [(&str, Cause); 2] =
     [("this node requires a token", Cause::NoToken), ("no user has this token", Cause::UnknownToken)];
 
 /// Starts of the texts of [`KvError::Failed`].
-const OF_FAILURE: [(&str, Cause); 9] = [
+const OF_FAILURE: [(&str, Cause); 10] = [
     ("the value was replaced while it was read", Cause::Replaced),
     ("the disk is nearly full", Cause::DiskFull),
     ("the disk is full", Cause::DiskFull),
@@ -47,7 +52,11 @@ const OF_FAILURE: [(&str, Cause); 9] = [
     ("the unfinished uploads of this user have ", Cause::TooManyUploadBytes),
     ("the upload is no longer there", Cause::UploadEnded),
     ("the cluster lacks a feature: ", Cause::FeatureOff),
+    ("this request needs the map of ranges", Cause::Moved),
 ];
+
+/// Starts of the texts of [`KvError::Invalid`].
+const OF_INVALID: [(&str, Cause); 1] = [("the request spans several units", Cause::SpansUnits)];
 
 impl Cause {
     /// Recognises the reason of a missing right.
@@ -62,6 +71,13 @@ impl Cause {
     #[must_use]
     pub fn of_failure(why: &str) -> Option<Self> {
         Self::by_start(&OF_FAILURE, why)
+    }
+
+    /// Recognises the text of an invalid request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_invalid(why: &str) -> Option<Self> {
+        Self::by_start(&OF_INVALID, why)
     }
 
     /// Recognises a text that quotes the last attempts of a call. The oldest nodes report a full disk as
@@ -98,6 +114,7 @@ impl KvError {
         match self {
             Self::Failed(why) => Cause::of_failure(why),
             Self::Unavailable(_) => Cause::of_attempts(&self.to_string()),
+            Self::Invalid(why) if self.denied_reason().is_none() => Cause::of_invalid(why),
             _ => self.denied_reason().and_then(Cause::of_denial),
         }
     }
@@ -199,6 +216,25 @@ pub mod texts {
     #[must_use]
     pub fn without_feature(why: &str) -> String {
         format!("the cluster lacks a feature: {why}")
+    }
+
+    /// Returns the error for a request that this group does not serve. Only users of older clients see it.
+    #[must_use]
+    pub fn moved() -> KvError {
+        KvError::Failed(
+            "this request needs the map of ranges, because its keys can be in several groups of nodes: upgrade the \
+             client, or use HTTP"
+                .into(),
+        )
+    }
+
+    /// Returns the text of an invalid request with [`SpansUnits`](super::Cause::SpansUnits). `keys` names them.
+    #[must_use]
+    pub fn spans_units(keys: impl std::fmt::Display) -> String {
+        format!(
+            "the request spans several units ({keys}), which can be in different groups; batches, transactions and \
+             revisions work within one unit: see `kvadmin range list`"
+        )
     }
 
     /// Returns the error for one upload too many.

@@ -20,6 +20,8 @@ pub mod multipart;
 mod old_names;
 pub mod once;
 pub mod overview;
+#[doc(hidden)]
+pub mod ranges;
 pub mod stats;
 pub mod transport;
 pub mod units;

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
-use crate::raft::features::{Feature, LOG_CHECKSUM, PREFIX};
+use crate::raft::features::{Feature, LOG_CHECKSUM, PREFIX, RANGES};
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::{Bootstrap, Core, DIFFERS, problem_of};
 
@@ -513,9 +513,9 @@ impl MemberFacts {
         self.missing_in(self.told.lock().get(&id))
     }
 
-    /// Returns the features that are supported here, and not on yet.
+    /// Returns the features that are supported here, need no command, and are not on yet.
     fn waiting(&self) -> impl Iterator<Item = Feature> {
-        self.supported.iter().copied().filter(|feature| !self.has_feature(*feature))
+        self.supported.iter().copied().filter(|feature| *feature != RANGES && !self.has_feature(*feature))
     }
 }
 

@@ -17,6 +17,7 @@ use tokio_util::io::{InspectReader, InspectWriter};
 use super::{MICROS, Metrics};
 use crate::members::facts::LoadCounts;
 use crate::raft::peer::wire::{Declined, PeerResponse};
+use crate::ranges::GroupPeerResponse;
 
 /// Maximum number of methods of a service. Further ones are not recorded.
 const METHODS_MAX: usize = 64;
@@ -100,13 +101,16 @@ macro_rules! replies {
 }
 
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
-    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read);
+    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read Map WriteEach
+    Locate);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
-    CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User;
+    CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User
+    ChangeRanges StoreStatus;
     Self::RemoveUser(Ok(false)) => "no such user");
+replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare
@@ -123,6 +127,7 @@ fn kind_of_error(error: &KvError) -> &'static str {
         KvError::Unknown(_) => "unknown",
         KvError::Corrupt(_) => "corrupt",
         KvError::Unavailable(_) => "unavailable",
+        KvError::Failed(_) if error.cause() == Some(kv_api::Cause::Moved) => "moved",
         KvError::Failed(_) => "failed",
         KvError::Compacted { .. } => "compacted",
     }

@@ -22,7 +22,7 @@ pub struct Feature {
 }
 
 /// Features that this version supports.
-pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS];
+pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -41,6 +41,9 @@ pub const ATTRIBUTES: Feature =
 /// a torn write.
 pub const NUMBERED_PARTS: Feature =
     Feature { name: "numbered-parts", title: "the joining of parts with any numbers" };
+
+/// Ownership of ranges, and revisions that versions keep. Only a command of the operator switches it on.
+pub const RANGES: Feature = Feature { name: "ranges", title: "the division of the keys into ranges" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

@@ -79,8 +79,8 @@ pub struct RunningNode {
     pub(super) connections: ListenerSlots,
     stop: CancellationToken,
     serving: JoinHandle<()>,
-    /// Housekeeping, the verification of files, and the task that wakes watchers.
-    background: [JoinHandle<()>; 4],
+    /// Housekeeping, the verification of files, and the jobs for watchers, uploads and ranges.
+    background: [JoinHandle<()>; 5],
     /// File system whose writes use the reserve when the disk is full.
     files: Arc<dyn Vfs>,
     dir: Arc<DataDir>,
@@ -144,7 +144,7 @@ impl RunningNode {
             lease_reads: settings.raft.lease_reads,
             retained_log_bytes: settings.raft.retained_log_bytes,
             snapshot_bytes_per_second_max: settings.raft.snapshot_bytes_per_second_max,
-            on_fatal: world.on_fatal,
+            on_fatal: world.on_fatal.clone(),
             resume_term: world.resume_term,
             features: world.features,
             disk: disk.clone(),
@@ -188,6 +188,7 @@ impl RunningNode {
             tokio::spawn(scrubbing),
             tokio::spawn(shared.clone().wake_watchers()),
             tokio::spawn(service::end_abandoned_uploads(shared.clone())),
+            tasks::spawn_vital("the moves of ranges", &world.on_fatal, shared.ranges.clone().run()),
         ];
         Ok(Self { shared, connections, stop, serving, background, files, dir: Arc::new(dir) })
     }

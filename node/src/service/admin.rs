@@ -11,6 +11,7 @@ use kv_api::admin::{
 };
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage};
+use kv_api::ranges::{RangeCommand, StoreStatus};
 use kv_api::stats::Stats;
 use kv_api::users::{SecretKey, TokenHash, User};
 use kv_lsm::ScanRange;
@@ -190,6 +191,14 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn add_s3_user(self, _: Context, user: User, secret: SecretKey) -> Result<(), KvError> {
         access::add_s3_user(self.0.into(), user, secret).await
+    }
+
+    async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<(), KvError> {
+        Box::pin(self.0.into().ranges.coordinator().command(command)).await
+    }
+
+    async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
+        Ok(self.0.into().ranges.status().await)
     }
 
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {

@@ -97,7 +97,7 @@ pub(super) async fn begin(call: ClientCall) -> Result<PinnedBackup, KvError> {
         cluster_id: call.raft.cluster().to_string(),
         applied: last_entry,
         // Highest revision that this entry can contain.
-        revision: last_entry.map_or(0, |index| seq_of(index, u16::MAX)),
+        revision: last_entry.map_or(0, |index| call.ranges.gate().revision_of(seq_of(index, u16::MAX))),
         log_time: last_entry.map_or(0, |index| call.store.log_time_at(index)).into(),
         files: number_of_files,
         bytes,

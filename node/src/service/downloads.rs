@@ -10,7 +10,7 @@ use kv_api::kv::{ByteRange, GetReply};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_lsm::{HeldValue, Store, StoreError};
 
-use super::call::ClientCall;
+use super::call::{ClientCall, Threads};
 use super::leases::{LeaseLimits, Leases};
 use super::reading::{find, reply_of};
 use super::shared::Shared;
@@ -54,11 +54,11 @@ impl OpenDownloads {
 /// the barrier.
 pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
     let OpenRequest { get, download, whole_bytes_max } = request;
-    let found = match call.store.try_in_memory(|| find(&call.store, &get)) {
+    let found = match call.store.try_in_memory(|| find(call, &get)) {
         Some(found) => found,
         None => {
             let get = get.clone();
-            Box::pin(call.read_store(move |store| find(store, &get))).await?
+            Box::pin(call.read(Threads::Blocking, move |shared, _| find(shared, &get))).await?
         }
     };
     let Some(item) = found else { return Ok(None) };

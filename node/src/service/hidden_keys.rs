@@ -16,6 +16,8 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("a part of an unfinished upload: see `kvadmin uploads`")
     } else if key.starts_with(kv_lsm::Fork::KEY_PREFIX) {
         Some("a record of the revisions that a restore has skipped, and cannot be read or changed")
+    } else if key == kv_vlog::OWNERSHIP_KEY {
+        Some("the record of the ranges of this group: see `kvadmin range`")
     } else {
         None
     }

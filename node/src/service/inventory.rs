@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX};
+use kv_api::ranges::KeySpan;
 use kv_lsm::key::InternalValue;
 use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
 use tokio_util::sync::CancellationToken;
@@ -14,6 +15,7 @@ use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::{check_keys, hidden};
 use super::reports::keep_settings;
 use super::shared::Shared;
+use crate::ranges::GroupState;
 
 /// Number of the largest keys in an answer.
 const LARGEST_KEYS: usize = 3;
@@ -33,11 +35,13 @@ pub(super) async fn prefix_usage(
     call.raft.read_barrier().await?;
     let (_turn, given_up) = (call.inventory.0.lock().await, CancellationToken::new());
     let _gives_up = given_up.clone().drop_guard();
-    call.read_store(move |store| count(store, &prefix, limit, &given_up)).await
+    let group = call.ranges.gate().state();
+    call.read_store(move |store| count(store, group.as_deref(), &prefix, limit, &given_up)).await
 }
 
 fn count(
     store: &Store,
+    group: Option<&GroupState>,
     prefix: &[u8],
     limit: u32,
     given_up: &CancellationToken,
@@ -46,7 +50,10 @@ fn count(
     let mut versions = 0u64;
     store.visit_versions(ScanRange::prefix(prefix), |version| {
         let is_value = version.usage != VersionUse::Dead && version.value != InternalValue::Tombstone;
-        if is_value && hidden(version.key).is_none() {
+        if is_value
+            && hidden(version.key).is_none()
+            && group.is_none_or(|group| group.owned().contains(version.key))
+        {
             groups.add(prefix.len(), version);
         }
         versions += 1;
@@ -113,12 +120,15 @@ impl Groups {
 pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
     check_keys([&key])?;
     call.raft.read_barrier().await?;
-    let range = ScanRange { to: Some([&key, &b"\0"[..]].concat().into()), from: key };
+    let span = KeySpan::of_key(&key);
+    let range = ScanRange { from: span.from.clone(), to: span.to.clone() };
     let read = move |node: &Shared, _: &Attempt| {
-        let store = &node.store;
+        let (store, gate) = (&node.store, node.ranges.gate());
+        // Of the time before the key came to this group, only the version that has arrived counts.
+        let arrival = gate.state().map_or(0, |group| group.arrival_of(&key));
         let mut history = KeyHistory { keep: keep_settings(store), ..KeyHistory::default() };
         store.visit_versions(range.clone(), |KeptVersion { revision, value, metadata, usage, .. }| {
-            if *usage != VersionUse::Dead {
+            if *usage != VersionUse::Dead && (*revision > arrival || *value != InternalValue::Tombstone) {
                 history.count += 1;
                 history.value_bytes += value.value_bytes();
                 history.revisions.extend((history.count <= limit.min(ROWS_MAX).into()).then(|| {
@@ -126,16 +136,22 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
                     let logged_at =
                         || store.time_of(*revision).map(|time| node.raft.core().time().to_wall_clock(time));
                     KeyRevision {
-                        revision: *revision,
+                        revision: match value {
+                            InternalValue::Tombstone => gate.revision_of(*revision),
+                            _ => metadata.revision().unwrap_or(*revision),
+                        },
                         written_at: metadata.written_at().map(u64::from).or_else(logged_at),
                         value_bytes: (*value != InternalValue::Tombstone).then(|| value.value_bytes()),
                         current: *usage == VersionUse::Live,
                     }
                 }));
             }
-            true
+            *revision > arrival
         })?;
         Ok(history)
     };
-    call.read(Threads::Blocking, read).await
+    let mut call = call.clone();
+    // Connections of operators never ask for the map.
+    call.has_map = true;
+    call.while_served(span, call.read(Threads::Blocking, read)).await
 }

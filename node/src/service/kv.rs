@@ -6,13 +6,14 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::{
-    ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, ScanPage, ScanRequest,
-    ShortRead, WriteReply, WriteRequest,
+    ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision, ScanPage,
+    ScanRequest, ShortRead, WriteReply, WriteRequest,
 };
 use kv_api::limits::MULTI_GET_MAX;
 use kv_api::listing::{ListRequest, ListedPage};
 use kv_api::multipart::{OpenMultipart, ReceiptsPage};
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
+use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapReply, MapStamp};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_lsm::ScanOrder;
@@ -25,6 +26,7 @@ use super::scans::scan;
 use super::shared::Shared;
 use super::uploads::{self, receipts};
 use super::{downloads, listing, reading, watch, writing};
+use crate::ranges::WriteScope;
 
 /// Implementation of [`Kv`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -45,7 +47,36 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
-        writing::write_once(self.0.into(), request).await
+        writing::write_once(self.0.into(), request, WriteScope::Unit).await
+    }
+
+    async fn write_each(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        if !request.write.conditions.is_empty() {
+            return Err(KvError::Invalid("independent changes cannot have conditions".into()));
+        }
+        writing::write_once(self.0.into(), request, WriteScope::Group).await
+    }
+
+    async fn map(self, _: Context, known: MapStamp) -> Result<Option<MapReply>, KvError> {
+        self.0.into().ranges.gate().map(&known)
+    }
+
+    async fn locate(
+        self,
+        _: Context,
+        span: KeySpan,
+        after: Revision,
+    ) -> Result<Vec<(KeySpan, GroupId)>, KvError> {
+        let call = self.0.into();
+        call.limits.check_scan(&ScanRequest {
+            from: span.from.clone(),
+            to: span.to.clone(),
+            ..ScanRequest::default()
+        })?;
+        match call.ranges.gate().state() {
+            Some(state) => state.locate(&span, after),
+            None => Ok(vec![(span, FIRST_GROUP)]),
+        }
     }
 
     async fn find_write(self, _: Context, id: WriteId) -> Result<Option<OnceReply>, KvError> {
@@ -111,7 +142,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
 
     async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
         check_keys([&name.key])?;
-        Box::pin(uploads::end(&self.0.into(), kv_vlog::UploadId(name.id()))).await
+        Box::pin(uploads::end_named(&self.0.into(), name)).await
     }
 
     async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
@@ -120,7 +151,10 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         if !planted_bug::is("watch without a barrier") {
             call.barrier(request.consistency).await?;
         }
-        let page = Box::pin(watch::changes(&call, request)).await;
+        let page = Box::pin(
+            call.ranges.gate().watch(call.has_map, request, |request| watch::changes(&call, request)),
+        )
+        .await;
         if let Err(KvError::Compacted { .. }) = page {
             call.watchers.count_gap();
         }
@@ -185,7 +219,8 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
 async fn admit_get(call: &ClientCall, request: &GetRequest) -> Result<(), KvError> {
     check_keys([&request.key])?;
     call.limits.check_stored_key(&request.key)?;
-    call.barrier(request.consistency).await
+    call.barrier(request.consistency).await?;
+    call.admit(|| vec![KeySpan::of_key(&request.key)]).await
 }
 
 /// Counts the gets that are answered. The client repeats the others.
@@ -205,5 +240,6 @@ async fn admit_gets(call: &ClientCall, request: MultiGetRequest) -> Result<Vec<G
             call.barrier(consistency).await?;
         }
     }
+    call.admit(|| gets.iter().map(|get| KeySpan::of_key(&get.key)).collect()).await?;
     Ok(gets)
 }

@@ -15,6 +15,7 @@ mod leases;
 mod listing;
 mod maintenance;
 mod overview;
+mod past;
 mod reading;
 mod reports;
 mod scans;
@@ -48,11 +49,12 @@ use self::access::Guard;
 use crate::metrics::requests::{Call, ServiceRequests};
 use crate::raft::peer::server::PeerService;
 use crate::raft::peer::{self, Peer as _};
+use crate::ranges::{GROUPS, GroupPeer as _};
 
 /// Returns all services of a node.
 #[must_use]
 pub fn services() -> Vec<Service> {
-    vec![Service::KV, Service::ADMIN, peer::CONTROL, peer::ENTRIES, peer::SNAPSHOTS]
+    vec![Service::KV, Service::ADMIN, peer::CONTROL, peer::ENTRIES, peer::SNAPSHOTS, GROUPS]
 }
 
 /// Settings for serving connections.
@@ -83,6 +85,13 @@ pub async fn answer(connection: Connection, serving: Serving, shared: Arc<Shared
             call.answer(guard.clone().run(request, handle))
         })
         .await;
+    } else if connection.service == GROUPS {
+        let responder = shared.ranges.responder();
+        serve(connection, ServeOptions { in_order: false, ..peers }, move |context, request| {
+            let call = Call::begin(&requests, &context, &request);
+            call.answer(Box::pin(tarpc::server::Serve::serve(responder.clone().serve(), context, request)))
+        })
+        .await;
     } else {
         let service = PeerService::new(shared.raft.clone(), connection.nodes.clone());
         serve(connection, peers, move |context, request| {
@@ -99,6 +108,9 @@ fn answer_kv(
     context: Context,
     request: KvRequest,
 ) -> impl Future<Output = Result<KvResponse, ServerError>> + use<> {
+    if let KvRequest::Map { .. } = request {
+        guard.note_map();
+    }
     // In a box: the future has some KiB, which each function around the handler would copy.
     let handle =
         move |call, request| Box::pin(tarpc::server::Serve::serve(KvService(call).serve(), context, request));

@@ -9,10 +9,12 @@ use kv_api::KvError;
 use kv_api::downloads::check_whole_read;
 use kv_api::kv::{GetReply, GetRequest, ShortRead};
 use kv_api::limits::FRAME_BYTES_EXTRA;
+use kv_api::ranges::KeySpan;
 use kv_api::transport::StreamedValue;
-use kv_lsm::{HeldValue, ScanItem, Store, StoreError};
+use kv_lsm::{HeldValue, ScanItem, StoreError};
 
 use super::call::{Attempt, ClientCall, Threads, unless_cold, yield_processor};
+use super::past::PastRead;
 use super::shared::Shared;
 
 /// Maximum length of a value that is read before its reply is sent. Longer values are read while they are
@@ -167,7 +169,7 @@ fn read_value(
     attempt: &Attempt,
     bounds: &Bounds,
 ) -> Result<Read<Option<GetReply>>, StoreError> {
-    let Some(item) = find(&shared.store, request)? else { return Ok(Read::Done(None)) };
+    let Some(item) = find(shared, request)? else { return Ok(Read::Done(None)) };
     let value_bytes = item.slot.value_bytes();
     let part = request.offsets_in(value_bytes);
     let length = part.end - part.start;
@@ -189,26 +191,22 @@ fn read_value(
 /// Returns the reply for a version, without its bytes.
 pub(super) fn reply_of(shared: &Shared, item: &ScanItem) -> GetReply {
     let (value_bytes, expires_at) = (item.slot.value_bytes(), shared.raft.expires_at(item.slot.expires()));
-    GetReply { value: Bytes::new(), revision: item.revision, value_bytes, expires_at }
+    GetReply { value: Bytes::new(), revision: item.client_revision(), value_bytes, expires_at }
 }
 
 /// Returns the version that a request asks for.
-pub(super) fn find(store: &Arc<Store>, request: &GetRequest) -> Result<Option<ScanItem>, StoreError> {
-    let key = &request.key;
-    let Some(revision) = request.at_revision else { return store.find(key) };
-    match store.snapshot_at(revision) {
-        // That state is gone. But a version that is at least as old, and can still be read, was part of it.
-        Err(compacted @ StoreError::Compacted { .. }) => {
-            let is_old = |item: &ScanItem| item.revision >> 16 <= revision >> 16;
-            let oldest = store.oldest_snapshot();
-            // A skipped revision may be that of a write which a restore has lost.
-            if kv_lsm::Fork::has_skipped(&oldest, revision)? {
-                return Err(compacted);
-            }
-            oldest.find(key)?.filter(is_old).map(Some).ok_or(compacted)
-        }
-        snapshot => snapshot?.find(key),
+pub(super) fn find(shared: &Shared, request: &GetRequest) -> Result<Option<ScanItem>, StoreError> {
+    let (store, gate, key) = (&shared.store, shared.ranges.gate(), &request.key);
+    // Without ranges, any that begin during the read are after position 0.
+    let position = gate.state().map_or(0, |_| store.newest_revision());
+    let found = match request.at_revision {
+        None => store.find(key),
+        Some(revision) => PastRead::new(shared, key, revision).find(),
+    };
+    if gate.state().is_some() {
+        gate.confirm(position, &KeySpan::of_key(key))?;
     }
+    found
 }
 
 /// Verifies a long part of a value, and then sends it after the reply. Verifies all of it first, because sent

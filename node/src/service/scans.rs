@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::{Cursor, Item, ScanPage, ScanRequest};
 use kv_api::limits::FRAME_BYTES_EXTRA;
+use kv_api::ranges::KeySpan;
 use kv_api::transport::ReplyMemory;
 use kv_lsm::{ColdReadAhead, ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, Store, StoreError};
 
@@ -15,6 +16,7 @@ use super::call::{Attempt, ClientCall};
 use super::errors::to_wire;
 use super::hidden_keys::hidden;
 use super::leases::{LeaseLimits, Leases};
+use super::past::PastRead;
 use super::reading::{PAGE_VERSIONS_MAX, Read, WHOLE_BYTES_MAX, is_sent_after_reply, within_memory};
 use super::shared::Shared;
 use crate::disk::{DiskGuard, Keeps};
@@ -31,11 +33,44 @@ const READ_AHEAD_PAGE_TIME: Duration = Duration::from_secs(4);
 /// Memory of an item of such a page besides its key and value, in bytes.
 const COLD_ITEM_BYTES: u64 = 128;
 
+/// State that all pages of a scan read.
+#[derive(Debug)]
+struct ScannedState {
+    snapshot: Snapshot,
+    /// Keys for which the snapshot counts. It may have half a copy of others.
+    valid: KeySpan,
+}
+
+impl ScannedState {
+    async fn of_first_page(
+        call: &ClientCall,
+        request: &ScanRequest,
+        span: &KeySpan,
+    ) -> Result<Self, KvError> {
+        call.barrier(request.consistency).await?;
+        let take = async {
+            let group = call.ranges.gate().state();
+            let snapshot = match request.at_revision {
+                None => call.store.snapshot(),
+                Some(revision) => {
+                    group.iter().try_for_each(|group| group.check_one_unit(span))?;
+                    PastRead::new(call, &span.from, revision).snapshot().map_err(|error| to_wire(&error))?
+                }
+            };
+            Ok(Self {
+                snapshot: snapshot.without_uploads(),
+                valid: group.map(|_| span.clone()).unwrap_or_default(),
+            })
+        };
+        call.while_served(span.clone(), take).await
+    }
+}
+
 /// Snapshots of open scans.
 #[derive(Debug)]
 pub(super) struct OpenScans {
     /// Each with the bytes that users had written when the scan began.
-    open: Leases<u64, (Arc<Snapshot>, u64)>,
+    open: Leases<u64, (Arc<ScannedState>, u64)>,
     /// Number of the next scan.
     next: AtomicU64,
 }
@@ -50,14 +85,14 @@ impl Default for OpenScans {
 
 impl OpenScans {
     /// Opens a scan. Returns its number for the cursor.
-    fn open(&self, store: &Store, snapshot: Arc<Snapshot>, request: &ReplyMemory) -> u64 {
+    fn open(&self, store: &Store, snapshot: Arc<ScannedState>, request: &ReplyMemory) -> u64 {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         self.open.insert(number, (snapshot, store.write_stats().user_bytes), request);
         number
     }
 
     /// Returns the snapshot of a scan, for its next page. The scan stays open, so that a page can be read again.
-    fn get(&self, number: u64, request: &ReplyMemory) -> Result<Arc<Snapshot>, KvError> {
+    fn get(&self, number: u64, request: &ReplyMemory) -> Result<Arc<ScannedState>, KvError> {
         self.open.renew(&number, request).map(|(snapshot, _)| snapshot).ok_or(KvError::SnapshotExpired)
     }
 
@@ -96,19 +131,20 @@ pub(super) async fn scan(
     order: ScanOrder,
 ) -> Result<ScanPage, KvError> {
     call.limits.check_scan(&request)?;
+    let ScanRange { from, to } = remaining_range(&request, order);
+    let span = KeySpan { from, to };
     let snapshot = match &request.cursor {
         Some(cursor) => call.scans.get(cursor.snapshot, &call.memory)?,
-        None => {
-            call.barrier(request.consistency).await?;
-            let at = |revision| call.store.snapshot_at(revision).map_err(|error| to_wire(&error));
-            Arc::new(request.at_revision.map_or_else(|| Ok(call.store.snapshot()), at)?.without_uploads())
-        }
+        None => Arc::new(Box::pin(ScannedState::of_first_page(call, &request, &span)).await?),
     };
+    if !snapshot.valid.covers(&span) {
+        return Err(KvError::Invalid("a page of a scan must be within the range of its first page".into()));
+    }
     let scan_number = request.cursor.as_ref().map(|cursor| cursor.snapshot);
     let scanned = snapshot.clone();
     let read = move |shared: &Shared, attempt: &Attempt| {
         Page { request: &request, order, value_bytes_max, attempt, items: Vec::new(), bytes: 0 }
-            .fill(shared, &scanned)
+            .fill(shared, &scanned.snapshot)
     };
     let (items, next) = within_memory(call, read).await?;
     call.requests.count_reads(1);
@@ -166,7 +202,7 @@ impl Page<'_> {
             let value_bytes = found.slot.value_bytes();
             let mut item = Item {
                 key: found.key.clone(),
-                revision: found.revision,
+                revision: found.client_revision(),
                 value_bytes,
                 value: None,
                 expires_at: shared.raft.expires_at(found.slot.expires()),
@@ -295,7 +331,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default()).unwrap();
         let (scans, request) = (OpenScans::default(), &ReplyMemory::default());
-        let open = || scans.open(db.store(), Arc::new(db.snapshot()), request);
+        let open = || {
+            scans.open(
+                db.store(),
+                Arc::new(ScannedState { snapshot: db.snapshot(), valid: KeySpan::default() }),
+                request,
+            )
+        };
         let number = open();
         assert!(scans.get(number, request).is_ok() && scans.get(number, request).is_ok());
         scans.close(number);

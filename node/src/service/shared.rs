@@ -31,6 +31,7 @@ use crate::disk::DiskGuard;
 use crate::metrics::Metrics;
 use crate::metrics::requests::Requests;
 use crate::raft::RaftNode;
+use crate::ranges::Ranges;
 
 /// State that all request handlers share.
 #[derive(Debug)]
@@ -45,6 +46,9 @@ pub struct Shared {
     pub disk: DiskGuard,
     /// Metrics of the requests.
     pub requests: Requests,
+    /// Ranges, and their moves between groups.
+    #[doc(hidden)]
+    pub ranges: Arc<Ranges>,
     pub(super) access: Access,
     pub(super) scans: OpenScans,
     pub(super) downloads: OpenDownloads,
@@ -87,13 +91,15 @@ impl Shared {
         require_tokens: bool,
         uploads: UploadLimits,
     ) -> Arc<Self> {
-        let overviews = Overviews::new(raft.clone(), store.clone());
+        let ranges = Ranges::new(raft.clone(), &limits, require_tokens);
+        let overviews = Overviews::new(raft.clone(), store.clone(), ranges.clone());
         Arc::new(Self {
             raft,
             store,
             limits,
             disk,
             requests: Requests::default(),
+            ranges,
             access: Access::new(require_tokens),
             scans: OpenScans::default(),
             downloads: OpenDownloads::default(),

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::{Consistency, Revision, ScanRequest};
 use kv_api::limits::{FRAME_BYTES_EXTRA, ITEM_BYTES};
+use kv_api::ranges::KeySpan;
 use kv_api::transport::release_request_memory;
 use kv_api::watch::{
     Change, ChangedValue, KeysPage, WAIT_MS_MAX, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchRequest,
@@ -148,8 +149,11 @@ fn wanted_bytes(change: &StoredChange, value_bytes_max: Option<u32>) -> Option<u
 /// Returns the keys that exist, as of `request.after` or later. The caller has passed the barrier.
 pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<KeysPage, KvError> {
     let WatchRequest { from, to, after, value_bytes_max, .. } = request;
-    let snapshot = Arc::new(call.store.snapshot().without_uploads());
-    if Some(snapshot.seq()) < after {
+    let span = KeySpan { from: from.clone(), to: to.clone() };
+    let snapshot =
+        call.while_served(span, async { Ok(Arc::new(call.store.snapshot().without_uploads())) }).await?;
+    let revision = call.ranges.gate().revision_of(snapshot.seq());
+    if Some(revision) < after {
         return Err(KvError::Unavailable("this node has not received the requested revision yet".into()));
     }
     let scanned = snapshot.clone();
@@ -168,12 +172,14 @@ pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<Key
             let change =
                 StoredChange { key: Bytes::copy_from_slice(&item.key), revision: item.revision, put };
             bytes += page_bytes(&change, value_bytes_max);
-            found.push(change);
+            found.push((change, item.client_revision()));
         }
     };
     let (found, next) = call.read_store(list).await?;
-    let revision = snapshot.seq();
-    Ok(KeysPage { puts: with_values(call, snapshot, found, value_bytes_max).await?, next, revision })
+    let (found, revisions): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+    let mut puts = with_values(call, snapshot, found, value_bytes_max).await?;
+    puts.iter_mut().zip(revisions).for_each(|(put, revision)| put.revision = revision);
+    Ok(KeysPage { puts, next, revision })
 }
 
 /// Adds the requested values that the snapshot still has.

@@ -11,6 +11,7 @@ use crate::downloads::{OpenReply, OpenRequest};
 use crate::listing::{ListRequest, ListedPage};
 use crate::multipart::{OpenMultipart, ReceiptsPage};
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
+use crate::ranges::{GroupId, KeySpan, MapReply, MapStamp};
 use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use crate::watch::{KeysPage, WatchPage, WatchRequest};
 
@@ -73,4 +74,12 @@ pub trait Kv {
     async fn multiparts(request: UploadsRequest) -> Result<Vec<OpenMultipart>, KvError>;
     /// [`Kv::open`] that also returns write time and attributes.
     async fn read(request: OpenRequest) -> Result<Option<OpenReply>, KvError>;
+    /// Returns the map of the store as this node has it; `None`: the store has no ranges. Only after this call, whatever its
+    /// result, may the connection use keys within enforced rules.
+    async fn map(known: MapStamp) -> Result<Option<MapReply>, KvError>;
+    /// [`Kv::write_once`] for changes without conditions that may be in different units of this group.
+    async fn write_each(request: OnceRequest) -> Result<OnceReply, KvError>;
+    /// Divides an interval into parts, each with the group to ask for its next changes after this revision. Fails with
+    /// [`KvError::Compacted`] if that is no longer known.
+    async fn locate(span: KeySpan, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, KvError>;
 }

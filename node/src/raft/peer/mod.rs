@@ -35,7 +35,7 @@ pub const SNAPSHOTS: Service = Service(Service::PEER_FIRST.0 + 5);
 
 /// Maximum size of a frame between nodes: 4 MiB of entries, and one more entry with the largest batch that
 /// can be configured. It does not depend on the settings of the nodes, because these may differ.
-const FRAME_BYTES_MAX: u32 = 544 << 20;
+pub(crate) const FRAME_BYTES_MAX: u32 = 544 << 20;
 /// Maximum total size of the requests that other nodes have in progress, in bytes. A single longer frame is
 /// still accepted. Clients have a separate budget: a replaced leader keeps the requests of its clients until
 /// the entries of the new leader arrive, so these entries must not wait for the same budget.

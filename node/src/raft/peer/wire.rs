@@ -257,6 +257,8 @@ enum WireOp {
     Add { key: Bytes, summand: i64 },
     Attributes { op: u16, attributes: Bytes },
     WriteTime { seconds: u32 },
+    Owned { key: Bytes },
+    Kept { op: u16, revision: u64, written_at: Option<u32> },
 }
 
 impl WireEntry {
@@ -317,6 +319,8 @@ fn pack_op(op: Op) -> Result<WireOp, MalformedMessage> {
         Op::Add { key, summand } => WireOp::Add { key, summand },
         Op::Attributes { op, attributes } => WireOp::Attributes { op, attributes },
         Op::WriteTime { seconds } => WireOp::WriteTime { seconds },
+        Op::Owned { key } => WireOp::Owned { key },
+        Op::Kept { op, revision, written_at } => WireOp::Kept { op, revision, written_at },
     })
 }
 
@@ -342,6 +346,8 @@ fn unpack_op(op: WireOp) -> Result<Op, MalformedMessage> {
         }
         WireOp::Attributes { op, attributes } => Op::Attributes { op, attributes },
         WireOp::WriteTime { seconds } => Op::WriteTime { seconds },
+        WireOp::Owned { key } => Op::Owned { key },
+        WireOp::Kept { op, revision, written_at } => Op::Kept { op, revision, written_at },
     })
 }
 
@@ -507,6 +513,8 @@ mod tests {
             Op::Delete { key },
             Op::Attributes { op: 1, attributes: "attributes".into() },
             Op::WriteTime { seconds: 1_900_000_000 },
+            Op::Owned { key: "key".into() },
+            Op::Kept { op: 1, revision: 70_000, written_at: Some(7) },
         ])
     }
 

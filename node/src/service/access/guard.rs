@@ -42,6 +42,8 @@ pub(crate) struct Guard {
     /// True if a refusal was logged. Further ones are not, so that a client cannot fill the log.
     has_logged_refusal: AtomicBool,
     repetitions: Repetitions,
+    /// True once the client has asked for the map of ranges.
+    has_map: AtomicBool,
     /// Cancelled when the connection must end.
     stop: CancellationToken,
     /// `None`: the client is within this node.
@@ -71,9 +73,15 @@ impl Guard {
             last_found: Mutex::default(),
             has_logged_refusal: AtomicBool::new(false),
             repetitions: Repetitions::default(),
+            has_map: AtomicBool::new(false),
             stop,
             slot: None,
         }
+    }
+
+    /// Notes that the client can follow keys to other groups.
+    pub(crate) fn note_map(&self) {
+        self.has_map.store(true, Ordering::Relaxed);
     }
 
     /// Runs the handler of a request if the user has the necessary right. If the node stops, answers the request
@@ -117,7 +125,8 @@ impl Guard {
                 return Ok(request.refusal()(error));
             }
         };
-        let call = ClientCall::from(self.shared.clone()).by(user.clone());
+        let call =
+            ClientCall::from(self.shared.clone()).by(user.clone(), self.has_map.load(Ordering::Relaxed));
         if request.role() < UserRole::Admin || NOT_LOGGED.contains(&request.name()) {
             return handle(call, request).await;
         }

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::cause::texts;
 use kv_api::kv::{Check, Expect, WriteOp, WriteReply, WriteRequest};
+use kv_api::ranges::KeySpan;
 use kv_api::users::{SecretKey, TokenHash, User, UserRole};
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::USER_PREFIX;
@@ -222,6 +223,10 @@ pub(super) async fn add_user(
         ops: vec![WriteOp::Put { key: key_of(&name), value, ttl_ms: None }],
     };
     if let WriteReply::Done { .. } = write(call.clone(), request).await? {
+        // An error would lose the token.
+        if let Err(why) = call.ranges.coordinator().share_users().await {
+            tracing::warn!("{why}: such a group refuses the new user until it answers again");
+        }
         return Ok(());
     }
     // An earlier attempt of this call may have added the user, and its answer was lost.
@@ -241,11 +246,17 @@ pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<User>, KvErro
 
 /// Removes a user. Returns false if there is none with this name.
 pub(super) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
+    call.admit(|| vec![KeySpan::of_key(&key_of(name))]).await?;
     if !list_users(&call).await?.iter().any(|user| user.name == name) {
         return Ok(false);
     }
     let ops = vec![WriteOp::Delete { key: key_of(name) }];
-    write(call, WriteRequest { checks: vec![], ops }).await.map(|_| true)
+    let _ = write(call.clone(), WriteRequest { checks: vec![], ops }).await?;
+    call.ranges.coordinator().share_users().await.map(|()| true).map_err(|why| {
+        KvError::Unknown(format!(
+            "the user is removed, but {why}: such a group accepts the token until it answers again"
+        ))
+    })
 }
 
 #[cfg(test)]

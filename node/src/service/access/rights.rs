@@ -117,6 +117,9 @@ methods! {
         Receipts { name } needs Write, Keys::One(&name.key), "the key";
         Multiparts { request } needs Write, between(&request.from, &request.to), "the range";
         Read { request } needs Read, Keys::One(&request.get.key), "the key";
+        Map { } needs Read, Keys::None, "";
+        WriteEach { request } needs Write, Keys::Atomic(&request.write), "all keys";
+        Locate { span } needs Read, between(&span.from, &span.to), "the range";
     }
 }
 
@@ -159,6 +162,8 @@ methods! {
         Recall { } needs Admin, Keys::None, "";
         VerifyCold { } needs Admin, Keys::None, "";
         AddS3User { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
+        ChangeRanges { } needs Admin, Keys::All, "all keys";
+        StoreStatus { } needs Read, Keys::None, "";
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use kv_api::KvError;
 use kv_api::kv::Consistency;
+use kv_api::ranges::KeySpan;
 use kv_api::transport::ReplyMemory;
 use kv_api::users::{User, UserRole};
 use kv_lsm::{Store, StoreError};
@@ -17,7 +18,7 @@ use kv_lsm::{Store, StoreError};
 pub(super) use cold_reads::{ColdReads, unless_cold};
 pub(super) use long_work::{LongWork, yield_processor};
 
-use super::errors::read_result;
+use super::errors::{read_result, to_wire};
 use super::shared::Shared;
 use crate::raft::Healing;
 use crate::tasks::run_blocking;
@@ -31,6 +32,8 @@ pub struct ClientCall {
     shared: Arc<Shared>,
     /// `None`: the client has no token, and needs none.
     user: Option<Arc<User>>,
+    /// True if the client can follow keys to other groups.
+    pub(super) has_map: bool,
     pub(super) memory: ReplyMemory,
 }
 
@@ -82,13 +85,13 @@ impl Deref for ClientCall {
 }
 
 impl ClientCall {
-    pub(super) fn by(self, user: Option<Arc<User>>) -> Self {
-        Self { user, ..self }
+    pub(super) fn by(self, user: Option<Arc<User>>, has_map: bool) -> Self {
+        Self { user, has_map, ..self }
     }
 
     /// Returns the context of reads that belong to no reply, or whose memory is counted elsewhere.
     pub(super) fn without_request(shared: Arc<Shared>) -> Self {
-        Self { shared, user: None, memory: ReplyMemory::default() }
+        Self { shared, user: None, has_map: true, memory: ReplyMemory::default() }
     }
 
     /// Returns the name of the user; empty without a token.
@@ -107,6 +110,24 @@ impl ClientCall {
             Consistency::Linearizable => self.raft.read_barrier().await,
             Consistency::Stale => self.raft.wait_recovered().await,
         }
+    }
+
+    /// Returns once this group serves these keys. The caller has passed the barrier.
+    pub(super) async fn admit(&self, spans: impl FnOnce() -> Vec<KeySpan>) -> Result<(), KvError> {
+        let gate = self.ranges.gate();
+        if gate.state().is_none() { Ok(()) } else { Box::pin(gate.admit(self.has_map, &spans())).await }
+    }
+
+    /// Runs a read of these keys that is not of one snapshot, if this group serves them before and after it.
+    pub(super) async fn while_served<T>(
+        &self,
+        span: KeySpan,
+        read: impl Future<Output = Result<T, KvError>>,
+    ) -> Result<T, KvError> {
+        self.admit(|| vec![span.clone()]).await?;
+        let position = self.store.newest_revision();
+        let found = read.await?;
+        self.ranges.gate().confirm(position, &span).map(|_| found).map_err(|error| to_wire(&error))
     }
 
     /// Runs work that reads from disk on a separate thread, so that it does not block the async runtime.

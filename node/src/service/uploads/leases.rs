@@ -32,7 +32,12 @@ pub(crate) async fn end_abandoned_uploads(shared: Arc<Shared>) {
         sleep(PASS_INTERVAL).await;
         let (before, store, applied) =
             (std::mem::take(&mut seen), shared.store.clone(), shared.store.applied());
-        if !shared.raft.is_leader() || !shared.raft.has_feature(PARTS) || applied == none_at {
+        // The writers of incoming uploads still talk to the source.
+        if !shared.raft.is_leader()
+            || shared.ranges.gate().is_receiving()
+            || !shared.raft.has_feature(PARTS)
+            || applied == none_at
+        {
             continue;
         }
         let now = Instant::now();
@@ -43,7 +48,7 @@ pub(crate) async fn end_abandoned_uploads(shared: Arc<Shared>) {
                 before.get(&id).filter(|(old, _)| *old == revision).map_or_else(Instant::now, |(_, at)| *at);
             seen.insert(id, (revision, since));
             if now.saturating_duration_since(since) >= LEASE_TIME {
-                match end(&ClientCall::without_request(shared.clone()), id).await {
+                match end(&ClientCall::without_request(shared.clone()), id, None).await {
                     Ok(()) => tracing::info!("ended an upload whose writer is gone"),
                     Err(error) => tracing::debug!(%error, "cannot end an upload whose writer is gone"),
                 }

@@ -16,13 +16,13 @@ use kv_api::cause::texts;
 use kv_api::kv::Revision;
 use kv_api::multipart::{OpenMultipart, is_multipart};
 use kv_api::once::{AtomicWrite, KeyChange};
+use kv_api::ranges::KeySpan;
 use kv_api::uploads::{
     LISTED_MAX, PartSummary, UPLOADS_MAX, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest,
 };
 use kv_lsm::key::InternalValue;
-use kv_lsm::{ScanRange, Store, StoreError};
+use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
 use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
@@ -32,9 +32,8 @@ use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::check_keys;
 use super::shared::Shared;
 use crate::raft::features::PARTS;
+use crate::upload_record::{RECORD, UploadRecord};
 
-/// Number in the key of an upload's record.
-const RECORD: u32 = u32::MAX;
 /// Length of the parts after which a list of parts ends. Each part is read for it.
 const LISTED_PART_BYTES_MAX: u64 = 64 << 20;
 /// Length of the keys after which a list of uploads ends.
@@ -178,12 +177,6 @@ impl UploadSpace {
     }
 }
 
-/// Value of an upload's record. Each variant is a version of the format.
-#[derive(Serialize, Deserialize)]
-enum UploadRecord {
-    V1 { user: String, key: Bytes, ttl_seconds: u64 },
-}
-
 pub(super) fn part_key(name: &UploadName, number: u32) -> Bytes {
     Bytes::copy_from_slice(&UploadId(name.id()).part_key(number))
 }
@@ -235,7 +228,7 @@ fn each_upload(
         if current.replace(id) != Some(id) {
             (parts, bytes, stored_bytes, newest) = (0, 0, 0, (0, 0));
         }
-        newest = newest.max((item.revision, item.slot.expires().stored()));
+        newest = newest.max((item.client_revision(), item.slot.expires().stored()));
         if number != RECORD {
             let length = item.slot.value_bytes();
             // An empty part only renews a lease.
@@ -254,7 +247,7 @@ fn each_upload(
         let name = UploadName { key, number: number_of(id) };
         let upload = UnfinishedUpload { name, user, parts, bytes, revision: newest.0, idle_seconds: 0 };
         let expires = [item.slot.expires().stored(), newest.1];
-        let record = (item.revision, item.written_at());
+        let record = (item.client_revision(), item.written_at());
         if !each(FoundUpload { upload, stored_bytes, expires, ttl_seconds, record }) {
             break;
         }
@@ -289,6 +282,7 @@ async fn list_some(
     is_wanted: fn(u64) -> bool,
 ) -> Result<Vec<OpenMultipart>, KvError> {
     let UploadsRequest { from, to, after } = request;
+    let span = KeySpan { from: from.clone(), to: to.clone() };
     // The uploads of one key are neighbours.
     let mut hidden = match to.as_ref().and_then(|to| to.strip_suffix(b"\0")).is_some_and(|key| *key == from) {
         true => {
@@ -327,7 +321,7 @@ async fn list_some(
         each_upload(store, hidden.clone(), |_| false, each)?;
         Ok(listed)
     };
-    call.read_store(read).await
+    call.while_served(span, call.read_store(read)).await
 }
 
 /// Returns the next parts of an upload, from the number `first` on; none at the end.
@@ -361,11 +355,23 @@ pub(super) async fn parts(
         }
         Ok(listed)
     };
-    call.read(Threads::LongWork, read).await
+    call.while_served(KeySpan::of_key(&name.key), call.read(Threads::LongWork, read)).await
 }
 
-/// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts.
-pub(super) async fn end(call: &ClientCall, id: UploadId) -> Result<(), KvError> {
+/// Ends an upload for a client. If its key moves meanwhile, the client ends it in the new group, too.
+pub(super) async fn end_named(call: &ClientCall, name: UploadName) -> Result<(), KvError> {
+    call.raft.log_time().await?;
+    let span = KeySpan::of_key(&name.key);
+    call.admit(|| vec![span.clone()]).await?;
+    let position = call.store.newest_revision();
+    let owned = call.ranges.gate().state().map(|_| Op::Owned { key: name.key.clone() });
+    end(call, UploadId(name.id()), owned).await?;
+    call.ranges.gate().confirm(position, &span).map(drop).map_err(|error| KvError::Unknown(error.to_string()))
+}
+
+/// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts. Stops
+/// if the condition `owned` does not hold.
+async fn end(call: &ClientCall, id: UploadId, owned: Option<Op>) -> Result<(), KvError> {
     call.raft.log_time().await?;
     let range = ScanRange::of_upload(id);
     let delete_some = async || {
@@ -375,12 +381,13 @@ pub(super) async fn end(call: &ClientCall, id: UploadId) -> Result<(), KvError> 
                 store.scan(range.clone())?.take(DELETES_MAX).map(|item| Ok(Op::Delete { key: item?.key }));
             deletes.collect::<Result<Vec<_>, StoreError>>()
         };
-        let deletes = call.read_store(read).await?;
+        let mut deletes = call.read_store(read).await?;
         if deletes.is_empty() {
             return Ok(false);
         }
+        deletes.extend(owned.clone());
         call.disk.admit_write(&call.store, kv_vlog::Entry::log_bytes_of(&deletes)).await?;
-        call.raft.write(deletes).await.map(|_| true)
+        call.raft.write(deletes).await.map(|effect| !matches!(effect.outcome(), WriteOutcome::Refused { .. }))
     };
     // The record is the last key. So a part that is stored meanwhile is found in the next round, or refused.
     let mut has_deleted = delete_some().await?;

@@ -8,6 +8,7 @@ use kv_api::kv::Revision;
 use kv_api::multipart::{
     PART_NUMBER_MAX, PartAttempts, PartReceipt, PiecePlace, PieceRun, RECEIPT, ReceiptsPage,
 };
+use kv_api::ranges::KeySpan;
 use kv_api::uploads::UploadName;
 use kv_lsm::{ScanItem, ScanRange, Store, StoreError};
 use kv_vlog::UploadId;
@@ -30,7 +31,8 @@ pub(crate) async fn page(
 ) -> Result<Option<ReceiptsPage>, KvError> {
     check_keys([&name.key])?;
     call.raft.read_barrier().await?;
-    call.read_store(move |store| fill(store, &name, &parts)).await
+    call.while_served(KeySpan::of_key(&name.key), call.read_store(move |store| fill(store, &name, &parts)))
+        .await
 }
 
 fn fill(
@@ -41,7 +43,7 @@ fn fill(
     let snapshot = store.snapshot();
     let Some(record) = snapshot.find(&record_key(name))? else { return Ok(None) };
     let mut page = ReceiptsPage {
-        token: record.revision,
+        token: record.client_revision(),
         attributes: record.attributes(),
         parts: Vec::new(),
         next: None,
@@ -92,11 +94,11 @@ impl PartReader {
         let ((count, bytes), attributes) = (self.pieces, item.attributes());
         if place.index != RECEIPT {
             self.pieces = (count + 1, bytes + item.slot.value_bytes());
-        } else if !attributes.is_empty() && item.revision > self.revision {
+        } else if !attributes.is_empty() && item.client_revision() > self.revision {
             let pieces = PieceRun { first: PiecePlace { index: 0, ..place }.number(), count };
             let written_at = item.written_at().unwrap_or_default().into();
             self.found.receipt = Some(PartReceipt { pieces, bytes, written_at, attributes });
-            self.revision = item.revision;
+            self.revision = item.client_revision();
         }
     }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! check_write   limits and keys
 //! find_write    with a session: answer at once if an earlier attempt was applied
+//! admit_keys    with ranges: the keys are in one unit, which this group serves
 //! reservations  wait while another transaction has reserved a key
 //! read_ahead    read what the entry will need; copy the times to live that are kept
 //! admit         disk space and throttling
@@ -22,8 +23,9 @@ use kv_api::kv::{Check, Expect, WriteReply};
 use kv_api::limits::BATCH_OPS_MAX;
 use kv_api::multipart::is_multipart;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl, WriteId};
+use kv_api::ranges::{KeySpan, NOT_OWNED};
 use kv_api::transport::run_to_end;
-use kv_api::{KvError, Limit, Limits};
+use kv_api::{Cause, KvError, Limit, Limits};
 use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
@@ -32,10 +34,12 @@ use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops
 use self::range_checks::check_cost;
 pub(super) use self::reservations::KeyReservations;
 use super::call::ClientCall;
+use super::errors::to_wire;
 use super::hidden_keys::check_keys;
 use super::shared::Shared;
 use super::uploads::{self, CountedWrite};
 use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS};
+use crate::ranges::WriteScope;
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
 /// use a separate thread.
@@ -74,20 +78,45 @@ fn key_checks(write: &AtomicWrite) -> impl Iterator<Item = &Check> {
 
 /// Replicates a write without a session, whose keys and sizes were checked.
 pub(super) async fn write(call: ClientCall, write: impl Into<AtomicWrite>) -> Result<WriteReply, KvError> {
-    let session = None;
-    write_reply(propose(call, write.into(), session).await?.outcome())
+    let (write, session) = (write.into(), None);
+    let admitted = admit_keys(&call, &write, WriteScope::Unit).await?;
+    write_reply(propose(call, write, session, admitted).await?.outcome())
+}
+
+/// Returns once this leader serves the keys of a write. [`propose`] needs the result.
+async fn admit_keys(call: &ClientCall, write: &AtomicWrite, scope: WriteScope) -> Result<u64, KvError> {
+    if call.ranges.gate().state().is_none() {
+        return Ok(0);
+    }
+    Box::pin(async {
+        call.raft.log_time().await?;
+        call.ranges.gate().admit_write(call.has_map, write, scope).await
+    })
+    .await
+}
+
+/// Makes the log refuse all attempts of a write, unless one has taken effect. Only then may its client go to another group.
+async fn refuse_for_good(call: &ClientCall, session: Op) -> Result<OnceReply, KvError> {
+    let ops = vec![Op::Owned { key: Bytes::new() }, session];
+    call.disk.admit_write(&call.store, kv_vlog::Entry::log_bytes_of(&ops)).await?;
+    once_reply(call, call.raft.write(ops).await?)
 }
 
 fn write_reply(outcome: WriteOutcome) -> Result<WriteReply, KvError> {
     match outcome {
         WriteOutcome::Done { revision } => Ok(WriteReply::Done { revision }),
+        WriteOutcome::Refused { check: NOT_OWNED, .. } => Err(texts::moved()),
         WriteOutcome::Refused { check, current } => Ok(WriteReply::Refused { check, current }),
         WriteOutcome::Nothing => Err(applied_before()),
     }
 }
 
 /// Replicates a write, unless an earlier attempt of it was applied.
-pub(super) async fn write_once(call: ClientCall, request: OnceRequest) -> Result<OnceReply, KvError> {
+pub(super) async fn write_once(
+    call: ClientCall,
+    request: OnceRequest,
+    scope: WriteScope,
+) -> Result<OnceReply, KvError> {
     let OnceRequest { id, is_repeated, write, turn } = request;
     check_write(&call.limits, &write)?;
     // The session is an operation of the entry, too.
@@ -112,10 +141,19 @@ pub(super) async fn write_once(call: ClientCall, request: OnceRequest) -> Result
     if takes_space_of_later_sessions(&call, &id, &write).await? {
         return once_reply(&call, EntryEffect::Dead);
     }
+    let session = Op::Session { id: Bytes::copy_from_slice(&id.session), number: id.number, is_repeated };
+    let admitted = match admit_keys(&call, &write, scope).await {
+        Err(error) if is_repeated && error.cause() == Some(Cause::Moved) => {
+            return Box::pin(refuse_for_good(&call, session)).await;
+        }
+        admitted => admitted?,
+    };
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
     let reservation = call.reservations.wait(turn, &keys).await;
-    let session = Op::Session { id: Bytes::copy_from_slice(&id.session), number: id.number, is_repeated };
-    let reply = once_reply(&call, propose(call.clone(), write, Some(session)).await?)?;
+    let reply = once_reply(&call, propose(call.clone(), write, Some(session), admitted).await?)?;
+    if !is_repeated && matches!(reply, OnceReply::Refused { op: NOT_OWNED, .. }) {
+        return Err(texts::moved());
+    }
     if let (Some(turn), OnceReply::Refused { op, .. }) = (turn, &reply)
         && let Some(key) = keys.get(*op as usize)
     {
@@ -153,12 +191,20 @@ pub(super) async fn verify(call: &ClientCall, write: AtomicWrite) -> Result<Writ
     check_conditions(&call.limits, &write)?;
     let checks = to_checks(&write.conditions)?;
     call.raft.read_barrier().await?;
+    let gate = call.ranges.gate();
+    Box::pin(gate.admit_write(call.has_map, &write, WriteScope::Unit)).await?;
+    let position = call.store.newest_revision();
     let evaluate =
         move |store: &Arc<Store>| check_cost(store, &checks).and_then(|()| store.evaluate(&checks));
-    Ok(match call.read_store(evaluate).await? {
-        (_, WriteOutcome::Refused { check, current }) => WriteReply::Refused { check, current },
-        (revision, _) => WriteReply::Done { revision },
-    })
+    let (seq, outcome) = call.read_store(evaluate).await?;
+    // The evaluation has checked the ownership of each key.
+    if let Some(first) = write.conditions.first() {
+        gate.confirm(position, &KeySpan::of_key(first.key())).map_err(|error| to_wire(&error))?;
+    }
+    match outcome {
+        WriteOutcome::Refused { .. } => write_reply(outcome),
+        _ => Ok(WriteReply::Done { revision: gate.revision_of(seq) }),
+    }
 }
 
 fn once_reply(shared: &Shared, effect: EntryEffect) -> Result<OnceReply, KvError> {
@@ -186,6 +232,7 @@ async fn propose(
     call: ClientCall,
     mut write: AtomicWrite,
     session: Option<Op>,
+    admitted: u64,
 ) -> Result<EntryEffect, KvError> {
     let described = take_attributes(&mut write);
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
@@ -216,6 +263,10 @@ async fn propose(
         }
         if write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES) {
             context.written_at = u32::try_from(call.store.unix_ms() / 1000).ok();
+        }
+        if has_parts || keeps_ttl || has_sums {
+            call.ranges.gate().check_unmoved(admitted)?;
+            context.has_ranges = call.ranges.gate().state().is_some();
         }
         let changes = write.changes.len();
         let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
@@ -319,7 +370,10 @@ async fn read_ahead(call: &ClientCall, write: &mut AtomicWrite) -> Result<BTreeM
         ));
     }
     // A follower may have shown the client a revision that this node has not applied yet.
-    let applied = call.store.applied().map_or(0, |at| kv_vlog::seq_of(at.index, u16::MAX));
+    let applied = call
+        .store
+        .applied()
+        .map_or(0, |at| call.ranges.gate().revision_of(kv_vlog::seq_of(at.index, u16::MAX)));
     if named.values().any(|expect| matches!(expect, Expect::Revision(revision) if *revision > applied)) {
         call.raft.read_barrier().await?;
     }
@@ -358,7 +412,7 @@ fn kept_expiries(
             Expect::Absent => Some(Expiry::NEVER),
             Expect::Revision(revision) => {
                 let found = store.snapshot().find(key)?;
-                found.filter(|found| found.revision == *revision).map(|found| found.slot.expires())
+                found.filter(|found| found.client_revision() == *revision).map(|found| found.slot.expires())
             }
         };
         kept.extend(expires.map(|expires| (key.clone(), expires)));
@@ -387,7 +441,7 @@ fn counters_in_segments(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Ve
         // All members refuse an addition to a joined value. If that is the right answer, the key keeps its revision.
         if item.parts().is_none() || parse_counter(&found.value).is_some() {
             let value = StoredValue::expiring(key, found.value, &store.options().compression, found.expires);
-            let check = Op::Check { key: key.clone(), expect: kv_vlog::Expect::Seq(found.revision) };
+            let check = Op::Check { key: key.clone(), expect: kv_vlog::Expect::Seq(item.client_revision()) };
             let mut ops = vec![check, Op::Put { key: key.clone(), value: OpValue::Full(value) }];
             // The addition may be refused, and then the version must look as before.
             let attributes = Some(item.attributes()).filter(|attributes| !attributes.is_empty());

@@ -37,6 +37,8 @@ pub(super) struct WriteContext {
     pub attributes: BTreeMap<usize, Bytes>,
     /// Wall clock in seconds since 1970; `None`: the cluster records no write times yet.
     pub written_at: Option<u32>,
+    /// True if the store has ranges.
+    pub has_ranges: bool,
     /// Owner of new uploads.
     pub user: String,
     /// Time to live of parts.
@@ -95,6 +97,9 @@ pub(super) fn to_ops(
     let first_change = ops.len();
     ops.reserve_exact(write.changes.len() + context.attributes.len() + 2);
     for (number, change) in write.changes.into_iter().enumerate() {
+        if context.has_ranges && change.has_parts() {
+            of_uploads.push(Op::Owned { key: change.key().clone() });
+        }
         ops.push(match change {
             KeyChange::Put { key, value, ttl } => {
                 let expires = context.expiry(&key, ttl);

@@ -1,0 +1,94 @@
+//! Rules that divide the keys into units. A unit is always in one group, so batches and transactions work within it.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::KeySpan;
+
+/// In the key of a part of an object of an earlier version, these bytes follow the key of the object.
+pub const OBJECT_PART_INFIX: &[u8] = b"\0part\0";
+
+/// Declares that the units below a prefix are independent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnitRule {
+    /// Start of the keys.
+    pub prefix: Bytes,
+    /// A unit is a folder that ends with this many `/` after the prefix, or a key with fewer. 0: each key is a unit.
+    pub depth: u8,
+    /// If false, nodes only count the requests that the rule would refuse, and nothing moves.
+    pub is_enforced: bool,
+}
+
+impl UnitRule {
+    /// Returns the keys of the rule.
+    #[must_use]
+    pub fn span(&self) -> KeySpan {
+        KeySpan::prefix(&self.prefix)
+    }
+
+    /// Returns the name of the unit of a key with the prefix: its folder, or the key of its object.
+    #[must_use]
+    pub fn unit_of<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+        let object = || key.get(..memchr::memmem::find(key, OBJECT_PART_INFIX)?);
+        self.folder_of(key).or_else(object).unwrap_or(key)
+    }
+
+    /// Returns true if no folder has keys on both sides of `cut`.
+    #[must_use]
+    pub fn allows_cut(&self, cut: &[u8]) -> bool {
+        self.folder_of(cut).is_none_or(|folder| folder == cut)
+    }
+
+    fn folder_of<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        let rest = key.strip_prefix(&*self.prefix)?;
+        let slash = memchr::memchr_iter(b'/', rest).nth(usize::from(self.depth).checked_sub(1)?)?;
+        key.get(..=self.prefix.len() + slash)
+    }
+
+    fn has_one_unit(&self, span: &KeySpan) -> bool {
+        let unit = self.unit_of(&span.from);
+        match self.folder_of(&span.from) {
+            Some(folder) => KeySpan::prefix(folder).covers(span),
+            None if unit == span.from => KeySpan::of_key(unit).covers(span),
+            None => KeySpan::prefix(&[unit, OBJECT_PART_INFIX].concat()).covers(span),
+        }
+    }
+}
+
+/// Rules whose keys do not overlap. All keys outside of them are one unit, whose name is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnitRules(pub Vec<UnitRule>);
+
+impl UnitRules {
+    /// Returns the rules that are enforced.
+    #[must_use]
+    pub fn enforced(&self) -> Self {
+        Self(self.0.iter().filter(|rule| rule.is_enforced).cloned().collect())
+    }
+
+    /// Returns the rule of a key.
+    #[must_use]
+    pub fn rule_of(&self, key: &[u8]) -> Option<&UnitRule> {
+        self.0.iter().find(|rule| key.starts_with(&rule.prefix))
+    }
+
+    /// Returns a rule that has keys of the interval.
+    #[must_use]
+    pub fn touched_by(&self, span: &KeySpan) -> Option<&UnitRule> {
+        let touches = |rule: &&UnitRule| span.from.starts_with(&rule.prefix) || span.contains(&rule.prefix);
+        self.0.iter().find(touches).filter(|_| !span.is_empty())
+    }
+
+    /// Returns the name of the unit of a key.
+    #[must_use]
+    pub fn unit_of<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+        self.rule_of(key).map_or(&[], |rule| rule.unit_of(key))
+    }
+
+    /// Returns true if all keys of the interval are in the unit of its first key.
+    #[must_use]
+    pub fn is_one_unit(&self, span: &KeySpan) -> bool {
+        self.touched_by(span)
+            .is_none_or(|rule| span.from.starts_with(&rule.prefix) && rule.has_one_unit(span))
+    }
+}

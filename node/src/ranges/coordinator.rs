@@ -1,0 +1,326 @@
+//! The leader of the first group: runs the operator's commands and the planner, and tells all groups the map and the users.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use kv_api::KvError;
+use kv_api::cause::texts;
+use kv_api::ranges::{
+    FIRST_GROUP, GroupId, KeySpan, MappedGroup, PlannedMove, RangeCommand, StoreMap, StoreStatus,
+};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::attach::attach;
+use super::commands::{change_settings, check_move, check_new_group, check_removal, first_record, group_in};
+use super::group::{OwnGroup, no_ranges};
+use super::links::{CALL_TIME, GroupLinks, group_call};
+use super::record::GroupRecord;
+use super::state::GroupState;
+use super::status::{REPORT_TIME, StoreReports};
+use super::wire::{GroupTerms, SharedUsers};
+
+/// Pause between two rounds.
+const ROUND_PAUSE: Duration = Duration::from_millis(750);
+/// Maximum time for which a backup stops the planner at once, in seconds.
+const HOLD_SECONDS_MAX: u32 = 60;
+/// Time until the planner uses a source again whose move has not succeeded: the first time, and at most.
+const RETRY_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+
+/// Decides for the whole store.
+pub(crate) struct Coordinator {
+    group: Arc<OwnGroup>,
+    links: Arc<GroupLinks>,
+    terms: GroupTerms,
+    /// Held by a command, and while the planner starts a move. It has the time until which the planner starts none.
+    turn: tokio::sync::Mutex<Instant>,
+    /// Last planned move of each source.
+    attempts: Mutex<BTreeMap<GroupId, MoveAttempt>>,
+}
+
+struct MoveAttempt {
+    /// Number of the source's claim, and version of the settings. A success changes the first.
+    basis: (u64, u64),
+    at: Instant,
+    wait: Duration,
+}
+
+impl Coordinator {
+    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>, terms: GroupTerms) -> Self {
+        Self { group, links, terms, turn: Instant::now().into(), attempts: Mutex::default() }
+    }
+
+    /// Asks all groups for their state. Works on any node.
+    pub(super) async fn status(&self) -> Option<StoreStatus> {
+        let state = self.group.state()?;
+        let mut store = StoreReports::collect(&self.links, self.group.map(&state)).await;
+        if store.map().settings.groups.keys().ne(state.record().map.settings.groups.keys())
+            && self.group.check_attached(&state).is_ok()
+        {
+            store = StoreReports::collect(&self.links, store.map().clone()).await;
+        }
+        Some(store.into_status(state.record().group))
+    }
+
+    /// Runs a command of the operator.
+    pub(crate) async fn command(&self, command: RangeCommand) -> Result<(), KvError> {
+        if self.group.state().is_some_and(|state| state.record().group != FIRST_GROUP) {
+            return Err(texts::moved());
+        }
+        let mut held_until = self.turn.lock().await;
+        let state = self.group.newest().await?;
+        match (&command, &state) {
+            (_, Some(state)) if state.record().group != FIRST_GROUP => return Err(texts::moved()),
+            (RangeCommand::AddGroup(id, address), _) => self.add_group(*id, address).await?,
+            (RangeCommand::Allow(_), None) => {
+                change_settings(&mut first_record(0, self.group.place()), &command)?;
+                self.found().await?;
+                self.change(|record| change_settings(record, &command)).await?;
+            }
+            (_, None) => return Err(no_ranges()),
+            (RangeCommand::Attach { addresses, accepts_loss }, Some(state)) => {
+                let map = attach(&self.group, &self.links, state, addresses, *accepts_loss).await?;
+                self.learn(&StoreReports::new(map, BTreeMap::new())).await?;
+            }
+            (RangeCommand::RemoveGroup(id), _) => self.remove_group(*id).await?,
+            (RangeCommand::Move(span, target), _) => return self.move_first_part(span, *target).await,
+            (RangeCommand::Abort, _) => return self.abort_moves().await,
+            (RangeCommand::Hold(seconds), _) => {
+                let until = Instant::now() + Duration::from_secs(HOLD_SECONDS_MAX.min(*seconds).into());
+                *held_until = until;
+                return Ok(());
+            }
+            _ => self.change(|record| change_settings(record, &command)).await?,
+        }
+        // Later rounds tell the groups that do not answer now.
+        let _ = self.share(|_| true).await;
+        Ok(())
+    }
+
+    /// Tells all groups the users, after a change. The error names the groups that have not confirmed them.
+    pub(crate) async fn share_users(&self) -> Result<(), String> {
+        if self.group.state().is_some() { Box::pin(self.share(|_| true)).await } else { Ok(()) }
+    }
+
+    /// Tells the map and the users to those of the other groups that need them.
+    async fn share(&self, is_needed: impl Fn(GroupId) -> bool) -> Result<(), String> {
+        let state = self.group.leading().await.map_err(|error| error.to_string())?;
+        let users = &Some(SharedUsers::of(&self.group).await.map_err(|error| error.to_string())?);
+        let map = &state.record().map;
+        let mut groups = map.settings.groups.clone();
+        groups.retain(|id, _| *id != FIRST_GROUP && is_needed(*id));
+        let tell = |(id, group): (GroupId, MappedGroup)| async move {
+            let told = self.links.call(&group, REPORT_TIME, group_call!(share(map, users))).await;
+            told.err().map(|_| format!("group {id}"))
+        };
+        let silent: Vec<String> =
+            join_all(groups.into_iter().map(tell)).await.into_iter().flatten().collect();
+        if silent.is_empty() { Ok(()) } else { Err(format!("no answer from {}", silent.join(", "))) }
+    }
+
+    async fn found(&self) -> Result<(), KvError> {
+        self.group.found(|place| first_record(rand::random(), place), Vec::new()).await
+    }
+
+    /// Changes the record, and gives changed settings a new version.
+    async fn change(
+        &self,
+        change: impl FnOnce(&mut GroupRecord) -> Result<(), KvError>,
+    ) -> Result<(), KvError> {
+        let change = |record: &mut GroupRecord, state: &GroupState| {
+            // A store of one group needs no `attach` after a restore.
+            (record.map, record.cluster) = (self.group.map(state), self.group.raft().cluster());
+            change(record)?;
+            record.map.settings.version += u64::from(record.map.settings != state.record().map.settings);
+            Ok(())
+        };
+        self.group.update(change).await.map(drop)
+    }
+
+    /// Records the claims and addresses in these reports.
+    async fn learn(&self, store: &StoreReports) -> Result<(), KvError> {
+        let learn = |record: &mut GroupRecord| {
+            record.map.merge(store.map());
+            if !group_in(&record.map, FIRST_GROUP)?.cluster.may_be(record.cluster) {
+                return Err(KvError::Failed("a restored copy has replaced this group".into()));
+            }
+            for (id, report) in store.answers().filter(|(_, report)| report.status.is_attached) {
+                if let Some(known) = record
+                    .map
+                    .settings
+                    .groups
+                    .get_mut(&id)
+                    .filter(|known| known.cluster.may_be(report.place.cluster))
+                {
+                    *known = MappedGroup { is_draining: known.is_draining, ..report.place.clone() };
+                }
+            }
+            Ok(())
+        };
+        self.change(learn).await
+    }
+
+    async fn collect(&self) -> Result<StoreReports, KvError> {
+        let state = self.group.leading().await?;
+        Ok(StoreReports::collect(&self.links, self.group.map(&state)).await)
+    }
+
+    async fn add_group(&self, id: GroupId, address: &str) -> Result<(), KvError> {
+        let unreachable = |error| match error {
+            KvError::Unavailable(why) => {
+                KvError::Failed(format!("the new group must run, and have a leader: {why}"))
+            }
+            other => other,
+        };
+        let any = MappedGroup { addresses: vec![address.into()], ..MappedGroup::default() };
+        let new = self.links.call(&any, CALL_TIME, group_call!(describe())).await.map_err(unreachable)?;
+        let is_founded = self.group.state().is_some();
+        let store = match is_founded {
+            true => self.collect().await?,
+            false => StoreReports::new(first_record(0, self.group.place()).map, BTreeMap::new()),
+        };
+        let known = group_in(store.map(), id).ok().filter(|known| known.cluster.may_be(new.place.cluster));
+        if let Some(known) = known.filter(|_| id != FIRST_GROUP) {
+            // If it does not answer at its old addresses, all of them may have changed.
+            let place = MappedGroup { is_draining: known.is_draining, ..new.place };
+            return if store.of(id).is_ok() { Ok(()) } else { self.record_group(id, place).await };
+        }
+        check_new_group(&store, &self.terms, id, &new)?;
+        if !is_founded {
+            self.found().await?;
+        }
+        // The group first: it must refuse keys before a client can find it. If the rest fails, the command can be repeated.
+        let mut map = self.group.map(&*self.group.leading().await?);
+        map.merge(store.map());
+        let place =
+            self.links.call(&any, CALL_TIME, group_call!(enroll(id, map))).await.map_err(unreachable)?;
+        self.record_group(id, place).await
+    }
+
+    async fn record_group(&self, id: GroupId, place: MappedGroup) -> Result<(), KvError> {
+        let add = |record: &mut GroupRecord| {
+            record.map.settings.groups.insert(id, place);
+            Ok(())
+        };
+        self.change(add).await
+    }
+
+    async fn remove_group(&self, id: GroupId) -> Result<(), KvError> {
+        let store = self.collect().await?;
+        let Ok(group) = group_in(store.map(), id) else { return Ok(()) };
+        check_removal(&store, id)?;
+        // Once all others know that it is draining, none starts a move to it.
+        self.change(|record| change_settings(record, &RangeCommand::Drain(id, true))).await?;
+        self.share(|other| other != id).await.map_err(KvError::Unknown)?;
+        let store = self.collect().await?;
+        check_removal(&store, id)?;
+        let remove = |record: &mut GroupRecord| {
+            record.map.merge(store.map());
+            record.map.settings.groups.remove(&id);
+            Ok(())
+        };
+        self.change(remove).await?;
+        // While it runs, it sends its clients on.
+        let (map, users) = (self.group.map(&*self.group.leading().await?), None::<SharedUsers>);
+        if store.of(id).is_ok() {
+            let _ = self.links.call(group, REPORT_TIME, group_call!(share(map, users))).await;
+        }
+        Ok(())
+    }
+
+    async fn move_first_part(&self, span: &KeySpan, target: GroupId) -> Result<(), KvError> {
+        let store = self.collect().await?;
+        check_move(store.map(), span, target)?;
+        let mut others = store.map().placement().into_iter().filter(|(_, owner)| *owner != target);
+        let Some((span, source)) = others.find_map(|(own, owner)| Some((own.overlap(span)?, owner))) else {
+            return Ok(());
+        };
+        store.of(source).and(store.of(target))?;
+        self.start(store.map(), &PlannedMove { span, source, target }).await
+    }
+
+    async fn start(&self, map: &StoreMap, planned: &PlannedMove) -> Result<(), KvError> {
+        let started = self
+            .links
+            .call(group_in(map, planned.source)?, 2 * CALL_TIME, group_call!(start(planned, map)))
+            .await;
+        started.map_err(
+            |error| if let KvError::Unavailable(why) = error { KvError::Unknown(why) } else { error },
+        )
+    }
+
+    async fn abort_moves(&self) -> Result<(), KvError> {
+        let store = self.collect().await?;
+        let mut moves: Vec<PlannedMove> =
+            store.answers().filter_map(|(_, report)| Some(report.status.moving.clone()?.planned)).collect();
+        moves.sort_by_key(|planned| store.of(planned.source).is_err());
+        for planned in moves {
+            store.of(planned.source)?;
+            self.links
+                .call(group_in(store.map(), planned.source)?, CALL_TIME, group_call!(abort(planned)))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Runs until aborted.
+    pub(super) async fn run(&self) {
+        loop {
+            if self.group.next_turn().await.record().group == FIRST_GROUP
+                && let Err(error) = self.round().await
+            {
+                tracing::debug!(%error, "a round of the planner has failed");
+            }
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    async fn round(&self) -> Result<(), KvError> {
+        let mut store = self.collect().await?;
+        self.learn(&store).await?;
+        let (state, users_hash) = (self.group.leading().await?, SharedUsers::of(&self.group).await?.hash());
+        let is_behind = |id| {
+            store.of(id).is_ok_and(|report| {
+                report.users_hash != users_hash || state.record().map.is_newer_than(&report.stamp)
+            })
+        };
+        if state.record().map.settings.groups.keys().copied().any(is_behind) {
+            let _ = self.share(is_behind).await;
+        }
+        let held_until = self.turn.lock().await;
+        let settings = &store.map().settings;
+        let is_current =
+            self.group.state().is_some_and(|now| now.record().map.settings.version == settings.version);
+        if !is_current || settings.is_paused || Instant::now() < *held_until {
+            return Ok(());
+        }
+        match self.next_move(&mut store) {
+            Some(planned) => self.start(store.map(), &planned).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the next move of a source whose last one has not failed lately.
+    fn next_move(&self, store: &mut StoreReports) -> Option<PlannedMove> {
+        let mut attempts = self.attempts.lock();
+        loop {
+            let plan = store.plan();
+            let PlannedMove { span, source, target } = plan.next.as_ref()?;
+            let basis = (store.of(*source).ok()?.claim_number, store.map().settings.version);
+            let failed = attempts.get(source).filter(|last| last.basis == basis);
+            if failed.is_some_and(|last| last.at.elapsed() < last.wait) {
+                store.leave_out(*source);
+                continue;
+            }
+            let wait = failed.map_or(RETRY_TIMES.0, |last| RETRY_TIMES.1.min(2 * last.wait));
+            attempts.insert(*source, MoveAttempt { basis, at: Instant::now(), wait });
+            tracing::info!(
+                why = plan.reasons.first(),
+                "the planner moves {span} from group {source} to group {target}"
+            );
+            return plan.next;
+        }
+    }
+}

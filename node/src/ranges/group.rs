@@ -1,0 +1,228 @@
+//! The group of this node: reads its record, and changes it through the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::ranges::{FIRST_GROUP, MappedGroup, StoreMap};
+use kv_lsm::{EntryEffect, Fork, Ownership, ScanRange, Store, StoreError, WriteOutcome};
+use kv_vfs::Patience;
+use kv_vlog::{Compression, Entry, Expect, Op, OpValue, StoredValue};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use super::record::GroupRecord;
+use super::state::GroupState;
+use crate::disk::DiskGuard;
+use crate::raft::RaftNode;
+use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, RANGES, SESSIONS};
+use crate::tasks::run_blocking;
+
+/// Time after which a job looks again whether this node leads: with ranges, and without.
+const JOB_INTERVALS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
+
+/// Access to the own group.
+pub(super) struct OwnGroup {
+    raft: RaftNode,
+    /// The last decoded state.
+    decoded: Mutex<Option<Arc<GroupState>>>,
+    /// Sequence number with which this directory has last begun as a copy of another one.
+    forked_at: u64,
+    /// Held during a change of the record, so that the changes of this node do not refuse each other.
+    changing: tokio::sync::Mutex<()>,
+    changed: Notify,
+    /// Time of the last progress of a move, and the bytes that it has sent.
+    progress: Mutex<(Instant, u64)>,
+}
+
+pub(super) fn put(key: Bytes, value: Bytes) -> Op {
+    Op::Put { value: OpValue::Full(StoredValue::new(&key, value, &Compression::default())), key }
+}
+
+pub(super) fn no_ranges() -> KvError {
+    KvError::Invalid(
+        "this store has no ranges: begin with `kvadmin group add` or `kvadmin range allow`".into(),
+    )
+}
+
+/// Returns the error after which a caller repeats its request at once.
+pub(super) fn again() -> KvError {
+    KvError::Busy { retry_after_ms: 1 }
+}
+
+impl OwnGroup {
+    pub(super) fn new(raft: RaftNode) -> Self {
+        let store = raft.core().store();
+        let forks = Ownership::of(store).and_then(|_| store.scan(ScanRange::prefix(Fork::KEY_PREFIX)).ok());
+        let forked_at =
+            forks.into_iter().flatten().map_while(Result::ok).map(|fork| fork.revision).max().unwrap_or(0);
+        let (decoded, changing, changed) = Default::default();
+        Self { raft, decoded, forked_at, changing, changed, progress: Mutex::new((Instant::now(), 0)) }
+    }
+
+    pub(super) fn raft(&self) -> &RaftNode {
+        &self.raft
+    }
+
+    pub(super) fn store(&self) -> &Arc<Store> {
+        self.raft.core().store()
+    }
+
+    pub(super) fn disk(&self) -> &DiskGuard {
+        &self.raft.core().peers().disk
+    }
+
+    /// Returns the state as of the last applied entry, or the one being applied; `None`: the store has no ranges.
+    #[inline]
+    pub(super) fn state(&self) -> Option<Arc<GroupState>> {
+        let ownership = Ownership::of(self.store())?;
+        let mut decoded = self.decoded.lock();
+        decoded.take_if(|state| !std::ptr::eq(state.ownership(), &*ownership));
+        Some(decoded.get_or_insert_with(|| Arc::new(GroupState::of(ownership))).clone())
+    }
+
+    /// Returns an error if this cluster is a copy of the group, so that others may own its keys by now.
+    pub(super) fn check_attached(&self, state: &GroupState) -> Result<(), KvError> {
+        let GroupRecord { group, cluster, map, .. } = state.record();
+        let is_alone = *group == FIRST_GROUP && map.settings.groups.len() == 1;
+        if is_alone || self.forked_at < state.ownership().seq() && cluster.may_be(self.raft.cluster()) {
+            return Ok(());
+        }
+        Err(KvError::Failed(format!(
+            "this is a restored copy of group {group}, whose keys may have moved since: it serves none until \
+             `kvadmin group attach`"
+        )))
+    }
+
+    /// Returns the present identity and addresses of this cluster.
+    pub(super) fn place(&self) -> MappedGroup {
+        let addresses = self.raft.members().into_iter().map(|member| member.addr).collect();
+        MappedGroup { cluster: self.raft.cluster(), addresses, is_draining: false }
+    }
+
+    /// Returns the map, with the present place of this group.
+    pub(super) fn map(&self, state: &GroupState) -> StoreMap {
+        let mut map = state.record().map.clone();
+        if let Some(own) = map.settings.groups.get_mut(&state.record().group) {
+            *own = MappedGroup { is_draining: own.is_draining, ..self.place() };
+        }
+        map
+    }
+
+    /// Returns the newest state, if this node leads.
+    pub(super) async fn newest(&self) -> Result<Option<Arc<GroupState>>, KvError> {
+        self.raft.log_time().await?;
+        self.raft.read_barrier().await?;
+        Ok(self.state())
+    }
+
+    /// Returns the newest state, if this node leads an attached group.
+    pub(super) async fn leading(&self) -> Result<Arc<GroupState>, KvError> {
+        let state = self.newest().await?.ok_or_else(no_ranges)?;
+        self.check_attached(&state).map(|()| state)
+    }
+
+    /// Waits briefly, and then until this node leads an attached group. The state may be outdated.
+    pub(super) async fn next_turn(&self) -> Arc<GroupState> {
+        loop {
+            let interval = if self.state().is_some() { JOB_INTERVALS.0 } else { JOB_INTERVALS.1 };
+            let _ = timeout(interval, self.changed.notified()).await;
+            match self.state() {
+                Some(state) if self.raft.is_leader() && self.check_attached(&state).is_ok() => return state,
+                _ => self.note_progress(0),
+            }
+        }
+    }
+
+    /// Changes the record, and returns the new one. Writes nothing if it stays the same.
+    pub(super) async fn update(
+        &self,
+        change: impl FnOnce(&mut GroupRecord, &GroupState) -> Result<(), KvError>,
+    ) -> Result<GroupRecord, KvError> {
+        let _changing = self.changing.lock().await;
+        let state = self.leading().await?;
+        let mut record = state.record().clone();
+        change(&mut record, &state)?;
+        if record != *state.record() {
+            self.replace(Some(&state), &record, Vec::new()).await?;
+        }
+        Ok(record)
+    }
+
+    /// Writes the first record, and switches on the features that moves need. `conditions` must hold.
+    pub(super) async fn found(
+        &self,
+        record: impl FnOnce(MappedGroup) -> GroupRecord,
+        mut conditions: Vec<Op>,
+    ) -> Result<(), KvError> {
+        let facts = self.raft.facts();
+        facts.can_switch_on(RANGES).await?.map_err(kv_api::cause::texts::feature_off)?;
+        // A cluster gets its identity with its first write.
+        self.write(vec![Op::Check { key: RANGES.key(), expect: Expect::Absent }]).await?;
+        let features = [SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES].into_iter();
+        conditions.extend(
+            features
+                .filter(|feature| !facts.has_feature(*feature))
+                .map(|feature| put(feature.key(), Bytes::new())),
+        );
+        let place = self.place();
+        self.replace(None, &GroupRecord { cluster: place.cluster, ..record(place) }, conditions).await?;
+        facts.require(RANGES).await.map(drop)
+    }
+
+    /// Writes a record and further operations, unless the state has changed since `before`.
+    pub(super) async fn replace(
+        &self,
+        before: Option<&GroupState>,
+        record: &GroupRecord,
+        more: Vec<Op>,
+    ) -> Result<(), KvError> {
+        let ops = GroupState::change(before, record)?.into_iter().chain(more).collect();
+        let WriteOutcome::Done { .. } = self.write(ops).await?.outcome() else { return Err(again()) };
+        match before.map(|state| &state.record().moving) {
+            Some(moving) if *moving == record.moving => {}
+            Some(Some(_)) => self.note_progress(0),
+            _ => *self.progress.lock() = (Instant::now(), 0),
+        }
+        self.changed.notify_waiters();
+        Ok(())
+    }
+
+    /// Writes an entry. A disk that is too full for puts takes it, because a move may be what makes space.
+    pub(super) async fn write(&self, ops: Vec<Op>) -> Result<EntryEffect, KvError> {
+        self.disk().admit_write(self.store(), Entry::log_bytes_of(&ops)).await?;
+        self.raft.write(ops).await
+    }
+
+    /// Runs a read on a thread that may wait for object storage. Runs it again after the repair of damage.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
+    ) -> Result<T, KvError> {
+        let (read, mut is_healed) = (Arc::new(read), false);
+        loop {
+            let (store, read) = (self.store().clone(), read.clone());
+            let result =
+                run_blocking(move || kv_lsm::cold::waiting(Patience::Background, || read(&store))).await;
+            match result.map_err(|error| KvError::Unavailable(error.to_string()))? {
+                Err(error) if error.is_damage() && !std::mem::replace(&mut is_healed, true) => {
+                    self.raft.heal().await;
+                }
+                result => return result.map_err(|error| KvError::Unavailable(error.public_text())),
+            }
+        }
+    }
+
+    pub(super) fn note_progress(&self, sent_bytes: u64) {
+        let mut progress = self.progress.lock();
+        *progress = (Instant::now(), progress.1 + sent_bytes);
+    }
+
+    /// Returns the time since the last progress of a move, and the bytes that it has sent.
+    pub(super) fn progress(&self) -> (Duration, u64) {
+        let (at, bytes) = *self.progress.lock();
+        (at.elapsed(), bytes)
+    }
+}

@@ -1,0 +1,137 @@
+//! Connections to the leaders of the groups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_api::KvError;
+use kv_api::members::BootstrapId;
+use kv_api::ranges::{GROUPS_MAX, MappedGroup};
+use kv_api::transport::client::connect;
+use kv_api::transport::{ClientTransport, ConnectionRefusal, Dialer, PreambleError, context};
+use parking_lot::Mutex;
+use tarpc::client::RpcError;
+use tarpc::context::Context;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::wire::{GROUPS, GroupPeerClient};
+use crate::raft::peer::FRAME_BYTES_MAX;
+
+/// Time for a call that writes at most a record.
+pub(super) const CALL_TIME: Duration = Duration::from_secs(4);
+const CONNECT_TIME: Duration = Duration::from_secs(1);
+/// Pauses before the first repetition of a call, and before late ones.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+
+/// Returns the call of a method for [`GroupLinks::call`]. Each attempt clones the arguments.
+macro_rules! group_call {
+    ($method:ident($($argument:ident),*)) => {
+        |peer: $crate::ranges::wire::GroupPeerClient, context| {
+            $(let $argument = $argument.to_owned();)*
+            async move { peer.$method(context, $($argument),*).await }
+        }
+    };
+}
+pub(super) use group_call;
+
+/// One link for each list of addresses.
+pub(super) struct GroupLinks {
+    dialer: Arc<dyn Dialer>,
+    links: Mutex<BTreeMap<Vec<String>, GroupLink>>,
+}
+
+#[derive(Clone, Default)]
+struct GroupLink {
+    /// Address that a node has named as that of its leader.
+    leader: Option<String>,
+    /// Number of failed attempts. It chooses the address if no leader is known.
+    failures: usize,
+    open: Option<(BootstrapId, GroupPeerClient)>,
+}
+
+impl GroupLinks {
+    pub(super) fn new(dialer: Arc<dyn Dialer>) -> Self {
+        Self { dialer, links: Mutex::default() }
+    }
+
+    /// Repeats a call until the leader of a group has answered it. An attempt may take half of the time. A group without an
+    /// identity is whatever cluster answers.
+    pub(super) async fn call<T, F: Future<Output = Result<Result<T, KvError>, RpcError>>>(
+        &self,
+        group: &MappedGroup,
+        time: Duration,
+        call: impl Fn(GroupPeerClient, Context) -> F,
+    ) -> Result<T, KvError> {
+        let (until, mut pause) = (Instant::now() + time, PAUSES.0);
+        loop {
+            let link = self.links.lock().get(&group.addresses).cloned().unwrap_or_default();
+            let in_turn =
+                link.failures.checked_rem(group.addresses.len()).and_then(|at| group.addresses.get(at));
+            let address = link.leader.as_ref().or(in_turn).cloned().unwrap_or_default();
+            let left = until.saturating_duration_since(Instant::now()).min(time / 2);
+            let attempt = async {
+                let peer = self.open(group, &link, &address).await?;
+                call(peer, context(time)).await.map_err(|error| error.to_string())
+            };
+            let answer = timeout(left, attempt).await.unwrap_or_else(|_| Err("no answer in time".into()));
+            let turn_to = |leader: Option<String>| {
+                let failures = link.failures.wrapping_add(usize::from(leader.is_none()));
+                self.set(group, GroupLink { leader, failures, open: None });
+            };
+            let why = match answer {
+                Ok(Err(busy @ KvError::Busy { .. })) => busy.to_string(),
+                Ok(Err(KvError::NotLeader { leader })) => {
+                    turn_to(leader.map(|(_, address)| address));
+                    "it does not lead".into()
+                }
+                Err(why) | Ok(Err(KvError::Unavailable(why) | KvError::Unknown(why))) => {
+                    turn_to(None);
+                    why
+                }
+                Ok(answer) => return answer,
+            };
+            if Instant::now() + 2 * pause >= until {
+                return Err(KvError::Unavailable(format!("{address}: {why}")));
+            }
+            sleep(pause).await;
+            pause = PAUSES.1.min(2 * pause);
+        }
+    }
+
+    async fn open(
+        &self,
+        group: &MappedGroup,
+        link: &GroupLink,
+        address: &str,
+    ) -> Result<GroupPeerClient, String> {
+        let is_wanted =
+            |found: BootstrapId| group.cluster == BootstrapId::default() || group.cluster.may_be(found);
+        if let Some((_, peer)) = link.open.as_ref().filter(|(cluster, _)| is_wanted(*cluster)) {
+            return Ok(peer.clone());
+        }
+        let connected = timeout(CONNECT_TIME, connect(&*self.dialer, address, GROUPS)).await;
+        let (io, welcome) = connected.map_err(|_| "no connection in time")?.map_err(|error| match error {
+            PreambleError::Refused(ConnectionRefusal::UnknownService) => {
+                "it runs a version without ranges".into()
+            }
+            error => crate::tls::explain(&error),
+        })?;
+        if !is_wanted(welcome.cluster()) {
+            return Err("another cluster answers there; after a restore, run `kvadmin group attach`".into());
+        }
+        let new =
+            GroupPeerClient::new(tarpc::client::Config::default(), ClientTransport::new(io, FRAME_BYTES_MAX));
+        // Ends with the last clone of the client.
+        tokio::spawn(new.dispatch);
+        self.set(group, GroupLink { open: Some((welcome.cluster(), new.client.clone())), ..link.clone() });
+        Ok(new.client)
+    }
+
+    fn set(&self, group: &MappedGroup, link: GroupLink) {
+        let mut links = self.links.lock();
+        if links.len() > 2 * usize::from(GROUPS_MAX) {
+            links.clear();
+        }
+        links.insert(group.addresses.clone(), link);
+    }
+}

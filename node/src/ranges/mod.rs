@@ -1,0 +1,108 @@
+//! Ranges: several groups, each a cluster of its own, share the keys of one store. `docs/design.md` has the protocol.
+
+mod attach;
+mod cleaner;
+mod commands;
+mod coordinator;
+mod copier;
+mod gate;
+mod group;
+mod handovers;
+mod links;
+mod mover;
+mod planner;
+mod receiver;
+mod record;
+mod responder;
+mod state;
+mod status;
+mod survey;
+mod uploads;
+mod users;
+mod wire;
+
+use std::sync::Arc;
+
+use kv_api::Limits;
+use kv_api::ranges::{MovePhase, SpanSet, StoreStatus};
+
+use self::coordinator::Coordinator;
+pub(crate) use self::gate::{RangeGate, WriteScope};
+use self::group::OwnGroup;
+use self::links::GroupLinks;
+use self::mover::RangeMover;
+use self::receiver::RangeReceiver;
+use self::responder::GroupResponder;
+pub(crate) use self::state::{GroupState, PastState};
+use self::survey::Surveyor;
+use self::wire::GroupTerms;
+pub(crate) use self::wire::{GROUPS, GroupPeer, GroupPeerResponse};
+use crate::raft::RaftNode;
+
+/// All parts of ranges on one node.
+pub struct Ranges {
+    gate: Arc<RangeGate>,
+    mover: Arc<RangeMover>,
+    surveyor: Arc<Surveyor>,
+    coordinator: Coordinator,
+    responder: GroupResponder,
+}
+
+impl Ranges {
+    pub(crate) fn new(raft: RaftNode, limits: &Limits, requires_tokens: bool) -> Arc<Self> {
+        let links = Arc::new(GroupLinks::new(raft.core().peers().dialer.clone()));
+        let group = Arc::new(OwnGroup::new(raft));
+        let cold_url = group.store().options().cold.objects.as_ref().map(|objects| objects.url());
+        let terms = GroupTerms { limits: limits.clone(), requires_tokens, cold_url };
+        let gate = Arc::new(RangeGate::new(group.clone()));
+        let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone()));
+        let surveyor = Arc::new(Surveyor::new(group.clone(), gate.clone()));
+        let coordinator = Coordinator::new(group.clone(), links, terms.clone());
+        let responder = GroupResponder::new(
+            group.clone(),
+            mover.clone(),
+            RangeReceiver::new(group),
+            surveyor.clone(),
+            terms,
+        );
+        Arc::new(Self { gate, mover, surveyor, coordinator, responder })
+    }
+
+    pub(crate) fn gate(&self) -> &RangeGate {
+        &self.gate
+    }
+
+    pub(crate) fn coordinator(&self) -> &Coordinator {
+        &self.coordinator
+    }
+
+    pub(crate) fn responder(&self) -> GroupResponder {
+        self.responder.clone()
+    }
+
+    /// Returns the keys of the group and its phase in a move, as this node has applied them; `None`: it has no ranges.
+    pub fn observed(&self) -> Option<(SpanSet, Option<MovePhase>)> {
+        let state = self.gate.state()?;
+        Some((state.owned().clone(), state.record().moving.as_ref().map(|(_, step)| step.phase())))
+    }
+
+    /// Asks all groups for their state; `None`: the store has no ranges.
+    pub(crate) async fn status(&self) -> Option<StoreStatus> {
+        Box::pin(self.coordinator.status()).await
+    }
+
+    /// Runs the jobs of a leader, until aborted.
+    pub(crate) async fn run(self: Arc<Self>) {
+        futures::join!(
+            Box::pin(self.mover.run()),
+            Box::pin(self.surveyor.run()),
+            Box::pin(self.coordinator.run())
+        );
+    }
+}
+
+impl std::fmt::Debug for Ranges {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Ranges").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,272 @@
+//! The leader's part in moves: starts and runs those of which its group is the source, and cleans up after all.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use kv_api::KvError;
+use kv_api::ranges::{KeySpan, OBJECT_PART_INFIX, PlannedMove, StoreMap, quoted};
+use kv_lsm::{LogTime, ScanRange, Store, StoreError, VersionUse};
+use kv_vfs::planted_bug;
+use tokio::time::{sleep, timeout};
+
+use super::cleaner::clean;
+use super::commands::{check_move, group_in};
+use super::copier::{PAGE_BYTES, RangeCopier};
+use super::gate::RangeGate;
+use super::group::OwnGroup;
+use super::links::{CALL_TIME, GroupLinks, group_call};
+use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, in_another_move};
+use super::state::{GroupState, scan_range};
+use super::survey::stored_bytes;
+
+/// Time after which a frozen range is served again.
+const FROZEN_MAX: Duration = Duration::from_secs(5);
+/// Number of rounds that do not shrink after which a move is aborted.
+const STALLED_ROUNDS_MAX: u32 = 10;
+/// Maximum time in seconds for which a target may have to wait until expired keys have expired there, too.
+const EXPIRY_WAIT_MAX: LogTime = 3;
+/// Time between two checks whether a running copy is still wanted.
+const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+/// Number of versions after which the size of a range is not counted further.
+const COUNTED_MAX: u64 = 250_000;
+const NEW_LEADER: &str = "the source has got a new leader";
+
+/// Job that takes the own group through the steps of its move.
+pub(super) struct RangeMover {
+    group: Arc<OwnGroup>,
+    links: Arc<GroupLinks>,
+    gate: Arc<RangeGate>,
+    /// Nonce of the move that this node has started, until its copy begins. No copy runs twice.
+    started: AtomicU64,
+}
+
+impl RangeMover {
+    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>, gate: Arc<RangeGate>) -> Self {
+        Self { group, links, gate, started: AtomicU64::new(0) }
+    }
+
+    /// Starts a move, unless it runs already.
+    pub(super) async fn start(&self, planned: PlannedMove, mut map: StoreMap) -> Result<(), KvError> {
+        let state = self.group.leading().await?;
+        match &state.record().moving {
+            Some((own, step)) if own.planned == planned && *step != MoveStep::Aborted => return Ok(()),
+            Some(_) => return Err(in_another_move(planned.source)),
+            None => map.merge(&state.record().map),
+        };
+        let known = map.stamp();
+        let reported =
+            self.links.call(group_in(&map, planned.target)?, CALL_TIME / 2, group_call!(report(known)));
+        let target = reported.await?.status;
+        if target.moving.is_some() {
+            return Err(in_another_move(planned.target));
+        }
+        self.check_keys(&planned, target.free_bytes).await?;
+        let start = |record: &mut GroupRecord, _: &GroupState| {
+            record.map.merge(&map);
+            check_move(&record.map, &planned.span, planned.target)?;
+            let number = record.last_move.max(target.last_move).saturating_add(1);
+            let ticket = MoveTicket { number, planned, nonce: rand::random::<u64>() | 1 };
+            record.start(&ticket).inspect(|()| self.started.store(ticket.nonce, Relaxed))
+        };
+        self.group.update(start).await.map(drop)
+    }
+
+    /// Refuses a range that does not fit into the target, or that this node cannot send.
+    async fn check_keys(&self, planned: &PlannedMove, free_bytes: u64) -> Result<(), KvError> {
+        let PlannedMove { span, source, target } = planned.clone();
+        let (bytes, object) =
+            self.group.read(move |store| Ok((bytes_of(store, &span)?, cut_object(store, &span)?))).await?;
+        Err(KvError::Invalid(if bytes >= free_bytes {
+            format!(
+                "group {target} has space for {} MiB, and {} needs {} MiB or more: move fewer keys, or choose another group",
+                free_bytes >> 20,
+                planned.span,
+                bytes.div_ceil(1 << 20)
+            )
+        } else if let Some(key) = object {
+            format!(
+                "an earlier version has stored {key} in parts, which this move would separate: run `kvadmin compact`"
+            )
+        } else if self.group.store().options().change_list_bytes == 0 {
+            format!("a move needs the list of changes, but engine.change_list_bytes is 0 in group {source}")
+        } else {
+            return Ok(());
+        }))
+    }
+
+    /// Aborts the move of which this group is the source, if it is wanted, and not decided yet.
+    pub(super) async fn abort(
+        &self,
+        is_wanted: impl Fn(&MoveTicket) -> bool,
+        why: &str,
+    ) -> Result<(), KvError> {
+        let abort = |record: &mut GroupRecord, state: &GroupState| {
+            if let Some((ticket, _)) = state.record().moving.as_ref().filter(|(ticket, _)| is_wanted(ticket))
+            {
+                record.abort(ticket, why);
+            }
+            Ok(())
+        };
+        self.group.update(abort).await.map(drop)
+    }
+
+    /// Runs until aborted.
+    pub(super) async fn run(&self) {
+        loop {
+            let state = self.group.next_turn().await;
+            let mut has_work = state.record().moving.is_some();
+            while has_work {
+                has_work = self.step().await.unwrap_or_else(|error| {
+                    tracing::debug!(%error, "a step of a move is repeated");
+                    false
+                });
+            }
+        }
+    }
+
+    /// Takes the next step. Returns false if there is none.
+    async fn step(&self) -> Result<bool, KvError> {
+        let state = self.group.leading().await?;
+        let GroupRecord { moving: Some((ticket, step)), map, last_abort, .. } = state.record() else {
+            return Ok(false);
+        };
+        let PlannedMove { span, target, .. } = &ticket.planned;
+        let next = match *step {
+            // A target never ends a move by itself: the source may have released the range.
+            MoveStep::Incoming(_) => return Ok(false),
+            MoveStep::Sending | MoveStep::Frozen => {
+                if let Err(why) = self.send_if_started(ticket, map).await {
+                    self.abort(|own| own == ticket, &why).await?;
+                }
+                return Ok(true);
+            }
+            MoveStep::Released(release) => {
+                self.links
+                    .call(group_in(map, *target)?, CALL_TIME, group_call!(accept(ticket, release, map)))
+                    .await?;
+                tracing::info!("{span} has moved to group {target}");
+                Some(MoveStep::Cleaning)
+            }
+            MoveStep::Aborted => {
+                if let Ok(group) = group_in(map, *target) {
+                    self.links.call(group, CALL_TIME, group_call!(cancel(ticket))).await?;
+                }
+                tracing::warn!(
+                    why = last_abort.as_deref(),
+                    "the move of {span} to group {target} is aborted"
+                );
+                None
+            }
+            MoveStep::Cleaning => clean(&self.group, ticket).await.map(|()| None)?,
+        };
+        self.group.update(|record, _| record.advance(ticket, *step, next)).await.map(|_| true)
+    }
+
+    /// Returns the reason for an abort, unless the range is released.
+    async fn send_if_started(&self, ticket: &MoveTicket, map: &StoreMap) -> Result<(), String> {
+        if self.started.swap(0, Relaxed) != ticket.nonce {
+            return Err(NEW_LEADER.into());
+        }
+        let core = self.group.raft().core();
+        let term = core.leading_term();
+        let is_wanted = || {
+            let step = self.group.state().and_then(|state| state.record().step_in(ticket));
+            core.leading_term() == term && matches!(step, Some(MoveStep::Sending | MoveStep::Frozen))
+        };
+        let unwanted = async {
+            while is_wanted() {
+                sleep(WATCH_INTERVAL).await;
+            }
+        };
+        let sent = tokio::select! {
+            biased;
+            () = unwanted => Err(NEW_LEADER.into()),
+            sent = Box::pin(self.send(ticket, map)) => sent.map_err(|error| match error {
+                KvError::Failed(why) | KvError::Invalid(why) => why,
+                other => other.to_string(),
+            }),
+        };
+        self.gate.set_slowdown(0);
+        sent
+    }
+
+    /// Copies, freezes and releases a range.
+    async fn send(&self, ticket: &MoveTicket, map: &StoreMap) -> Result<(), KvError> {
+        let (group, target) = (&*self.group, group_in(map, ticket.planned.target)?);
+        let time = group.raft().log_time().await?;
+        let (reception, target_map) =
+            self.links.call(target, CALL_TIME, group_call!(begin(ticket, map, time))).await?;
+        let mut copier = RangeCopier::new(group, &self.links, target, ticket);
+        copier.scan().await?;
+        self.catch_up(&mut copier).await?;
+        let now = reception.translate(group.raft().log_time().await?);
+        if now.saturating_sub(copier.target_time().await?) > EXPIRY_WAIT_MAX {
+            return Err(KvError::Failed(
+                "the log time of the target has fallen behind during the move".into(),
+            ));
+        }
+        group.update(|record, _| record.advance(ticket, MoveStep::Sending, Some(MoveStep::Frozen))).await?;
+        let late = |_| {
+            KvError::Failed(format!("the last changes have not reached the target within {FROZEN_MAX:?}"))
+        };
+        timeout(FROZEN_MAX, copier.last_round()).await.map_err(late)??;
+        let release_of = |state: &GroupState| RangeRelease {
+            revision: state.revision(),
+            time: copier.has_expiring_keys().then(|| group.store().log_time()),
+        };
+        if planted_bug::is("accept before the release") {
+            let release = release_of(&*group.leading().await?);
+            self.links.call(target, CALL_TIME, group_call!(accept(ticket, release, map))).await?;
+        }
+        let release = |record: &mut GroupRecord, state: &GroupState| {
+            record.map.merge(&target_map);
+            record.release(ticket, release_of(state))
+        };
+        group.update(release).await.map(drop)
+    }
+
+    /// Sends rounds until one is short. Slows the writers down while they do not shrink.
+    async fn catch_up(&self, copier: &mut RangeCopier<'_>) -> Result<(), KvError> {
+        let (mut before, mut stalled) = (u64::MAX, 0);
+        while stalled < STALLED_ROUNDS_MAX {
+            let bytes = copier.round().await?;
+            if bytes < PAGE_BYTES {
+                return Ok(());
+            }
+            stalled += u32::from(bytes > std::mem::replace(&mut before, bytes) / 4 * 3);
+            self.gate.set_slowdown(stalled);
+        }
+        Err(KvError::Failed(
+            "clients write to the range faster than it moves: raise `kvadmin range limit`".into(),
+        ))
+    }
+}
+
+/// Returns the size of a range, or of its first keys.
+fn bytes_of(store: &Store, span: &KeySpan) -> Result<u64, StoreError> {
+    let (mut bytes, mut versions) = (0, 0);
+    store.visit_versions(scan_range(span), |version| {
+        bytes += if version.usage == VersionUse::Live { stored_bytes(version) } else { 0 };
+        versions += 1;
+        versions < COUNTED_MAX
+    })?;
+    Ok(bytes)
+}
+
+/// Names an object of an earlier version whose key and parts may be on both sides of a bound of the interval.
+fn cut_object(store: &Store, span: &KeySpan) -> Result<Option<String>, StoreError> {
+    for cut in [&span.from].into_iter().chain(&span.to) {
+        for key in (0..cut.len()).filter(|at| cut.get(*at) == Some(&0)).map(|at| cut.slice(..at)) {
+            if store
+                .scan(ScanRange::prefix([&key, OBJECT_PART_INFIX].concat()))?
+                .next()
+                .transpose()?
+                .is_some()
+            {
+                return Ok(Some(quoted(&key)));
+            }
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,178 @@
+//! Answers the calls of other groups.
+
+use std::sync::Arc;
+
+use kv_api::KvError;
+use kv_api::kv::Revision;
+use kv_api::ranges::{FIRST_GROUP, GroupId, GroupStatus, MapStamp, MappedGroup, PlannedMove, StoreMap};
+use kv_lsm::key::RESERVED_PREFIX;
+use kv_lsm::{LogTime, ScanRange, Store};
+use kv_vlog::{Op, RangeCheck};
+use tarpc::context::Context;
+
+use super::commands::{check_empty, require};
+use super::group::{OwnGroup, no_ranges};
+use super::mover::RangeMover;
+use super::receiver::RangeReceiver;
+use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
+use super::survey::Surveyor;
+use super::wire::{ClusterDescription, GroupPeer, GroupReport, GroupTerms, MovedVersion, SharedUsers};
+
+/// Implementation of [`GroupPeer`].
+#[derive(Clone)]
+pub(crate) struct GroupResponder {
+    group: Arc<OwnGroup>,
+    mover: Arc<RangeMover>,
+    receiver: RangeReceiver,
+    surveyor: Arc<Surveyor>,
+    terms: GroupTerms,
+}
+
+impl GroupResponder {
+    pub(super) fn new(
+        group: Arc<OwnGroup>,
+        mover: Arc<RangeMover>,
+        receiver: RangeReceiver,
+        surveyor: Arc<Surveyor>,
+        terms: GroupTerms,
+    ) -> Self {
+        Self { group, mover, receiver, surveyor, terms }
+    }
+}
+
+impl GroupPeer for GroupResponder {
+    async fn describe(self, _: Context) -> Result<ClusterDescription, KvError> {
+        let state = self.group.newest().await?;
+        let has_keys = match state.as_ref().map(|state| state.record()) {
+            Some(record) => !record.claim.keys.is_empty() || record.moving.is_some(),
+            None => {
+                let read = |store: &Arc<Store>| {
+                    let mut items = store.scan(ScanRange::default())?;
+                    let first = items
+                        .find(|item| !item.as_ref().is_ok_and(|item| item.key.starts_with(RESERVED_PREFIX)));
+                    Ok(first.transpose()?.is_some())
+                };
+                self.group.read(read).await?
+            }
+        };
+        let member_of = state.map(|state| (state.record().map.store, state.record().group));
+        Ok(ClusterDescription { place: self.group.place(), terms: self.terms, member_of, has_keys })
+    }
+
+    async fn enroll(self, context: Context, group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError> {
+        let state = self.group.newest().await?;
+        check_empty(&self.clone().describe(context).await?, map.store)?;
+        // An earlier group may have had this number.
+        let last_move = map.claims.values().map(|claim| claim.number).max().unwrap_or(0);
+        match state {
+            None => {
+                let is_empty = RangeCheck::new(b"", None, 0, 0).map(Op::CheckRange).into_iter().collect();
+                self.group
+                    .found(|_| GroupRecord { group, map, last_move, ..GroupRecord::default() }, is_empty)
+                    .await?;
+            }
+            // It was removed, or the first group has not recorded it.
+            Some(state) => {
+                let mut record = state.record().clone();
+                record.map.merge(&map);
+                if record.map.settings.version == map.settings.version {
+                    (record.group, record.cluster) = (group, self.group.raft().cluster());
+                    record.last_move = record.last_move.max(last_move);
+                    self.group.replace(Some(&state), &record, Vec::new()).await?;
+                }
+                require!(record.group == group, "this cluster is already group {}", record.group);
+            }
+        }
+        Ok(self.group.place())
+    }
+
+    async fn report(self, _: Context, known: MapStamp) -> Result<GroupReport, KvError> {
+        let state = self.group.newest().await?.ok_or_else(no_ranges)?;
+        let GroupRecord { map, claim, .. } = state.record();
+        Ok(GroupReport {
+            users_hash: SharedUsers::of(&self.group).await?.hash(),
+            place: self.group.place(),
+            cold_url: self.terms.cold_url,
+            claim_number: claim.number,
+            stamp: map.stamp(),
+            map: map.is_newer_than(&known).then(|| map.clone()),
+            ..self.surveyor.report(&state)
+        })
+    }
+
+    async fn share(self, _: Context, map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError> {
+        let state = self.group.leading().await?;
+        let (mut record, mut ops) = (state.record().clone(), Vec::new());
+        require!(record.map.store == map.store && record.group != FIRST_GROUP, "this is another group");
+        record.map.merge(&map);
+        if let Some(users) = users.filter(|users| users.revision > record.users_at) {
+            record.users_at = users.revision;
+            ops = users.replacing(&SharedUsers::of(&self.group).await?);
+        }
+        if record == *state.record() { Ok(()) } else { self.group.replace(Some(&state), &record, ops).await }
+    }
+
+    async fn reset(
+        self,
+        _: Context,
+        map: StoreMap,
+        before: GroupStatus,
+        revision_floor: Revision,
+    ) -> Result<(), KvError> {
+        let state = self.group.newest().await?.ok_or_else(no_ranges)?;
+        let mut record = GroupRecord { cluster: self.group.raft().cluster(), ..state.record().clone() };
+        if map.claims.get(&record.group).is_none_or(|claim| claim.number <= record.claim.number) {
+            return Ok(());
+        }
+        let phases =
+            (record.moving.as_ref().map(|(_, step)| step.phase()), before.moving.map(|moving| moving.phase));
+        require!(
+            record.map.store == map.store && record.last_move == before.last_move && phases.0 == phases.1,
+            "its move has gone on meanwhile"
+        );
+        record.reset(&map, revision_floor, self.group.store().newest_revision());
+        self.group.replace(Some(&state), &record, Vec::new()).await
+    }
+
+    async fn start(self, _: Context, planned: PlannedMove, map: StoreMap) -> Result<(), KvError> {
+        self.mover.start(planned, map).await
+    }
+
+    async fn abort(self, _: Context, planned: PlannedMove) -> Result<(), KvError> {
+        self.mover.abort(|ticket| ticket.planned == planned, "the operator has aborted it").await
+    }
+
+    async fn begin(
+        self,
+        _: Context,
+        ticket: MoveTicket,
+        map: StoreMap,
+        time: LogTime,
+    ) -> Result<(Reception, StoreMap), KvError> {
+        self.receiver.begin(&ticket, &map, time).await
+    }
+
+    async fn page(
+        self,
+        _: Context,
+        ticket: MoveTicket,
+        number: u64,
+        versions: Vec<MovedVersion>,
+    ) -> Result<Option<LogTime>, KvError> {
+        self.receiver.page(&ticket, number, versions).await
+    }
+
+    async fn accept(
+        self,
+        _: Context,
+        ticket: MoveTicket,
+        release: RangeRelease,
+        map: StoreMap,
+    ) -> Result<(), KvError> {
+        self.receiver.accept(&ticket, release, &map).await
+    }
+
+    async fn cancel(self, _: Context, ticket: MoveTicket) -> Result<(), KvError> {
+        self.receiver.cancel(&ticket).await
+    }
+}

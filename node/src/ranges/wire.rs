@@ -1,0 +1,131 @@
+//! Calls between groups. Only leaders answer, and each call can be repeated.
+
+use bytes::Bytes;
+use kv_api::kv::Revision;
+use kv_api::ranges::{GroupId, GroupStatus, KeySpan, MapStamp, MappedGroup, PlannedMove, StoreMap};
+use kv_api::transport::Service;
+use kv_api::{KvError, Limits};
+use kv_lsm::LogTime;
+use serde::{Deserialize, Serialize};
+
+use super::record::{MoveTicket, RangeRelease, Reception};
+
+/// Service for the nodes of other groups.
+pub(crate) const GROUPS: Service = Service(Service::PEER_FIRST.0 + 6);
+/// Maximum number of versions in a page. Each becomes up to three operations.
+pub(super) const PAGE_VERSIONS_MAX: usize = 4096;
+
+/// Calls to another group.
+#[tarpc::service]
+pub(crate) trait GroupPeer {
+    /// Describes a cluster, which need not be a group.
+    async fn describe() -> Result<ClusterDescription, KvError>;
+    /// Makes an empty cluster a group of this store. Returns its place.
+    async fn enroll(group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError>;
+    /// Returns the state of the group.
+    async fn report(known: MapStamp) -> Result<GroupReport, KvError>;
+    /// Tells the map, and perhaps the users.
+    async fn share(map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError>;
+    /// Gives the group its claim in this map, unless it has changed its part in moves since it has reported `before`.
+    async fn reset(map: StoreMap, before: GroupStatus, revision_floor: Revision) -> Result<(), KvError>;
+    /// Makes the source start a move.
+    async fn start(planned: PlannedMove, map: StoreMap) -> Result<(), KvError>;
+    /// Makes the source abort this move, if it still can.
+    async fn abort(planned: PlannedMove) -> Result<(), KvError>;
+    /// Makes the target take part in a move. Returns its map, too.
+    async fn begin(
+        ticket: MoveTicket,
+        map: StoreMap,
+        time: LogTime,
+    ) -> Result<(Reception, StoreMap), KvError>;
+    /// Stores versions. Returns the log time of the target; `None`: send them again, with the next number.
+    async fn page(
+        ticket: MoveTicket,
+        number: u64,
+        versions: Vec<MovedVersion>,
+    ) -> Result<Option<LogTime>, KvError>;
+    /// Makes the target the owner.
+    async fn accept(ticket: MoveTicket, release: RangeRelease, map: StoreMap) -> Result<(), KvError>;
+    /// Makes the target delete its copy.
+    async fn cancel(ticket: MoveTicket) -> Result<(), KvError>;
+}
+
+/// Settings of a node that must suit those of the other groups.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct GroupTerms {
+    pub limits: Limits,
+    pub requires_tokens: bool,
+    pub cold_url: Option<String>,
+}
+
+/// A cluster that may become a group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ClusterDescription {
+    pub place: MappedGroup,
+    pub terms: GroupTerms,
+    /// Its store, and its number there.
+    pub member_of: Option<(u64, GroupId)>,
+    /// True if it has keys, or owns a range.
+    pub has_keys: bool,
+}
+
+/// State of a group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct GroupReport {
+    pub status: GroupStatus,
+    pub place: MappedGroup,
+    pub cold_url: Option<String>,
+    pub claim_number: u64,
+    pub stamp: MapStamp,
+    /// Its map, if that has anything new for the caller.
+    pub map: Option<StoreMap>,
+    pub users_hash: u64,
+    /// The keys that can move, in ascending order.
+    pub slices: Vec<KeySlice>,
+    /// Lowest rate of changes per second during the last minutes; 0 soon after a move.
+    pub lasting_writes: u64,
+}
+
+/// An interval that can move by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeySlice {
+    pub span: KeySpan,
+    pub bytes: u64,
+    /// Its share of the changes of the group, in millionths.
+    pub write_share: u64,
+}
+
+/// Keys and values of all users, as of a revision of the first group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SharedUsers {
+    pub revision: Revision,
+    pub records: Vec<(Bytes, Bytes)>,
+}
+
+/// Newest version of a key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct MovedVersion {
+    pub key: Bytes,
+    pub content: MovedContent,
+    pub revision: Revision,
+    pub written_at: Option<u32>,
+    pub attributes: Bytes,
+    /// In the log time of the source.
+    pub expires: Option<LogTime>,
+}
+
+/// Value of a [`MovedVersion`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) enum MovedContent {
+    #[default]
+    Deleted,
+    /// The value, and the hash of key and value.
+    Whole(#[serde(with = "kv_api::encoding")] Bytes, u64),
+    /// An upload, and the numbers of its parts, which earlier pages have brought.
+    Joined([u8; 24], Vec<u32>),
+}
+
+/// Returns the hash with which a value travels.
+pub(super) fn hash_of(key: &[u8], value: &[u8]) -> u64 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(value, xxhash_rust::xxh3::xxh3_64(key))
+}
