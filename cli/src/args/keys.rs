@@ -268,7 +268,7 @@ pub struct WatchChanges {
     pub to: Option<Key>,
     /// Begin after this revision or position, instead of now.
     #[arg(long, value_name = "POSITION")]
-    pub after: Option<kv_client::WatchPosition>,
+    pub after: Option<kv_client::StorePosition>,
     /// Also print values of up to this length; at most 1MiB.
     #[arg(long, value_name = "BYTES", value_parser = kv_api::units::parse_size)]
     pub values: Option<u64>,

@@ -1,7 +1,7 @@
 //! `watch`: print each change of a range of keys.
 
 use futures::TryStreamExt as _;
-use kv_client::{Change, Error, WatchPosition};
+use kv_client::{Change, Error, StorePosition};
 use serde::Serialize;
 
 use crate::args;
@@ -28,13 +28,14 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
         range = range.limit(limit);
     }
     let client = context.patient_client()?;
-    let mut changes = match args.after {
-        Some(position) => client.resume(range, position),
+    let mut changes = match &args.after {
+        Some(position) => client.resume_at(range, position),
         None => client.watch(range, None),
     };
     // Counts as output, so that no error follows as a JSON document of several lines.
     context.out.finish()?;
-    let mut position = changes.position().await.map_err(|error| failure(error, None))?;
+    let position =
+        changes.store_position().await.map_err(|error| failure(error, args.after.as_ref(), false))?;
     message(&format!("watching after {position}"));
     let hint = keys::wildcard_hint(&prefix);
     if !hint.is_empty() {
@@ -42,9 +43,9 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
     }
     while !context.out.is_closed() {
         let next = changes.try_next().await;
-        position = changes.position().await?;
-        let Some(change) = next.map_err(|error| failure(error, Some(position)))? else { break };
-        let position = WatchPosition { revision: change.revision, ..position };
+        let position = changes.store_position().await?;
+        let Some(change) = next.map_err(|error| failure(error, Some(&position), true))? else { break };
+        let position = position.of_change(change.revision);
         let line = if context.out.is_json() { json_line(&change, position)? } else { text_line(&change) };
         context.out.line(&line)?;
         if !changes.has_next() {
@@ -54,8 +55,12 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
     Ok(Exit::Ok)
 }
 
-fn failure(error: Error, position: Option<WatchPosition>) -> Failure {
+fn failure(error: Error, position: Option<&StorePosition>, has_begun: bool) -> Failure {
     match (error, position) {
+        (Error::Compacted { .. }, Some(position)) if position.single().is_none() => Failure::error(
+            "changes are missing: a group no longer has them (after a crash, or beyond engine.change_list_bytes); watch \
+             without --after, and read the keys again",
+        ),
         (Error::Compacted { oldest }, _) => Failure::error(format!(
             "changes are missing: the nodes have only those after {oldest} (after a crash, or beyond engine.change_list_bytes); read the keys again, \
              and continue with --after {oldest}"
@@ -63,8 +68,10 @@ fn failure(error: Error, position: Option<WatchPosition>) -> Failure {
         (error @ Error::ForeignCluster { .. }, _) => {
             Failure::error(format!("{error} than the position: read the keys again"))
         }
-        (error, Some(position)) => Failure::from(error).and(&format!("; continue with --after {position}")),
-        (error, None) => error.into(),
+        (error, Some(position)) if has_begun => {
+            Failure::from(error).and(&format!("; continue with --after {position}"))
+        }
+        (error, _) => error.into(),
     }
 }
 
@@ -89,7 +96,7 @@ struct JsonChange<'a> {
     expires_at: Option<u64>,
 }
 
-fn json_line(Change { key, revision, put }: &Change, position: WatchPosition) -> Result<String, Failure> {
+fn json_line(Change { key, revision, put }: &Change, position: StorePosition) -> Result<String, Failure> {
     let put = put.as_ref();
     let line = serde_json::to_string(&JsonChange {
         change: if put.is_some() { "put" } else { "delete" },

@@ -6,6 +6,7 @@ use std::sync::{
 };
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use kv_api::{
     admin::{
         AdminRequest, AdminResponse, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus,
@@ -13,16 +14,21 @@ use kv_api::{
         ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
     members::{Member, MemberChange, MembersChange},
-    overview::{KeyHistory, PrefixUsage},
+    overview::{KeyHistory, PrefixUsage, ROWS_MAX},
+    ranges::{FIRST_GROUP, KeySpan, RangeCommand, StoreStatus},
     stats::Stats,
     users::{SecretKey, Token, User},
 };
+use tokio::time::Instant;
 
 use crate::{
     Client, Error,
     endpoints::{Endpoint, Route},
     error::{AttemptFailure, mismatch},
     retry::Repeat,
+    routing::{PlacedRange, Sought},
+    shared::ClientInner,
+    usage::sum_of,
 };
 
 /// Closure that takes the result out of a response of this kind. It returns `None` for any other kind.
@@ -104,14 +110,30 @@ impl Admin {
     }
 
     /// Returns the sizes of the keys with a prefix, in at most `limit` groups, and at most 1,000. The node reads all
-    /// these keys, which may take long: see [`Client::with_deadline`].
+    /// these keys, which may take long: see [`Client::with_deadline`]. With [ranges](crate#ranges), one node of each group does.
     ///
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn prefix_usage(&self, prefix: &[u8], limit: u32) -> Result<PrefixUsage, Error> {
-        let request = || AdminRequest::PrefixUsage { prefix: Bytes::copy_from_slice(prefix), limit };
-        // With `Repeat::Read`, the other nodes would begin, too.
-        self.ask(&self.route(), Repeat::WriteAgain, request, reply!(PrefixUsage)).await
+        let (until, span) = (self.client.until(), KeySpan::prefix(prefix));
+        let table =
+            if self.client.is_of_group { None } else { self.client.router.fresh_table(until).await? };
+        let mut owners: Vec<_> =
+            table.iter().flat_map(|table| table.divide(&span)).map(|(_, owner)| owner).collect();
+        owners.sort_by_key(|owner| owner.id());
+        owners.dedup_by_key(|owner| owner.id());
+        let count = |group: Arc<ClientInner>, limit| async move {
+            let request = || AdminRequest::PrefixUsage { prefix: Bytes::copy_from_slice(prefix), limit };
+            // With `Repeat::Read`, the other nodes would begin, too.
+            ask_in(&group, &self.route_in(&group), Repeat::WriteAgain, until, request, reply!(PrefixUsage))
+                .await
+        };
+        if owners.len() <= 1 {
+            return count(Arc::clone(owners.first().map_or(&self.client.inner, |only| only.group())), limit)
+                .await;
+        }
+        let counting = owners.into_iter().map(|owner| count(Arc::clone(owner.group()), ROWS_MAX));
+        Ok(sum_of(try_join_all(counting).await?, limit))
     }
 
     /// Returns the newest `limit` revisions of a key that the node can read, at most 1,000.
@@ -119,8 +141,36 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn key_history(&self, key: &[u8], limit: u32) -> Result<KeyHistory, Error> {
-        self.call(|| AdminRequest::KeyHistory { key: Bytes::copy_from_slice(key), limit }, reply!(KeyHistory))
-            .await
+        let until = self.client.until();
+        let call = |owner: Arc<PlacedRange>| async move {
+            let request = || AdminRequest::KeyHistory { key: Bytes::copy_from_slice(key), limit };
+            ask_in(&owner, &self.route_in(owner.group()), Repeat::Read, until, request, reply!(KeyHistory))
+                .await
+        };
+        self.client.router.follow(Sought::Key(key), until, call).await
+    }
+
+    /// Changes groups, rules or moves.
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Invalid`] with the reason if the store refuses.
+    #[doc(hidden)]
+    pub async fn change_ranges(&self, command: RangeCommand) -> Result<(), Error> {
+        let request = || AdminRequest::ChangeRanges { command: command.clone() };
+        self.ask_first_group(Repeat::WriteAgain, request, reply!(ChangeRanges)).await
+    }
+
+    /// Returns the state of all groups; `None`: the store has no ranges.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    #[doc(hidden)]
+    pub async fn store_status(&self) -> Result<Option<StoreStatus>, Error> {
+        match self.call(|| AdminRequest::StoreStatus {}, reply!(StoreStatus)).await {
+            // The node does not know the call.
+            Err(Error::Protocol { .. }) => Ok(None),
+            status => status,
+        }
     }
 
     /// Returns the [`ColdStatus`](kv_api::cold::ColdStatus) of the node as JSON; with `with_files`, it lists all segment
@@ -243,7 +293,7 @@ impl Admin {
         let token = Token::new(rand::random());
         // The call may safely run twice, because each attempt sends the same token.
         let request = || AdminRequest::AddUser { user: user.clone(), token: token.hash() };
-        self.ask(&Route::Leader, Repeat::WriteAgain, request, reply!(AddUser)).await?;
+        self.ask_first_group(Repeat::WriteAgain, request, reply!(AddUser)).await?;
         Ok(token)
     }
 
@@ -255,7 +305,7 @@ impl Admin {
     pub async fn add_s3_user(&self, user: &User) -> Result<Token, Error> {
         let token = Token::new(rand::random());
         let request = || AdminRequest::AddS3User { user: user.clone(), secret: SecretKey::new(&token) };
-        self.ask(&Route::Leader, Repeat::WriteAgain, request, reply!(AddS3User)).await?;
+        self.ask_first_group(Repeat::WriteAgain, request, reply!(AddS3User)).await?;
         Ok(token)
     }
 
@@ -275,7 +325,7 @@ impl Admin {
     /// See [`Error`].
     pub async fn remove_user(&self, name: &str) -> Result<bool, Error> {
         let request = || AdminRequest::RemoveUser { name: name.to_owned() };
-        self.ask(&Route::Leader, Repeat::WriteOnce, request, reply!(RemoveUser)).await
+        self.ask_first_group(Repeat::WriteOnce, request, reply!(RemoveUser)).await
     }
 
     /// Returns the segments of the node.
@@ -440,6 +490,26 @@ impl Admin {
         self.node.clone().map_or(Route::Any, Route::Only)
     }
 
+    /// [`Admin::on`] selects a node only in its own group.
+    fn route_in(&self, group: &Arc<ClientInner>) -> Route {
+        if Arc::ptr_eq(group, &self.client.inner) { self.route() } else { Route::Any }
+    }
+
+    /// Like [`Self::ask`], on the leader of the first group.
+    async fn ask_first_group<T>(
+        &self,
+        repeat: Repeat,
+        request: impl Fn() -> AdminRequest,
+        take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
+    ) -> Result<T, Error> {
+        let (until, request, take) = (self.client.until(), &request, &take);
+        let call = |first: Arc<PlacedRange>| async move {
+            ask_in(&first, &Route::Leader, repeat, until, request, take).await
+        };
+        let may_leave = || repeat != Repeat::WriteOnce;
+        self.client.router.follow_write(Sought::Group(FIRST_GROUP), until, &may_leave, call).await
+    }
+
     /// Like [`Self::call_on`], on the node that [`Admin::on`] has selected, or on any node.
     async fn call<T>(
         &self,
@@ -486,14 +556,24 @@ impl Admin {
         request: impl Fn() -> AdminRequest,
         take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
     ) -> Result<T, Error> {
-        let until = self.client.until();
-        let inner = &self.client.inner;
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = inner.connect_admin(&endpoint, until).await?;
-            let response = connection.call(request(), until).await?;
-            let result = take(response).ok_or_else(|| mismatch(&connection.endpoint))?;
-            Ok::<T, AttemptFailure>(result?)
-        };
-        inner.run(route, repeat, until, attempt).await
+        ask_in(&self.client.inner, route, repeat, self.client.until(), request, take).await
     }
+}
+
+/// [`Admin::ask`] in any group.
+async fn ask_in<T>(
+    group: &ClientInner,
+    route: &Route,
+    repeat: Repeat,
+    until: Instant,
+    request: impl Fn() -> AdminRequest,
+    take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
+) -> Result<T, Error> {
+    let attempt = async |endpoint: Arc<Endpoint>| {
+        let connection = group.connect_admin(&endpoint, until).await?;
+        let response = connection.call(request(), until).await?;
+        let result = take(response).ok_or_else(|| mismatch(&connection.endpoint))?;
+        Ok::<T, AttemptFailure>(result?)
+    };
+    group.run(route, repeat, until, attempt).await
 }

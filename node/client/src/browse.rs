@@ -16,6 +16,7 @@ use crate::{
     error::mismatch,
     prefix_end,
     retry::Repeat,
+    routing::{PlacedRange, Sought},
 };
 
 /// Entry of a [`Client::browse`].
@@ -152,14 +153,18 @@ impl Client {
 
     async fn list_page(&self, request: &ListRequest) -> Result<ListedPage, Error> {
         let until = self.until();
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, Size::Bulk, until).await?;
-            connection.limits.check_list(request)?;
-            match connection.call(KvRequest::List { request: request.clone() }, until).await? {
-                KvResponse::List(page) => Ok(page?),
-                _ => Err(mismatch(&connection.endpoint)),
-            }
+        let call = |owner: Arc<PlacedRange>| async move {
+            let attempt = async |endpoint: Arc<Endpoint>| {
+                let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
+                connection.limits.check_list(request)?;
+                match connection.call(KvRequest::List { request: request.clone() }, until).await? {
+                    KvResponse::List(page) => Ok(page?),
+                    _ => Err(mismatch(&connection.endpoint)),
+                }
+            };
+            owner.run(&self.read_route(&owner), Repeat::Read, until, attempt).await
         };
-        self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await
+        // The node ends the page where its range ends.
+        self.router.follow(Sought::Key((&request.prefix).max(&request.from)), until, call).await
     }
 }

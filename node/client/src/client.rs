@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use kv_api::{
     Limits,
     kv::{ByteRange, Consistency, KvRequest, KvResponse, Revision},
+    ranges::{FIRST_GROUP, GroupId, StoreMap},
     transport::{Dialer, TcpDialer, Tls, TlsContext, TlsDialer},
     users::Token,
 };
@@ -16,6 +17,7 @@ use crate::{
     error::mismatch,
     own_node::OwnNode,
     retry::Repeat,
+    routing::{KeyRouter, Sought},
     shared::ClientInner,
 };
 
@@ -34,7 +36,11 @@ pub(crate) const NEWEST: Option<Revision> = None;
 /// A client of a cluster. Cheap to clone; clones share connections.
 #[derive(Clone)]
 pub struct Client {
+    /// The group for calls without a key.
     pub(crate) inner: Arc<ClientInner>,
+    pub(crate) router: Arc<KeyRouter>,
+    /// True after [`Client::of_group`].
+    pub(crate) is_of_group: bool,
     /// `None`: the default, which depends on the length of the value.
     pub(crate) deadline: Option<Duration>,
     pub(crate) consistency: Consistency,
@@ -78,8 +84,11 @@ impl Client {
     }
 
     pub(crate) fn new(inner: ClientInner, deadline: Option<Duration>) -> Self {
+        let inner = Arc::new(inner);
         Self {
-            inner: Arc::new(inner),
+            router: KeyRouter::new(Arc::clone(&inner)),
+            inner,
+            is_of_group: false,
             deadline,
             consistency: Consistency::default(),
             is_raw: false,
@@ -123,12 +132,51 @@ impl Client {
     /// # Errors
     /// [`Error::Unreachable`], and other errors that prevent a connection.
     pub async fn limits(&self) -> Result<Limits, Error> {
+        if self.is_of_group {
+            return Box::pin(limits_in(&self.inner, self.until())).await;
+        }
+        self.limits_at(Sought::Group(self.router.home().id())).await
+    }
+
+    /// Returns the limits of the group that has a key, as far as the client knows. Other groups may be down.
+    pub(crate) fn limits_for(&self, key: &[u8]) -> impl Future<Output = Result<Limits, Error>> {
+        self.limits_at(Sought::Key(key))
+    }
+
+    fn limits_at(&self, sought: Sought<'_>) -> impl Future<Output = Result<Limits, Error>> {
         let until = self.until();
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, Size::Small, until).await?;
-            Ok(connection.limits.clone())
+        self.router.follow(sought, until, move |owner| async move { limits_in(&owner, until).await })
+    }
+
+    /// Returns the maps of all groups that answer now, merged; `None`: the store has no ranges.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    #[doc(hidden)]
+    pub async fn store_map(&self) -> Result<Option<StoreMap>, Error> {
+        Ok(self.router.fresh_table(self.until()).await?.map(|table| table.map().clone()))
+    }
+
+    /// Returns this client with [calls for operators](Client::admin) that go to one group. Keys still go to their owners.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there is no such group. Otherwise see [`Client::get`].
+    #[doc(hidden)]
+    pub async fn of_group(&self, group: GroupId) -> Result<Client, Error> {
+        let found = match self.router.fresh_table(self.until()).await? {
+            Some(table) => table.group(group).cloned(),
+            None => (group == FIRST_GROUP).then(|| Arc::clone(self.router.home())),
         };
-        self.inner.run(&Route::Any, Repeat::Read, until, attempt).await
+        let missing = || Error::Invalid(format!("the store has no group {group}: see `kvadmin group list`"));
+        let inner = Arc::clone(found.ok_or_else(missing)?.group());
+        Ok(Self { inner, is_of_group: true, ..self.clone() })
+    }
+
+    /// Returns true if the group of the given endpoints had this key at the last call.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_in_home_group(&self, key: &[u8]) -> bool {
+        self.router.is_at(Sought::Key(key), self.router.home())
     }
 
     /// Returns once a node has accepted the token, or its absence. Needs no leader for a token that the node knows.
@@ -146,7 +194,7 @@ impl Client {
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
-        self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await
+        self.inner.run(&self.read_route(&self.inner), Repeat::Read, until, attempt).await
     }
 
     /// Returns the deadline of a call that begins now, without the time for a long value.
@@ -169,19 +217,31 @@ impl Client {
         if self.deadline.is_some() { Duration::ZERO } else { Duration::from_secs(bytes / BYTES_PER_SECOND) }
     }
 
-    /// Returns the node from which this client prefers to read, if there is one.
-    pub(crate) fn nearby_endpoint(&self) -> Option<Arc<Endpoint>> {
-        self.reads_nearby.then(|| self.inner.first_endpoint())
+    fn reads_nearby_in(&self, group: &ClientInner) -> bool {
+        self.reads_nearby && std::ptr::eq(group, &**self.router.home().group())
     }
 
-    /// Returns the route of a read.
-    pub(crate) fn read_route(&self) -> Route {
+    /// Returns the node of a group from which this client prefers to read, if there is one.
+    pub(crate) fn nearby_endpoint(&self, group: &ClientInner) -> Option<Arc<Endpoint>> {
+        self.reads_nearby_in(group).then(|| group.first_endpoint())
+    }
+
+    /// Returns the route of a read in a group.
+    pub(crate) fn read_route(&self, group: &ClientInner) -> Route {
         match self.consistency {
-            _ if self.reads_nearby => Route::First,
+            _ if self.reads_nearby_in(group) => Route::First,
             Consistency::Linearizable => Route::Leader,
             Consistency::Stale => Route::Spread,
         }
     }
+}
+
+async fn limits_in(group: &ClientInner, until: Instant) -> Result<Limits, Error> {
+    let attempt = async |endpoint: Arc<Endpoint>| {
+        let connection = group.connect(&endpoint, Size::Small, until).await?;
+        Ok(connection.limits.clone())
+    };
+    group.run(&Route::Any, Repeat::Read, until, attempt).await
 }
 
 /// Sets up a [`Client`]; see [`Client::builder`].

@@ -19,6 +19,7 @@ use kv_api::{
     error::error_chain,
     kv::{KvRequest, KvResponse},
     members::BootstrapId,
+    ranges::MapStamp,
     transport::{
         ClientTransport, ConnectionEnd, ConnectionRefusal, Dialer, Hello, PreambleError, Service, TlsError,
         TransferProgress, Welcome,
@@ -56,6 +57,11 @@ pub(crate) trait Rpc: 'static {
     fn enter(_: &DialOptions) -> Option<(Welcome, HandlerOf<Self>)> {
         None
     }
+
+    /// Returns the request which tells a node that the client of this connection knows ranges, if it needs one.
+    fn announcement(_: MapStamp) -> Option<Self::Request> {
+        None
+    }
 }
 
 type HandlerOf<R> = RequestHandler<<R as Rpc>::Request, <R as Rpc>::Response>;
@@ -69,6 +75,10 @@ impl Rpc for KvRpc {
 
     fn enter(options: &DialOptions) -> Option<(Welcome, RequestHandler)> {
         options.own_node.as_ref()?.enter(&options.endpoint, options.token.as_ref())
+    }
+
+    fn announcement(known: MapStamp) -> Option<KvRequest> {
+        Some(KvRequest::Map { known })
     }
 }
 
@@ -140,9 +150,23 @@ pub(crate) struct KnownCluster {
     /// True if the client has written before it knew the number. The cluster has a number since that write at the
     /// latest, unless it is a single node.
     has_written: bool,
+    /// True if the cluster is a group of a store with ranges.
+    has_ranges: bool,
 }
 
 impl KnownCluster {
+    pub(crate) fn of_group(identity: BootstrapId) -> Self {
+        Self { identity, has_written: false, has_ranges: true }
+    }
+
+    pub(crate) fn identity(&self) -> BootstrapId {
+        self.identity
+    }
+
+    pub(crate) fn record_ranges(&mut self) {
+        self.has_ranges = true;
+    }
+
     /// Accepts only nodes of one cluster, and returns false for a node of another one. A node that does not belong
     /// to a cluster yet has the id 0, and is accepted.
     ///
@@ -238,6 +262,11 @@ impl<R: Rpc> NodeConnection<R> {
     /// Returns the cluster of the node, if it is known.
     pub(crate) fn cluster(&self) -> Option<BootstrapId> {
         Some(self.cluster.identity).filter(|identity| identity.cluster_id != [0; 16])
+    }
+
+    /// Returns true if the node has been told that this client knows ranges.
+    pub(crate) fn knows_ranges(&self) -> bool {
+        self.cluster.has_ranges
     }
 
     /// Makes one attempt of a call.
@@ -362,6 +391,7 @@ pub(crate) struct DialOptions {
     pub(crate) timeout: Duration,
     /// Records when bytes last moved on a connection to the endpoint.
     pub(crate) progress: TransferProgress,
+    pub(crate) map_stamp: MapStamp,
 }
 
 impl<R: Rpc> SharedConnection<R> {
@@ -464,15 +494,21 @@ fn start_attempt<R: Rpc>(
         let Welcome { node_id, limits, sessions, .. } = welcome;
         let sessions = sessions.map(|grant| SessionPool::new(grant, IN_FLIGHT_MAX));
         let (endpoint, refusal_of_downloads) = (options.endpoint, OnceLock::new());
-        Ok(Arc::new(NodeConnection {
-            link,
-            cluster,
-            endpoint,
-            node_id,
-            limits,
-            sessions,
-            refusal_of_downloads,
-        }))
+        let connection =
+            NodeConnection { link, cluster, endpoint, node_id, limits, sessions, refusal_of_downloads };
+        if cluster.has_ranges
+            && let Some(request) = R::announcement(options.map_stamp)
+            && connection
+                .call(request, Instant::now() + options.timeout)
+                .await
+                .is_err_and(|failure| !failure.is_unknown_call())
+        {
+            return Err(ConnectFailure::Transient(format!(
+                "{}: no answer to the first call",
+                connection.endpoint
+            )));
+        }
+        Ok(Arc::new(connection))
     });
     let ended_early = |error| Err(ConnectFailure::Transient(format!("dialling ended early: {error}")));
     task.map(move |result| result.unwrap_or_else(ended_early)).boxed().shared()

@@ -297,6 +297,11 @@ impl Endpoints {
         }
     }
 
+    /// Returns other endpoints with the same settings.
+    pub(crate) fn with_addresses(&self, addresses: &[String]) -> Self {
+        Self::new(addresses.iter().take(LEARNED_MAX).cloned().collect(), self.bulk_connections)
+    }
+
     pub(crate) fn configured_addresses(&self) -> Vec<String> {
         self.configured.iter().map(|endpoint| endpoint.address.clone()).collect()
     }

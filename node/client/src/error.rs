@@ -147,6 +147,7 @@ impl Error {
         match self {
             Error::Denied(why) => Cause::of_denial(why),
             Error::Failed(why) => Cause::of_failure(why),
+            Error::Invalid(why) => Cause::of_invalid(why),
             Error::Deadline { last, .. } => Cause::of_attempts(last),
             Error::NotKvnode { reason, .. } => Cause::of_greeting(reason),
             _ => None,
@@ -163,6 +164,15 @@ impl Error {
                 | Error::ForeignCluster { .. }
                 | Error::Tls { .. }
         )
+    }
+
+    /// Returns the refusal of a group that does not serve the keys. The text of a node is for older clients.
+    pub(crate) fn moved() -> Self {
+        Error::Failed("this request needs the map of ranges, which has changed".into())
+    }
+
+    pub(crate) fn is_moved(&self) -> bool {
+        matches!(self, Error::Failed(why) if Cause::of_failure(why) == Some(Cause::Moved))
     }
 
     /// Returns true if nothing happened, and the call would perhaps have succeeded with other keys or values.
@@ -242,6 +252,15 @@ pub(crate) enum AttemptFailure {
 }
 
 impl AttemptFailure {
+    pub(crate) fn is_moved(&self) -> bool {
+        matches!(self, Self::Answered(error) if error.cause() == Some(Cause::Moved))
+    }
+
+    /// Returns true if the node could not decode the request, probably because it is older than the call.
+    pub(crate) fn is_unknown_call(&self) -> bool {
+        matches!(self, Self::Final(Error::Protocol { .. }))
+    }
+
     /// Returns true if the request had no effect, and would perhaps have succeeded with other keys or values.
     pub(crate) fn may_concern_one_call(&self) -> bool {
         match self {

@@ -81,18 +81,22 @@ impl Client {
     /// The first error of `keys`; otherwise see [`Client::delete`]. After the first batch, each error becomes one for which
     /// [`may_have_happened`](Error::may_have_happened) is true.
     pub async fn delete_keys(&self, keys: impl Stream<Item = Result<Bytes, Error>>) -> Result<u64, Error> {
-        let limits = self.limits().await?;
         let (mut keys, mut batch, mut deleted) = (pin!(keys), Batch::new(), 0);
+        let mut key = keys.try_next().await?;
+        let limits = match &key {
+            Some(first) => self.limits_for(first).await?,
+            None => self.limits().await?,
+        };
         let deleting = async {
             loop {
-                let key = keys.try_next().await?;
                 let count = batch.ops_count();
                 if !key.as_ref().is_some_and(|key| count < DELETES_MAX && has_room(&batch, key, &limits)) {
-                    self.commit(std::mem::take(&mut batch)).await?;
+                    self.commit_each(std::mem::take(&mut batch)).await?;
                     deleted += count;
                 }
-                let Some(key) = key else { return Ok::<_, Error>(()) };
-                batch.push_delete(key);
+                let Some(next) = key else { return Ok::<_, Error>(()) };
+                batch.push_delete(next);
+                key = keys.try_next().await?;
             }
         };
         match deleting.await {
@@ -158,7 +162,7 @@ impl Client {
         let (key, ttl, mut conflicts) =
             (Bytes::copy_from_slice(key.as_ref()), ttl.into(), Conflicts::new(self));
         let reader = self.linearizable().raw();
-        let short_bytes = SMALL_BYTES.min(self.limits().await?.value_bytes_max.into());
+        let short_bytes = SMALL_BYTES.min(self.limits_for(&key).await?.value_bytes_max.into());
         // A joined value needs no byte, and its first part may be in object storage.
         while let Some(head) = reader.get_if_short(&key).await? {
             if head.value_bytes > short_bytes {
@@ -210,7 +214,7 @@ impl Client {
         write
             .changes
             .extend(attributes.map(|attributes| KeyChange::Describe { key: key.clone(), attributes }));
-        let written = self.inner.write(&write, None, self.until()).await?;
+        let written = self.router.write(&write, None, self.until()).await?;
         Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
     }
 

@@ -51,6 +51,11 @@
 //! The client needs a tokio runtime with time and I/O. Several runtimes can share a client, if each of them runs until it
 //! is dropped: a connection belongs to the runtime that has opened it.
 //!
+//! # Ranges
+//! An operator can divide the keys into *units*, which may be in different groups of nodes. The client finds each key from
+//! any node, also while it moves. A batch, a transaction or a revision works within one unit; otherwise the error has the
+//! cause [`Cause::SpansUnits`]. Without such rules, all keys are one unit.
+//!
 //! # Objects
 //! Some calls mention objects: the form in which earlier versions of kvnode store a long value, as a header and parts under
 //! several keys. A new cluster has none. [`Client::convert_objects`] makes them ordinary values.
@@ -65,6 +70,8 @@ mod content;
 mod download;
 mod endpoints;
 mod error;
+mod feed;
+mod feed_set;
 mod keys;
 mod mirror;
 mod multipart;
@@ -76,15 +83,18 @@ mod open_version;
 mod own_node;
 mod part_sender;
 mod pieces;
+mod position;
 mod reads;
 pub mod recipes;
 mod retry;
+mod routing;
 mod scan;
 mod sessions;
 mod shared;
 mod short_calls;
 mod transaction;
 mod upload;
+mod usage;
 mod values;
 mod watch;
 mod writes;
@@ -124,6 +134,7 @@ pub use object::Conversion;
 pub use own_node::{OwnNode, RequestHandler};
 #[doc(hidden)]
 pub use pieces::PieceMemory;
+pub use position::StorePosition;
 pub use scan::{Scan, prefix_end};
 pub use transaction::Transaction;
 pub use upload::{PutOptions, Upload};

@@ -5,6 +5,9 @@
 //! 1. Take the newest position.
 //! 2. List the keys, and read the changes from that position, until they have reached the revision of the last page of keys.
 //! 3. For each key, the highest revision wins. Report what differs from the state that was reported before.
+//!
+//! Each range of a store has a feed of its own, because revisions and log times are those of one group. When keys move,
+//! the ranges that have changed begin again.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -14,6 +17,7 @@ use std::{
 use bytes::Bytes;
 use futures::{
     StreamExt as _,
+    future::poll_fn,
     stream::{self, BoxStream},
 };
 use kv_api::{
@@ -24,8 +28,8 @@ use tokio::time::sleep;
 
 use crate::{
     Client, Error, Scan,
-    shared::in_background,
-    watch::{ChangeFeed, PAGE_INTERVAL, WAIT, pause_after},
+    feed::{ChangeFeed, FeedTasks, PAGE_INTERVAL, WAIT, pause_after},
+    routing::GroupSearch,
 };
 
 /// Pause after an error. Also the time between two questions whether a key has expired that is due.
@@ -39,6 +43,7 @@ pub enum Mirrored {
     /// The key was deleted, or has expired.
     Gone(Bytes),
     /// The events so far give the exact state of the range at this position, which was the newest one on a node.
+    /// Over several [units](crate#ranges), each range has the state of a moment of its own, and the revision is the lowest of them.
     Current(WatchPosition),
 }
 
@@ -72,12 +77,8 @@ impl Client {
             ..MirrorState::default()
         };
         let has_limit = range.limit.is_some();
-        let mirror = Mirror {
-            feed: ChangeFeed::new(self, range, None),
-            state,
-            pause: Duration::ZERO,
-            is_listed: false,
-        };
+        let whole = ChangeFeed::new(self, range, None, None);
+        let mirror = Mirror { whole, state, idle: Vec::new(), running: FeedTasks::default(), search: None };
         let next = move |mut mirror: Mirror| async move {
             if has_limit {
                 return Err(Error::Invalid("a mirror cannot have a limit".into()));
@@ -86,7 +87,7 @@ impl Client {
                 if let Some(event) = mirror.state.events.pop_front() {
                     return Ok(Some((event, mirror)));
                 }
-                mirror = in_background(mirror.step()).await?;
+                mirror.step().await?;
             }
         };
         stream::try_unfold(mirror, next).boxed()
@@ -94,122 +95,231 @@ impl Client {
 }
 
 struct Mirror {
-    feed: ChangeFeed,
+    /// Feed of all keys, from which those of the ranges are made.
+    whole: ChangeFeed,
     state: MirrorState,
+    idle: Vec<MirroredRange>,
+    running: FeedTasks<MirroredRange, RangeStep>,
+    /// Refusals since all ranges were current.
+    search: Option<GroupSearch>,
+}
+
+/// Keys of a mirror in one group.
+struct MirroredRange {
+    feed: ChangeFeed,
     /// Pause before the next request.
     pause: Duration,
     /// False at the start, and after a gap.
     is_listed: bool,
-}
-
-impl Mirror {
-    async fn step(mut self) -> Result<Self, Error> {
-        if !self.pause.is_zero() {
-            sleep(self.pause).await;
-        }
-        let page =
-            if self.is_listed { self.feed.next_page(self.state.wait()).await } else { self.list().await };
-        self.pause = page.as_ref().map_or(RETRY_INTERVAL, pause_after);
-        match page {
-            Ok(page) => {
-                let position = WatchPosition { revision: page.through, cluster: self.feed.cluster };
-                self.state.add(page, position);
-                self.is_listed = true;
-            }
-            Err(Error::Compacted { .. }) => self.is_listed = false,
-            Err(error @ (Error::Unreachable { .. } | Error::Deadline { .. })) => {
-                tracing::debug!(%error, "a mirror waits")
-            }
-            Err(error) => return Err(error),
-        }
-        Ok(self)
-    }
-
-    /// Reads the whole range. Returns the differences as a page.
-    async fn list(&mut self) -> Result<WatchPage, Error> {
-        self.feed.after = None;
-        let mut page = self.feed.next_page(Duration::ZERO).await?;
-        // A node that is behind must not take the mirror back.
-        let mut revision = self.state.current.filter(|_| self.feed.is_stale()).unwrap_or(0);
-        let (mut newest, mut from) = (BTreeMap::<Bytes, Change>::new(), None);
-        let mut keep = |changes: Vec<Change>| {
-            for change in changes {
-                if newest.get(&change.key).is_none_or(|known| known.revision < change.revision) {
-                    newest.insert(change.key.clone(), change);
-                }
-            }
-        };
-        loop {
-            let keys = self.feed.keys_from(from).await?;
-            keep(keys.puts);
-            (from, revision) = (keys.next, keys.revision.max(revision));
-            // Also between the pages, because a long listing could outlast the changes that the nodes keep.
-            while page.through < revision {
-                page = self.feed.next_page(PAGE_INTERVAL).await?;
-                keep(std::mem::take(&mut page.changes));
-            }
-            if from.is_none() {
-                break;
-            }
-        }
-        let gone = self.state.keys.keys().filter(|key| !newest.contains_key(*key));
-        page.changes =
-            gone.map(|key| Change { key: key.clone(), revision: page.through, put: None }).collect();
-        page.changes.extend(newest.into_values());
-        Ok(page)
-    }
-}
-
-/// What a mirror has reported, and is about to report.
-#[derive(Default)]
-struct MirrorState {
-    value_bytes_max: Option<u64>,
-    /// Revision and expiry of each key.
-    keys: BTreeMap<Bytes, (Revision, Option<u32>)>,
+    /// True if the last page had the newest changes.
+    is_current: bool,
+    /// Revision of the last such page.
+    current: Option<Revision>,
     by_expiry: BTreeSet<(u32, Bytes)>,
     /// [`WatchPage::log_clock`] of the last page.
     log_clock: u32,
-    /// Revision of the last [`Mirrored::Current`].
-    current: Option<Revision>,
-    events: VecDeque<Mirrored>,
 }
 
-impl MirrorState {
+enum RangeStep {
+    /// The next changes, or all keys if the range was not listed.
+    Page(Box<ChangeFeed>, WatchPage),
+    /// The group lacks some keys. The client has waited for a newer map.
+    Moved(GroupSearch),
+}
+
+impl Mirror {
+    async fn step(&mut self) -> Result<(), Error> {
+        if self.idle.is_empty() && self.running.len() == 0 {
+            self.arrange(None);
+        }
+        while let Some(range) = self.idle.pop() {
+            let request = range.request(self.search, self.state.has_begun);
+            self.running.start(range.feed.span().from, range, request);
+        }
+        let (mut range, step) = poll_fn(|context| self.running.poll_next(context)).await;
+        range.pause = RETRY_INTERVAL;
+        match step {
+            Ok(RangeStep::Page(feed, page)) => {
+                (self.whole.cluster, range.pause) = (feed.cluster, pause_after(&page));
+                range.feed = *feed;
+                self.state.add(&mut range, page);
+                let ranges = self.running.states().chain([&range]);
+                if let Some(revision) =
+                    ranges.map(|range| range.current.filter(|_| range.is_current)).min().flatten()
+                {
+                    self.state.confirm(WatchPosition { revision, cluster: self.whole.cluster });
+                    self.search = None;
+                }
+                self.idle.push(range);
+            }
+            Ok(RangeStep::Moved(search)) => {
+                self.search = Some(search);
+                self.arrange(None);
+            }
+            Err(Error::Compacted { .. }) => self.idle.push(MirroredRange { is_listed: false, ..range }),
+            Err(error @ (Error::Unreachable { .. } | Error::Deadline { .. })) => {
+                tracing::debug!(%error, "a mirror waits");
+                // The group may have handed the keys over before it failed.
+                self.search = None;
+                self.arrange(Some(range));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Gives each range of the map a feed. Keeps the running ones that fit, and `waiting`.
+    fn arrange(&mut self, waiting: Option<MirroredRange>) {
+        let mut missing: BTreeMap<_, _> =
+            self.whole.placed().into_iter().map(|feed| (feed.span().from, feed)).collect();
+        let mut fits = |range: &MirroredRange| {
+            let from = range.feed.span().from;
+            missing.get(&from).is_some_and(|feed| feed.is_like(&range.feed))
+                && missing.remove(&from).is_some()
+        };
+        self.idle.extend(waiting.filter(&mut fits));
+        let outdated: Vec<_> =
+            self.running.states().filter(|range| !fits(range)).map(|range| range.feed.span()).collect();
+        outdated.iter().for_each(|span| self.running.cancel(&span.from));
+        self.idle.extend(missing.into_values().map(MirroredRange::new));
+    }
+}
+
+impl MirroredRange {
+    fn new(feed: ChangeFeed) -> Self {
+        let (pause, by_expiry) = (Duration::ZERO, BTreeSet::new());
+        Self { feed, pause, is_listed: false, is_current: false, current: None, by_expiry, log_clock: 0 }
+    }
+
     /// Returns the time until a key may have expired.
     fn wait(&self) -> Duration {
         let left = self.by_expiry.first().map(|(expiry, _)| expiry.saturating_sub(self.log_clock));
         left.map_or(WAIT, |seconds| Duration::from_secs(seconds.into()).clamp(RETRY_INTERVAL, WAIT))
     }
 
-    fn add(&mut self, page: WatchPage, position: WatchPosition) {
-        page.changes.into_iter().for_each(|change| self.change(change));
-        self.log_clock = page.log_clock;
+    /// Returns the next request. `has_begun`: the mirror has reported a state.
+    fn request(
+        &self,
+        search: Option<GroupSearch>,
+        has_begun: bool,
+    ) -> impl Future<Output = Result<RangeStep, Error>> + use<> {
+        let (mut feed, wait, &Self { pause, is_listed, current, .. }) =
+            (self.feed.clone(), self.wait(), self);
+        // A node that is behind must not take the mirror back. After a move, only the leader knows how far that is.
+        let is_after_move = has_begun && feed.after.is_none();
+        let least = if feed.is_stale() { current.or((!is_after_move).then_some(0)) } else { Some(0) };
+        async move {
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+            match if is_listed { feed.next_page(wait).await } else { Box::pin(list(&mut feed, least)).await }
+            {
+                Err(error) if error.is_moved() => {
+                    let mut search = search.unwrap_or_else(|| GroupSearch::new(feed.client().until()));
+                    feed.pause(&mut search).await.map(|()| RangeStep::Moved(search))
+                }
+                page => Ok(RangeStep::Page(Box::new(feed), page?)),
+            }
+        }
+    }
+}
+
+/// Returns the last change of each key, in order of the keys, as of the revision `least` or later; `None`: the newest one.
+async fn list(feed: &mut ChangeFeed, least: Option<Revision>) -> Result<WatchPage, Error> {
+    feed.after = None;
+    let mut revision = match least {
+        Some(revision) => revision,
+        None => feed.linearizable().next_page(Duration::ZERO).await?.through,
+    };
+    let mut page = feed.next_page(Duration::ZERO).await?;
+    let (mut newest, mut from) = (BTreeMap::<Bytes, Change>::new(), None);
+    let mut keep = |changes: Vec<Change>| {
+        for change in changes {
+            if newest.get(&change.key).is_none_or(|known| known.revision < change.revision) {
+                newest.insert(change.key.clone(), change);
+            }
+        }
+    };
+    loop {
+        let keys = feed.keys_from(from).await?;
+        keep(keys.puts);
+        (from, revision) = (keys.next, keys.revision.max(revision));
+        // Also between the pages, because a long listing could outlast the changes that the nodes keep.
+        while page.through < revision {
+            page = feed.next_page(PAGE_INTERVAL).await?;
+            keep(std::mem::take(&mut page.changes));
+        }
+        if from.is_none() {
+            break;
+        }
+    }
+    Ok(WatchPage { changes: newest.into_values().collect(), ..page })
+}
+
+/// What a mirror has reported, and is about to report.
+#[derive(Default)]
+struct MirrorState {
+    value_bytes_max: Option<u64>,
+    /// Last reported revision of each key, or 0, and its expiry.
+    keys: BTreeMap<Bytes, (Revision, Option<u32>)>,
+    /// True after the first page.
+    has_begun: bool,
+    /// True if a range has advanced since the last [`Mirrored::Current`].
+    has_advanced: bool,
+    events: VecDeque<Mirrored>,
+}
+
+impl MirrorState {
+    fn add(&mut self, range: &mut MirroredRange, page: WatchPage) {
+        let delete = |key: &Bytes| Change { key: key.clone(), revision: page.through, put: None };
+        if !std::mem::replace(&mut range.is_listed, true) {
+            let span = range.feed.span();
+            let known = self
+                .keys
+                .range::<Bytes, _>(&span.from..)
+                .map(|(key, _)| key)
+                .take_while(|key| span.contains(key));
+            let gone =
+                known.filter(|key| page.changes.binary_search_by_key(key, |change| &change.key).is_err());
+            gone.map(delete).collect::<Vec<_>>().into_iter().for_each(|change| self.change(range, change));
+        }
+        page.changes.into_iter().for_each(|change| self.change(range, change));
+        (self.has_begun, range.log_clock, range.is_current) =
+            (true, page.log_clock, page.through == page.newest);
         // Otherwise a key may have got a new time to live in the next page.
-        if page.through != page.newest {
+        if !range.is_current {
             return;
         }
-        while let Some((_, key)) = self.by_expiry.first().filter(|(expiry, _)| *expiry <= page.log_time) {
-            self.change(Change { key: key.clone(), revision: page.through, put: None });
+        while let Some((_, key)) = range.by_expiry.first().filter(|(expiry, _)| *expiry <= page.log_time) {
+            let expired = delete(key);
+            self.change(range, expired);
         }
-        if self.current.replace(page.through) != Some(page.through) {
+        self.has_advanced |= range.current.replace(page.through) != Some(page.through);
+    }
+
+    /// Reports that all ranges are current, if that is news.
+    fn confirm(&mut self, position: WatchPosition) {
+        if std::mem::take(&mut self.has_advanced) {
             self.events.push_back(Mirrored::Current(position));
         }
     }
 
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, range: &mut MirroredRange, change: Change) {
         let before = self.keys.remove(&change.key);
         if let Some((_, Some(expiry))) = before {
-            self.by_expiry.remove(&(expiry, change.key.clone()));
+            range.by_expiry.remove(&(expiry, change.key.clone()));
         }
         let Some(put) = &change.put else {
             return self.events.extend(before.map(|_| Mirrored::Gone(change.key)));
         };
         // A copy, because the key may be a slice of a long message.
         let key = Bytes::copy_from_slice(&change.key);
-        self.by_expiry.extend(put.log_expiry.map(|expiry| (expiry, key.clone())));
-        self.keys.insert(key, (change.revision, put.log_expiry));
+        range.by_expiry.extend(put.log_expiry.map(|expiry| (expiry, key.clone())));
         let lacks_value =
             put.value.is_none() && self.value_bytes_max.is_some_and(|max| put.value_bytes <= max);
+        // After a move, the new group has the value of the same revision.
+        let reported = if lacks_value { before.map_or(0, |(revision, _)| revision) } else { change.revision };
+        self.keys.insert(key, (reported, put.log_expiry));
         if !lacks_value && before.is_none_or(|(revision, _)| revision != change.revision) {
             self.events.push_back(Mirrored::Put(change));
         }

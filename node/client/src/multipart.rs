@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, stream};
 use kv_api::{
     Limit,
     kv::{KvRequest, KvResponse, WriteReply},
@@ -12,7 +12,7 @@ use kv_api::{
         multipart_number,
     },
     once::KeyChange,
-    uploads::{PARTS_MAX, UploadName, UploadTicket, UploadsRequest},
+    uploads::{PARTS_MAX, UploadName, UploadTicket},
 };
 
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
     error::mismatch,
     part_sender::{PartFailure, PartSender},
     retry::Repeat,
+    routing::{PlacedRange, Sought},
     upload::before_join,
     writes::upload_is_gone,
 };
@@ -69,18 +70,13 @@ impl Multipart {
         client: &Client,
         range: Scan,
     ) -> impl Stream<Item = Result<OpenMultipart, Error>> + Send + use<> {
-        let first = (client.clone(), UploadsRequest { from: range.from, to: range.to, after: None });
-        let pages = stream::try_unfold(first, |(client, request)| async move {
-            let call = || KvRequest::Multiparts { request: request.clone() };
-            let take =
-                |response| if let KvResponse::Multiparts(reply) = response { Some(reply) } else { None };
-            let page: Vec<OpenMultipart> = client.call_leader(Repeat::Read, call, take).await?;
-            let Some(after) = page.last().map(|last| last.upload.name.clone()) else {
-                return Ok::<_, Error>(None);
-            };
-            Ok(Some((stream::iter(page).map(Ok), (client, UploadsRequest { after: Some(after), ..request }))))
-        });
-        pages.try_flatten()
+        let take = |response| if let KvResponse::Multiparts(reply) = response { Some(reply) } else { None };
+        client.uploads_in(
+            range.span(),
+            |request| KvRequest::Multiparts { request },
+            take,
+            |found| &found.upload.name,
+        )
     }
 
     /// Returns the ticket.
@@ -96,18 +92,21 @@ impl Multipart {
     pub async fn receipts(&self, parts: RangeInclusive<u16>) -> Result<ReceiptsPage, Error> {
         let (Self { client, ticket }, (first, last)) = (self, parts.into_inner());
         let until = client.until();
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = client.inner.connect(&endpoint, Size::Bulk, until).await?;
-            match connection
-                .call(KvRequest::Receipts { name: ticket.name.clone(), first, last }, until)
-                .await?
-            {
-                KvResponse::Receipts(page) => Ok(page?),
-                _ => Err(mismatch(&connection.endpoint)),
-            }
+        let call = |owner: Arc<PlacedRange>| async move {
+            let attempt = async |endpoint: Arc<Endpoint>| {
+                let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
+                match connection
+                    .call(KvRequest::Receipts { name: ticket.name.clone(), first, last }, until)
+                    .await?
+                {
+                    KvResponse::Receipts(page) => Ok(page?),
+                    _ => Err(mismatch(&connection.endpoint)),
+                }
+            };
+            owner.run(&client.read_route(&owner), Repeat::Read, until, attempt).await
         };
         let page: Option<ReceiptsPage> =
-            client.inner.run(&client.read_route(), Repeat::Read, until, attempt).await?;
+            client.router.follow(Sought::Key(&ticket.name.key), until, call).await?;
         page.filter(|page| page.token == ticket.token).ok_or_else(upload_is_gone)
     }
 
@@ -127,7 +126,7 @@ impl Multipart {
             let Batch(write) = Batch::new()
                 .with(KeyChange::ClaimPiece { ticket: self.ticket.clone(), number: receipt.number() });
             if let WriteReply::Done { .. } =
-                self.client.inner.write(&write, None, self.client.until()).await.map_err(before_join)?.reply
+                self.client.router.write(&write, None, self.client.until()).await.map_err(before_join)?.reply
             {
                 return Ok((PartAttempt { upload: self, receipt }, page.attributes));
             }
@@ -164,7 +163,8 @@ impl PartAttempt<'_> {
         window: &PartWindow,
     ) -> Result<(), Error> {
         let Multipart { client, ticket } = self.upload;
-        let piece_bytes = PART_BYTES.min(client.limits().await?.value_bytes_max.max(1).into());
+        let piece_bytes =
+            PART_BYTES.min(client.limits_for(&ticket.name.key).await?.value_bytes_max.max(1).into());
         let max = piece_bytes * u64::from(RECEIPT);
         if length > max {
             return Err(Error::TooLarge { limit: Limit::Value, max, actual: length });
@@ -214,6 +214,8 @@ fn pieces(
 
 #[cfg(test)]
 mod tests {
+    use futures::TryStreamExt as _;
+
     use super::*;
 
     /// Returns the shortest pieces that it may.

@@ -7,15 +7,18 @@
 //! | the session is dead | without an open attempt, repeat it in a new session; else [`Error::Unknown`] |
 //! | the node has no sessions | without an open attempt, send it without a session; else [`Error::Unknown`] |
 //! | an error that ends the call | with an open attempt, ask for its answer first |
+//! | the node says that the keys have moved | without an open attempt, make a new write in their group; else repeat it |
+//! | the log has refused it, because the keys have moved | make a new write in their group: no attempt can take effect |
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use kv_api::{
     KvError, Limit,
     cause::texts,
     kv::{KvRequest, KvResponse, Revision, WriteReply, WriteRequest},
     limits::BATCH_OPS_MAX,
-    once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId},
+    once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, WriteId},
+    ranges::NOT_OWNED,
 };
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -26,6 +29,7 @@ use crate::{
     endpoints::{Endpoint, Route, Size},
     error::{AttemptFailure, mismatch},
     retry::Repeat,
+    routing::{KeyRouter, PlacedRange, Sought},
     sessions::SessionLease,
     shared::ClientInner,
 };
@@ -58,16 +62,20 @@ enum Ending {
     Answered(Answered),
     /// No further attempt can have this session, for this reason.
     NoSession(String),
+    /// The group lacks the keys, and no attempt can take effect in it.
+    Moved,
 }
 
-/// A write and its attempts. Several may run at a time.
+/// A write and its attempts in one group. Several may run at a time.
 struct OnceCall<'a> {
-    client: &'a ClientInner,
+    client: Arc<PlacedRange>,
     write: &'a AtomicWrite,
     turn: Option<u64>,
+    /// True if the changes are independent, so that they may be in several units.
+    is_each: bool,
     size: Size,
     until: Instant,
-    state: Mutex<Attempts>,
+    state: &'a Mutex<Attempts>,
 }
 
 #[derive(Default)]
@@ -76,6 +84,8 @@ struct Attempts {
     session: Option<SessionLease>,
     /// Number of attempts that were sent, and may take effect.
     open: u32,
+    /// True if the write goes to another group. An attempt that still waits for its connection must not be sent.
+    has_left: bool,
 }
 
 impl Attempts {
@@ -87,37 +97,59 @@ impl Attempts {
     }
 }
 
-impl ClientInner {
-    /// Makes a write. `turn`: see [`OnceRequest::turn`].
+impl KeyRouter {
+    /// Makes a write in the group of its keys. `turn`: see [`OnceRequest::turn`].
     pub(crate) async fn write(
-        &self,
+        self: &Arc<Self>,
         write: &AtomicWrite,
         turn: Option<u64>,
         until: Instant,
     ) -> Result<Answered, Error> {
-        let size = Size::of(write.payload_bytes());
-        let call = OnceCall { client: self, write, turn, size, until, state: Mutex::default() };
-        // The session is an operation of the log entry, too.
-        let ending = if write.ops_count() < u64::from(BATCH_OPS_MAX) {
-            self.run(&Route::Leader, Repeat::WriteAgain, until, |endpoint| call.attempt(endpoint)).await?
-        } else if write.needs_session() {
-            let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
-            return Err(Error::TooLarge { limit: Limit::BatchOps, max, actual });
-        } else {
-            Ending::NoSession(format!("the batch has more than {} operations", BATCH_OPS_MAX - 1))
-        };
-        let answered = match ending {
-            Ending::Answered(answered) => answered,
-            Ending::NoSession(why) => {
-                let is_open = call.state.into_inner().open > 0;
-                // In a box, because it is rare, and would double the size of this future.
-                Answered::plain(Box::pin(self.write_plain(write, is_open, &why, until)).await?)
-            }
-        };
-        self.record_write();
-        Ok(answered)
+        let (size, state) = (Size::of(write.payload_bytes()), &Mutex::<Attempts>::default());
+        let call = |client| OnceCall { client, write, turn, is_each: false, size, until, state }.run();
+        self.follow_write(first_key(write), until, &|| state.lock().open == 0, call).await
     }
 
+    /// Makes independent changes in one group, all or none. If it lacks a key, the caller must divide them anew.
+    pub(crate) async fn write_each(
+        self: &Arc<Self>,
+        owner: &Arc<PlacedRange>,
+        write: &AtomicWrite,
+        until: Instant,
+    ) -> Result<Answered, Error> {
+        let (size, state) = (Size::of(write.payload_bytes()), &Mutex::<Attempts>::default());
+        let call =
+            OnceCall { client: Arc::clone(owner), write, turn: None, is_each: true, size, until, state };
+        let may_leave = || state.lock().open == 0;
+        self.attend(owner, first_key(write), Instant::now()..until, &may_leave, pin!(call.run())).await
+    }
+
+    /// Compares the conditions of a write without changes with the newest state.
+    pub(crate) async fn verify(
+        self: &Arc<Self>,
+        write: &AtomicWrite,
+        until: Instant,
+    ) -> Result<Answered, Error> {
+        self.follow(first_key(write), until, |owner| async move { owner.verify(write, until).await }).await
+    }
+}
+
+fn first_key(write: &AtomicWrite) -> Sought<'_> {
+    let key =
+        write.changes.first().map(KeyChange::key).or_else(|| write.conditions.first().map(Condition::key));
+    Sought::Key(key.map_or(&[], |key| key))
+}
+
+/// Makes the refusal of a log that lacks the keys an error.
+fn if_owned(reply: WriteReply) -> Result<WriteReply, AttemptFailure> {
+    if matches!(reply, WriteReply::Refused { check: NOT_OWNED, .. }) {
+        Err(texts::moved().into())
+    } else {
+        Ok(reply)
+    }
+}
+
+impl ClientInner {
     /// Makes a write without a session. `is_open`: an attempt with a session may have taken effect.
     async fn write_plain(
         &self,
@@ -143,7 +175,7 @@ impl ClientInner {
             let connection = self.connect(&endpoint, Size::of(request.payload_bytes()), until).await?;
             connection.limits.check_write(&request)?;
             match connection.call(KvRequest::Write { request: request.clone() }, until).await? {
-                KvResponse::Write(reply) => Ok(reply?),
+                KvResponse::Write(reply) => if_owned(reply?),
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
@@ -152,8 +184,7 @@ impl ClientInner {
         written.map_err(|error| if is_open { error.after_unknown() } else { error })
     }
 
-    /// Compares the conditions of a write without changes with the newest state.
-    pub(crate) async fn verify(&self, write: &AtomicWrite, until: Instant) -> Result<Answered, Error> {
+    async fn verify(&self, write: &AtomicWrite, until: Instant) -> Result<Answered, Error> {
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = self.connect(&endpoint, Size::of(write.payload_bytes()), until).await?;
             connection.limits.check_atomic_write(write)?;
@@ -162,7 +193,7 @@ impl ClientInner {
                 return Err(AttemptFailure::Final(Error::Failed(why)));
             }
             match connection.call(KvRequest::Verify { write: write.clone() }, until).await? {
-                KvResponse::Verify(reply) => Ok(reply?),
+                KvResponse::Verify(reply) => if_owned(reply?),
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
@@ -171,6 +202,50 @@ impl ClientInner {
 }
 
 impl OnceCall<'_> {
+    async fn run(self) -> Result<Answered, Error> {
+        let (client, write, until) = (&self.client, self.write, self.until);
+        // A session is valid only in its group.
+        *self.state.lock() = Attempts::default();
+        // The session is an operation of the log entry, too.
+        let ending = if write.ops_count() < u64::from(BATCH_OPS_MAX) {
+            client.run(&Route::Leader, Repeat::WriteAgain, until, |endpoint| self.attempt(endpoint)).await?
+        } else if write.needs_session() {
+            let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
+            return Err(Error::TooLarge { limit: Limit::BatchOps, max, actual });
+        } else {
+            Ending::NoSession(format!("the batch has more than {} operations", BATCH_OPS_MAX - 1))
+        };
+        let answered = match ending {
+            Ending::Answered(answered) => answered,
+            Ending::Moved => {
+                self.state.lock().session = None;
+                return Err(Error::moved());
+            }
+            Ending::NoSession(why) => {
+                // Attempts without a session are not counted, so one counts as open all the time.
+                let plain = Attempts { open: 1, ..Attempts::default() };
+                let is_open = std::mem::replace(&mut *self.state.lock(), plain).open > 0;
+                // In a box, because it is rare, and would double the size of this future.
+                Answered::plain(Box::pin(client.write_plain(write, is_open, &why, until)).await?)
+            }
+        };
+        client.record_write();
+        Ok(answered)
+    }
+
+    /// Handles a node that has refused one attempt without its log. That says nothing about other attempts.
+    fn leave_unless_open(&self) -> Result<Ending, AttemptFailure> {
+        let mut state = self.state.lock();
+        if state.open == 0 {
+            state.has_left = true;
+            return Ok(Ending::Moved);
+        }
+        self.client.announce_ranges();
+        Err(AttemptFailure::Again(
+            "the keys have moved, and their former group has not answered an earlier attempt",
+        ))
+    }
+
     async fn attempt(&self, endpoint: Arc<Endpoint>) -> Result<Ending, AttemptFailure> {
         let connection = self.client.connect(&endpoint, self.size, self.until).await?;
         connection.limits.check_atomic_write(self.write)?;
@@ -185,7 +260,12 @@ impl OnceCall<'_> {
         }
         let done = |reply, sums| Ok(Ending::Answered(Answered { reply, sums, had_session: true }));
         let id = self.id_if(|_, _| true);
-        match self.ask(&endpoint, &connection).await? {
+        let reply = match self.ask(&endpoint, &connection).await {
+            Err(failure) if failure.is_moved() => return self.leave_unless_open(),
+            reply => reply?,
+        };
+        match reply {
+            OnceReply::Refused { op: NOT_OWNED, .. } => Ok(Ending::Moved),
             OnceReply::Done { revision, sums } => done(WriteReply::Done { revision }, sums),
             OnceReply::Refused { op, current } => {
                 done(WriteReply::Refused { check: op, current }, Vec::new())
@@ -260,18 +340,24 @@ impl OnceCall<'_> {
     ) -> Result<OnceReply, AttemptFailure> {
         let request = {
             let mut state = self.state.lock();
-            let id = state.session.as_ref().ok_or_else(expired)?.id;
+            let id = state.session.as_ref().filter(|_| !state.has_left).ok_or_else(expired)?.id;
             state.open += 1;
             OnceRequest { id, is_repeated: state.open > 1, write: self.write.clone(), turn: self.turn }
         };
-        let call = |until| connection.call(KvRequest::WriteOnce { request }, until);
+        let request = match self.is_each && connection.knows_ranges() {
+            true => KvRequest::WriteEach { request },
+            false => KvRequest::WriteOnce { request },
+        };
+        let call = |until| connection.call(request, until);
         let answer = match self.write.changes[..] {
             // In a box, because each short write would copy its state.
             [KeyChange::PutPart { .. }] => Box::pin(endpoint.while_bytes_move(self.until, call)).await,
             _ => call(self.until).await,
         };
         let answer = match answer {
-            Ok(KvResponse::WriteOnce(reply)) => reply.map_err(AttemptFailure::from),
+            Ok(KvResponse::WriteOnce(reply) | KvResponse::WriteEach(reply)) => {
+                reply.map_err(AttemptFailure::from)
+            }
             Ok(_) => Err(mismatch(&connection.endpoint)),
             Err(failure) => Err(failure),
         };

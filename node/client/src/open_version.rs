@@ -2,9 +2,11 @@
 //!
 //! `open` passes one read barrier. If the wanted bytes are more than a piece, the node keeps the version until it is
 //! dropped here. A node that does not keep it, such as another one after a failure, opens the same revision.
+//! After a move of the key, its node still sends the pieces. If that fails, the new group opens the same revision.
 
 use std::{
     ops::Range,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -33,6 +35,7 @@ use crate::{
     error::{AttemptFailure, mismatch},
     pieces::{PieceMemory, PieceStream},
     retry::Repeat,
+    routing::{PlacedRange, Sought},
 };
 
 /// Deadline for telling a node that a download has ended. Without that, the node ends it after a time.
@@ -63,8 +66,18 @@ pub(crate) struct OpenVersion {
     /// Revision of the version, once it is open.
     revision: Revision,
     /// Nodes that may keep the version. The last one has answered last.
-    nodes: Mutex<Vec<Arc<Endpoint>>>,
+    nodes: Mutex<Vec<VersionKeeper>>,
+    /// Group that is asked first for a piece.
+    group: Mutex<Arc<PlacedRange>>,
+    /// True if the key has moved to a group that lacks the version.
+    is_left_behind: AtomicBool,
     runtime: Handle,
+}
+
+/// A node that may keep a version.
+struct VersionKeeper {
+    group: Arc<PlacedRange>,
+    endpoint: Arc<Endpoint>,
 }
 
 impl OpenVersion {
@@ -76,6 +89,8 @@ impl OpenVersion {
             at: get.at_revision,
             revision: 0,
             nodes: Mutex::default(),
+            group: Mutex::new(Arc::clone(client.router.home())),
+            is_left_behind: AtomicBool::new(false),
             runtime: Handle::current(),
         }
     }
@@ -121,26 +136,36 @@ impl OpenVersion {
         until: Instant,
     ) -> Result<Option<OpenReply>, Error> {
         let bytes_max = get.range.map_or(u64::MAX, |range| range.length).min(whole_bytes_max.into());
-        let inner = &self.client.inner;
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = inner.connect(&endpoint, Size::of(bytes_max), until).await?;
-            connection.limits.check_stored_key(&get.key)?;
-            match self.open_at(&endpoint, &connection, get.clone(), whole_bytes_max, until).await {
-                Err(failure) if is_unknown_call(&failure) => {
-                    let found =
-                        read_once(&connection, GetRequest { range: old_node_range, ..get.clone() }, until)
-                            .await?;
-                    Ok(found.map(OpenReply::from))
+        let this = &*self;
+        let call = |group: Arc<PlacedRange>| async move {
+            let attempt = async |endpoint: Arc<Endpoint>| {
+                let connection = group.connect(&endpoint, Size::of(bytes_max), until).await?;
+                connection.limits.check_stored_key(&get.key)?;
+                match this.open_at(&group, &endpoint, &connection, get.clone(), whole_bytes_max, until).await
+                {
+                    Err(failure) if failure.is_unknown_call() => {
+                        let found = read_once(
+                            &connection,
+                            GetRequest { range: old_node_range, ..get.clone() },
+                            until,
+                        )
+                        .await?;
+                        Ok(found.map(OpenReply::from))
+                    }
+                    opened => opened,
                 }
-                opened => opened,
-            }
+            };
+            let found = group.run(&this.client.read_route(&group), Repeat::Read, until, attempt).await?;
+            Ok((found, group))
         };
-        let found = inner.run(&self.client.read_route(), Repeat::Read, until, attempt).await?;
+        let (found, group) = this.client.router.follow(Sought::Key(&get.key), until, call).await?;
+        *self.group.get_mut() = group;
         Ok(found.inspect(|opened: &OpenReply| self.revision = opened.found.revision))
     }
 
     async fn open_at(
         &self,
+        group: &Arc<PlacedRange>,
         endpoint: &Arc<Endpoint>,
         connection: &NodeConnection<KvRpc>,
         get: GetRequest,
@@ -148,69 +173,114 @@ impl OpenVersion {
         until: Instant,
     ) -> Result<Option<OpenReply>, AttemptFailure> {
         // Before the call, whose answer may never arrive.
-        self.record(endpoint, true);
+        self.record(group, endpoint, true);
         let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max };
         let found = match call_if_known(connection, KvRequest::Read { request }, until).await {
             Ok(KvResponse::Read(found)) => found.map_err(AttemptFailure::from),
             Ok(_) => Err(mismatch(&connection.endpoint)),
-            Err(failure) if is_unknown_call(&failure) => Err(failure),
+            Err(failure) if failure.is_unknown_call() => Err(failure),
             Err(failure) => return Err(failure),
         };
         let is_kept = matches!(&found, Ok(Some(OpenReply { found, .. })) if !is_whole(&get, &found.value, found.value_bytes));
-        self.record(endpoint, is_kept);
+        self.record(group, endpoint, is_kept);
         found
     }
 
     /// Makes the nearby node of a client keep the version, if another node has opened it, for example during an election.
     /// The download then does not end with that other node.
     pub(crate) async fn move_nearby(&self) {
-        let Some(nearby) = self.client.nearby_endpoint() else { return };
-        if self.nodes.lock().last().is_none_or(|keeper| Arc::ptr_eq(keeper, &nearby)) {
+        let group = self.group.lock().clone();
+        let Some(nearby) = self.client.nearby_endpoint(&group) else { return };
+        if self.nodes.lock().last().is_none_or(|keeper| Arc::ptr_eq(&keeper.endpoint, &nearby)) {
             return;
         }
         let (until, first_byte) = (Instant::now() + MOVE_TIME_MAX, ByteRange { offset: 0, length: 1 });
         let moving = async {
-            let connection = self.client.inner.connect(&nearby, Size::Small, until).await?;
-            self.continue_at(&nearby, &connection, first_byte, until).await
+            let connection = group.connect(&nearby, Size::Small, until).await?;
+            self.continue_at(&group, &nearby, &connection, first_byte, until).await
         };
         if !matches!(Box::pin(moving).await, Ok(Some(_))) {
             // The nearby node may keep it nevertheless, but is not asked first.
-            self.nodes.lock().sort_by_key(|node| !Arc::ptr_eq(node, &nearby));
+            self.nodes.lock().sort_by_key(|node| !Arc::ptr_eq(&node.endpoint, &nearby));
         }
     }
 
-    fn record(&self, endpoint: &Arc<Endpoint>, may_keep: bool) {
+    fn record(&self, group: &Arc<PlacedRange>, endpoint: &Arc<Endpoint>, may_keep: bool) {
         let mut nodes = self.nodes.lock();
-        nodes.retain(|node| node.address != endpoint.address);
-        nodes.extend(may_keep.then(|| Arc::clone(endpoint)));
+        nodes.retain(|node| node.endpoint.address != endpoint.address);
+        nodes.extend(
+            may_keep.then(|| VersionKeeper { group: Arc::clone(group), endpoint: Arc::clone(endpoint) }),
+        );
     }
 
     /// Returns the bytes in a range of the version.
     pub(crate) fn pieces(self, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
+        let group = self.group.lock().clone();
         // The node of a gateway may have been too slow to open the version. If it keeps it, too, no other node can cut the download.
-        if self.client.inner.own_node.is_some() {
-            self.record(&self.client.inner.first_endpoint(), true);
+        if group.own_node.is_some() {
+            self.record(&group, &group.first_endpoint(), true);
         }
         let kept = Arc::new(self);
         memory.read(range, move |piece| Arc::clone(&kept).read(piece))
     }
 
-    /// Reads a piece. It counts as replaced only after each node that may keep the version was asked.
     async fn read(self: Arc<Self>, piece: Range<u64>) -> Result<Bytes, Error> {
         let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
+        let (group, time) = (self.group.lock().clone(), Instant::now()..self.client.until_for(range.length));
+        let may_leave = || !self.is_left_behind.load(Ordering::Relaxed);
+        let read = {
+            let reading = pin!(self.read_in(&group, range));
+            self.client.router.attend(&group, Sought::Key(&self.key), time, &may_leave, reading).await
+        };
+        match read {
+            Err(error) if error.is_moved() => Box::pin(self.read_moved(&group, range)).await,
+            read => read,
+        }
+    }
+
+    /// Reads a piece from the present group of the key. If that lacks the version, only the `former` one can help: its
+    /// node may just have been slow.
+    async fn read_moved(&self, former: &Arc<PlacedRange>, range: ByteRange) -> Result<Bytes, Error> {
+        let call = |group| async move {
+            let piece = self.read_in(&group, range).await?;
+            *self.group.lock() = group;
+            Ok(piece)
+        };
+        match self
+            .client
+            .router
+            .follow(Sought::Key(&self.key), self.client.until_for(range.length), call)
+            .await
+        {
+            Err(error) if error.cause() == Some(Cause::Replaced) => {
+                self.is_left_behind.store(true, Ordering::Relaxed);
+                self.read_in(former, range).await.map_err(|_| error)
+            }
+            read => read,
+        }
+    }
+
+    /// Reads a piece from one group. It counts as replaced only after each node that may keep the version was asked.
+    async fn read_in(&self, group: &Arc<PlacedRange>, range: ByteRange) -> Result<Bytes, Error> {
+        let last = |nodes: &[VersionKeeper]| {
+            nodes
+                .iter()
+                .rfind(|node| node.group.has_group_of(group))
+                .map(|node| node.endpoint.address.clone())
+        };
         // Bounds the rounds: the reads of other pieces add nodes while they ask them.
         let mut asked = Vec::new();
-        let mut keeper = self.nodes.lock().last().map(|node| node.address.clone());
+        let mut keeper = last(&self.nodes.lock());
         loop {
-            let error = match self.read_preferring(keeper.clone(), range).await {
+            let error = match self.read_preferring(group, keeper.clone(), range).await {
                 Err(error) if error.cause() == Some(Cause::Replaced) => error,
                 read => return read,
             };
             asked.extend(keeper);
             let mut nodes = self.nodes.lock();
             // So the next pieces begin with a node that has not failed.
-            nodes.sort_by_key(|node| !asked.contains(&node.address));
-            keeper = nodes.last().map(|node| node.address.clone()).filter(|next| !asked.contains(next));
+            nodes.sort_by_key(|node| !asked.contains(&node.endpoint.address));
+            keeper = last(&nodes).filter(|next| !asked.contains(next));
             if keeper.is_none() {
                 return Err(error);
             }
@@ -218,17 +288,22 @@ impl OpenVersion {
     }
 
     /// Reads a piece from the node that keeps the version, or from another one while that does not answer.
-    async fn read_preferring(&self, keeper: Option<String>, range: ByteRange) -> Result<Bytes, Error> {
+    async fn read_preferring(
+        &self,
+        group: &Arc<PlacedRange>,
+        keeper: Option<String>,
+        range: ByteRange,
+    ) -> Result<Bytes, Error> {
         let (client, misses, is_keeper_lost) = (&self.client, AtomicU32::new(0), AtomicBool::new(false));
         let until = client.until_for(range.length);
         let is_keeper =
             |endpoint: &Endpoint| keeper.as_ref().is_none_or(|keeper| *keeper == endpoint.address);
         let ask = async |endpoint: &Arc<Endpoint>| {
-            let connection = client.inner.connect(endpoint, Size::Bulk, until).await?;
+            let connection = group.connect(endpoint, Size::Bulk, until).await?;
             let reading = |latest| self.read_at(&connection, range, latest);
             let mut found = endpoint.while_bytes_move(until, reading).await?;
             if found.is_none() {
-                found = Box::pin(self.continue_at(endpoint, &connection, range, until)).await?;
+                found = Box::pin(self.continue_at(group, endpoint, &connection, range, until)).await?;
             }
             let is_last = || {
                 is_keeper(endpoint)
@@ -253,8 +328,8 @@ impl OpenVersion {
             }
             answer
         };
-        let route = keeper.clone().map_or_else(|| client.read_route(), Route::Preferring);
-        client.inner.run(&route, Repeat::Read, until, attempt).await
+        let route = keeper.clone().map_or_else(|| client.read_route(group), Route::Preferring);
+        group.run(&route, Repeat::Read, until, attempt).await
     }
 
     /// Returns a piece; `None` if this node does not keep the version.
@@ -268,7 +343,7 @@ impl OpenVersion {
         match call_if_known(connection, request, until).await {
             Ok(KvResponse::Piece(found)) => Ok(self.own(found?)),
             Ok(_) => Err(mismatch(&connection.endpoint)),
-            Err(failure) if is_unknown_call(&failure) => Ok(None),
+            Err(failure) if failure.is_unknown_call() => Ok(None),
             Err(failure) => Err(failure),
         }
     }
@@ -276,6 +351,7 @@ impl OpenVersion {
     /// Makes a node keep the version, and returns a piece; `None` if the node no longer has the version.
     async fn continue_at(
         &self,
+        group: &Arc<PlacedRange>,
         endpoint: &Arc<Endpoint>,
         connection: &NodeConnection<KvRpc>,
         range: ByteRange,
@@ -284,12 +360,13 @@ impl OpenVersion {
         let (key, consistency) = (self.key.clone(), self.client.consistency);
         let get = GetRequest { key, consistency, range: Some(range), at_revision: self.at };
         let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..get.clone() };
-        match self.open_at(endpoint, connection, same, 0, until).await {
+        match self.open_at(group, endpoint, connection, same, 0, until).await {
             Ok(_) => self.read_at(connection, range, until).await,
-            Err(failure) if is_unknown_call(&failure) => {
+            Err(failure) if failure.is_unknown_call() => {
                 Ok(self.own(read_once(connection, get, until).await?))
             }
             Err(AttemptFailure::Answered(KvError::Compacted { .. })) => Ok(None),
+            Err(failure) if failure.is_moved() && self.is_left_behind.load(Ordering::Relaxed) => Ok(None),
             Err(AttemptFailure::Answered(KvError::Invalid(why))) if consistency == Consistency::Stale => {
                 // This node has not received the revision yet.
                 Err(KvError::Unavailable(why).into())
@@ -306,13 +383,12 @@ impl OpenVersion {
 
 impl Drop for OpenVersion {
     fn drop(&mut self) {
-        for node in self.nodes.get_mut().drain(..) {
-            let inner = Arc::clone(&self.client.inner);
+        for VersionKeeper { group, endpoint } in self.nodes.get_mut().drain(..) {
             let request = KvRequest::Close { key: self.key.clone(), download: self.number };
             self.runtime.spawn(async move {
                 let until = Instant::now() + CLOSE_TIME_MAX;
                 let closing =
-                    async { inner.connect(&node, Size::Bulk, until).await?.call(request, until).await };
+                    async { group.connect(&endpoint, Size::Bulk, until).await?.call(request, until).await };
                 if let Err(failure) = closing.await {
                     tracing::debug!(?failure, "a node keeps a download until it is idle");
                 }
@@ -332,14 +408,10 @@ async fn call_if_known(
     }
     let called = connection.call(request, until).await;
     called.inspect_err(|failure| {
-        if is_unknown_call(failure) {
+        if failure.is_unknown_call() {
             connection.refusal_of_downloads.get_or_init(|| failure.clone());
         }
     })
-}
-
-fn is_unknown_call(failure: &AttemptFailure) -> bool {
-    matches!(failure, AttemptFailure::Final(Error::Protocol { .. }))
 }
 
 /// Reads from a node of an earlier version, which keeps nothing between two calls.

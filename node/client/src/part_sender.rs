@@ -162,7 +162,12 @@ impl PartSender {
     async fn send(&self, number: u32, value: Bytes) -> Result<(), PartFailure> {
         let Batch(write) =
             Batch::new().with(KeyChange::PutPart { ticket: self.ticket.clone(), number, value });
-        match self.client.inner.write(&write, None, self.client.until_for(write.payload_bytes())).await?.reply
+        match self
+            .client
+            .router
+            .write(&write, None, self.client.until_for(write.payload_bytes()))
+            .await?
+            .reply
         {
             WriteReply::Done { .. } => Ok(()),
             WriteReply::Refused { .. } => Err(PartFailure::Gone),

@@ -18,6 +18,7 @@ use crate::{
     object::Header,
     open_version::OpenVersion,
     retry::Repeat,
+    routing::{PlacedRange, Sought},
     short_calls::SMALL_BYTES,
 };
 
@@ -93,27 +94,55 @@ impl Client {
 
     /// Returns an answer for each key, with few requests.
     async fn read_short(&self, keys: Vec<Bytes>) -> Result<Vec<ShortRead>, Error> {
-        let mut answers = Vec::with_capacity(keys.len());
-        while answers.len() < keys.len() {
-            let (mut request, mut bytes) = (MultiGetRequest::default(), 0);
-            for key in keys.iter().skip(answers.len()) {
-                bytes += key.len() as u64;
-                if bytes > SMALL_BYTES && !request.gets.is_empty() {
-                    break;
+        let mut answers = vec![None; keys.len()];
+        while let Some((first, _)) = keys.iter().zip(&answers).find(|(_, answer)| answer.is_none()) {
+            let until = self.until();
+            let call = |owner: Arc<PlacedRange>| {
+                let (numbers, request) = self.next_gets(&owner, &keys, &answers);
+                async move { Ok((numbers, self.fetch_many(&owner, &request, until).await?)) }
+            };
+            let (numbers, read) = self.router.follow(Sought::Key(first), until, call).await?;
+            for (number, answer) in numbers.into_iter().zip(read) {
+                if let Some(place) = answers.get_mut(number) {
+                    *place = Some(answer);
                 }
-                let (key, consistency) = (key.clone(), self.consistency);
-                request.gets.push(GetRequest { key, consistency, range: WHOLE, at_revision: NEWEST });
             }
-            answers.extend(self.fetch_many(&request).await?);
         }
-        Ok(answers)
+        Ok(answers.into_iter().flatten().collect())
+    }
+
+    /// Returns a request for the first key without an answer, and for further ones of its group, with their numbers.
+    fn next_gets(
+        &self,
+        owner: &PlacedRange,
+        keys: &[Bytes],
+        answers: &[Option<ShortRead>],
+    ) -> (Vec<usize>, MultiGetRequest) {
+        let (mut numbers, mut request, mut bytes) = (Vec::new(), MultiGetRequest::default(), 0);
+        for (number, (key, answer)) in keys.iter().zip(answers).enumerate() {
+            if answer.is_some() || !numbers.is_empty() && !self.router.is_at(Sought::Key(key), owner) {
+                continue;
+            }
+            bytes += key.len() as u64;
+            if bytes > SMALL_BYTES && !numbers.is_empty() {
+                break;
+            }
+            let (key, consistency) = (key.clone(), self.consistency);
+            request.gets.push(GetRequest { key, consistency, range: WHOLE, at_revision: NEWEST });
+            numbers.push(number);
+        }
+        (numbers, request)
     }
 
     /// Returns the answers to the first gets, at least one.
-    async fn fetch_many(&self, request: &MultiGetRequest) -> Result<Vec<ShortRead>, Error> {
-        let until = self.until();
+    async fn fetch_many(
+        &self,
+        owner: &PlacedRange,
+        request: &MultiGetRequest,
+        until: Instant,
+    ) -> Result<Vec<ShortRead>, Error> {
         let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, Size::Bulk, until).await?;
+            let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
             request.gets.iter().try_for_each(|get| connection.limits.check_stored_key(&get.key))?;
             // Nodes without sessions are older than this call.
             if connection.sessions.is_none() {
@@ -127,7 +156,7 @@ impl Client {
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
-        self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await
+        owner.run(&self.read_route(owner), Repeat::Read, until, attempt).await
     }
 
     /// Reads a value that was not read with others, or that may be the header of a value in parts.
@@ -238,8 +267,20 @@ impl Client {
                 }
             }
         }
+        let call = |owner| self.fetch_from(owner, request, size, until);
+        let found = self.router.follow(Sought::Key(&request.key), until, call).await?;
+        Ok(found.map(|reply| self.value_of(reply)))
+    }
+
+    async fn fetch_from(
+        &self,
+        owner: Arc<PlacedRange>,
+        request: &GetRequest,
+        size: Size,
+        until: Instant,
+    ) -> Result<Option<GetReply>, Error> {
         let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, size, until).await?;
+            let connection = owner.connect(&endpoint, size, until).await?;
             connection.limits.check_stored_key(&request.key)?;
             if size == Size::Small
                 && connection.is_shared()
@@ -252,9 +293,7 @@ impl Client {
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
-        let found: Option<GetReply> =
-            self.inner.run(&self.read_route(), Repeat::Read, until, attempt).await?;
-        Ok(found.map(|reply| self.value_of(reply)))
+        owner.run(&self.read_route(&owner), Repeat::Read, until, attempt).await
     }
 
     fn value_of(&self, reply: GetReply) -> Value {

@@ -240,6 +240,7 @@ impl<'a> RetryState<'a> {
             AttemptFailure::Lost(why) => self.lost(endpoint, why),
             AttemptFailure::Again(why) => self.later(why),
             AttemptFailure::Throttled => self.later("busy: too many requests on this connection"),
+            _ if failure.is_moved() => self.end(Error::moved()),
             AttemptFailure::Answered(error) => self.on_error_answer(endpoint, error),
             AttemptFailure::Final(error) => self.end(error),
             AttemptFailure::Unreadable { endpoint, what } => {

@@ -8,6 +8,7 @@ use futures::{
     stream::{self, BoxStream, StreamExt},
 };
 use kv_api::kv::{Cursor, Item, KvRequest, KvResponse, PreviewRequest, Revision, ScanPage, ScanRequest};
+use kv_api::{Cause, ranges::KeySpan};
 use tokio::{
     runtime::Handle,
     task::{JoinHandle, JoinSet},
@@ -17,8 +18,9 @@ use tokio::{
 use crate::{
     Client, Error, IntoBytes, ScanBounds,
     endpoints::{Endpoint, Route, Size},
-    error::mismatch,
+    error::{AttemptFailure, mismatch},
     retry::Repeat,
+    routing::{PlacedRange, Sought},
 };
 
 /// Maximum time that a finished scan waits until its snapshot is released.
@@ -78,6 +80,15 @@ impl Scan {
         }
     }
 
+    pub(crate) fn span(&self) -> KeySpan {
+        KeySpan { from: self.from.clone(), to: self.to.clone() }
+    }
+
+    /// Returns a scan of other keys with the same settings.
+    pub(crate) fn within(&self, KeySpan { from, to }: KeySpan) -> Self {
+        Self { from, to, ..*self }
+    }
+
     pub(crate) fn is_past(&self) -> bool {
         self.at_revision.is_some()
     }
@@ -129,6 +140,8 @@ impl Client {
     /// The stream ends after the first error. The deadline applies to each page. All pages come from the node
     /// that sent the first one. If that node fails, the scan ends with an error; [`walk`](Client::walk)
     /// continues on another node.
+    ///
+    /// Keys of several [groups](crate#ranges) are read range after range, with a snapshot for each.
     pub fn scan(&self, scan: Scan) -> BoxStream<'static, Result<Item, Error>> {
         stream(self.clone(), scan)
     }
@@ -143,41 +156,78 @@ impl Client {
         stream::try_unfold(walk, |mut walk| async move { Ok(walk.next().await?.map(|item| (item, walk))) })
     }
 
-    /// Reads one page of a scan. `node` is the address of the node that has the snapshot; `None` for the first
-    /// page. Returns the page with the address of the node that sent it.
+    /// Reads the first page of the first range that has keys of the request.
+    async fn first_page(&self, mut request: PageRequest) -> Fetched {
+        let (until, ScanRequest { from, to, at_revision, .. }) = (self.until(), request.scan().clone());
+        let (span, request) = (&KeySpan { from, to }, &request);
+        let sought = match request {
+            PageRequest::Reverse(_) if !span.is_empty() => Sought::Before(span.to.as_deref()),
+            _ => Sought::Key(&span.from),
+        };
+        let call = |owner: Arc<PlacedRange>| async move {
+            // A revision is of one unit. A node checks that only if it sees all bounds, and has all these keys.
+            if at_revision.is_some() && !self.router.is_one_unit(span) {
+                self.router.update_rules(&span.from, until).await?;
+                self.router.check_one_unit(span)?;
+            }
+            let span = if at_revision.is_some() { span.clone() } else { owner.clip(span) };
+            let (page, address) =
+                self.scan_page(&owner, self.read_route(&owner), request.clone(), &span, until).await?;
+            Ok((page, PageSource { owner, address, span }))
+        };
+        self.router.follow(sought, until, call).await
+    }
+
+    /// Reads a page from the node that has its snapshot, even if the keys have moved.
+    async fn later_page(&self, request: PageRequest, node: PageSource) -> Fetched {
+        let route = Route::Only(node.address.clone());
+        match self.scan_page(&node.owner, route, request, &node.span, self.until()).await {
+            Err(error) if error.is_moved() => Err(Error::SnapshotExpired),
+            read => Ok((read?.0, node)),
+        }
+    }
+
+    /// Returns one page of an interval, with the address of the node that sent it.
     async fn scan_page(
         &self,
+        owner: &PlacedRange,
+        route: Route,
         mut request: PageRequest,
-        node: Option<String>,
+        span: &KeySpan,
+        until: Instant,
     ) -> Result<(ScanPage, String), Error> {
-        let until = self.until();
-        request.scan().consistency = self.consistency;
-        let scan = request.scan().clone();
-        let route = node.map_or_else(|| self.read_route(), Route::Only);
+        let scan = request.scan();
+        (scan.from, scan.to, scan.consistency) = (span.from.clone(), span.to.clone(), self.consistency);
+        let scan = scan.clone();
         let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, Size::Bulk, until).await?;
+            let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
             connection.limits.check_scan(&scan)?;
-            match connection.call(request.clone().into(), until).await? {
-                KvResponse::Scan(page) | KvResponse::Preview(page) | KvResponse::Reverse(page) => {
-                    Ok((page?, endpoint.address.clone()))
-                }
-                _ => Err(mismatch(&connection.endpoint)),
+            let (KvResponse::Scan(page) | KvResponse::Preview(page) | KvResponse::Reverse(page)) =
+                connection.call(request.clone().into(), until).await?
+            else {
+                return Err(mismatch(&connection.endpoint));
+            };
+            let is_refused = page.as_ref().is_err_and(|error| error.cause() == Some(Cause::Moved));
+            if is_refused && scan.cursor.is_some() && !connection.knows_ranges() {
+                owner.announce_ranges();
+                return Err(AttemptFailure::Again("a rule for ranges was enforced during the scan"));
             }
+            Ok((page?, endpoint.address.clone()))
         };
-        self.inner.run(&route, Repeat::Read, until, attempt).await
+        owner.run(&route, Repeat::Read, until, attempt).await
     }
 
     /// Releases the snapshot of a scan that ends early. A failure does little harm, because the node releases
     /// unused snapshots after a minute.
-    async fn release_snapshot(&self, node: String, snapshot: u64) {
+    async fn release_snapshot(&self, PageSource { owner, address, .. }: PageSource, snapshot: u64) {
         let until = self.until().min(Instant::now() + RELEASE_DEADLINE);
         let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, Size::Small, until).await?;
+            let connection = owner.connect(&endpoint, Size::Small, until).await?;
             connection.call(KvRequest::Release { snapshot }, until).await
         };
         // After an unknown outcome, a second attempt is not worth its time.
         let repeat = Repeat::WriteOnce;
-        let released = self.inner.run(&Route::Only(node), repeat, until, attempt).await;
+        let released = owner.run(&Route::Only(address), repeat, until, attempt).await;
         if let Err(error) = released {
             tracing::debug!(%error, "the snapshot of a scan was not released");
         }
@@ -223,19 +273,28 @@ impl From<PageRequest> for KvRequest {
     }
 }
 
-/// A page, and the address of the node that sent it.
-type Fetched = Result<(ScanPage, String), Error>;
+/// A page, and the node that sent it.
+type Fetched = Result<(ScanPage, PageSource), Error>;
+
+/// Node that sends the pages of one range.
+#[derive(Clone)]
+struct PageSource {
+    owner: Arc<PlacedRange>,
+    address: String,
+    /// Keys of the scan in this range.
+    span: KeySpan,
+}
 
 /// Snapshot that a node keeps for the next page of a scan.
 struct OpenSnapshot {
     number: u64,
-    /// Address of the node.
-    node: String,
+    node: PageSource,
 }
 
 /// Stream of the items of a scan. Fetches the next page while the caller reads the current one.
 struct Pages {
     client: Client,
+    /// Leaves out the ranges that were read to their end.
     scan: Scan,
     /// Number of items that may still be requested; `None`: no limit.
     left: Option<u64>,
@@ -298,17 +357,24 @@ impl Pages {
     }
 
     /// Makes `page` the current page. Requests the next one or, if the limit is reached, releases the snapshot.
-    fn start_page(&mut self, mut page: ScanPage, node: String) {
+    fn start_page(&mut self, mut page: ScanPage, node: PageSource) {
         if let Some(left) = &mut self.left {
             page.items.truncate(usize::try_from(*left).unwrap_or(usize::MAX));
             *left = left.saturating_sub(page.items.len() as u64);
         }
         self.items = page.items.into_iter();
+        let KeySpan { from, to } = node.span.clone();
         self.snapshot = page.next.as_ref().map(|next| OpenSnapshot { number: next.snapshot, node });
         if self.left == Some(0) {
             self.release_snapshot();
         } else if page.next.is_some() {
             self.request_page(page.next);
+        } else if from != self.scan.from {
+            self.scan.to = Some(from);
+            self.request_page(None);
+        } else if let Some(end) = to.filter(|end| Some(end) != self.scan.to.as_ref()) {
+            self.scan.from = end;
+            self.request_page(None);
         }
     }
 
@@ -343,7 +409,10 @@ impl Pages {
         };
         let client = self.client.clone();
         let node = self.snapshot.as_ref().map(|snapshot| snapshot.node.clone());
-        self.fetch.spawn(async move { client.scan_page(request, node).await });
+        match node {
+            Some(node) => self.fetch.spawn(async move { client.later_page(request, node).await }),
+            None => self.fetch.spawn(async move { client.first_page(request).await }),
+        };
     }
 
     /// Releases the snapshot in a task of its own.

@@ -4,6 +4,8 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use kv_api::{
     kv::{KvRequest, KvResponse},
+    members::BootstrapId,
+    ranges::{MapStamp, MappedGroup},
     transport::{Dialer, Hello, Service, Welcome, client::connect_as},
     users::Token,
 };
@@ -31,7 +33,7 @@ const LEARN_DEADLINE: Duration = Duration::from_secs(5);
 /// Number of watchers of a client that ask again at short intervals.
 pub(crate) const SHORT_WAITS_MAX: usize = 128;
 
-/// State that all clones of a client share.
+/// State that all clones of a client share for one cluster. In a store with ranges, each group has one.
 pub(crate) struct ClientInner {
     endpoints: Endpoints,
     dialer: Arc<dyn Dialer>,
@@ -49,6 +51,8 @@ pub(crate) struct ClientInner {
     pub(crate) short_waits: Semaphore,
     /// What is known about the cluster. Attempts to connect share it.
     cluster: Arc<Mutex<KnownCluster>>,
+    /// Age of the client's map, so that a new connection does not receive the map again. All groups share it.
+    map_stamp: Arc<Mutex<MapStamp>>,
 }
 
 impl ClientInner {
@@ -75,7 +79,41 @@ impl ClientInner {
             value_sizes: ValueSizePredictor::default(),
             short_waits: Semaphore::new(SHORT_WAITS_MAX),
             cluster: Arc::default(),
+            map_stamp: Arc::default(),
         }
+    }
+
+    /// Returns the state for another group of the store, with the same settings.
+    pub(crate) fn for_group(&self, group: &MappedGroup) -> Self {
+        let (own_node, seed) = (None, (!self.numbers_by_clock).then(|| self.random()));
+        Self {
+            process: self.process,
+            cluster: Arc::new(Mutex::new(KnownCluster::of_group(group.cluster))),
+            map_stamp: Arc::clone(&self.map_stamp),
+            ..Self::new(
+                self.endpoints.with_addresses(&group.addresses),
+                Arc::clone(&self.dialer),
+                own_node,
+                self.token.clone(),
+                self.connect_timeout,
+                self.retry_unknown_writes,
+                seed,
+            )
+        }
+    }
+
+    /// Returns the identity of the cluster; all zero while it is not known.
+    pub(crate) fn identity(&self) -> BootstrapId {
+        self.cluster.lock().identity()
+    }
+
+    /// Makes further calls use connections that have told their node that this client knows ranges.
+    pub(crate) fn announce_ranges(&self) {
+        self.cluster.lock().record_ranges();
+    }
+
+    pub(crate) fn set_map_stamp(&self, stamp: MapStamp) {
+        *self.map_stamp.lock() = stamp;
     }
 
     pub(crate) fn endpoint_addresses(&self) -> Vec<String> {
@@ -219,6 +257,7 @@ impl ClientInner {
             endpoint: endpoint.address.clone(),
             timeout: retry::time_for_attempt(until, self.connect_timeout),
             progress: endpoint.progress.clone(),
+            map_stamp: self.map_stamp.lock().clone(),
         };
         let (cluster, address) = (self.cluster.clone(), endpoint.address.clone());
         let nodes = self.endpoints.nodes.clone();

@@ -139,7 +139,7 @@ async fn read_together(
     answers.into_iter().map(Ok).collect()
 }
 
-/// Short writes of one client. A common batch has one session, and is repeated as a whole.
+/// Short writes of one client to one group. A common batch has one session, and is repeated as a whole.
 pub(crate) struct ShortWrites {
     combiner: Combiner<Write, Result<Option<ChangeResult>, Error>>,
     usage: CallCounter,
@@ -236,6 +236,7 @@ async fn write_together<F: Future<Output = Result<(WriteReply, Vec<i64>), Error>
         Ok((WriteReply::Refused { .. }, _)) => vec![Ok(None); count],
         // For example, the user may write only some of the keys.
         Err(error) if count > 1 && error.may_concern_one_call() => vec![Ok(None); count],
+        Err(error) if error.is_moved() => vec![Ok(None); count],
         Err(error) => vec![Err(error); count],
     }
 }

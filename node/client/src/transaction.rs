@@ -182,7 +182,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), if it is of a past
-    /// revision, or if it meets an [object](crate#objects). Otherwise see [`Client::scan`].
+    /// revision or of several [units](crate#ranges), or if it meets an [object](crate#objects). Otherwise see [`Client::scan`].
     pub async fn scan(&self, mut scan: Scan) -> Result<Vec<Item>, Error> {
         if scan.is_past() {
             return Err(Error::Invalid("a transaction cannot read a past revision".into()));
@@ -194,6 +194,9 @@ impl Transaction {
         let deletes = self.log.lock().writes_in(&scan).filter(|(_, written)| written.is_none()).count();
         let wanted = limit.saturating_add(deletes as u64).min(u64::from(RANGE_KEYS_MAX) + 1);
         let mut stored: Vec<Item> = self.client.scan(scan.clone().limit(wanted)).try_collect().await?;
+        // After the scan, which fetches the map if it touches a rule. No node verifies a transaction with one read.
+        self.client.router.update_rules(&scan.from, self.client.until()).await?;
+        self.client.router.check_one_unit(&scan.span())?;
         if stored.len() as u64 > u64::from(RANGE_KEYS_MAX) {
             return Err(Error::Invalid(format!(
                 "a scan in a transaction may read at most {RANGE_KEYS_MAX} keys, including the {deletes} of its range \

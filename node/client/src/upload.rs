@@ -3,12 +3,13 @@
 use std::{fmt::Display, pin::pin, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use futures::{Stream, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
     KvError,
     cause::texts,
     kv::{Expect, KvRequest, KvResponse, Revision},
     once::KeyChange,
+    ranges::KeySpan,
     uploads::{
         LEASE_PART, PARTS_MAX, PartSummary, UnfinishedUpload, UploadName, UploadTicket, UploadsReply,
         UploadsRequest, is_leased, leased_number,
@@ -26,6 +27,7 @@ use crate::{
     error::mismatch,
     part_sender::{PartFailure, PartSender, PartWindow, SentParts},
     retry::Repeat,
+    routing::{PlacedRange, Sought},
     writes::{put, upload_is_gone},
 };
 
@@ -303,7 +305,7 @@ impl Client {
             Started::Stored(parts) => (Content::Parts(parts), None),
             Started::Unsupported(why, parts) => {
                 let (bytes_max, part_bytes) =
-                    (self.limits().await?.value_bytes_max.into(), parts.part_bytes());
+                    (self.limits_for(&key).await?.value_bytes_max.into(), parts.part_bytes());
                 if (ttl, expect) == (Ttl::Never, None)
                     && attributes.is_empty()
                     && length.is_none_or(|length| length > bytes_max)
@@ -369,7 +371,7 @@ impl Client {
         options: PutOptions,
         window: Option<&PartWindow>,
     ) -> Result<Started<R>, Error> {
-        let bytes_max = self.limits().await?.value_bytes_max;
+        let bytes_max = self.limits_for(key).await?.value_bytes_max;
         let mut parts = ValueParts::begin(reader, options.length, bytes_max, window.is_none()).await?;
         match parts.take_short() {
             Some(whole) => Ok(Started::Short(whole)),
@@ -478,7 +480,7 @@ impl Client {
             let first = parts.last().map_or(0, |last| last.number.saturating_add(1));
             let request = || KvRequest::Parts { name: name.clone(), first };
             let take = |response| if let KvResponse::Parts(reply) = response { Some(reply) } else { None };
-            let more = self.call_leader(Repeat::Read, request, take).await?;
+            let more = self.call_leader(&name.key, Repeat::Read, request, take).await?;
             if more.last().is_none_or(|last| !(first..PARTS_MAX).contains(&last.number)) {
                 return Ok(parts);
             }
@@ -491,14 +493,22 @@ impl Client {
     /// # Errors
     /// See [`Client::scan`].
     pub async fn uploads(&self, range: Scan) -> Result<Vec<UnfinishedUpload>, Error> {
-        let (mut request, mut all) =
-            (UploadsRequest { from: range.from.clone(), to: range.to.clone(), after: None }, Vec::new());
-        while let UploadsReply::Listed(more) = self.list_uploads(&request).await?
-            && let Some(last) = more.last()
-        {
-            request.after = Some(last.name.clone());
-            all.extend(more);
-        }
+        let take = |response| match response {
+            KvResponse::Uploads(Ok(UploadsReply::Listed(uploads))) => Some(Ok(uploads)),
+            KvResponse::Uploads(reply) => Some(reply.map(|_| Vec::new())),
+            _ => None,
+        };
+        let listed = self.uploads_in(
+            range.span(),
+            |request| KvRequest::Uploads { request },
+            take,
+            |upload| &upload.name,
+        );
+        let mut all = match listed.try_collect().await {
+            // The node does not know the call.
+            Err(Error::Protocol { .. }) => Vec::new(),
+            uploads => uploads?,
+        };
         match Multipart::list(self, range).map_ok(|found| found.upload).try_collect::<Vec<_>>().await {
             // The node does not know the call.
             Err(Error::Protocol { .. }) => {}
@@ -525,9 +535,18 @@ impl Client {
         Ok(if let UploadsReply::Off(why) = self.list_uploads(&request).await? { Some(why) } else { None })
     }
 
+    /// Lists the uploads of one key.
     async fn list_uploads(&self, request: &UploadsRequest) -> Result<UploadsReply, Error> {
         let take = |response| if let KvResponse::Uploads(reply) = response { Some(reply) } else { None };
-        match self.call_leader(Repeat::Read, || KvRequest::Uploads { request: request.clone() }, take).await {
+        match self
+            .call_leader(
+                &request.from,
+                Repeat::Read,
+                || KvRequest::Uploads { request: request.clone() },
+                take,
+            )
+            .await
+        {
             // The node does not know the call.
             Err(Error::Protocol { endpoint, .. }) => {
                 Ok(UploadsReply::Off(format!("the node at {endpoint} runs an older version of kvnode")))
@@ -542,7 +561,8 @@ impl Client {
     /// See [`Client::delete`].
     pub async fn end_upload(&self, name: UploadName) -> Result<(), Error> {
         let take = |response| if let KvResponse::EndUpload(reply) = response { Some(reply) } else { None };
-        self.call_leader(Repeat::WriteAgain, || KvRequest::EndUpload { name: name.clone() }, take).await
+        self.call_leader(&name.key, Repeat::WriteAgain, || KvRequest::EndUpload { name: name.clone() }, take)
+            .await
     }
 
     async fn end_if_possible(&self, name: UploadName) {
@@ -551,21 +571,68 @@ impl Client {
         }
     }
 
-    /// Makes a call that may be repeated. `take` returns the reply in the response to this call.
-    pub(crate) async fn call_leader<T>(
+    /// Lists uploads of one kind, range after range. `take` returns the page in the response to `call`.
+    pub(crate) fn uploads_in<T: Send + 'static>(
         &self,
+        span: KeySpan,
+        call: fn(UploadsRequest) -> KvRequest,
+        take: fn(KvResponse) -> Option<Result<Vec<T>, KvError>>,
+        name_of: fn(&T) -> &UploadName,
+    ) -> stream::BoxStream<'static, Result<T, Error>> {
+        // Intervals that are left, the next one last, each with its last listed upload. All groups list in the same order.
+        let first: Vec<(KeySpan, Option<UploadName>)> = vec![(span, None)];
+        let pages = stream::try_unfold((self.clone(), first), move |(client, mut left)| async move {
+            let Some((span, after)) = left.pop() else { return Ok::<_, Error>(None) };
+            let until = client.until();
+            let list = |owner: Arc<PlacedRange>| {
+                let part = owner.clip(&span);
+                let request =
+                    UploadsRequest { from: part.from.clone(), to: part.to.clone(), after: after.clone() };
+                async move {
+                    Ok((ask_leader(owner, Repeat::Read, until, || call(request.clone()), take).await?, part))
+                }
+            };
+            let (page, part) = client.router.follow(Sought::Key(&span.from), until, list).await?;
+            if let Some(from) = part.to.clone().filter(|_| part.to != span.to) {
+                left.push((KeySpan { from, to: span.to }, after));
+            }
+            left.extend(page.last().map(|last| (part, Some(name_of(last).clone()))));
+            Ok(Some((stream::iter(page).map(Ok), (client, left))))
+        });
+        pages.try_flatten().boxed()
+    }
+
+    /// Makes a call that may be repeated, in the group of a key. `take` returns the reply in the response to this call.
+    async fn call_leader<T>(
+        &self,
+        key: &[u8],
         repeat: Repeat,
         request: impl Fn() -> KvRequest,
         take: impl Fn(KvResponse) -> Option<Result<T, KvError>>,
     ) -> Result<T, Error> {
         let until = self.until();
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, Size::Bulk, until).await?;
-            Ok(take(connection.call(request(), until).await?)
-                .ok_or_else(|| mismatch(&connection.endpoint))??)
-        };
-        self.inner.run(&Route::Leader, repeat, until, attempt).await
+        self.router
+            .follow(Sought::Key(key), until, |owner| ask_leader(owner, repeat, until, &request, &take))
+            .await
     }
+}
+
+async fn ask_leader<T>(
+    owner: Arc<PlacedRange>,
+    repeat: Repeat,
+    until: Instant,
+    request: impl Fn() -> KvRequest,
+    take: impl Fn(KvResponse) -> Option<Result<T, KvError>>,
+) -> Result<T, Error> {
+    let attempt = async |endpoint: Arc<Endpoint>| {
+        let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
+        match take(connection.call(request(), until).await?).ok_or_else(|| mismatch(&connection.endpoint))? {
+            // The call may run twice, so it follows its key even after an attempt without an answer.
+            Err(error) if error.cause() == Some(crate::Cause::Moved) => Ok(None),
+            reply => Ok(Some(reply?)),
+        }
+    };
+    owner.run(&Route::Leader, repeat, until, attempt).await?.ok_or_else(Error::moved)
 }
 
 /// Returns the error of an upload whose join was not sent. A part may have been stored, but the key is unchanged.

@@ -50,7 +50,7 @@ where
 pub trait ScanBounds<K>: RangeBounds<K> {}
 
 impl<K, R: RangeBounds<K>> ScanBounds<K> for R where
-    rules::Applied<dyn rules::Ranges>: rules::Choose<R, K, Unit = ()>
+    rules::Applied<dyn rules::FullRanges>: rules::Choose<R, K, Unit = ()>
 {
 }
 
@@ -83,7 +83,7 @@ mod rules {
     }
 
     /// `..` has no keys, so any type will do.
-    pub trait Ranges: Choose<RangeFull, [u8; 0], Unit = ()> {}
+    pub trait FullRanges: Choose<RangeFull, [u8; 0], Unit = ()> {}
 
     /// One of the ways to make bytes from a type.
     pub trait Convert<Form> {

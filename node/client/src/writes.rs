@@ -1,8 +1,9 @@
 //! Batches, and calls that write keys.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use kv_api::{
     attributes::Attributes,
     cause::texts::UPLOAD_ENDED,
@@ -11,7 +12,11 @@ use kv_api::{
 };
 
 use crate::{
-    CasOutcome, Client, Error, IntoBytes, Ttl, object::Header, once::Answered, short_calls::SMALL_BYTES,
+    CasOutcome, Client, Error, IntoBytes, Ttl,
+    object::Header,
+    once::Answered,
+    routing::{GroupSearch, Sought},
+    short_calls::SMALL_BYTES,
     values::Shortened,
 };
 
@@ -289,22 +294,72 @@ impl Client {
         Ok(self.submit(&batch.0, None).await?.reply)
     }
 
+    /// Writes independent changes, which may be in several units, with one batch for each group. A batch with conditions, or
+    /// with 65,535 operations for one group, needs one unit, as for [`commit`](Client::commit).
+    ///
+    /// # Errors
+    /// See [`Client::commit`]. If some groups have written their changes, the error [says so](Error::may_have_happened).
+    #[doc(hidden)]
+    pub async fn commit_each(&self, batch: Batch) -> Result<(), Error> {
+        if !batch.0.conditions.is_empty() || batch.0.changes.len() <= 1 {
+            return self.commit(batch).await.map(drop);
+        }
+        let until = self.until_for(batch.payload_bytes());
+        let (mut rest, mut search, mut has_effect) = (batch.0.changes, GroupSearch::new(until), false);
+        loop {
+            let mut shares = BTreeMap::new();
+            // One map for all, so that the changes of a key stay together.
+            let owner_of = self.router.owners();
+            for change in rest.drain(..) {
+                let owner = owner_of(change.key());
+                shares.entry(owner.id()).or_insert((owner, AtomicWrite::default())).1.changes.push(change);
+            }
+            let writing = shares.into_values().map(|(owner, write)| async move {
+                (self.router.write_each(&owner, &write, until).await, owner, write)
+            });
+            let (mut refuser, mut errors) = (None, Vec::new());
+            for (answer, owner, write) in join_all(writing).await {
+                match answer.and_then(|answered| check_changes(&write, answered)) {
+                    Ok(_) => has_effect = true,
+                    Err(error) if error.is_moved() => {
+                        rest.extend(write.changes);
+                        refuser = Some(owner);
+                    }
+                    Err(error) => errors.push(error),
+                }
+            }
+            let round = match (errors.into_iter().max_by_key(Error::may_have_happened), refuser) {
+                (Some(error), _) => Err(error),
+                (None, Some(refuser)) => search.pause(&self.router, &refuser).await,
+                (None, None) => return Ok(()),
+            };
+            let effect = "the keys of other groups were changed";
+            round.map_err(|error| if has_effect { error.after_effect(effect) } else { error })?;
+        }
+    }
+
     /// Makes a write in the way that suits it. Only a condition can have refused it.
     pub(crate) async fn submit(&self, write: &AtomicWrite, turn: Option<u64>) -> Result<Answered, Error> {
         let until = self.until_for(write.payload_bytes());
+        let placed;
         let _writing = match (&write.conditions[..], &write.changes[..]) {
             ([], []) => return Ok(Answered::done(0)),
-            (_, []) => return Box::pin(self.inner.verify(write, until)).await,
+            (_, []) => return Box::pin(self.router.verify(write, until)).await,
             // At some positions of a common batch, such content would count as the header of an object.
             ([], [KeyChange::Put { value, .. }]) if Header::of(value).is_some() => None,
             ([], [change]) if change.payload_bytes() <= SMALL_BYTES && !change.has_parts() => {
+                placed = self.router.has_map().then(|| self.router.owner(Sought::Key(change.key())));
+                let owner = placed.as_ref().unwrap_or(self.router.home());
                 let prepare = || {
-                    let inner = Arc::clone(&self.inner);
+                    let (router, owner) = (Arc::clone(&self.router), Arc::clone(owner));
                     async move |common, until| {
-                        inner.write(&common, None, until).await.map(|written| (written.reply, written.sums))
+                        router
+                            .write_each(&owner, &common, until)
+                            .await
+                            .map(|written| (written.reply, written.sums))
                     }
                 };
-                let writing = self.inner.short_writes.enter();
+                let writing = owner.short_writes.enter();
                 if let Some((revision, sum)) = writing.write(change, until, prepare).await? {
                     return Ok(Answered { sums: Vec::from_iter(sum), ..Answered::done(revision) });
                 }
@@ -312,18 +367,7 @@ impl Client {
             }
             _ => None,
         };
-        let answered = Box::pin(self.inner.write(write, turn, until)).await?;
-        let WriteReply::Refused { check, .. } = answered.reply else { return Ok(answered) };
-        let mut numbered =
-            write.changes.iter().filter(|change| !matches!(change, KeyChange::Describe { .. }));
-        match (check as usize).checked_sub(write.conditions.len()).map(|change| numbered.nth(change)) {
-            None => Ok(answered),
-            Some(Some(KeyChange::Add { key, summand })) => Err(cannot_add(key, *summand)),
-            Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(upload_is_gone()),
-            Some(_) => {
-                Err(Error::Unknown("a node refused a write for a condition that it does not have".into()))
-            }
-        }
+        check_changes(write, Box::pin(self.router.write(write, turn, until)).await?)
     }
 
     /// Sets a key if `expect` holds for it. Keeps its time to live.
@@ -368,6 +412,18 @@ impl Client {
     ) -> Result<CasOutcome, Error> {
         let key = key.into_bytes();
         Ok(self.write(Batch::new().check(key.clone(), expect).delete(key)).await?.into())
+    }
+}
+
+/// Makes a refusal an error, unless a condition has caused it.
+fn check_changes(write: &AtomicWrite, answered: Answered) -> Result<Answered, Error> {
+    let WriteReply::Refused { check, .. } = answered.reply else { return Ok(answered) };
+    let mut numbered = write.changes.iter().filter(|change| !matches!(change, KeyChange::Describe { .. }));
+    match (check as usize).checked_sub(write.conditions.len()).map(|change| numbered.nth(change)) {
+        None => Ok(answered),
+        Some(Some(KeyChange::Add { key, summand })) => Err(cannot_add(key, *summand)),
+        Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(upload_is_gone()),
+        Some(_) => Err(Error::Unknown("a node refused a write for a condition that it does not have".into())),
     }
 }
 

@@ -14,7 +14,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::transport::budget::Account;
-use kv_client::{Browse, BrowseEntry, Change, Client, Error, Item, Scan, Watch, WatchPosition, prefix_end};
+use kv_client::{Browse, BrowseEntry, Change, Client, Error, Item, Scan, StorePosition, Watch, prefix_end};
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -110,7 +110,7 @@ async fn browse(
 pub(super) async fn watch(
     client: &Client,
     prefix: Bytes,
-    after: Option<WatchPosition>,
+    after: Option<StorePosition>,
     headers: &HeaderMap,
     stop: CancellationToken,
 ) -> Result<Response, HttpError> {
@@ -118,14 +118,14 @@ pub(super) async fn watch(
     let last_event = header(headers, "last-event-id").filter(|id| !id.is_empty()).map(str::parse).transpose();
     let last_event = last_event.map_err(|why| HttpError::invalid(format!("Last-Event-ID: {why}")))?;
     let (range, after) = (Scan::prefix(prefix), last_event.or(after));
-    let mut changes = match after {
-        Some(position) => client.resume(range.clone(), position),
+    let mut changes = match &after {
+        Some(position) => client.resume_at(range.clone(), position),
         None => client.watch(range.clone(), None),
     };
     let gone = |why| {
         HttpError::new(StatusCode::GONE, format!("{why}: watch without a position, and list the keys again"))
     };
-    let position = changes.position().await.map_err(|error| match error {
+    let position = changes.store_position().await.map_err(|error| match error {
         Error::Compacted { .. } => gone("no node that answers has the changes after this position"),
         Error::ForeignCluster { .. } => gone("this position is of another cluster"),
         error => error.into(),
@@ -170,11 +170,10 @@ async fn next_events(changes: &mut Watch) -> Option<String> {
     let mut text = String::new();
     while text.is_empty() || changes.has_next() && text.len() < EVENTS_BYTES {
         let next = timeout(CONFIRM_INTERVAL, changes.next()).await;
-        let position = changes.position().await.ok()?;
+        let position = changes.store_position().await.ok()?;
         let Ok(next) = next else { return Some(format!("id: {position}\n\n")) };
         let Change { key, revision, put } = next?.ok()?;
-        let (kind, position) =
-            (if put.is_some() { "put" } else { "delete" }, WatchPosition { revision, ..position });
+        let (kind, position) = (if put.is_some() { "put" } else { "delete" }, position.of_change(revision));
         let data = Value::from(item(&key, revision, put.map(|put| (put.value_bytes, put.expires_at))));
         writeln!(text, "id: {position}\nevent: {kind}\ndata: {data}\n").ok()?;
     }

@@ -8,7 +8,7 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri, Version};
 use bytes::Bytes;
-use kv_client::{Expect, Revision, Ttl, WatchPosition};
+use kv_client::{Expect, Revision, StorePosition, Ttl};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use super::reply::{HttpError, etag, shortened};
@@ -36,7 +36,7 @@ pub(super) enum Action {
     Touch { ttl: Ttl },
     Delete,
     List(ListPage),
-    Watch { after: Option<WatchPosition> },
+    Watch { after: Option<StorePosition> },
     Batch,
 }
 

@@ -120,8 +120,8 @@ impl BodyWriter {
             }
             _ => return Ok(()),
         };
-        // Only a user with the right to write learns the figures. The limits do not hold for objects.
-        if client.can_join_parts(key).await? { Err(refusal) } else { Ok(()) }
+        // Only a user with the right to write learns the figures. The limits do not hold for objects, nor in other groups.
+        if client.can_join_parts(key).await? && client.is_in_home_group(key) { Err(refusal) } else { Ok(()) }
     }
 }
 

@@ -10,6 +10,7 @@ use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     kv::*,
+    ranges::{GroupId, KeySpan, MapReply, MapStamp},
     transport::{
         Acceptor, BoxIo, ClientTransport, Connection, ListenOptions, ServeOptions, Service, Welcome,
         frame::OutFrame, listen, message, serve,
@@ -102,6 +103,23 @@ impl Kv for Echo {
 
     async fn read(self, context: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
         Ok(self.get(context, request.get).await?.map(OpenReply::from))
+    }
+
+    async fn map(self, _: Context, _: MapStamp) -> Result<Option<MapReply>, KvError> {
+        Ok(None)
+    }
+
+    async fn write_each(self, context: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        self.write_once(context, request).await
+    }
+
+    async fn locate(
+        self,
+        _: Context,
+        span: KeySpan,
+        _: Revision,
+    ) -> Result<Vec<(KeySpan, GroupId)>, KvError> {
+        Ok(vec![(span, 1)])
     }
 
     async fn list(

@@ -63,7 +63,7 @@ impl Client {
     async fn convert(&self, key: &Bytes, delete_unused: bool, done: &mut Conversion) -> Result<(), Error> {
         let found = self.look_up(key, NEWEST).await?;
         let version = found.as_ref().map_or(Expect::Absent, |(found, _)| Expect::Revision(found.revision));
-        let (object, limits) = (found.and_then(|(_, object)| object), self.limits().await?);
+        let (object, limits) = (found.and_then(|(_, object)| object), self.limits_for(key).await?);
         let mut unused = ObjectKey { client: self, limits: &limits, key }.parts(|_| true).await?;
         unused.retain(|part| !object.as_ref().is_some_and(|object| object.has_part(&part.key)));
         let (parts, bytes) = (unused.len() as u64, unused.iter().map(|part| part.value_bytes).sum::<u64>());

@@ -125,7 +125,7 @@ impl Client {
             };
             let value_bytes = object.bytes();
             let Range { start: from, end: to } = within(range, value_bytes);
-            let value_bytes_max = self.limits().await?.value_bytes_max;
+            let value_bytes_max = self.limits_for(&key).await?.value_bytes_max;
             if to - from > u64::from(value_bytes_max) {
                 let why =
                     format!("the value has {value_bytes} bytes; read it with `get_stream`, or in parts");

@@ -36,7 +36,7 @@ impl Client {
         parts: impl Stream<Item = Result<ValuePart, Error>>,
         part_bytes: u32,
     ) -> Result<Revision, Error> {
-        let (limits, upload) = (self.limits().await?, rand::random());
+        let (limits, upload) = (self.limits_for(key).await?, rand::random());
         let object = ObjectKey { client: self, limits: &limits, key };
         let stored = parts.enumerate().map(|(number, content)| object.store(upload, number, content));
         let stored: Vec<StoredPart> = match stored.buffered(IN_FLIGHT_MAX).try_collect().await {
@@ -94,7 +94,7 @@ impl Client {
     /// Returns the parts of the object of a key; none for any other value. Call this before the write that replaces the
     /// value, because only the header tells its parts from other keys. Fails only if the cluster does not answer.
     async fn own_parts(&self, key: &Bytes) -> Result<Vec<Item>, Error> {
-        let (client, limits) = (&self.linearizable(), &self.limits().await?);
+        let (client, limits) = (&self.linearizable(), &self.limits_for(key).await?);
         let mut parts = match (ObjectKey { client, limits, key }).parts(|_| true).await {
             Err(error) if error.may_concern_one_call() => Vec::new(),
             parts => parts?,
@@ -117,7 +117,7 @@ impl Client {
         if parts.is_empty() {
             return Ok(());
         }
-        let limits = &self.limits().await?;
+        let limits = &self.limits_for(key).await?;
         let (mut parts, mut is_first) = (parts.into_iter().map(|part| part.key).peekable(), true);
         while let Some(first) = parts.next() {
             let mut batch = Batch::new().check(key.clone(), version).delete(first);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_api::watch::WATCHED_VALUE_BYTES_MAX;
+use kv_api::{ranges::KeySpan, watch::WATCHED_VALUE_BYTES_MAX};
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
@@ -40,7 +40,7 @@ impl PrefixCache {
         let mut following = JoinSet::new();
         following.spawn(follow(client.clone(), prefix.clone(), sender));
         let cache = Self { client: client.clone(), prefix, state, _following: Arc::new(following) };
-        cache.wait_for(0).await.map(|()| cache)
+        cache.reach(0).await.map(|()| cache)
     }
 
     /// Returns the value of a key. Asks the cluster only for a long value, or for a key with another prefix.
@@ -61,8 +61,13 @@ impl PrefixCache {
     /// Waits until the cache has the write with this revision. For a write of other keys, this can take up to 50 s.
     ///
     /// # Errors
-    /// The error that has ended the mirror.
+    /// The error that has ended the mirror. [`Error::Invalid`] if the prefix has several [units](crate#ranges).
     pub async fn wait_for(&self, revision: Revision) -> Result<(), Error> {
+        self.client.router.check_one_unit(&KeySpan::prefix(&self.prefix))?;
+        self.reach(revision).await
+    }
+
+    async fn reach(&self, revision: Revision) -> Result<(), Error> {
         let mut state = self.state.clone();
         let has_it = |state: &Result<CachedKeys, Error>| {
             !state.as_ref().is_ok_and(|keys| keys.revision < Some(revision))

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
+use kv_api::watch::{Change, KeysPage, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     admin::*,
@@ -15,6 +15,7 @@ use kv_api::{
     kv::*,
     members::{BootstrapId, Member, MemberChange, MembersChange},
     once::{AtomicWrite, OnceReply, OnceRequest, SessionGrant, WriteId},
+    ranges::{GroupId, KeySpan, MapReply, MapStamp, RangeCommand, StoreStatus},
     stats::Stats,
     transport::{Connection, ListenOptions, ServeOptions, Service, Welcome, listen_as, serve},
     uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest},
@@ -59,6 +60,8 @@ pub struct Shared {
     pub once_replies: Mutex<VecDeque<Result<Option<OnceReply>, KvError>>>,
     /// All requests of `write_once`.
     pub once_requests: Mutex<Vec<OnceRequest>>,
+    /// Answer to `map`.
+    pub store_map: Mutex<Option<MapReply>>,
 }
 
 impl Default for Fake {
@@ -75,6 +78,7 @@ impl Fake {
             grant: Mutex::default(),
             once_replies: Mutex::default(),
             once_requests: Mutex::default(),
+            store_map: Mutex::default(),
             errors: Mutex::default(),
             log: Mutex::default(),
             gate: Semaphore::new(0),
@@ -155,6 +159,25 @@ impl Kv for Fake {
         Ok(reply.unwrap_or(OnceReply::Done { revision: 100, sums: vec![] }))
     }
 
+    async fn write_each(self, context: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        self.0.log.lock().unwrap().push("each".into());
+        self.write_once(context, request).await
+    }
+
+    async fn map(self, _: Context, _: MapStamp) -> Result<Option<MapReply>, KvError> {
+        self.0.log.lock().unwrap().push("map".into());
+        Ok(self.0.store_map.lock().unwrap().clone())
+    }
+
+    async fn locate(
+        self,
+        _: Context,
+        span: KeySpan,
+        _: Revision,
+    ) -> Result<Vec<(KeySpan, GroupId)>, KvError> {
+        Ok(vec![(span, 1)])
+    }
+
     async fn find_write(self, _: Context, _: WriteId) -> Result<Option<OnceReply>, KvError> {
         self.begin("find", b"").await?;
         self.0.once_replies.lock().unwrap().pop_front().unwrap_or(Ok(None))
@@ -172,8 +195,20 @@ impl Kv for Fake {
         Ok(vec![])
     }
 
-    async fn watch(self, _: Context, _: WatchRequest) -> Result<WatchPage, KvError> {
-        Ok(WatchPage::default())
+    /// Returns a change without a value for each newer key. Never waits.
+    async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
+        let span = KeySpan { from: request.from, to: request.to };
+        self.begin("watch", span.to_string().as_bytes()).await?;
+        let map = self.0.map.lock().unwrap();
+        let mut changes: Vec<_> = map
+            .iter()
+            .map(|(key, &(_, revision))| Change { key: key.clone(), revision, put: None })
+            .collect();
+        changes.sort_by_key(|change| change.revision);
+        let newest = changes.last().map(|last| last.revision).max(request.after).unwrap_or(0);
+        changes
+            .retain(|change| span.contains(&change.key) && change.revision > request.after.unwrap_or(newest));
+        Ok(WatchPage { changes, through: newest, newest, ..WatchPage::default() })
     }
 
     async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {
@@ -481,6 +516,14 @@ impl Admin for Fake {
 
     async fn verify_cold(self, _: Context) -> Result<VerifyReport, KvError> {
         self.begin("verify_cold", b"").await.map(|()| VerifyReport::default())
+    }
+
+    async fn change_ranges(self, _: Context, _: RangeCommand) -> Result<(), KvError> {
+        self.begin("change_ranges", b"").await
+    }
+
+    async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
+        self.begin("store_status", b"").await.map(|()| None)
     }
 
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {

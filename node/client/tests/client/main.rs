@@ -6,6 +6,7 @@ mod calls;
 mod causes;
 mod failures;
 mod fake;
+mod groups;
 mod objects;
 mod once;
 mod scans;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::uploads::UPLOADS_MAX;
-use kv_client::{Batch, Browse, Error, Expect, Multipart, Scan, UserRole, prefix_end};
+use kv_client::{Batch, Browse, Cause, Error, Expect, Multipart, Scan, UserRole, prefix_end};
 
 use super::api::KNOWN_NAME_BYTES_MAX;
 use super::call::{S3Call, empty_response};
@@ -135,12 +135,22 @@ impl S3Call {
             _ => return Err(not_empty()),
         };
         let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
-        let write =
-            AtomicWrite { conditions: vec![is_only_key], changes: vec![KeyChange::Delete { key: marker }] };
+        let write = AtomicWrite {
+            conditions: vec![is_only_key],
+            changes: vec![KeyChange::Delete { key: marker.clone() }],
+        };
         // Before the delete, so that no upload of a new bucket with this name is among them.
         let uploads = Multipart::list(&self.client, Scan::prefix(self.request.key())).take(UPLOADS_MAX);
         let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
-        let deleted = self.client.commit(Batch::from_write(write)).await;
+        let deleted = match self.client.commit(Batch::from_write(write)).await {
+            // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
+            Err(error) if error.cause() == Some(Cause::SpansUnits) => {
+                self.client
+                    .commit(Batch::new().check(marker.clone(), Expect::Revision(newest)).delete(marker))
+                    .await
+            }
+            deleted => deleted,
+        };
         self.api.buckets.remove(bucket);
         match deleted {
             Ok(_) => {

@@ -148,8 +148,8 @@ impl S3Call {
         conditions.commit(&self.client, &key, Batch::new().delete(key.clone())).await
     }
 
-    /// Deletes all objects without a condition in one write, and each other one in a write of its own. If a key is
-    /// denied, the answer has this error as an extension, for the audit log.
+    /// Deletes all objects without a condition in one write for each group, and each other one in a write of its own. If
+    /// a key is denied, the answer has this error as an extension, for the audit log.
     pub(super) async fn delete_objects(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
         self.require_bucket(&self.request.bucket).await?;
         let (mut objects, mut is_quiet) = (Vec::new(), false);

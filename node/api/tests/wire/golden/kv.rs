@@ -14,6 +14,7 @@ pub fn samples() -> Vec<Sample> {
         .chain(writes_with_sessions())
         .chain(uploads())
         .chain(watching())
+        .chain(super::ranges::of_kv())
         .collect()
 }
 

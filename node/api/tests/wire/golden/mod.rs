@@ -11,6 +11,7 @@ mod admin;
 mod frames;
 mod kv;
 mod preamble;
+mod ranges;
 
 use std::io;
 

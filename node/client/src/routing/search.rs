@@ -1,0 +1,161 @@
+//! Takes one call from group to group, until one serves it.
+
+use std::{
+    ops::Range,
+    pin::{Pin, pin},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+
+use super::{KeyRouter, PlacedRange, Sought};
+use crate::{Error, retry::time_for_attempt};
+
+/// Limit of the first pause. It doubles with each further one.
+const PAUSE_BASE: Duration = Duration::from_millis(4);
+/// Maximum pause after a refusal. A hand-over takes a few commits.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// Number of pauses after which a hand-over probably waits for a group that is down. Maps are then requested less often.
+const EAGER_PAUSES: u32 = 16;
+/// Time without an answer from a group after which the others are asked for their maps, again and again.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// Refusals that one call has got from groups that lack its keys.
+#[derive(Clone, Copy)]
+pub(crate) struct GroupSearch {
+    until: Instant,
+    pauses: u32,
+}
+
+impl GroupSearch {
+    pub(crate) fn new(until: Instant) -> Self {
+        Self { until, pauses: 0 }
+    }
+
+    /// Waits until another attempt may succeed, after `refuser` has refused one. Fails at the deadline.
+    pub(crate) async fn pause(
+        &mut self,
+        router: &Arc<KeyRouter>,
+        refuser: &Arc<PlacedRange>,
+    ) -> Result<(), Error> {
+        let mut changed = pin!(router.changed.notified());
+        if router.generation.load(Ordering::Acquire) == refuser.generation() {
+            router.ask(refuser);
+            if self.pauses > 0 {
+                router.ask_in_turn(if self.pauses < EAGER_PAUSES { PAUSE_MAX } else { PATIENCE });
+            }
+            let half = PAUSE_BASE.saturating_mul(1 << self.pauses.min(8)).min(PAUSE_MAX) / 2;
+            let pause = half + Duration::from_micros(refuser.random() % half.as_micros() as u64);
+            self.pauses = self.pauses.saturating_add(1);
+            // On a slow link, a long value would be sent again before the first map has arrived.
+            let end = self.until.min(Instant::now() + PATIENCE);
+            while timeout(pause, changed.as_mut()).await.is_err()
+                && self.pauses == 1
+                && Instant::now() < end
+                && router.fetches.lock().is_running(refuser.id())
+            {}
+        }
+        // An attempt in the last moment would get no answer, and leave the outcome of a write unknown.
+        let margin = if self.pauses > 2 { PAUSE_MAX } else { Duration::ZERO };
+        if Instant::now() + margin < self.until {
+            return Ok(());
+        }
+        let last = format!(
+            "the group at {} does not serve these keys, and no other group is known to have taken them over: see \
+             `kvadmin range list` and `kvadmin cluster health`",
+            refuser.endpoint_addresses().join(", ")
+        );
+        Err(Error::Deadline { may_have_happened: false, last })
+    }
+}
+
+impl KeyRouter {
+    /// Makes a read at the group that serves it.
+    pub(crate) fn follow<T, F: Future<Output = Result<T, Error>>>(
+        self: &Arc<Self>,
+        sought: Sought<'_>,
+        until: Instant,
+        call: impl Fn(Arc<PlacedRange>) -> F,
+    ) -> impl Future<Output = Result<T, Error>> {
+        self.follow_write(sought, until, &|| true, call)
+    }
+
+    /// [`follow`](Self::follow) for a call that may be dropped only while `may_leave` returns true.
+    pub(crate) async fn follow_write<T, F: Future<Output = Result<T, Error>>>(
+        self: &Arc<Self>,
+        sought: Sought<'_>,
+        until: Instant,
+        may_leave: &(dyn Fn() -> bool + Sync),
+        call: impl Fn(Arc<PlacedRange>) -> F,
+    ) -> Result<T, Error> {
+        let mut search = GroupSearch::new(until);
+        loop {
+            let placed = self.has_map().then(|| self.owner(sought));
+            let owner = placed.as_ref().unwrap_or(&self.home);
+            {
+                let calling = pin!(call(Arc::clone(owner)));
+                // In boxes, so that a store without ranges does not pay for the size of these futures.
+                let answer = match placed {
+                    None => calling.await,
+                    Some(_) => {
+                        Box::pin(self.attend(owner, sought, Instant::now()..until, may_leave, calling)).await
+                    }
+                };
+                if !answer.as_ref().is_err_and(Error::is_moved) {
+                    return answer;
+                }
+            }
+            Box::pin(search.pause(self, owner)).await?;
+        }
+    }
+
+    /// Waits for a call to one group. If that does not answer, and the others know a new owner, the result is a refusal:
+    /// a group that was removed or restored cannot send one. An answer is due from the start of `time`.
+    pub(crate) async fn attend<T>(
+        self: &Arc<Self>,
+        owner: &PlacedRange,
+        sought: Sought<'_>,
+        time: Range<Instant>,
+        may_leave: &(dyn Fn() -> bool + Sync),
+        call: Pin<&mut impl Future<Output = Result<T, Error>>>,
+    ) -> Result<T, Error> {
+        if !self.has_map() {
+            return call.await;
+        }
+        let leaving = async {
+            sleep_until(time.start + time_for_attempt(time.end, PATIENCE)).await;
+            Box::pin(self.wait_for_other(owner, sought, may_leave)).await;
+        };
+        let error = tokio::select! {
+            // In a fixed order, so that a simulation is reproducible.
+            biased;
+            answer = call => match answer {
+                Err(error) if error.is_unreachable() => error,
+                answer => return answer,
+            },
+            () = leaving => return Err(Error::moved()),
+        };
+        // Another cluster may answer at the addresses. The call had no effect.
+        let end = time.end.min(Instant::now() + 2 * PATIENCE);
+        let found = Box::pin(timeout_at(end, self.wait_for_other(owner, sought, &|| true))).await;
+        Err(if found.is_ok() && Instant::now() < time.end { Error::moved() } else { error })
+    }
+
+    async fn wait_for_other(
+        self: &Arc<Self>,
+        owner: &PlacedRange,
+        sought: Sought<'_>,
+        may_leave: &(dyn Fn() -> bool + Sync),
+    ) {
+        loop {
+            let changed = self.changed.notified();
+            if !self.is_at(sought, owner) && may_leave() {
+                return;
+            }
+            self.ask_in_turn(PATIENCE);
+            // Without a new map, `may_leave` can change, too.
+            let _ = timeout(PATIENCE / 2, changed).await;
+        }
+    }
+}
