@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use kv_api::ranges::GroupId;
 use kv_client::{Admin, Builder, Client, Error, Tls, Token};
 
 use crate::args::Global;
@@ -90,17 +91,7 @@ impl Context {
     /// # Errors
     /// No node answers, or the certificates or the token cannot be used.
     pub async fn one_node(&self) -> Result<String, Failure> {
-        let client = self.client()?;
-        let quick = client.with_deadline(QUICK_TIMEOUT);
-        for endpoint in &self.global.endpoints {
-            if quick.admin().on(endpoint).members().await.is_ok() {
-                return Ok(endpoint.clone());
-            }
-        }
-        // No node has answered quickly. Wait longer for the first endpoint.
-        let first = self.global.endpoints.first().cloned().unwrap_or_default();
-        client.admin().on(&first).members().await?;
-        Ok(first)
+        first_answering(&self.client()?, &self.global.endpoints).await
     }
 
     /// Returns the node for a command that concerns one node, and its number: the first endpoint that answers. Later
@@ -143,7 +134,22 @@ impl Context {
         &self,
         request: impl AsyncFnOnce(Admin) -> Result<T, Error>,
     ) -> Result<Result<T, Error>, Failure> {
-        let (short, long) = (self.client()?, build(builder(&self.global, Some(LONG_TIMEOUT))?)?);
+        self.long_request_to(None, request).await
+    }
+
+    /// Like [`Self::long_request`], but with `group`, also a request about keys concerns only this group.
+    ///
+    /// # Errors
+    /// The certificates or the token cannot be used, or there is no such group.
+    pub async fn long_request_to<T>(
+        &self,
+        group: Option<GroupId>,
+        request: impl AsyncFnOnce(Admin) -> Result<T, Error>,
+    ) -> Result<Result<T, Error>, Failure> {
+        let (mut short, mut long) = (self.client()?, build(builder(&self.global, Some(LONG_TIMEOUT))?)?);
+        if let Some(group) = group {
+            (short, long) = (short.of_group(group).await?, long.of_group(group).await?);
+        }
         let admin =
             |client: &Client| self.node.iter().fold(client.admin(), |admin, (_, address)| admin.on(address));
         let unreachable = async {
@@ -189,6 +195,23 @@ impl Context {
         }
         Ok(first)
     }
+}
+
+/// Returns the first of these nodes that answers.
+///
+/// # Errors
+/// No node answers.
+pub async fn first_answering(client: &Client, endpoints: &[String]) -> Result<String, Failure> {
+    let quick = client.with_deadline(QUICK_TIMEOUT);
+    for endpoint in endpoints {
+        if quick.admin().on(endpoint).members().await.is_ok() {
+            return Ok(endpoint.clone());
+        }
+    }
+    // No node has answered quickly. Wait longer for the first endpoint.
+    let first = endpoints.first().cloned().unwrap_or_default();
+    client.admin().on(&first).members().await?;
+    Ok(first)
 }
 
 /// Prepares a client. `timeout` applies unless the user has set one; `None`: the default of the client.

@@ -14,7 +14,7 @@ pub enum Exit {
     Usage = 2,
     /// `cluster status`: no majority answers. `cluster health`: there are problems.
     Unhealthy = 3,
-    /// The key, segment, table or user does not exist.
+    /// The key, segment, table, user or group does not exist.
     NotFound = 4,
     /// The command needs `--yes`, or a right that the user lacks. It did nothing.
     Refused = 5,

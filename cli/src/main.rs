@@ -11,6 +11,7 @@ mod cold_storage;
 mod commands;
 mod context;
 mod exit;
+mod groups;
 mod interruption;
 mod keys;
 mod local;

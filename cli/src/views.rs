@@ -2,6 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use kv_api::overview::{GroupOverview, short_size};
 use kv_manifest::{
     ColdClaim, ColdObjectState, Edit, Identity, LogPosition, SealedInfo, SegmentKind, SegmentMeta, TableMeta,
 };
@@ -9,6 +10,7 @@ use kv_vlog::Expiry;
 use serde_json::{Value, json};
 
 use crate::keys;
+use crate::output::Align;
 use crate::output::Base64;
 
 /// Maximum number of characters of a key in text output.
@@ -249,6 +251,33 @@ pub fn edit_text(edit: &Edit) -> String {
 /// Formats a key, cut at [`KEY_WIDTH`] characters.
 pub fn preview(key: &[u8]) -> String {
     keys::preview(key, KEY_WIDTH)
+}
+
+/// Columns of [`group_row`].
+pub const GROUP_COLUMNS: [(&str, Align); 7] = [
+    ("GROUP", Align::Left),
+    ("STATE", Align::Left),
+    ("RANGES", Align::Right),
+    ("LIVE", Align::Right),
+    ("USE", Align::Right),
+    ("FREE", Align::Right),
+    ("WRITES/S", Align::Right),
+];
+
+/// Returns the cells of a group in a table.
+pub fn group_row(group: &GroupOverview) -> Vec<String> {
+    let size = |bytes: Option<u64>| bytes.map_or("-".into(), short_size);
+    let percent =
+        |(live, capacity): (u64, u64)| format!("{:.0} %", 100.0 * live as f64 / capacity.max(1) as f64);
+    vec![
+        group.group.to_string(),
+        group.state.clone(),
+        or_dash(group.ranges),
+        size(group.live_bytes),
+        group.live_bytes.zip(group.capacity_bytes).map_or("-".into(), percent),
+        size(group.free_bytes),
+        or_dash(group.writes_per_s),
+    ]
 }
 
 #[cfg(test)]

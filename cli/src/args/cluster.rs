@@ -299,6 +299,8 @@ fn host(text: &str) -> Result<String, String> {
 pub enum Backup {
     /// Copy the data of a running node. Copies only what the target does not have, so the same command
     /// continues an interrupted backup.
+    ///
+    /// In a store with several groups, waits for running moves, and copies one node of each group.
     Create {
         /// Where the backups are.
         #[command(flatten)]
@@ -399,7 +401,7 @@ pub struct Restore {
 }
 
 /// Parses a number of bytes per second, with or without `/s`.
-fn rate(text: &str) -> Result<u64, String> {
+pub(super) fn rate(text: &str) -> Result<u64, String> {
     match size(text.strip_suffix("/s").unwrap_or(text))? {
         0 => Err("give a rate above 0, for instance 50MiB".into()),
         rate => Ok(rate),

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         "Key",
         &["put", "get", "delete", "scan", "add", "touch", "watch", "history", "uploads", "import", "export"],
     ),
-    ("Cluster", &["top", "stats", "du", "cluster", "bench", "support-bundle"]),
+    ("Cluster", &["top", "stats", "du", "cluster", "group", "range", "bench", "support-bundle"]),
     ("Maintenance", &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub", "cold"]),
     ("Access", &["user", "certs"]),
     ("Data directory", &["check", "report", "find", "manifest", "vlog", "sst", "repair", "recover"]),

@@ -25,7 +25,8 @@ impl Cli {
             Err(error) if error.kind() == ErrorKind::DisplayHelp && is_help_of_offline_command(&error) => {
                 // These commands contact no node, so their help leaves out the options for connections.
                 let hide = |argument: Arg| argument.hide(true);
-                let options = ["endpoints", "timeout", "tls_ca", "tls_cert", "tls_key", "token_file"];
+                let mut options = vec!["endpoints", "timeout", "tls_ca", "tls_cert", "tls_key", "token_file"];
+                options.extend((!error.to_string().contains("Usage: kvadmin restore ")).then_some("group"));
                 return Err(parse_again(&line, &options, hide).unwrap_or(error));
             }
             // Clap would show these options as required if their environment variables are set.

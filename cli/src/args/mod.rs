@@ -6,6 +6,7 @@ mod files;
 mod help;
 mod keys;
 mod lenient;
+mod ranges;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,6 +30,7 @@ pub use keys::{
     Workload, literal,
 };
 pub use lenient::asks_for_json;
+pub use ranges::{GroupAction, MoveKeys, RangeAction};
 
 /// Reads, writes and inspects a kvnode store.
 ///
@@ -36,7 +38,7 @@ pub use lenient::asks_for_json;
 /// backslash. In JSON they are base64.
 ///
 /// Exit codes: 0 done; 1 error; 2 invalid command line; 3 no majority in `cluster status`, or a problem in
-/// `cluster health`; 4 key, segment, table or user not found; 5 needs --yes, or a right that the user lacks;
+/// `cluster health`; 4 key, segment, table, user or group not found; 5 needs --yes, or a right that the user lacks;
 /// 6 damaged or lost data; 7 no answer in time, or no leader.
 #[derive(Debug, Parser)]
 #[command(name = "kvadmin", version, max_term_width = help::WIDTH, arg_required_else_help = true)]
@@ -64,6 +66,10 @@ pub struct Global {
         value_parser = endpoint
     )]
     pub endpoints: Vec<String>,
+
+    /// Run a command on nodes, or a restore, for only this group of the store.
+    #[arg(long, global = true, help_heading = "Options of every command", value_name = "N", value_parser = ranges::group)]
+    pub group: Option<kv_api::ranges::GroupId>,
 
     /// Output format.
     #[arg(
@@ -177,6 +183,12 @@ pub enum Command {
     /// Show and change the cluster and its members.
     #[command(subcommand)]
     Cluster(Cluster),
+    /// Add, list and remove groups: clusters that share the keys of one store.
+    #[command(subcommand)]
+    Group(GroupAction),
+    /// Show and choose which group has which keys.
+    #[command(subcommand)]
+    Range(RangeAction),
     /// Add, list and remove users.
     #[command(subcommand)]
     User(User),

@@ -6,6 +6,7 @@
 //! running/...                                       lease of a running backup or prune
 //! ```
 //! The folder of a file is named after its name, length and identity ([`kv_api::admin::BackupFile`]).
+//! A store with several groups has one catalogue, too. It contains that of each group, so it appears and is pruned as a whole.
 //! A prune deletes old backups, and the parts that no backup needs any more.
 //!
 //! Invariants
@@ -15,11 +16,13 @@
 
 pub mod lease;
 pub mod retention;
+pub mod sources;
 pub mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv_api::admin::{BackupFile, PinnedBackup};
+use kv_api::ranges::{GroupId, KeySpan, SpanSet};
 use kv_manifest::names::{self, FileName};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -28,6 +31,10 @@ use xxhash_rust::xxh3::xxh3_128;
 pub const BACKUPS: &str = "backups";
 /// Version of the format. Programs refuse catalogues of other versions.
 const FORMAT: u32 = 1;
+/// Version of a catalogue with groups. A program that ignored them would prune their files.
+const FORMAT_WITH_GROUPS: u32 = 2;
+/// Start of the `cluster_id` of such a catalogue. So no backup of the first group alone displaces one of the store.
+const STORE: &str = "store:";
 
 /// Contents of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +58,32 @@ pub struct Catalogue {
     pub log_time: u64,
     /// All files of the data directory.
     pub files: Vec<StoredFile>,
+    /// Backups of all groups, if the store has several. Then `files` is empty, and the other fields describe the first group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<GroupBackup>,
+}
+
+/// One group in the backup of a store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupBackup {
+    /// Number of the group.
+    pub group: GroupId,
+    /// Keys that it owned.
+    pub keys: SpanSet,
+    /// Its files.
+    pub catalogue: Catalogue,
+}
+
+/// Returns keys that are in none of these sets, or in two.
+fn without_one_owner<'a>(owned: impl Iterator<Item = &'a SpanSet>) -> Option<KeySpan> {
+    let mut all = SpanSet::default();
+    for keys in owned {
+        if let Some(twice) = keys.spans().iter().find_map(|span| all.within(span).next()) {
+            return Some(twice);
+        }
+        all = all.with(keys);
+    }
+    all.complement().spans().first().cloned()
 }
 
 /// A file of a backup.
@@ -80,11 +113,27 @@ impl Catalogue {
             revision: *revision,
             log_time: *log_time,
             files,
+            groups: Vec::new(),
         }
+    }
+
+    /// Creates the catalogue of a store from those of its groups, in ascending order.
+    pub fn of_store(groups: Vec<GroupBackup>) -> Self {
+        let first = groups.first().map(|first| first.catalogue.clone()).unwrap_or_default();
+        let cluster_id = format!("{STORE}{}", first.cluster_id);
+        Self { format: FORMAT_WITH_GROUPS, cluster_id, files: Vec::new(), groups, ..first }
+    }
+
+    /// Returns the files of all groups.
+    pub fn all_files(&self) -> impl Iterator<Item = &StoredFile> {
+        self.files.iter().chain(self.groups.iter().flat_map(|group| &group.catalogue.files))
     }
 
     /// Returns the cluster for tables and messages: the first 8 digits of its id, and the first 4 of the number.
     pub fn short_cluster(&self) -> String {
+        if let Some(first) = self.groups.first() {
+            return format!("{STORE}{}", first.catalogue.short_cluster());
+        }
         let start = |text: &str, digits| text.get(..digits).unwrap_or(text).to_owned();
         match self.cluster_id.split_once('-') {
             Some((id, number)) => format!("{}-{}", start(id, 8), start(number, 4)),
@@ -99,12 +148,12 @@ impl Catalogue {
 
     /// Sum of the lengths of all files, in bytes.
     pub fn bytes(&self) -> u64 {
-        self.files.iter().map(|file| file.bytes).sum()
+        self.all_files().map(|file| file.bytes).sum()
     }
 
     /// Returns the names of all objects that the backup needs, except the catalogue.
     pub fn objects(&self) -> impl Iterator<Item = String> {
-        self.files.iter().flat_map(StoredFile::parts).map(|part| part.object)
+        self.all_files().flat_map(StoredFile::parts).map(|part| part.object)
     }
 
     /// Encodes the catalogue.
@@ -131,15 +180,20 @@ impl Catalogue {
             return Err(damaged());
         }
         let format = serde_json::from_slice::<Format>(document).map_err(|error| error.to_string())?.format;
-        if format != FORMAT {
+        if ![FORMAT, FORMAT_WITH_GROUPS].contains(&format) {
             return Err(format!(
-                "the catalogue has format {format}, this program reads {FORMAT}: upgrade kvadmin"
+                "the catalogue has format {format}, this program reads up to {FORMAT_WITH_GROUPS}: upgrade kvadmin"
             ));
         }
         let catalogue: Self = serde_json::from_slice(document).map_err(|error| error.to_string())?;
-        match catalogue.files.iter().find(|file| !file.is_valid()) {
-            Some(file) => Err(format!("the catalogue has an invalid file {:?}", file.name)),
-            None => Ok(catalogue),
+        if let Some(file) = catalogue.all_files().find(|file| !file.is_valid()) {
+            return Err(format!("the catalogue has an invalid file {:?}", file.name));
+        }
+        match without_one_owner(catalogue.groups.iter().map(|group| &group.keys)) {
+            Some(span) if format == FORMAT_WITH_GROUPS => {
+                Err(format!("the catalogue has no group, or two, for {span}"))
+            }
+            _ => Ok(catalogue),
         }
     }
 }

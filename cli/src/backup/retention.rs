@@ -174,8 +174,8 @@ fn is_built_again(before: &Catalogue, next: &Catalogue) -> bool {
         return false;
     }
     let shares_files = || {
-        let folders: BTreeSet<&str> = before.files.iter().map(|file| file.folder.as_str()).collect();
-        next.files.iter().any(|file| folders.contains(file.folder.as_str()))
+        let folders: BTreeSet<&str> = before.all_files().map(|file| file.folder.as_str()).collect();
+        next.all_files().any(|file| folders.contains(file.folder.as_str()))
     };
     next.applied < before.applied || (next.applied == before.applied && !shares_files())
 }

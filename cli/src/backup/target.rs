@@ -148,8 +148,9 @@ impl Target {
             if let Ok(found) = &read
                 && !choices.iter().any(|choice| choice.replaces(found))
             {
+                let clusters = found.groups.iter().map(|group| &group.catalogue).chain([found]);
                 choices.push(Choice {
-                    cluster_id: found.cluster_id.clone(),
+                    cluster_ids: clusters.map(|cluster| cluster.cluster_id.clone()).collect(),
                     text: format!("{} of cluster {}", found.backup, found.short_cluster()),
                 });
             }
@@ -214,7 +215,8 @@ fn failure(error: ObjectError) -> Failure {
 
 /// Newest intact backup of a cluster.
 struct Choice {
-    cluster_id: String,
+    /// The cluster; or the store, and each of its groups.
+    cluster_ids: Vec<String>,
     /// Names of the backup and of the cluster.
     text: String,
 }
@@ -223,8 +225,9 @@ impl Choice {
     /// Returns true if an older backup is of the same cluster. If the older one does not have the number of the
     /// bootstrap, it counts as one from before an upgrade.
     fn replaces(&self, older: &Catalogue) -> bool {
-        let id = self.cluster_id.split('-').next();
-        self.cluster_id == older.cluster_id || id == Some(&older.cluster_id)
+        self.cluster_ids
+            .iter()
+            .any(|id| *id == older.cluster_id || id.split('-').next() == Some(&older.cluster_id))
     }
 }
 

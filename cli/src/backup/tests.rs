@@ -22,8 +22,28 @@ fn a_changed_catalogue_is_refused() {
     for name in ["../00000012.seg", "/etc/passwd", "LOCK", "12.seg"] {
         assert!(Catalogue::decode(&encode(name)).unwrap_err().contains("invalid file"));
     }
-    let newer = Catalogue { format: FORMAT + 1, ..read }.encode().unwrap();
+    let newer = Catalogue { format: FORMAT_WITH_GROUPS + 1, ..read }.encode().unwrap();
     assert!(Catalogue::decode(&newer).unwrap_err().contains("upgrade"));
+}
+
+/// Catches: a backup that lacks a group, and counts as whole; a new field in the catalogue of one cluster.
+#[test]
+fn catalogue_of_a_store_has_each_key_once() {
+    let single = Catalogue::new("b".into(), 1, &PinnedBackup::default(), vec![]);
+    assert!(String::from_utf8(single.encode().unwrap()).unwrap().contains("\"log_time\":0,\"files\":[]}\n"));
+    let is_valid = |owned: &[&SpanSet]| {
+        let group = |(group, keys): (_, &&SpanSet)| GroupBackup {
+            group,
+            keys: (*keys).clone(),
+            catalogue: single.clone(),
+        };
+        let store = Catalogue::of_store((1..).zip(owned).map(group).collect());
+        Catalogue::decode(&store.encode().unwrap()) == Ok(store)
+    };
+    let moved = SpanSet::from(KeySpan::prefix(b"\xfe"));
+    let rest = moved.complement();
+    assert!(is_valid(&[&rest, &moved, &SpanSet::default()]));
+    assert!(!is_valid(&[&rest]) && !is_valid(&[&rest, &moved, &moved]) && !is_valid(&[]));
 }
 
 /// Checksum of each part in these tests.

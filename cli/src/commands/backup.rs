@@ -4,23 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_api::admin::{BackupFile, PinnedBackup, READ_BYTES_MAX};
+use kv_api::admin::{BackupFile, READ_BYTES_MAX};
 use kv_api::overview::short_size;
-use kv_client::Admin;
 use kv_objects::PutPayload;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::args::{Backup, Global, Keep};
-use crate::backup::lease::{self, Lease};
+use crate::args::{Backup, Keep};
+use crate::backup::lease::Lease;
 use crate::backup::retention::{self, KeepRules, clock_warnings, is_ahead, new_name, start_time};
+use crate::backup::sources::BackupSource;
 use crate::backup::target::Target;
 use crate::backup::{
-    self, BACKUPS, Catalogue, CataloguePart, MissingPart, StoredFile, StoredParts, checksum,
+    self, BACKUPS, Catalogue, CataloguePart, GroupBackup, MissingPart, StoredFile, StoredParts, checksum,
 };
-use crate::context::{Context, announce_outages};
+use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, TextTable};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
@@ -68,9 +69,8 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
             }
             Err(failure) => return Err(failure),
         };
-        let (files, bytes) = (found.files.len(), found.bytes());
         if context.out.is_json() {
-            documents.push(json!({
+            let json = json!({
                 "backup": found.backup,
                 "created": found.created,
                 "cluster_id": found.cluster_id,
@@ -78,19 +78,18 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
                 "applied": found.applied,
                 "revision": found.revision,
                 "log_time": found.log_time,
-                "files": files,
-                "bytes": bytes,
+                "files": found.all_files().count(),
+                "bytes": found.bytes(),
                 "damage": null,
-            }));
+            });
+            documents.push(with_groups(json, &found));
         } else {
-            let texts = [found.backup.clone(), found.short_cluster(), views::seconds(found.log_time)];
-            let numbers = [found.node_id, found.revision, files as u64].map(|number| number.to_string());
-            table.row(
-                &mut context.out,
-                texts.into_iter().chain(numbers).chain([short_size(bytes)]).collect(),
-            )?;
+            table.row(&mut context.out, row(found.backup.clone(), &found))?;
+            for GroupBackup { group, catalogue, .. } in &found.groups {
+                table.row(&mut context.out, row(format!("  group {group}"), catalogue))?;
+            }
         }
-        listed.push(Catalogue { files: Vec::new(), ..found });
+        listed.push(Catalogue { files: Vec::new(), groups: Vec::new(), ..found });
     }
     if context.out.is_json() {
         context.out.json(&documents)?
@@ -109,6 +108,34 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
         ));
     }
     Ok(exit)
+}
+
+fn row(name: String, found: &Catalogue) -> Vec<String> {
+    let of_cluster = |number| views::or_dash(found.groups.is_empty().then_some(number));
+    vec![
+        name,
+        found.short_cluster(),
+        views::seconds(found.log_time),
+        of_cluster(found.node_id),
+        of_cluster(found.revision),
+        found.all_files().count().to_string(),
+        short_size(found.bytes()),
+    ]
+}
+
+/// Adds the groups of a backup to its document, if it has some.
+fn with_groups(mut json: Value, found: &Catalogue) -> Value {
+    let group_json = |GroupBackup { group, catalogue, .. }: &GroupBackup| {
+        let Catalogue { cluster_id, node_id, revision, log_time, files, .. } = catalogue;
+        json!({
+            "group": group, "cluster_id": cluster_id, "node_id": node_id, "revision": revision, "log_time": log_time,
+            "files": files.len(), "bytes": catalogue.bytes(),
+        })
+    };
+    if let Some(fields) = json.as_object_mut().filter(|_| !found.groups.is_empty()) {
+        fields.insert("groups".into(), found.groups.iter().map(group_json).collect());
+    }
+    json
 }
 
 /// Returns the entry of a backup whose catalogue cannot be read. It has the same fields as the other entries.
@@ -229,71 +256,59 @@ async fn delete_old(target: &Target, retention: KeepRules, lease: &Lease) -> Res
 
 /// Number of parts that are copied or verified at the same time. Each needs memory for one part.
 const PARALLEL: usize = 4;
-/// Default deadline of `begin_backup`, in which the node reads the first and last block of each of its files.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(600);
-/// Deadline of `end_backup` if the node has stopped answering.
-const END_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of times that the target is listed, and the missing parts are copied.
 const ROUNDS: usize = 3;
 
 /// A backup in progress.
-struct Job {
-    admin: Admin,
-    pinned: PinnedBackup,
+struct Job<'a> {
+    sources: &'a [BackupSource],
     target: Target,
     rate_limit: RateLimit,
     /// True if the user expects no backup in the target.
     init: bool,
 }
 
-/// Copies the files of a running node. `init`: this is the first backup there.
+/// Copies the files of a running node of each group. `init`: this is the first backup there.
 async fn create(url: &str, rate: Option<u64>, init: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let node = context.one_node().await?;
-    let client = context.patient_client()?;
-    let admin = client.admin().on(&node);
-    tokio::spawn(announce_outages(Global { endpoints: vec![node.clone()], ..context.global.clone() }));
-    let begin_timeout = context.global.timeout.unwrap_or(BEGIN_TIMEOUT);
-    let pinned = client.with_deadline(begin_timeout).admin().on(&node).begin_backup().await?;
-    let backup_number = pinned.backup;
+    let sources = BackupSource::begin_all(context).await?;
     // `Target::create` may create a missing directory. So call it only after the node has allowed the backup.
     let created = match Target::create(url, init) {
         Ok(target) => {
-            Job { admin: admin.clone(), pinned, target, rate_limit: RateLimit::new(rate), init }
-                .run(context)
-                .await
+            Job { sources: &sources, target, rate_limit: RateLimit::new(rate), init }.run(context).await
         }
         Err(failure) => Err(failure),
     };
-    // If `end_backup` fails, the node releases the files some minutes later.
-    let _ = match &created {
-        // The command has already waited for this node once, so the deadline is short.
-        Err(failure) if failure.exit == Exit::Unreachable => {
-            client.with_deadline(END_TIMEOUT).admin().on(&node).end_backup(backup_number).await
-        }
-        _ => admin.end_backup(backup_number).await,
-    };
+    BackupSource::end_all(&sources, created.as_ref().is_err_and(|failure| failure.exit == Exit::Unreachable))
+        .await;
     let (catalogue, copied) = created?;
     let Catalogue { backup, node_id, applied, revision, log_time, .. } = &catalogue;
-    let (files, bytes) = (catalogue.files.len() as u64, catalogue.bytes());
+    let (files, bytes) = (catalogue.all_files().count() as u64, catalogue.bytes());
     let json = json!({
         "backup": backup, "node_id": node_id, "applied": applied, "revision": revision, "log_time": log_time,
         "files": files, "bytes": bytes, "copied_bytes": copied,
     });
     let files = count(files, "file");
+    let subject = match catalogue.groups.len() {
+        0 => format!("node {node_id}, up to revision {revision}"),
+        groups => format!("all {groups} groups"),
+    };
+    if let Some(group) = context.global.group {
+        message(&format!("this backup has only group {group}: for the whole store, leave out --group"));
+    }
     let text = format!(
-        "backup {backup} of node {node_id}, up to revision {revision}\n{files}, {}; {} copied",
+        "backup {backup} of {subject}\n{files}, {}; {} copied",
         short_size(bytes),
         short_size(copied)
     );
-    context.out.result(&json, &text)?;
+    context.out.result(&with_groups(json, &catalogue), &text)?;
     Ok(Exit::Ok)
 }
 
-impl Job {
+impl Job<'_> {
     /// Creates the backup. Returns its catalogue, and the number of bytes that were copied.
     async fn run(&self, context: &Context) -> Result<(Catalogue, u64), Failure> {
-        let files = self.files().await?;
-        let folders: Vec<String> = files.iter().map(backup::folder).collect();
+        let files = futures::future::try_join_all(self.sources.iter().map(BackupSource::files)).await?;
+        let folders: Vec<String> = files.iter().flatten().map(backup::folder).collect();
         let backups = self.target.backups().await?;
         match (self.init, backups.is_empty()) {
             (true, false) => {
@@ -322,46 +337,27 @@ impl Job {
                 lease.wait_for_prunes().await?;
                 self.copy(&files, context).await
             };
+            let mut pins: FuturesUnordered<_> = self.sources.iter().map(BackupSource::keep_pinned).collect();
             let (stored, copied) = tokio::select! {
                 copied = copying => copied,
-                failure = self.keep_pinned() => Err(failure),
+                Some(failure) = pins.next() => Err(failure),
             }?;
             // If this process was suspended, a prune may have deleted some of the parts.
             lease.check()?;
-            Ok((self.write_catalogue(backup, stored).await?, copied))
+            Ok((self.write_catalogue(&backup, stored).await?, copied))
         });
         let written = written.await;
         lease.release().await;
         written
     }
 
-    async fn files(&self) -> Result<Vec<BackupFile>, Failure> {
-        let mut files: Vec<BackupFile> = Vec::new();
-        loop {
-            let after = files.last().map_or("", |file| &file.name);
-            let next = self.admin.backup_files(self.pinned.backup, after).await?;
-            if next.is_empty() {
-                return Ok(files);
-            }
-            files.extend(next);
-        }
-    }
-
-    /// Keeps the node from releasing the files. Returns only if this fails.
-    async fn keep_pinned(&self) -> Failure {
-        loop {
-            tokio::time::sleep(lease::RENEWAL).await;
-            // Any call keeps the files pinned. The answer to this one is short: it lists the files after the
-            // greatest possible name.
-            if let Err(error) = self.admin.backup_files(self.pinned.backup, "\u{10ffff}").await {
-                return error.into();
-            }
-        }
-    }
-
-    /// Copies all parts that the target does not have. Returns the files with the checksums of their parts,
+    /// Copies all parts that the target does not have. Returns the files of each source with the checksums of their parts,
     /// and the number of bytes that were copied.
-    async fn copy(&self, files: &[BackupFile], context: &Context) -> Result<(Vec<StoredFile>, u64), Failure> {
+    async fn copy(
+        &self,
+        files: &[Vec<BackupFile>],
+        context: &Context,
+    ) -> Result<(Vec<Vec<StoredFile>>, u64), Failure> {
         let progress = ProgressLine::start(context.progress(), "backup", Unit::Bytes, TOTAL_FOLLOWS);
         let mut copied = 0;
         for _ in 0..ROUNDS {
@@ -369,13 +365,23 @@ impl Job {
             let mut stored = StoredParts::default();
             let objects = self.target.list(backup::FILES).await?;
             objects.iter().for_each(|object| stored.add(&object.name, object.bytes));
-            if let Some(files) = backup::stored_files(files, &stored) {
+            if let Some(files) = files.iter().map(|files| backup::stored_files(files, &stored)).collect() {
                 return Ok((files, copied));
             }
-            let missing = backup::missing(files, &stored);
-            let bytes: u64 = missing.iter().map(|part| part.bytes).sum();
+            let mut missing = Vec::new();
+            for (source, files) in self.sources.iter().zip(files) {
+                missing.extend(
+                    backup::missing(files, &stored)
+                        .into_iter()
+                        .enumerate()
+                        .map(|(turn, part)| (turn, source, part)),
+                );
+            }
+            // The groups take turns, so that their disks work at the same time.
+            missing.sort_by_key(|(turn, ..)| *turn);
+            let bytes: u64 = missing.iter().map(|(.., part)| part.bytes).sum();
             progress.add_total(bytes);
-            let copies = missing.iter().map(|part| self.copy_part(part, &progress));
+            let copies = missing.iter().map(|(_, source, part)| self.copy_part(source, part, &progress));
             futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
             copied += bytes;
         }
@@ -383,13 +389,18 @@ impl Job {
             .of(self.target.location()))
     }
 
-    async fn copy_part(&self, part: &MissingPart, progress: &ProgressLine) -> Result<(), Failure> {
+    async fn copy_part(
+        &self,
+        source: &BackupSource,
+        part: &MissingPart,
+        progress: &ProgressLine,
+    ) -> Result<(), Failure> {
         let (mut hash, mut pieces) = (Xxh3::new(), Vec::new());
         let (mut offset, end) = (part.offset, part.offset + part.bytes);
         while offset < end {
             let length = (end - offset).min(u64::from(READ_BYTES_MAX));
             self.rate_limit.wait(length).await;
-            let read = self.admin.read_backup(self.pinned.backup, &part.file, offset, length as u32).await?;
+            let read = source.read(&part.file, offset, length as u32).await?;
             if read.bytes.len() as u64 != length || xxh3_64(&read.bytes) != read.checksum {
                 let why =
                     format!("bytes {offset} to {} have changed on the way from the node", offset + length);
@@ -404,8 +415,8 @@ impl Job {
         self.target.put(&object, pieces.into_iter().collect::<PutPayload>()).await
     }
 
-    async fn write_catalogue(&self, backup: String, files: Vec<StoredFile>) -> Result<Catalogue, Failure> {
-        let catalogue = Catalogue::new(backup, now()?, &self.pinned, files);
+    async fn write_catalogue(&self, backup: &str, files: Vec<Vec<StoredFile>>) -> Result<Catalogue, Failure> {
+        let catalogue = BackupSource::catalogue(self.sources, files, backup, now()?);
         let bytes = catalogue.encode().map_err(|error| Failure::error(error.to_string()))?;
         self.target.put(&format!("{BACKUPS}/{}", catalogue.backup), bytes.into()).await?;
         Ok(catalogue)
@@ -460,7 +471,7 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     for backup in &backups {
         match target.catalogue(backup).await {
             Ok(found) => {
-                for file in &found.files {
+                for file in found.all_files() {
                     parts.extend(file.parts().map(|part| (part.object.clone(), (file.name.clone(), part))));
                 }
             }

@@ -8,6 +8,7 @@ use kv_api::admin::{
     ClusterHealth, ClusterStatus, ContentsReport, DifferingRange, NodeStatus, Problem, Role,
 };
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
+use kv_api::overview::problems_of_other_groups;
 use kv_client::{Admin, Cause, Error};
 use serde::Serialize;
 use serde_json::json;
@@ -155,7 +156,7 @@ async fn health(context: &mut Context) -> Result<Exit, Failure> {
     let (health, notices) = futures::future::join(health, client.admin().notices()).await;
     // An older node does not have the call `notices`.
     let notices = notices.unwrap_or_default();
-    let health = health.map_err(|error| {
+    let mut health = health.map_err(|error| {
         let is_old = matches!(error, Error::Protocol { .. });
         let failure = Failure::from(error);
         if is_old {
@@ -164,6 +165,11 @@ async fn health(context: &mut Context) -> Result<Exit, Failure> {
             failure
         }
     })?;
+    if context.global.group.is_none()
+        && let Some(store) = client.admin().store_status().await?
+    {
+        health.problems.extend(store.problems.iter().cloned().chain(problems_of_other_groups(&store)));
+    }
     let healthy = health.problems.is_empty();
     if context.out.is_json() {
         context.out.json(&HealthJson { healthy, health: &health, notices: &notices })?;

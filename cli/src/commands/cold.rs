@@ -239,9 +239,21 @@ struct HomeRow {
     kept: Option<&'static str>,
 }
 
+/// Returns the folders of the members of all groups, which may have the same `cold.url`.
+async fn homes_of_store(url: &StorageUrl, context: &Context) -> Result<BTreeSet<String>, Failure> {
+    let client = context.client()?;
+    let mut homes = homes_of_members(url, client.admin()).await?;
+    let store = client.admin().store_status().await?.unwrap_or_default();
+    for group in store.groups.into_keys().filter(|group| *group != store.group) {
+        let found = homes_of_members(url, client.of_group(group).await?.admin()).await;
+        homes.extend(found.map_err(|failure| failure.of(format!("group {group}")))?);
+    }
+    Ok(homes)
+}
+
 /// Asks all members for their folders in the object storage at `url`.
-async fn homes_of_members(url: &StorageUrl, context: &Context) -> Result<BTreeSet<String>, Failure> {
-    let (admin, mut homes) = (context.client()?.admin(), BTreeSet::new());
+async fn homes_of_members(url: &StorageUrl, admin: Admin) -> Result<BTreeSet<String>, Failure> {
+    let mut homes = BTreeSet::new();
     for member in admin.members().await? {
         let node = format!("node {}", member.id);
         let status = status_of(&admin.clone().on(&member.addr), false).await;
@@ -259,7 +271,7 @@ async fn homes_of_members(url: &StorageUrl, context: &Context) -> Result<BTreeSe
 
 async fn prune(unused_for: Duration, yes: bool, context: &mut Context) -> Result<Exit, Failure> {
     let url = url_of_node(context).await?;
-    let members = homes_of_members(&url, context).await?;
+    let members = homes_of_store(&url, context).await?;
     let (objects, storage) = (BlockingObjects::open(&url)?, ObjectStorage::open(&url)?);
     let (now, mut rows) = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), Vec::new());
     for found in cold::homes(&objects).map_err(failure)? {

@@ -55,7 +55,7 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
     };
     let Some(version) = version else { return no_such_key("") };
     if version.value == Value::Deleted {
-        return no_such_key(&format!(" (deleted at revision {})", version.seq));
+        return no_such_key(&format!(" (deleted at revision {})", version.revision()));
     }
     if version.expires.is_past(unflushed.time) {
         return no_such_key(&format!(" (expired at {})", views::expiry(version.expires)));
@@ -81,6 +81,11 @@ struct Version {
 }
 
 impl Version {
+    /// Returns the revision that clients see.
+    fn revision(&self) -> u64 {
+        self.metadata.revision().unwrap_or(self.seq)
+    }
+
     fn new(seq: u64, found: InternalValue, table: Option<u64>) -> Self {
         let (expires, value_bytes) = (found.expires(), found.value_bytes());
         let value = match found {
@@ -277,7 +282,7 @@ fn show(
     if context.out.is_json() {
         let mut json = json!({
             "key": Base64(key),
-            "revision": version.seq,
+            "revision": version.revision(),
             "found_in": if version.table.is_some() { "table" } else { "log" },
             "table": version.table,
             "segment": stored.map(|stored| stored.segment).or(cold.map(|cold| cold.segment)),
@@ -326,7 +331,7 @@ fn show(
     let expires = version.expires.time().map_or_else(|| "never".into(), |time| views::seconds(time.into()));
     let lines = [
         ("key", keys::format(key)),
-        ("revision", version.seq.to_string()),
+        ("revision", version.revision().to_string()),
         ("found in", found_in),
         ("value in", place),
         ("length", length),

@@ -25,8 +25,13 @@ const PARALLEL: usize = 16;
 pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure> {
     let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
     // A read with the short default deadline, so that the command fails soon if there is no leader.
-    keys::none_with_prefix(&context.client()?, prefix).await?;
-    let usage = context.long_request(async |admin| admin.prefix_usage(prefix, args.limit).await).await?;
+    let (client, group) = (context.client()?, context.global.group);
+    match group {
+        Some(_) => drop(client.admin().members().await?),
+        None => drop(keys::none_with_prefix(&client, prefix).await?),
+    }
+    let usage =
+        context.long_request_to(group, async |admin| admin.prefix_usage(prefix, args.limit).await).await?;
     let PrefixUsage { groups, other_groups, total, largest } = usage.map_err(failure_of_new_call)?;
     let hint = keys::wildcard_hint(prefix);
     if total.keys == 0 && !hint.is_empty() {

@@ -16,6 +16,7 @@ mod inventory;
 mod manifest;
 mod node;
 mod put;
+mod ranges;
 mod recover;
 mod repair;
 mod report;
@@ -38,6 +39,7 @@ use crate::args::{self, Cli, Cluster, Command};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Output;
+pub use node::{failure_of_new_call, failure_with_advice};
 
 /// Runs a command.
 ///
@@ -55,7 +57,39 @@ pub async fn run(cli: Cli) -> Result<Exit, Failure> {
     result
 }
 
+/// Returns true if a command concerns only the cluster in `--endpoints`, or does so with `--group`.
+fn is_for_one_group(command: &Command) -> bool {
+    match command {
+        Command::Compact(args) => !args.unfinished_uploads,
+        Command::Backup(args::Backup::Create { .. })
+        | Command::Checkpoint(_)
+        | Command::Cluster(_)
+        | Command::Cold(_)
+        | Command::Du(_)
+        | Command::Flush(_)
+        | Command::Scrub(_)
+        | Command::Stats(_)
+        | Command::Status
+        | Command::SupportBundle(_)
+        | Command::Top(_)
+        | Command::User(args::User::List)
+        | Command::Verify(_)
+        | Command::Vlog(_) => true,
+        _ => false,
+    }
+}
+
 async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failure> {
+    if let Some(group) = context.global.group.filter(|_| !matches!(command, Command::Restore(_))) {
+        // Otherwise `delete --all --group 2` would delete the keys of all groups.
+        if !is_for_one_group(&command) {
+            return Err(Failure::new(
+                Exit::Usage,
+                "this command cannot be limited to one group: leave out --group",
+            ));
+        }
+        crate::groups::enter(group, context).await?;
+    }
     match command {
         Command::Put(args) => put::run(args, context).await,
         Command::Get(args) => get::run(args, context).await,
@@ -74,6 +108,8 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Export(args) => export::run(args, context).await,
         Command::Bench(args) => bench::run(args, context).await,
         Command::Cluster(args) => cluster::run(&args, context).await,
+        Command::Group(action) => ranges::group(action, context).await,
+        Command::Range(action) => ranges::range(action, context).await,
         Command::User(command) => users::run(command, context).await,
         Command::Status => cluster::run(&Cluster::Status, context).await,
         Command::Stats(args) => stats::run(&args, context).await,

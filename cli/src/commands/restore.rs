@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use kv_api::ranges::{FIRST_GROUP, GroupId};
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::restore::{ColdRestore, Restored, make_independent};
 use kv_lsm::{ClockOffsets, Environment, StoreError};
@@ -14,7 +15,7 @@ use serde_json::json;
 use crate::args::Restore;
 use crate::backup::retention::CLOCK_ERROR_SECONDS;
 use crate::backup::target::Target;
-use crate::backup::{Catalogue, StoredFile, checksum};
+use crate::backup::{Catalogue, GroupBackup, StoredFile, checksum};
 use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -37,7 +38,8 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let target = Target::open(&args.target.url)?;
     let dir = new_directory(&args.data_dir.unwrap_or_default())?;
     let work = working_directory(&dir)?;
-    let catalogue = chosen(&target, args.at.as_deref()).await?;
+    let whole = chosen(&target, args.at.as_deref()).await?;
+    let catalogue = one_cluster(&whole, context.global.group)?;
     if args.cold.as_ref().is_some_and(|url| url.to_string() == target.location()) {
         return Err(
             Failure::error("is the place of the backups: cold values need one of their own").of("--cold")
@@ -65,7 +67,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let node = args.node_id.unwrap_or(catalogue.node_id);
     let home = cold.home;
     let advised = |failure: Failure| failure.on_full_disk(advice);
-    let restored = fill(&target, &catalogue, &work, node, cold, context).await.map_err(advised)?;
+    let restored = fill(&target, catalogue, &work, node, cold, context).await.map_err(advised)?;
     let cold_files = cold_storage::record_home(&work, home).map_err(advised)?;
     // All data is durable, so the directory gets its final name.
     if work.starts_with(&dir) {
@@ -82,12 +84,12 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let setting = url.map(|url| format!("KVNODE_COLD_URL={url} ")).unwrap_or_default();
     let next =
         format!("{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT");
-    let Catalogue { backup, revision, .. } = &catalogue;
-    let json = json!({
+    let Catalogue { backup, revision, .. } = catalogue;
+    let mut json = json!({
         "backup": backup, "data_dir": dir.to_string(), "node_id": node, "revision": revision, "next": next,
         "applied": restored.applied.map(|at| at.index), "log_time": u64::from(restored.time), "cold_files": cold_files,
     });
-    let lines = [
+    let mut lines = vec![
         format!("restored backup {backup}, up to revision {revision}, to {dir}"),
         format!("Start it without --initial-cluster and --join: {next}"),
         format!(
@@ -96,8 +98,60 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         "Users and tokens are those of the backup, also if they were removed since: check `kvadmin user list`"
             .into(),
     ];
+    if let Some((group, fields)) = context.global.group.zip(json.as_object_mut()) {
+        fields.insert("group".into(), group.into());
+        fields.insert("groups".into(), whole.groups.iter().map(|part| part.group).collect());
+        lines.extend(steps_to_attach(&whole, group));
+    }
     context.out.result(&json, &lines.join("\n"))?;
     Ok(Exit::Ok)
+}
+
+fn steps_to_attach(whole: &Catalogue, group: GroupId) -> [String; 3] {
+    let argument = |group| if group == FIRST_GROUP { String::new() } else { format!(" {group}=HOST:PORT") };
+    let all: String = whole.groups.iter().map(|part| argument(part.group)).collect();
+    let attach = "kvadmin --endpoints HOST:PORT-OF-GROUP-1 group attach";
+    [
+        format!(
+            "This is only group {group} of the groups {}. It serves no keys until its original is stopped, and it is attached.",
+            group_numbers(whole)
+        ),
+        format!("If the other groups still run: {attach}{}", argument(group)),
+        format!("Otherwise restore each with --at {}, start them, and run: {attach}{all}", whole.backup),
+    ]
+}
+
+fn group_numbers(whole: &Catalogue) -> String {
+    whole.groups.iter().map(|part| part.group.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the part of a backup that makes one data directory.
+fn one_cluster(whole: &Catalogue, group: Option<GroupId>) -> Result<&Catalogue, Failure> {
+    match group {
+        Some(group) => Ok(&group_in(whole, group)?.catalogue),
+        None if whole.groups.is_empty() => Ok(whole),
+        None => {
+            let (backup, groups) = (&whole.backup, group_numbers(whole));
+            let why = format!(
+                "backup {backup} has the groups {groups}: restore each to its own directory, with --group N"
+            );
+            Err(Failure::new(Exit::Usage, why))
+        }
+    }
+}
+
+/// Returns one group of a backup.
+///
+/// # Errors
+/// The backup has no such group.
+pub fn group_in(whole: &Catalogue, group: GroupId) -> Result<&GroupBackup, Failure> {
+    whole.groups.iter().find(|part| part.group == group).ok_or_else(|| {
+        let why = match whole.groups.is_empty() {
+            true => "is of a single cluster: leave out --group".into(),
+            false => format!("has no group {group}, only {}", group_numbers(whole)),
+        };
+        Failure::new(Exit::NotFound, format!("backup {} {why}", whole.backup))
+    })
 }
 
 /// Returns the catalogue of the backup `at`, or of the newest one.

@@ -1,23 +1,24 @@
 //! `restore --prefix`: writes some keys of a backup to a running cluster.
 //!
 //! Backup -> temporary data directory -> keys that the cluster lacks. Each key is compared first, so the command can be
-//! repeated after an interruption.
+//! repeated after an interruption. Of a store with several groups, it reads those that had such keys, one at a time.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use kv_api::ranges::{KeySpan, SpanSet};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use kv_client::{Attributes, Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot, StoreError};
+use kv_lsm::{Found, IterOptions, LogTime, Ownership, ScanRange, Snapshot, StoreError};
 use kv_vfs::RealVfs;
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::node::failure_of_new_call;
-use super::restore::{check_space, chosen, fill};
+use super::restore::{check_space, chosen, fill, group_in};
 use crate::args::Restore;
 use crate::backup::Catalogue;
 use crate::backup::target::Target;
@@ -79,6 +80,29 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let catalogue = chosen(&target, args.at.as_deref()).await?;
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     context.client()?.limits().await?;
+    let (span, mut summary) = (KeySpan::prefix(&prefix), Summary::default());
+    let groups = match context.global.group {
+        Some(group) => std::slice::from_ref(group_in(&catalogue, group)?),
+        None => &catalogue.groups,
+    };
+    let owners = groups.iter().filter(|group| group.keys.within(&span).next().is_some());
+    let owners = owners.map(|group| (&group.catalogue, Some(&group.keys)));
+    for (cluster, owned) in owners.chain(groups.is_empty().then_some((&catalogue, None))) {
+        summary = restore_cluster(&args, &prefix, &target, cluster, owned, summary, context).await?;
+    }
+    print(&args, &prefix, &catalogue, summary, context)
+}
+
+/// Writes the keys that one cluster had, and adds them to `summary`. `owned`: its keys, if the backup is of a whole store.
+async fn restore_cluster(
+    args: &Restore,
+    prefix: &Bytes,
+    target: &Target,
+    catalogue: &Catalogue,
+    owned: Option<&SpanSet>,
+    summary: Summary,
+    context: &Context,
+) -> Result<Summary, Failure> {
     let dir = args.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
     let dir = dir.join(format!("kvadmin-restore-{:016x}", rand::random::<u64>()));
     offline::require_outside(&dir)?;
@@ -86,9 +110,10 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         .map_err(|failure| failure.and(": name another directory with --temp-dir"))?;
     kv_vfs::create_dir(&RealVfs, &dir)?;
     let unfinished = UnfinishedDirectory::new(dir.clone());
-    fill(&target, &catalogue, &dir, catalogue.node_id, Default::default(), context).await?;
+    fill(target, catalogue, &dir, catalogue.node_id, Default::default(), context).await?;
     let store = kv_lsm::restore::open_copy(&environment(), &dir).map_err(failure)?;
     let copier = Arc::new(Copier {
+        owned: owned.cloned().unwrap_or_else(|| keys_of_cluster(Ownership::of(&store).as_deref(), prefix)),
         client: context.patient_client()?,
         contents: store.snapshot(),
         clock_ahead: store.clock_offsets().unwrap_or_default().wall_offset_ms / 1000,
@@ -97,12 +122,25 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         budget: Budget::new(PARALLEL, BYTES_MAX),
     });
     let progress = ProgressLine::start(context.progress(), "restore", Unit::Bytes, TOTAL_FOLLOWS);
-    let copied = copy_all(&copier, prefix.clone(), &progress).await;
+    let copied = copy_all(&copier, prefix.clone(), summary, &progress).await;
     drop(progress);
     store.stop();
     drop(unfinished);
-    let summary = copied.map_err(|failure| failure.and("; run the command again to go on"))?;
-    print(&args, &prefix, &catalogue, summary, context)
+    copied.map_err(|failure| failure.and("; run the command again to go on"))
+}
+
+/// Returns the keys that the cluster of a backup served. Warns if other groups had some with the prefix.
+fn keys_of_cluster(ownership: Option<&Ownership>, prefix: &[u8]) -> SpanSet {
+    let Some(ownership) = ownership else { return KeySpan::default().into() };
+    let owned: SpanSet = ownership
+        .writable()
+        .iter()
+        .map(|range| KeySpan { from: range.from.clone(), to: range.to.clone() })
+        .collect();
+    if !owned.covers(&KeySpan::prefix(prefix)) {
+        message("this backup has only one group of a store, which did not own all keys with the prefix");
+    }
+    owned
 }
 
 fn print(
@@ -142,7 +180,12 @@ fn print(
     Ok(if different == 0 { Exit::Ok } else { Exit::Error })
 }
 
-async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) -> Result<Summary, Failure> {
+async fn copy_all(
+    copier: &Arc<Copier>,
+    prefix: Bytes,
+    summary: Summary,
+    progress: &ProgressLine,
+) -> Result<Summary, Failure> {
     let found = copier.keys(prefix).map(|found| async {
         let (key, bytes) = found?;
         let (done, bytes) = match copier.copy(&key).await {
@@ -168,7 +211,7 @@ async fn copy_all(copier: &Arc<Copier>, prefix: Bytes, progress: &ProgressLine) 
         sum.bytes += bytes;
         Ok(sum)
     };
-    found.buffer_unordered(PARALLEL).try_fold(Summary::default(), add).await
+    found.buffer_unordered(PARALLEL).try_fold(summary, add).await
 }
 
 /// First bytes of a value in a backup.
@@ -185,6 +228,8 @@ struct Copier {
     client: Client,
     /// The contents of the backup.
     contents: Snapshot,
+    /// Other keys are outdated or incomplete copies of a move.
+    owned: SpanSet,
     /// Time by which the clock was ahead of log time when the backup was created, in seconds.
     clock_ahead: i64,
     overwrite: bool,
@@ -207,7 +252,9 @@ impl Copier {
                     Ok(false) => return,
                     Err(error) => Err(failure(error)),
                 };
-                if matches!(found, Ok((key, _)) if key.starts_with(RESERVED_PREFIX) || copier.is_part(key)) {
+                if found.as_ref().is_ok_and(|(key, _)| {
+                    key.starts_with(RESERVED_PREFIX) || !copier.owned.contains(key) || copier.is_part(key)
+                }) {
                     continue;
                 }
                 let is_last = found.is_err();
@@ -229,11 +276,12 @@ impl Copier {
     fn read_head(&self, key: &[u8]) -> Result<Option<BackupHead>, StoreError> {
         let Some(found) = self.contents.get(key, Some(0..HEADER_BYTES as u64))? else { return Ok(None) };
         let version = self.contents.find(&Bytes::copy_from_slice(key))?;
+        let revision = version.as_ref().map_or(found.revision, |version| version.client_revision());
         let attributes = version.map(|version| version.attributes()).unwrap_or_default();
         // No object has attributes.
         let may_be_header = found.value_bytes == HEADER_BYTES as u64 && attributes.is_empty();
         let mut header = Header::decode(&found.value).ok().flatten().filter(|_| may_be_header);
-        if let Some(valid) = header.filter(|header| !header.follows_its_checks(found.revision)) {
+        if let Some(valid) = header.filter(|header| !header.follows_its_checks(revision)) {
             let range = ScanRange::prefix(upload_prefix(key, valid.upload));
             // Without parts, the value only looks like a header.
             header =

@@ -234,6 +234,9 @@ fn version_json(cursor: &TableCursor) -> Value {
         if let Some(time) = value.expires().time() {
             fields.insert("expires_at".into(), time.into());
         }
+        if let Some(revision) = cursor.extras().metadata.revision() {
+            fields.insert("revision".into(), revision.into());
+        }
         fields.extend(metadata_json(&cursor.extras().metadata));
     }
     json
@@ -270,9 +273,11 @@ fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Re
         };
         let metadata = metadata_texts(&cursor.extras().metadata).map(|(name, text)| format!("{name} {text}"));
         let details: Vec<_> = [place].into_iter().filter(|place| !place.is_empty()).chain(metadata).collect();
-        let (key, seq) = (keys::format(cursor.key()), cursor.seq().to_string());
+        let revision = cursor.extras().metadata.revision().unwrap_or(cursor.seq()).to_string();
+        let key = keys::format(cursor.key());
         let (kind, expires) = (kind(&value).to_owned(), views::expiry(value.expires()));
-        table.row(out, vec![key, seq, kind, value.value_bytes().to_string(), expires, details.join("; ")])
+        table
+            .row(out, vec![key, revision, kind, value.value_bytes().to_string(), expires, details.join("; ")])
     })?;
     table.end(out)
 }

@@ -77,10 +77,18 @@ pub async fn convert_objects(range: Scan, delete_unused: bool, context: &Context
         }
         message(&format!("aborted {}", count(uploads.len() as u64, "upload")));
     }
+    let is_of_other_group = |error: &Error| match error {
+        Error::Unreachable { endpoints, .. } => {
+            !endpoints.iter().any(|tried| context.global.endpoints.contains(tried))
+        }
+        _ => false,
+    };
     let Conversion { converted, unused_parts, unused_bytes, waits_for, damaged, .. } =
         match client.convert_objects(range, delete_unused).await {
             Ok(done) => done,
-            Err(error) if delete_unused || error.is_unreachable() => return Err(error.into()),
+            Err(error) if delete_unused || (error.is_unreachable() && !is_of_other_group(&error)) => {
+                return Err(error.into());
+            }
             Err(error) => {
                 message(&format!("long values of earlier versions may remain under several keys: {error}"));
                 return Ok(Exit::Ok);

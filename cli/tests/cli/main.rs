@@ -14,6 +14,7 @@ mod man_pages;
 mod node;
 mod object_storage;
 mod offline;
+mod ranges;
 mod remote_backups;
 mod run;
 mod tree;

@@ -3,7 +3,7 @@
 mod admin;
 mod kv;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -13,6 +13,7 @@ use kv_api::admin::{Admin, AdminRequest};
 use kv_api::kv::{Kv, KvRequest, Revision, WriteOp};
 use kv_api::members::MemberChange;
 use kv_api::once::SessionGrant;
+use kv_api::ranges::{RangeCommand, StoreStatus};
 use kv_api::transport::{ListenOptions, ServeOptions, Service, Welcome, listen, serve};
 use kv_api::users::User;
 use kv_api::{KvError, Limits};
@@ -36,12 +37,12 @@ pub const WRITTEN_AT: u64 = 1_700_000_000;
 #[derive(Default)]
 pub struct State {
     /// Address at which the node listens.
-    address: String,
+    pub address: String,
     pub map: BTreeMap<Bytes, (Revision, Bytes)>,
     /// Encoded attributes of the keys that have some.
     pub attributes: BTreeMap<Bytes, Bytes>,
     revision: Revision,
-    /// If true, the node cannot decode requests for lists with attributes, and for users of S3.
+    /// If true, the node cannot decode requests for lists with attributes, for users of S3, and for ranges.
     pub is_old: bool,
     pub limits: Limits,
     pub leaderless: bool,
@@ -49,6 +50,12 @@ pub struct State {
     pub changes: Vec<(MemberChange, bool)>,
     /// Number of requests for the list of members.
     pub members_requests: usize,
+    /// Next answers to `store_status`. The last one stays; without any, the store has no ranges.
+    pub stores: VecDeque<StoreStatus>,
+    /// Requested changes of ranges.
+    pub range_commands: Vec<RangeCommand>,
+    /// Numbers of backups that have begun, and that have ended.
+    pub backups: (u32, u32),
     /// Users that were added.
     pub users: Vec<User>,
     /// Number of `trust-clock` requests.
@@ -136,13 +143,18 @@ fn start_serving(address: &str, state: &Arc<Mutex<State>>) -> (Runtime, String) 
         async move {
             if connection.service == Service::ADMIN {
                 serve(connection, options, move |context, request| {
-                    let is_new = matches!(request, AdminRequest::AddS3User { .. });
+                    let is_new = matches!(
+                        request,
+                        AdminRequest::AddS3User { .. }
+                            | AdminRequest::ChangeRanges { .. }
+                            | AdminRequest::StoreStatus { .. }
+                    );
                     services.clone().if_known(is_new, Admin::serve(services.clone()).serve(context, request))
                 })
                 .await;
             } else {
                 serve(connection, options, move |context, request| {
-                    let is_new = matches!(request, KvRequest::List { .. });
+                    let is_new = matches!(request, KvRequest::List { .. } | KvRequest::Map { .. });
                     services.clone().if_known(is_new, Kv::serve(services.clone()).serve(context, request))
                 })
                 .await;

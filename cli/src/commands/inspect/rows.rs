@@ -33,6 +33,8 @@ pub(super) fn op_kind(op: &Op) -> &'static str {
         Op::Session { .. } => "session",
         Op::Attributes { .. } => "attributes",
         Op::WriteTime { .. } => "write time",
+        Op::Owned { .. } => "check owned",
+        Op::Kept { .. } => "kept revision",
     }
 }
 
@@ -105,11 +107,13 @@ struct OpRow<'a> {
     value_crc: Option<u32>,
     expires_at: Option<LogTime>,
     expected_seq: Option<u64>,
-    /// Number of the operation that gets attributes. `key` has them.
+    /// Number of the operation that gets a kept revision, or the attributes in `key`.
     #[serde(skip_serializing_if = "Option::is_none")]
     of_op: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     written_at: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<u64>,
 }
 
 impl<'a> OpRow<'a> {
@@ -139,7 +143,12 @@ impl<'a> OpRow<'a> {
             Op::CheckRange(range) => Self { expected_seq: Some(range.newest), ..row(None) },
             Op::Attributes { op, .. } => Self { of_op: Some(*op), ..row(None) },
             Op::WriteTime { seconds } => Self { written_at: Some(*seconds), ..row(None) },
-            Op::Check { .. } | Op::Delete { .. } | Op::Add { .. } | Op::Session { .. } => row(None),
+            Op::Kept { op, revision, written_at } => {
+                Self { of_op: Some(*op), revision: Some(*revision), written_at: *written_at, ..row(None) }
+            }
+            Op::Check { .. } | Op::Owned { .. } | Op::Delete { .. } | Op::Add { .. } | Op::Session { .. } => {
+                row(None)
+            }
         }
     }
 
@@ -158,6 +167,7 @@ impl<'a> OpRow<'a> {
             expected_seq: None,
             of_op: None,
             written_at: None,
+            revision: None,
         }
     }
 
@@ -169,6 +179,11 @@ impl<'a> OpRow<'a> {
         cells.push(self.value_crc.map(|crc| format!("{crc:08x}")).unwrap_or_default());
         cells.push(self.expires_at.map(|time| views::seconds(time.into())).unwrap_or_default());
         cells.push(match (self.of_op, self.written_at) {
+            (Some(op), written_at) if let Some(revision) = self.revision => {
+                let written =
+                    written_at.map(|seconds| format!(", written {}", views::seconds(seconds.into())));
+                format!("(of operation {op}: {revision}{})", written.unwrap_or_default())
+            }
             (Some(op), _) => format!("(of operation {op}) {}", keys::format(self.key.0)),
             (_, Some(seconds)) => format!("({})", views::seconds(seconds.into())),
             _ => keys::format(self.key.0),

@@ -54,6 +54,21 @@ fn attributes_and_write_times_have_rows_of_their_own() {
     assert_eq!((&ops[0]["of_op"], &ops[1]["written_at"]), (&json!(3), &json!(1_700_000_000)));
 }
 
+/// Catches: a kept revision that is shown as empty attributes.
+#[test]
+fn operations_of_ranges_have_rows_of_their_own() {
+    let ops = vec![
+        Op::Owned { key: "k".into() },
+        Op::Kept { op: 3, revision: 77, written_at: Some(1_700_000_000) },
+    ];
+    let entry = Entry { at: Position { term: 2, index: 5 }, time: 0, payload: Payload::Ops(ops) };
+    let record = Record::Entry(entry, vec![100, 141]);
+    let rows = record_rows(68, 113, &record);
+    assert_eq!([&rows[1][2], &rows[1][10]], ["  check owned", "k"]);
+    assert_eq!(rows[2][10], "(of operation 3: 77, written 2023-11-14T22:13:20Z)");
+    assert_eq!(record_json(68, 113, &record)["ops"][1]["revision"], 77);
+}
+
 #[test]
 fn votes_truncations_and_footers_have_rows_of_their_own() {
     let (offset, length) = (1, 2);

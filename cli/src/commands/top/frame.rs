@@ -2,7 +2,7 @@
 
 use kv_api::admin::Problem;
 use kv_api::overview::{
-    DiskOverview, JobOverview, LoadHistory, MemberOverview, Overview, part_title, short_size,
+    DiskOverview, JobOverview, LoadHistory, MemberOverview, MoveOverview, Overview, part_title, short_size,
 };
 
 use crate::output::{Align, TextTable, wrap};
@@ -38,7 +38,8 @@ fn lines(overview: &Overview, width: usize, shown: Shown) -> Vec<String> {
     let Overview { at_ms, node_id, cluster_id, leader_id, problems, .. } = overview;
     let leader = leader_id.map_or("no leader".into(), |id| format!("node {id} leads"));
     let (cluster, time) = (cluster_id.get(..8).unwrap_or(cluster_id), views::seconds(at_ms / 1000));
-    let mut lines = wrap(&format!("node {node_id}, cluster {cluster}, {leader}, {time}"), width, 2);
+    let group = overview.group.map(|group| format!(" of group {group}")).unwrap_or_default();
+    let mut lines = wrap(&format!("node {node_id}{group}, cluster {cluster}, {leader}, {time}"), width, 2);
     for Problem { message, command, .. } in problems {
         lines.extend(wrap(&format!("! {message}"), width, 2));
         lines.extend(command.iter().flat_map(|command| command_lines(command, width)));
@@ -49,7 +50,8 @@ fn lines(overview: &Overview, width: usize, shown: Shown) -> Vec<String> {
         overview.members.iter().filter(|member| shown >= Shown::HealthyMembers || has_problem(member));
     let mut storage = overview.disk.as_ref().map(|disk| disk_lines(disk, width, shown)).unwrap_or_default();
     storage.extend(overview.jobs.iter().flat_map(|job| wrap(&job_text(job, *at_ms), width, 2)));
-    for block in [member_lines(members, *at_ms, width), load_lines(&overview.load, width, shown), storage] {
+    let (groups, members) = (group_lines(overview, width, shown), member_lines(members, *at_ms, width));
+    for block in [groups, members, load_lines(&overview.load, width, shown), storage] {
         lines.extend((!block.is_empty()).then(String::new));
         lines.extend(block);
     }
@@ -68,6 +70,19 @@ fn command_lines(command: &str, width: usize) -> Vec<String> {
         line.push_str(word);
     }
     lines.push(line);
+    lines
+}
+
+fn group_lines(overview: &Overview, width: usize, shown: Shown) -> Vec<String> {
+    let groups =
+        overview.groups.iter().filter(|group| shown >= Shown::HealthyMembers || group.state != "healthy");
+    let rows: Vec<_> = groups.map(views::group_row).collect();
+    let mut lines =
+        if rows.is_empty() { Vec::new() } else { TextTable::lines(&views::GROUP_COLUMNS, rows, width) };
+    for MoveOverview { source, target, phase, sent_bytes, .. } in &overview.moves {
+        let text = format!("move from group {source} to {target}: {phase}, {} sent", short_size(*sent_bytes));
+        lines.extend(wrap(&text, width, 2));
+    }
     lines
 }
 

@@ -1,7 +1,7 @@
 //! Golden tests: the help, the output in both formats, the messages and the exit code of every command.
 //!
 //! The recorded texts are in the text files of this directory. `KV_BLESS=1 cargo test -p kvadmin golden`
-//! writes them anew. Read their diff as a user would. A command that is missing in [`NODE`] and [`FILES`]
+//! writes them anew. Read their diff as a user would. A command that is missing in [`NODE`], [`RANGES`] and [`FILES`]
 //! fails the test.
 //!
 //! The terminal has 80 columns. Only JSON, messages, and commands for the user may be wider.
@@ -117,6 +117,46 @@ const NODE: &[&str] = &[
     "completions bash",
 ];
 
+/// Commands for a store with three groups, of which the third is drained.
+const RANGES: &[&str] = &[
+    "group add 3 h:3",
+    "group list",
+    "group drain 3",
+    "group drain 2 --no-wait",
+    "group drain 2 --undo",
+    "group drain 4",
+    "group remove 3",
+    "group attach 2=h:2 --accept-loss",
+    "group attach 2=h:2 2=h:3",
+    "group add 65 h:1",
+    "range allow logs/",
+    "range allow photos/ --enforce",
+    "range forbid logs/",
+    "range plan",
+    "range move --prefix photos/ann/ --to 2",
+    "range move --from photos/b --until photos/d --to 2 --no-wait",
+    "range move --from b --until a --to 2",
+    "range abort",
+    "range pause",
+    "range resume",
+    "range pin photos/ann/ --to 2",
+    "range unpin photos/ann/",
+    "range unpin photos/",
+    "range forbid log",
+    "group remove 4",
+    "range limit 10MiB",
+    "flush --group 2",
+    "flush --group 4",
+    "delete --all --yes --group 2",
+    "backup create backups",
+    "backup prune backups --keep 1",
+    "backup list backups",
+    "restore backups --data-dir NEW",
+    "restore backups --data-dir NEW --group 4",
+    "restore backups --data-dir NEW --group 2",
+    "range list",
+];
+
 /// Commands for data directories, in the order in which they run.
 const FILES: &[&str] = &[
     "check --data-dir data",
@@ -193,6 +233,7 @@ const OLD_NODE_FAILURES: &[&str] = &[
     "import tree --times",
     "export NEW --times",
     "user add shop --role write --s3",
+    "range allow photos/",
 ];
 
 /// Failures of commands for data directories.
@@ -314,7 +355,7 @@ fn every_command_has_its_recorded_help_and_output() {
         let is_run = |line: &&str| {
             line.strip_prefix(&command).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         };
-        let found = NODE.iter().chain(FILES).copied().any(|line| is_run(&line));
+        let found = NODE.iter().chain(RANGES).chain(FILES).copied().any(|line| is_run(&line));
         assert!(found, "add a line with `{command}` to NODE or FILES");
     }
     assert_recorded("help.txt", &text);
@@ -325,6 +366,18 @@ fn commands_for_nodes_print_what_is_recorded() {
     let home = Home::in_memory();
     let text: String = NODE.iter().map(|line| home.both(line)).collect();
     assert_recorded("node.txt", &text);
+}
+
+#[test]
+fn commands_for_ranges_print_what_is_recorded() {
+    let home = Home::in_memory();
+    let mut text = ["group list", "range list", "group drain 2"].map(|line| home.both(line)).concat();
+    let store = crate::ranges::store(&home.node().address);
+    home.node().stores = [store.clone()].into();
+    text.extend(RANGES.iter().map(|line| home.both(line)));
+    home.node().stores = [crate::ranges::troubled(store)].into();
+    text.extend(["range list", "range plan", "cluster health", "top --once"].map(|line| home.both(line)));
+    assert_recorded("ranges.txt", &text);
 }
 
 #[test]

@@ -11,7 +11,8 @@ use kv_api::admin::{
     ScrubReport, SegmentStatus, TableSum, TablesReport, VerifyReport,
 };
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
-use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage};
+use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, Overview, PrefixUsage};
+use kv_api::ranges::{RangeCommand, StoreStatus};
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
 use kv_api::users::{TokenHash, User};
 use kv_lsm::{Db, Environment, FilesExport, Options};
@@ -218,6 +219,7 @@ impl Admin for Services {
 
     async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
         let mut state = self.0.lock().unwrap();
+        state.backups.0 += 1;
         let backup = state.backup.get_or_insert_with(|| Arc::new(store_files()));
         let (files, bytes) = backup.size();
         Ok(PinnedBackup {
@@ -255,7 +257,18 @@ impl Admin for Services {
     }
 
     async fn end_backup(self, _: Context, _: u64) -> Result<(), KvError> {
+        self.0.lock().unwrap().backups.1 += 1;
         Ok(())
+    }
+
+    async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<(), KvError> {
+        self.0.lock().unwrap().range_commands.push(command);
+        Ok(())
+    }
+
+    async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
+        let stores = &mut self.0.lock().unwrap().stores;
+        Ok(if stores.len() > 1 { stores.pop_front() } else { stores.front().cloned() })
     }
 
     async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
@@ -278,7 +291,11 @@ impl Admin for Services {
     }
 
     async fn overview(self, _: Context, _: bool) -> Result<String, KvError> {
-        Ok(include_str!("overview.json").into())
+        let json = include_str!("overview.json");
+        let Some(store) = self.0.lock().unwrap().stores.front().cloned() else { return Ok(json.into()) };
+        let mut overview: Overview = serde_json::from_str(json).unwrap();
+        overview.add_store(&store);
+        Ok(serde_json::to_string(&overview).unwrap())
     }
 
     async fn prefix_usage(self, _: Context, _: Bytes, _: u32) -> Result<PrefixUsage, KvError> {

@@ -6,6 +6,7 @@ use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::*;
 use kv_api::listing::{ListRequest, ListedKey, ListedPage};
 use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
+use kv_api::ranges::{GroupId, KeySpan, MapReply, MapStamp};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::watch::{Change, ChangedValue, KeysPage, WatchPage, WatchRequest};
 use tarpc::context::Context;
@@ -24,6 +25,24 @@ impl Kv for Services {
             let part = value.slice(start as usize..end as usize);
             GetReply { value: part, revision: *revision, value_bytes: value.len() as u64, expires_at: None }
         }))
+    }
+
+    async fn map(self, _: Context, _: MapStamp) -> Result<Option<MapReply>, KvError> {
+        let state = self.0.lock().unwrap();
+        Ok(state.stores.front().map(|store| MapReply { group: store.group, map: Some(store.map.clone()) }))
+    }
+
+    async fn write_each(self, context: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        self.write_once(context, request).await
+    }
+
+    async fn locate(
+        self,
+        _: Context,
+        span: KeySpan,
+        _: Revision,
+    ) -> Result<Vec<(KeySpan, GroupId)>, KvError> {
+        Ok(vec![(span, 1)])
     }
 
     async fn write(self, _: Context, request: WriteRequest) -> Result<WriteReply, KvError> {

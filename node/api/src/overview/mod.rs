@@ -4,11 +4,13 @@
 //! An [`Overview`] travels as JSON, so that later versions can add fields. It has no keys and no values.
 
 mod disk;
+mod groups;
 mod keys;
 
 use serde::{Deserialize, Serialize};
 
 pub use disk::{DiskOverview, PartBytes, SEGMENTS_MAX, SegmentOverview, part_title, short_size};
+pub use groups::{GroupOverview, MoveOverview, problems_of_other_groups, running_moves};
 pub use keys::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX};
 
 use crate::admin::Problem;
@@ -50,6 +52,15 @@ pub struct Overview {
     pub segments: Vec<SegmentOverview>,
     /// Long work of this node.
     pub jobs: Vec<JobOverview>,
+    /// Group of this node, if the store has ranges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<u8>,
+    /// All groups of such a store. Members and load are only those of this node's group.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<GroupOverview>,
+    /// Running moves between groups.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<MoveOverview>,
 }
 
 /// A member. Figures are `None` if it does not answer, or is of a version that does not tell them.

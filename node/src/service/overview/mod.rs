@@ -20,6 +20,7 @@ use super::reports::{keep_settings, level};
 use super::shared::Shared;
 use crate::members::facts::{Figures, LoadCounts};
 use crate::raft::RaftNode;
+use crate::ranges::Ranges;
 
 /// Time for which viewers of the page get the same document.
 const DOCUMENT_AGE_MAX: Duration = Duration::from_secs(2);
@@ -37,6 +38,7 @@ const QUICK_CENSUS: Duration = Duration::from_millis(500);
 pub(super) struct Overviews {
     raft: RaftNode,
     store: Arc<Store>,
+    ranges: Arc<Ranges>,
     samples: Mutex<Samples>,
     census: Mutex<Option<LastCensus>>,
     counting: SingleJob,
@@ -48,10 +50,10 @@ pub(super) struct Overviews {
 }
 
 impl Overviews {
-    pub(super) fn new(raft: RaftNode, store: Arc<Store>) -> Arc<Self> {
+    pub(super) fn new(raft: RaftNode, store: Arc<Store>, ranges: Arc<Ranges>) -> Arc<Self> {
         let (samples, census, disk, document) = Default::default();
         let (counting, mapping) = Default::default();
-        Arc::new(Self { raft, store, samples, census, counting, disk, mapping, document })
+        Arc::new(Self { raft, store, ranges, samples, census, counting, disk, mapping, document })
     }
 
     pub(super) async fn sample_load(&self, shared: &Shared, clock: Arc<dyn Clock>, page: Option<String>) {
@@ -87,9 +89,13 @@ impl Overviews {
     }
 
     pub(super) async fn json(self: &Arc<Self>, recount: bool) -> String {
-        self.renew_disk_figures(recount).await;
+        let ((), store) = futures::future::join(self.renew_disk_figures(recount), self.ranges.status()).await;
+        let mut overview = self.overview();
+        if let Some(store) = store {
+            overview.add_store(&store);
+        }
         // Texts and finite numbers can always be encoded.
-        serde_json::to_string(&self.overview()).unwrap_or_default()
+        serde_json::to_string(&overview).unwrap_or_default()
     }
 
     async fn renew_disk_figures(self: &Arc<Self>, recount: bool) {

@@ -128,6 +128,18 @@ const KVADMIN: &[&str] = &[
     "import DIR --times",
     "export DIR --times",
     "user add NAME --role write --s3",
+    "--group 2 stats",
+    "group add 2 H:1",
+    "group drain 2 --no-wait",
+    "group drain 2 --undo",
+    "group remove 2",
+    "group attach 2=H:1 3=H:2 --accept-loss",
+    "range allow P --depth 1 --enforce",
+    "range forbid P",
+    "range move --prefix P --from A --until B --to 2 --no-wait",
+    "range pin P --to 2",
+    "range unpin P",
+    "range limit 50MiB/s",
 ];
 
 /// The same for kvnode.

@@ -128,6 +128,28 @@ const COLD_SCRIPT: &[&str] = &[
     "cold recall --all",
 ];
 
+/// Commands for a store with a second group.
+const RANGES_SCRIPT: &[&str] = &[
+    "range pause",
+    "range allow p/ --depth 1 --enforce",
+    "range limit 1GiB",
+    "range move --prefix p/a/ --to 2",
+    "range pin p/a/ --to 2",
+    "range list",
+    "range plan",
+    "group list",
+    "backup create {dir}/backups",
+    "backup list {dir}/backups",
+    "restore {dir}/backups --group 2 --data-dir {dir}/restored",
+    "range unpin p/a/",
+    "range abort",
+    "range resume",
+    "group attach",
+    "group drain 2",
+    "group remove 2",
+    "range forbid p/",
+];
+
 /// Further commands, with their exit codes.
 const FAILURES: &[(i32, &str)] =
     &[(1, "put --if-absent new value"), (3, "cluster health"), (4, "get missing"), (5, "delete --all")];
@@ -273,4 +295,17 @@ fn json_fields_of_cold_files_stay() {
     let found = run_script(&node, dir.path(), COLD_SCRIPT);
     nothing_is_missing("cold_json.txt", include_str!("cold_json.txt"), &found);
     node.terminate().expect_code(0);
+}
+
+/// Catches: a JSON field about groups or ranges that is removed or renamed, or has another type.
+#[test]
+fn json_fields_of_ranges_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| Node::start(&dir.path().join(name)));
+    let added = run(&first, &format!("group add 2 {}", second.listen));
+    let mut found = run_script(&first, dir.path(), RANGES_SCRIPT);
+    add_document(&added, "group add", &mut found);
+    // Null until a group has counted its data.
+    found.retain(|field| !field.contains(".live_bytes"));
+    nothing_is_missing("ranges_json.txt", include_str!("ranges_json.txt"), &found);
 }

@@ -1,0 +1,148 @@
+//! Arguments of the commands for a store with several groups.
+
+use clap::{Args, Subcommand};
+use kv_api::ranges::{FIRST_GROUP, GROUPS_MAX, GroupId};
+
+use super::cluster::rate;
+use super::endpoint;
+use super::keys::{Key, key};
+
+/// Commands for the groups of a store.
+#[derive(Debug, Subcommand)]
+pub enum GroupAction {
+    /// Add a running, empty cluster to the store. It owns no keys at first.
+    ///
+    /// The cluster that began the store is group 1. Afterwards, versions without ranges cannot open the data.
+    Add {
+        /// Number of the new group.
+        #[arg(value_name = "N", value_parser = group)]
+        number: GroupId,
+        /// Address of one of its nodes.
+        #[arg(value_name = "HOST:PORT", value_parser = endpoint)]
+        address: String,
+    },
+    /// List the groups with their state, data and load.
+    List,
+    /// Move all keys of a group to the others, and wait for the end.
+    ///
+    /// Fails if a move is aborted, or after 60s (--timeout) without progress. The group then still drains.
+    Drain {
+        /// Number of the group.
+        #[arg(value_name = "N", value_parser = group)]
+        number: GroupId,
+        /// End the drain, so that the group takes keys again.
+        #[arg(long)]
+        undo: bool,
+        /// Only begin the drain.
+        #[arg(long, conflicts_with = "undo")]
+        no_wait: bool,
+    },
+    /// Remove a group that owns no keys.
+    Remove {
+        /// Number of the group.
+        #[arg(value_name = "N", value_parser = group)]
+        number: GroupId,
+    },
+    /// Make restored, repaired or recovered groups serve their keys again.
+    ///
+    /// Stop their originals first, and name group 1 in --endpoints. An attached group deletes its copy of keys that another group owns now.
+    Attach {
+        /// Number and one address of each such group, except group 1.
+        #[arg(value_name = "N=HOST:PORT", value_parser = group_address)]
+        addresses: Vec<(GroupId, String)>,
+        /// Continue even if some ranges are in no group. They are then empty.
+        #[arg(long)]
+        accept_loss: bool,
+    },
+}
+
+/// Commands for the placement of keys.
+#[derive(Debug, Subcommand)]
+pub enum RangeAction {
+    /// Divide the keys with a prefix into units, which may be in different groups.
+    ///
+    /// Batches and transactions then work only within a unit. Afterwards, versions without ranges cannot open the data.
+    Allow {
+        /// Start of the keys.
+        #[arg(value_parser = key())]
+        prefix: Key,
+        /// A unit is a folder so many levels below the prefix; 0: each key is a unit. [default: as before, or 0]
+        #[arg(long, value_name = "N")]
+        depth: Option<u8>,
+        /// Refuse requests that span units. Without this option, they are only counted, and no keys move.
+        #[arg(long)]
+        enforce: bool,
+    },
+    /// Remove the rule of a prefix. Group 1 must own all its keys. Exit 4 if there is none.
+    Forbid {
+        /// Prefix of the rule.
+        #[arg(value_parser = key())]
+        prefix: Key,
+    },
+    /// List the ranges with their groups, and the rules, pins and running moves.
+    List,
+    /// Show the next move of the planner, or its reasons for none.
+    Plan,
+    /// Move keys to a group, and wait for the end.
+    ///
+    /// Fails if the move is aborted, or after 60s (--timeout) without progress. The planner may move the keys again,
+    /// unless you pin them.
+    Move(MoveKeys),
+    /// Abort all moves that have not handed their keys over.
+    Abort,
+    /// Stop the planner. Running moves continue.
+    Pause,
+    /// Start the planner again.
+    Resume,
+    /// Make the planner move a prefix to a group, and keep it there.
+    Pin {
+        /// Start of the keys.
+        #[arg(value_parser = key())]
+        prefix: Key,
+        /// Number of the group.
+        #[arg(long, value_name = "N", value_parser = group)]
+        to: GroupId,
+    },
+    /// Remove the pin of a prefix. Exit 4 if there is none.
+    Unpin {
+        /// Prefix of the pin.
+        #[arg(value_parser = key())]
+        prefix: Key,
+    },
+    /// Limit the rate of each move.
+    Limit {
+        /// Bytes per second, for instance 64MiB.
+        #[arg(value_name = "SIZE", value_parser = rate)]
+        rate: u64,
+    },
+}
+
+/// Options of `range move`.
+#[derive(Debug, Args)]
+pub struct MoveKeys {
+    /// Only keys with this prefix.
+    #[arg(long, value_name = "PREFIX", value_parser = key(), required_unless_present = "from")]
+    pub prefix: Option<Key>,
+    /// First key, inclusive.
+    #[arg(long, value_name = "KEY", value_parser = key())]
+    pub from: Option<Key>,
+    /// End, exclusive.
+    #[arg(long, value_name = "KEY", value_parser = key())]
+    pub until: Option<Key>,
+    /// Number of the group that gets the keys.
+    #[arg(long, value_name = "N", value_parser = group)]
+    pub to: GroupId,
+    /// Only begin the move. Of keys in several ranges, only the first range moves.
+    #[arg(long)]
+    pub no_wait: bool,
+}
+
+pub(super) fn group(text: &str) -> Result<GroupId, String> {
+    let number = text.parse().ok().filter(|number| (FIRST_GROUP..=GROUPS_MAX).contains(number));
+    number.ok_or_else(|| format!("write the number of a group, from {FIRST_GROUP} to {GROUPS_MAX}"))
+}
+
+fn group_address(text: &str) -> Result<(GroupId, String), String> {
+    let (number, address) = text.split_once('=').ok_or("write N=HOST:PORT, for instance 2=10.0.1.1:7400")?;
+    Ok((group(number)?, endpoint(address)?))
+}

@@ -1,0 +1,185 @@
+//! Groups and moves of a store with ranges. The status page needs no token, so nothing here names a key.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::Overview;
+use crate::admin::Problem;
+use crate::ranges::{GroupId, MappedGroup, MoveStatus, StoreStatus};
+
+/// Problems of the store whose texts are shown. All others may quote keys.
+const KINDS_WITHOUT_KEYS: [&str; 2] = ["group-down", "group-detached"];
+
+/// A group of the store. Figures are `None` if its leader does not answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct GroupOverview {
+    /// Number of the group.
+    pub group: u8,
+    /// The first that applies of `down`, `detached`, `unhealthy`, `draining`, `drained` and `healthy`.
+    pub state: String,
+    /// Addresses of its nodes.
+    pub addresses: Vec<String>,
+    /// Number of its ranges.
+    pub ranges: Option<u64>,
+    /// Keys and values that it owns, in bytes on one disk. Also `None` until they are counted after a move.
+    pub live_bytes: Option<u64>,
+    /// Size of its smallest disk.
+    pub capacity_bytes: Option<u64>,
+    /// Bytes that it can still take.
+    pub free_bytes: Option<u64>,
+    /// Changes of keys during the last minutes.
+    pub writes_per_s: Option<u64>,
+}
+
+impl GroupOverview {
+    /// Returns all groups of a store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all(status: &StoreStatus) -> Vec<Self> {
+        let overview = |(group, mapped): (&GroupId, &MappedGroup)| {
+            let answer = status.groups.get(group).and_then(|answer| answer.as_ref().ok());
+            let state = match answer {
+                None => "down",
+                Some(answer) if !answer.is_attached => "detached",
+                Some(answer) if !answer.problems.is_empty() => "unhealthy",
+                Some(_) if !mapped.is_draining => "healthy",
+                Some(answer) if answer.owned.is_empty() && answer.moving.is_none() => "drained",
+                Some(_) => "draining",
+            };
+            Self {
+                group: *group,
+                state: state.into(),
+                addresses: mapped.addresses.clone(),
+                ranges: answer.map(|answer| answer.owned.spans().len() as u64),
+                live_bytes: answer.and_then(|answer| answer.live_bytes),
+                capacity_bytes: answer.map(|answer| answer.capacity_bytes),
+                free_bytes: answer.map(|answer| answer.free_bytes),
+                writes_per_s: answer.map(|answer| answer.writes_per_second),
+            }
+        };
+        status.map.settings.groups.iter().map(overview).collect()
+    }
+}
+
+/// A running move of keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MoveOverview {
+    /// Group that gives the keys.
+    pub source: u8,
+    /// Group that gets them.
+    pub target: u8,
+    /// `sending`, `incoming`, `frozen`, `released`, `aborted` or `cleaning`.
+    pub phase: String,
+    /// Keys and values that the source has sent, in bytes.
+    pub sent_bytes: u64,
+}
+
+impl Overview {
+    /// Adds groups, moves and their problems.
+    #[doc(hidden)]
+    pub fn add_store(&mut self, status: &StoreStatus) {
+        let overview = |MoveStatus { planned, phase, sent_bytes, .. }: &MoveStatus| MoveOverview {
+            source: planned.source,
+            target: planned.target,
+            phase: phase.to_string(),
+            sent_bytes: *sent_bytes,
+        };
+        self.group = Some(status.group);
+        self.groups = GroupOverview::all(status);
+        self.moves = running_moves(status).into_iter().map(overview).collect();
+        let (plain, with_keys): (Vec<_>, Vec<_>) =
+            status.problems.iter().partition(|problem| KINDS_WITHOUT_KEYS.contains(&&*problem.kind));
+        let kinds: BTreeSet<&String> = with_keys.into_iter().map(|problem| &problem.kind).collect();
+        self.problems.extend(plain.into_iter().cloned());
+        self.problems.extend(kinds.into_iter().map(|kind| Problem {
+            node: None,
+            kind: kind.clone(),
+            message: format!("a range has a problem ({kind}); this command names its keys:"),
+            command: Some("kvadmin cluster health".into()),
+        }));
+        self.problems.extend(problems_of_other_groups(status));
+    }
+}
+
+/// Returns each running move once: as its source reports it, or else its target.
+#[doc(hidden)]
+#[must_use]
+pub fn running_moves(status: &StoreStatus) -> Vec<&MoveStatus> {
+    let part_of = |group: &GroupId| status.groups.get(group)?.as_ref().ok()?.moving.as_ref();
+    let reported_by = |group| {
+        let part = part_of(group)?;
+        let is_in_source = part_of(&part.planned.source).is_some_and(|source| source.planned == part.planned);
+        (*group == part.planned.source || !is_in_source).then_some(part)
+    };
+    status.groups.keys().filter_map(reported_by).collect()
+}
+
+/// Returns the problems of all clusters but that of the answering node. Messages and commands name their group, because
+/// numbers of nodes are not unique in a store.
+#[doc(hidden)]
+#[must_use]
+pub fn problems_of_other_groups(status: &StoreStatus) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for (group, answer) in status.groups.iter().filter(|(group, _)| **group != status.group) {
+        let in_group = |text: &String| text.replace("kvadmin ", &format!("kvadmin --group {group} "));
+        problems.extend(answer.iter().flat_map(|answer| &answer.problems).map(|problem| Problem {
+            node: None,
+            kind: problem.kind.clone(),
+            message: format!("group {group}: {}", in_group(&problem.message)),
+            command: problem.command.as_ref().map(in_group),
+        }));
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ranges::{GroupStatus, KeySpan, MovePhase, PlannedMove};
+
+    /// Catches: keys on a page that needs no token; a move that is shown twice; a command for a node of the wrong group.
+    #[test]
+    fn overview_has_moves_and_problems_but_no_keys() {
+        let problem = |text: &str| Problem {
+            node: Some(3),
+            kind: "k".into(),
+            message: text.into(),
+            command: Some(text.into()),
+        };
+        let planned = PlannedMove { span: KeySpan::prefix(b"secret"), source: 2, target: 1 };
+        let group = |phase| GroupStatus {
+            is_attached: true,
+            problems: vec![problem("kvadmin cluster remove-node 3")],
+            moving: Some(MoveStatus { planned: planned.clone(), phase, sent_bytes: 5, idle_seconds: 0 }),
+            last_abort: Some("secret".into()),
+            ..GroupStatus::default()
+        };
+        let groups = [
+            (1, Ok(group(MovePhase::Incoming))),
+            (2, Ok(group(MovePhase::Sending))),
+            (3, Err("secret".into())),
+        ];
+        let mut status = StoreStatus {
+            group: 1,
+            groups: groups.into(),
+            problems: vec![problem("secret")],
+            ..StoreStatus::default()
+        };
+        status.map.settings.groups = (1..=3).map(|group| (group, MappedGroup::default())).collect();
+        let mut overview = Overview::default();
+        overview.add_store(&status);
+        assert!(!format!("{overview:?}").contains("secret"));
+        assert_eq!(
+            overview.moves,
+            [MoveOverview { source: 2, target: 1, phase: "sending".into(), sent_bytes: 5 }]
+        );
+        assert!(overview.groups.iter().map(|group| &group.state).eq(["unhealthy", "unhealthy", "down"]));
+        let commands: Vec<_> = overview.problems.into_iter().filter_map(|problem| problem.command).collect();
+        assert_eq!(commands, ["kvadmin cluster health", "kvadmin --group 2 cluster remove-node 3"]);
+    }
+}

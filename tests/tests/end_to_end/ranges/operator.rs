@@ -1,0 +1,161 @@
+//! `kvadmin` on a store with several groups.
+
+use kv_api::overview::Overview;
+use kv_api::ranges::KeySpan;
+use kv_client::{Batch, Cause};
+use kv_tests::{Disk, Node, Process, ProcessResult, files, kvadmin_command};
+use rand::rngs::StdRng;
+use rand::{RngCore as _, SeedableRng as _};
+use serde_json::Value;
+
+use super::{Groups, is_idle, owns};
+
+pub(super) fn run(node: &Node, line: &str) -> ProcessResult {
+    node.kvadmin(line.split_whitespace())
+}
+
+#[track_caller]
+pub(super) fn json(node: &Node, line: &str) -> Value {
+    run(node, &format!("{line} -o json")).json_with_code(0)
+}
+
+pub(super) fn noise(bytes: usize) -> Vec<u8> {
+    let mut value = vec![0; bytes];
+    StdRng::seed_from_u64(bytes as u64).fill_bytes(&mut value);
+    value
+}
+
+/// Catches: a command of the manual that fails or lacks a step; a command that sees only the group of its endpoint; a drain
+/// that returns before the group can be removed.
+#[tokio::test(flavor = "multi_thread")]
+async fn store_grows_as_the_manual_says_and_shrinks_again() {
+    let mut groups = Groups::apart(3, 1, |_, cluster| cluster);
+    let (first, dir) = (groups.node(1), groups.dir.path().display().to_string());
+    let tree = groups.dir.path().join("tree");
+    for (name, bytes) in [("ann/1", 10), ("ann/2", 200_000), ("archive/1", 3_000), ("bob/1", 40)] {
+        files::write(&tree.join(name), &noise(bytes));
+    }
+    json(first, &format!("import {dir}/tree --prefix photos/"));
+    let revision = json(first, "get photos/ann/1")["revision"].take();
+    let script = include_str!("../../../../docs/ranges.md").split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
+    let script = script.replace("10.0.2.1:7400", &groups.node(2).listen).replace("10.0.3.1:7400", &groups.node(3).listen);
+    assert!(script.lines().count() == 10 && !script.contains("10.0."), "{script}");
+    for line in script.replace("/mnt/disk", &dir).lines() {
+        run(first, line.split('#').next().unwrap().strip_prefix("kvadmin ").unwrap()).expect_code(0);
+    }
+    let status = groups.wait_until(|now| is_idle(now) && owns(now, 3, &KeySpan::prefix(b"photos/archive/"))).await;
+    assert!(owns(&status, 2, &KeySpan::prefix(b"photos/ann/")));
+
+    let third = groups.node(3);
+    assert_eq!(json(third, "history photos/ann/1")["revisions"][0]["revision"], revision);
+    assert_eq!(json(third, "--group 2 cluster status")["nodes"][0]["addr"], *groups.node(2).listen);
+    json(third, &format!("--group 2 checkpoint {dir}/copy"));
+    assert_eq!(json(third, &format!("find photos/ann/1 --data-dir {dir}/copy"))["revision"], revision);
+    json(third, &format!("check --data-dir {dir}/copy"));
+    use_keys_of_all_groups(third, &dir);
+    assert_eq!(files::tree(&groups.dir.path().join("exported")), files::tree(&tree));
+
+    json(third, "group drain 2");
+    json(third, "group remove 2");
+    groups.cluster(2).kill_all();
+    assert_eq!(json(groups.node(1), "ls photos/ --count")["keys"], 4);
+    run(groups.node(1), "cluster health").expect_code(0);
+    groups.cluster(3).kill_all();
+    assert!(run(groups.node(1), "cluster health").expect_code(3).contains("group 3"));
+    json(groups.node(1), "compact --timeout 3");
+}
+
+fn use_keys_of_all_groups(node: &Node, dir: &str) {
+    let usage = json(node, "du");
+    assert_eq!((&usage["groups"][0]["keys"], &usage["total"]["live_bytes"]), (&4.into(), &203_050.into()));
+    assert_eq!(json(node, "du photos/ --limit 1")["other_groups"], 2);
+    assert_eq!(json(node, "du --group 2")["total"]["keys"], 2);
+    let listed = |line| run(node, line).expect_code(0).replace("photos/", "").replace('\n', " ");
+    assert_eq!(listed("ls --plain --reverse"), "bob/1 archive/1 ann/2 ann/1 ");
+    assert_eq!(listed("ls photos/ --plain --folders"), "ann/ archive/ bob/ ");
+    assert_eq!(json(node, "delete --all --yes")["deleted"], 4);
+    // The second import looks for earlier values.
+    for _ in 0..2 {
+        json(node, &format!("import {dir}/tree --prefix photos/ --times"));
+    }
+    json(node, &format!("export {dir}/exported --prefix photos/"));
+    json(node, "compact --unfinished-uploads");
+    json(node, "range allow bench/ --enforce");
+    assert_eq!(json(node, "bench --workload e --keys 50 --ops 50 --value-size 100 --clean")["errors"], 0);
+}
+
+/// Catches: bad input that changes the map, or is refused without a reason.
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_input_is_refused_and_changes_nothing() {
+    let groups = Groups::apart(3, 1, |_, cluster| cluster);
+    let (first, [own, second, third]) = (groups.node(1), [1, 2, 3].map(|group| &groups.node(group).listen));
+    json(groups.node(3), "put mine 1");
+    run(first, &format!("group add 3 {third}")).fails_with_code(1, &["empty"]);
+    assert_eq!(groups.operator.admin().store_status().await, Ok(None));
+    json(first, &format!("group add 2 {second}"));
+    json(first, "range allow photos/ --depth 1 --enforce");
+    json(first, "range move --prefix photos/ann/ --to 2");
+    let before = groups.status().await.map;
+    for (line, why) in [
+        (&*format!("group add 3 {third}"), "empty"),
+        (&format!("group add 3 {second}"), "group 2"),
+        (&format!("group add 2 {second}"), "already"),
+        (&format!("group add 3 {own}"), "group 1"),
+        (&format!("group add 2 {third}"), "group 2"),
+        ("range allow photos/ann/", "overlap"),
+        ("range allow photos", "overlap"),
+        ("range forbid photos/", "photos/"),
+        ("range move --prefix photos/bob/2024/ --to 2", "unit"),
+        ("range move --prefix videos/ --to 2", "rule"),
+        ("group remove 2", "group drain 2"),
+        ("group remove 1", "first group"),
+    ] {
+        run(first, line).fails_with_code(1, &[why]);
+        assert_eq!(groups.status().await.map, before, "{line}");
+    }
+    let refused = groups.client().commit(Batch::new().put("photos/bob/1", "1").put("photos/eve/1", "1")).await;
+    assert_eq!(refused.unwrap_err().cause(), Some(Cause::SpansUnits));
+    assert_eq!(json(first, "ls --count")["keys"], 0);
+    assert_eq!(run(groups.node(3), "get mine").expect_code(0), "1");
+}
+
+/// Catches: a move that fills the disk of its target, or waits there for ever.
+#[tokio::test(flavor = "multi_thread")]
+async fn target_without_space_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(disk) = Disk::mount(&dir.path().join("small")) else { return };
+    let [first, small] = ["first", "small/data"].map(|name| Node::start(&dir.path().join(name)));
+    json(&first, &format!("group add 2 {}", small.listen));
+    json(&first, "range pause");
+    json(&first, "range allow photos/ --enforce");
+    first.client().put("photos/1", noise(3 << 20)).await.unwrap();
+    disk.fill_except(1 << 20);
+    run(&first, "range move --prefix photos/ --to 2").fails_with_code(1, &["space"]);
+    assert_eq!(json(&first, "du --group 1")["total"]["live_bytes"], 3 << 20);
+    assert_eq!(json(&first, "range list")["ranges"].as_array().unwrap().len(), 1);
+}
+
+/// Catches: keys on the status page; a command that repeats an aborted move, or ends after the first of several owners.
+#[tokio::test(flavor = "multi_thread")]
+async fn running_move_is_shown_and_can_be_aborted() {
+    let groups = Groups::start(2, 1).await;
+    let first = groups.node(1);
+    groups.allow("secret/", 0).await;
+    for key in ["secret/a", "secret/b", "secret/c", "secret/d"] {
+        groups.operator.put(key, noise(3 << 20)).await.unwrap();
+    }
+    json(first, "range limit 1MiB");
+    let line = "range move --prefix secret/ --to 2";
+    let moving = Process::spawn(kvadmin_command(&first.listen).args(line.split(' ')));
+    groups.wait_until(|now| now.groups.values().flatten().all(|group| group.moving.is_some())).await;
+    let page = groups.node(2).http_get("/status.json").1;
+    let overview: Overview = serde_json::from_str(&page).unwrap();
+    assert_eq!((overview.group, overview.groups.len(), overview.moves.len()), (Some(2), 2, 1));
+    assert!(!page.contains("secret"), "{page}");
+    json(first, "range abort");
+    moving.wait().fails_with_code(1, &["aborted, and group 1 keeps"]);
+    json(first, "range limit 1GiB");
+    json(first, "range move --prefix secret/b --to 2");
+    json(first, line);
+    assert_eq!(json(first, "du --group 2")["total"]["keys"], 4);
+}
