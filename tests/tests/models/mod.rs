@@ -28,3 +28,9 @@ fn rules_of_identity_are_sufficient_and_each_is_needed() {
 fn rules_of_sessions_are_sufficient_and_each_is_needed() {
     check("once_model", "200");
 }
+
+/// Catches: the same for the rules by which a range moves to another group.
+#[test]
+fn rules_of_moves_are_sufficient_and_each_is_needed() {
+    check("ranges_model", "--quick");
+}
