@@ -51,7 +51,10 @@ pub fn compare(store: &Store, process: &TestProcess<Model>, coverage: &Coverage)
     let (found, expected) = (contents(store)?, log.contents(applied));
     assert!(found == expected, "{}", explain(&found, &expected));
     assert_eq!(store.membership(), log.membership(applied));
-    assert_eq!(store.export().sessions(), log.sessions(applied), "sessions");
+    assert_eq!(store.export().sessions(), log.sessions(applied), "ownership and sessions");
+    if log.owned(applied).shift() > 0 {
+        coverage.note("shifted revisions");
+    }
     // After a crash, the checksum is that of a node that has applied the same entries without a crash.
     assert_eq!(store.log_checksum().map(|(_, checksum)| checksum), log.checksum(applied));
     if store.log_checksum().is_some() {
@@ -103,7 +106,9 @@ pub fn explain(found: &Contents, expected: &Contents) -> String {
             let (bytes, written_at, attributes) =
                 (value.len(), metadata.written_at(), metadata.attributes().len());
             format!(
-                "version {seq} of {bytes} bytes, {expires:?}, written at {written_at:?}, {attributes} bytes of attributes"
+                "version {seq} (for clients {:?}) of {bytes} bytes, {expires:?}, written at {written_at:?}, \
+                 {attributes} bytes of attributes",
+                metadata.revision()
             )
         }
         None => "nothing".into(),

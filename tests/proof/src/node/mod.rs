@@ -3,6 +3,7 @@
 
 mod check;
 mod model;
+mod ownership;
 mod replica;
 mod run;
 mod script;
@@ -63,6 +64,9 @@ impl Subject for Node {
         "a touch of numbered parts under way",
         "attributes under way",
         "a write time under way",
+        "an ownership under way",
+        "a condition on the owner under way",
+        "a kept revision under way",
         "a blank entry under way",
         "a membership under way",
         "a truncation under way",
@@ -107,6 +111,7 @@ impl Subject for Node {
         "torn tail",
         "uncommitted entries",
         "checksum of the log",
+        "shifted revisions",
         "Create table while recovering",
         "Remove table while recovering",
         "Rename segment while recovering",

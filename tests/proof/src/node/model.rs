@@ -6,8 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::key::CHECKSUM_KEY;
-use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, PartName, PartSource, Payload, Position, UploadId, Vote};
+use kv_vlog::{
+    Entry, Expiry, LogTime, OWNERSHIP_KEY, Op, OpValue, PartName, PartSource, Payload, Position, UploadId,
+    Vote,
+};
 
+use super::ownership::OwnedKeys;
 pub use super::replica::Contents;
 use super::replica::Replica;
 use crate::crash::Known;
@@ -105,6 +109,7 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
                     });
                 }
             }
+            Op::Put { key, .. } if key == OWNERSHIP_KEY => note("an ownership"),
             Op::Put { key, .. } if UploadId::of_key(key).is_some() => note("a part"),
             Op::Put { value: OpValue::Full(value), .. } if value.expires != Expiry::NEVER => {
                 note("a put that expires");
@@ -117,6 +122,8 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
             Op::Session { .. } => note("a session"),
             Op::Attributes { .. } => note("attributes"),
             Op::WriteTime { .. } => note("a write time"),
+            Op::Owned { .. } => note("a condition on the owner"),
+            Op::Kept { .. } => note("a kept revision"),
         }
     }
 }
@@ -165,7 +172,12 @@ impl Log {
         self.replica(next).contents.clone()
     }
 
-    /// Returns the encoded sessions after the entries below this index.
+    /// Returns the ownership after the entries below this index.
+    pub fn owned(&self, next: u64) -> OwnedKeys {
+        self.replica(next).owned.clone()
+    }
+
+    /// Returns the encoded ownership and sessions after the entries below this index.
     pub fn sessions(&self, next: u64) -> Vec<u8> {
         self.replica(next).encoded_sessions()
     }

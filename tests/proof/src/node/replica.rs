@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_lsm::VersionMetadata;
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_vlog::{Entry, Expect, Expiry, LogTime, Op, OpValue, PartSource, with_seqs};
+use kv_vlog::{Entry, Expect, Expiry, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, with_seqs};
+
+use super::ownership::{NOT_OWNED, OwnedKeys};
 
 /// All keys with revision, value, expiry time and metadata.
 pub type Contents = BTreeMap<Bytes, (u64, Bytes, Expiry, VersionMetadata)>;
@@ -16,25 +18,29 @@ pub struct Replica {
     pub contents: Contents,
     /// Number of the operation that has refused the last entry.
     pub refused_by: Option<usize>,
+    pub owned: OwnedKeys,
     time: LogTime,
     /// Number of the last write, and the encoded time and answer, by session.
     sessions: BTreeMap<Bytes, (u64, Vec<u8>)>,
 }
 
-/// Returns the metadata of the version that the operation with this number writes.
-fn metadata(ops: &[Op], number: usize) -> VersionMetadata {
-    let (mut written_at, mut of_put) = (None, Bytes::new());
+/// Returns the metadata of the version that the operation with this number writes. `shifted` is its revision, or 0
+/// without a shift.
+fn metadata(ops: &[Op], number: usize, shifted: u64) -> VersionMetadata {
+    let (mut written_at, mut of_put, mut kept) = (None, Bytes::new(), None);
     for op in ops {
         match op {
             Op::WriteTime { seconds } => written_at = Some(*seconds),
             Op::Attributes { op, attributes } if usize::from(*op) == number => of_put = attributes.clone(),
+            Op::Kept { op, revision, written_at } if usize::from(*op) == number => {
+                kept = Some((*revision, *written_at))
+            }
             _ => {}
         }
     }
-    VersionMetadata::new(
-        written_at,
-        if matches!(ops[number], Op::Put { .. }) { of_put } else { Bytes::new() },
-    )
+    let is_put = matches!(ops[number], Op::Put { .. });
+    let (revision, written_at) = kept.filter(|_| is_put).unwrap_or((shifted, written_at));
+    VersionMetadata::new(written_at, if is_put { of_put } else { Bytes::new() }).with_revision(revision)
 }
 
 impl Replica {
@@ -48,19 +54,28 @@ impl Replica {
             self.refused_by = Some(ops.len() - 1);
             return;
         }
-        let failed = ops.iter().position(|op| !self.holds(op));
+        let failed =
+            if self.owned.admits(ops) { ops.iter().position(|op| !self.holds(op)) } else { Some(NOT_OWNED) };
         let changed = failed.map_or_else(|| self.change(entry), Err);
         self.refused_by = changed.as_ref().err().copied();
-        let answer = changed.unwrap_or_else(|op| self.refusal(op, &ops[op]));
+        let answer = changed.unwrap_or_else(|op| self.refusal(op, ops.get(op)));
         if let Some(Op::Session { id, number, .. }) = ops.last() {
             self.sessions.insert(id.clone(), (*number, [&time.to_le_bytes()[..], &answer].concat()));
         }
         self.contents.retain(|_, (.., expires, _)| !expires.is_past(time));
     }
 
+    /// Returns the revision of a key for clients.
+    fn revision(&self, key: &[u8]) -> Option<u64> {
+        self.contents.get(key).map(|(seq, .., metadata)| metadata.revision().unwrap_or(*seq))
+    }
+
     fn holds(&self, op: &Op) -> bool {
         match op {
             Op::Check { key, expect: Expect::Absent } => !self.contents.contains_key(key),
+            Op::Check { key, expect: Expect::Seq(seq) } if key != OWNERSHIP_KEY => {
+                self.revision(key) == Some(*seq)
+            }
             Op::Check { key, expect: Expect::Seq(seq) } => {
                 self.contents.get(key).is_some_and(|(at, ..)| at == seq)
             }
@@ -69,7 +84,7 @@ impl Replica {
                     range.end().is_none_or(|end| *key < end) && !key.starts_with(RESERVED_PREFIX)
                 };
                 let inside = self.contents.range(range.start()..).filter(|(key, _)| is_inside(key));
-                let revisions: Vec<u64> = inside.map(|(_, (seq, ..))| *seq).collect();
+                let revisions: Vec<u64> = inside.filter_map(|(key, _)| self.revision(key)).collect();
                 revisions.len() == range.keys as usize && revisions.iter().all(|seq| *seq <= range.newest)
             }
             Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
@@ -87,7 +102,8 @@ impl Replica {
     fn change(&mut self, entry: &Entry) -> Result<Vec<u8>, usize> {
         let (mut contents, mut first, mut sums) = (self.contents.clone(), None, Vec::new());
         for (number, (seq, op)) in with_seqs(entry.at.index, entry.payload.ops()).enumerate() {
-            let metadata = metadata(entry.payload.ops(), number);
+            let revision = seq + self.owned.shift();
+            let metadata = metadata(entry.payload.ops(), number, if revision == seq { 0 } else { revision });
             match op {
                 Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
                     let joined = if list.source == PartSource::Upload {
@@ -117,9 +133,10 @@ impl Replica {
                 }
                 _ => continue,
             }
-            first.get_or_insert(seq.to_le_bytes());
+            first.get_or_insert(revision.to_le_bytes());
         }
         self.contents = contents;
+        self.owned.apply(entry);
         Ok(match first {
             None => vec![4],
             Some(revision) if sums.is_empty() => [&[0][..], &revision].concat(),
@@ -130,10 +147,10 @@ impl Replica {
     }
 
     /// Returns the encoded answer to an entry that this operation has refused.
-    fn refusal(&self, number: usize, op: &Op) -> Vec<u8> {
+    fn refusal(&self, number: usize, op: Option<&Op>) -> Vec<u8> {
         let number = (number as u16).to_le_bytes();
-        match self.contents.get(op.key()).filter(|_| !matches!(op, Op::CheckRange(_))) {
-            Some((current, ..)) => [&[2][..], &number, &current.to_le_bytes()].concat(),
+        match op.filter(|op| !matches!(op, Op::CheckRange(_))).and_then(|op| self.revision(op.key())) {
+            Some(current) => [&[2][..], &number, &current.to_le_bytes()].concat(),
             None => [&[1][..], &number].concat(),
         }
     }
@@ -142,6 +159,6 @@ impl Replica {
         let version_and_floor = self.sessions.first_key_value().map(|_| vec![1, 0, 0, 0, 0]);
         let sessions =
             self.sessions.iter().map(|(id, (number, rest))| [&id[..], &number.to_le_bytes(), rest].concat());
-        version_and_floor.into_iter().chain(sessions).flatten().collect()
+        [self.owned.encoded()].into_iter().chain(version_and_floor).chain(sessions).flatten().collect()
     }
 }

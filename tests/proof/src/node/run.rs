@@ -173,6 +173,16 @@ impl Driver<'_> {
                 let list = item.parts().expect("the value is joined").list().clone();
                 self.append_join(key, &PartList { source: PartSource::Version(item.revision), ..list })?;
             }
+            Step::Own(foreign, floor) => {
+                self.process.set_stage("append");
+                let ops = self.process.known().log().owned(u64::MAX).change(foreign, floor);
+                self.append(Payload::Ops(ops))?;
+            }
+            Step::Page(ops) => {
+                self.process.set_stage("append");
+                let unchanged = self.process.known().log().owned(u64::MAX).unchanged();
+                self.append(Payload::Ops([unchanged].into_iter().chain(ops).collect()))?;
+            }
             Step::Sync => {
                 self.process.set_stage("append");
                 log.wait_durable()?;

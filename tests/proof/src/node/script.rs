@@ -20,6 +20,10 @@ pub enum Step {
     Join(Bytes, UploadId, Vec<u32>),
     /// Appends an entry that gives the parts of the key's joined value to a new version. The join must be applied.
     Touch(Bytes),
+    /// Appends an entry that makes all keys writable but the one with this number, and raises revisions above a floor.
+    Own(u8, u64),
+    /// Appends an entry of a move. These operations follow its condition.
+    Page(Vec<Op>),
     /// Waits until all requests are durable.
     Sync,
     /// Commits and applies at most this number of further entries, even if they are not durable on this disk
@@ -113,7 +117,8 @@ fn op(dice: &mut Dice) -> Op {
     }
 }
 
-fn put(key: Bytes, value: Bytes) -> Op {
+/// Returns a put of a value that never expires.
+pub fn put(key: Bytes, value: Bytes) -> Op {
     let value = OpValue::Full(stored(&key, value, Expiry::NEVER));
     Op::Put { key, value }
 }
@@ -211,6 +216,38 @@ fn numbered_upload(dice: &Dice) -> [Step; 10] {
     ]
 }
 
+/// Moves a key into the store, and another one out of it. Clients write the first key before and after its arrival.
+fn hand_over(dice: &Dice) -> [Step; 10] {
+    const KEPT: u64 = 5_000 << 16;
+    let dice = &mut Dice(dice.0.rotate_left(16));
+    let number = 1 + dice.below(KEYS - 3);
+    let (arriving, leaving) = (key(number), key(number + 1));
+    let page = vec![
+        put(arriving.clone(), dice.bytes(2_500, INCOMPRESSIBLE)),
+        Op::Attributes { op: 1, attributes: "moved".into() },
+        Op::Kept { op: 1, revision: KEPT, written_at: dice.once_in(2).then_some(FIRST_TIME - 1) },
+    ];
+    let mut writes = || {
+        let unchanged = Op::Check { key: arriving.clone(), expect: Expect::Seq(KEPT) };
+        let conditions = [Op::Owned { key: arriving.clone() }, unchanged];
+        let write =
+            |condition| with_session(vec![condition, put(key(0), dice.bytes(20, INCOMPRESSIBLE))], dice);
+        Step::Append(conditions.map(write).into())
+    };
+    [
+        Step::Own(number as u8, 0),
+        Step::Page(page),
+        writes(),
+        Step::Commit(u64::MAX),
+        Step::Flush,
+        Step::Own(number as u8 + 1, KEPT),
+        writes(),
+        Step::Page(vec![Op::Delete { key: leaving }]),
+        Step::Sync,
+        Step::Commit(u64::MAX),
+    ]
+}
+
 /// Appends an entry with which the running checksum of the log begins.
 fn begin_checksum() -> Step {
     Step::Append(vec![Payload::Ops(vec![put(CHECKSUM_KEY.into(), Bytes::new())])])
@@ -241,6 +278,7 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     insert(STEPS * 3 / 4, [Step::Hold].into_iter().chain(install(dice)).chain([Step::Release]).collect());
     insert(STEPS * 2 / 3, vec![Step::Rewrite]);
     insert(STEPS * 2 / 3, upload(dice, vec![Step::Install(vec![Payload::Blank])]));
+    insert(STEPS * 2 / 3, hand_over(dice).into());
     // The checksum of the log begins early (see below), and begins again here.
     insert(STEPS * 3 / 5, vec![begin_checksum()]);
     insert(STEPS / 2, burst(dice).into());
