@@ -108,6 +108,10 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("expired session opened again",
         &[Simulation(1..=1, &["--lose-answers"], "TwoHours: the write took effect twice")]),
 
+    // Ranges.
+    ("ownership not flushed", &[Proof(NODE_CRASHES)]),
+    ("accept before the release", &[Simulation(1..=1, &["--ranges"], "two owners")]),
+
     // Watches.
     ("refused write reported as a change", &[Simulation(4..=4, &["--watch"], "changes that nobody made")]),
     ("changes kept over a snapshot", &[Simulation(4..=4, &["--watch"], "a watcher lacks")]),

@@ -246,6 +246,25 @@ fn watchers_and_locks_stay_exact_under_faults() {
     }
 }
 
+/// Catches: a write, a revision, a part or a change that a move loses or repeats; keys with two owners or none; a copy that
+/// stays; a move that never ends. With `KV_SIM_SEEDS`: a mover or a planner that does not depend on the seed alone.
+#[test]
+fn ranges_move_between_groups_under_faults() {
+    let is_long = std::env::var_os("KV_SIM_SEEDS").is_some();
+    let seeds = if is_long { seeds() } else { 8..10 };
+    let results = run_all(seeds, &["--ranges"]);
+    let failures: Vec<&str> =
+        results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    for never in ["moves=0", "increments=0"] {
+        let mut outputs = results.iter().flat_map(|(_, result)| result);
+        assert!(outputs.any(|output| !output.contains(never)), "{never} in all seeds");
+    }
+    if let Some((seed, first)) = results.first().filter(|_| is_long) {
+        assert_eq!(first, &run(*seed, &["--ranges"]), "seed {seed} does not decide everything");
+    }
+}
+
 /// Catches: a session that a restart, a flush or a snapshot forgets.
 #[test]
 fn write_whose_answer_is_lost_takes_effect_once() {

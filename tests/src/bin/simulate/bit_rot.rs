@@ -71,7 +71,7 @@ pub async fn flip_bits(seed: u64) -> u64 {
 
 /// Scrubs a node until it has no damage. Returns the number of damaged files that the first scrub finds.
 #[expect(clippy::expect_used, clippy::panic, reason = "the simulation fails if damage remains")]
-async fn scrub(node: &Admin) -> u64 {
+pub async fn scrub(node: &Admin) -> u64 {
     let first = node.scrub(true).await.expect("a scrub");
     let mut last = first.clone();
     for _ in 0..ATTEMPTS {

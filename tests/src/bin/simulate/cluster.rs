@@ -47,6 +47,8 @@ pub struct Cluster {
     pub net: Net,
     rng: Rng,
     machines: BTreeMap<Host, Machine>,
+    /// Nodes of the first member list.
+    listed: [Host; NODES.len()],
     /// Machines whose nodes are members or about to join.
     nodes: Vec<Host>,
     /// Machines whose nodes came later. They are started with `--join` instead of the first member list.
@@ -68,6 +70,8 @@ pub struct Cluster {
     pub lease_reads: bool,
     /// True if a leader resumes its term after a restart: the mistake that [`crate::resume`] shows.
     pub resume_term: bool,
+    /// False if the nodes do not use the object store of the scenario.
+    pub has_objects: bool,
 }
 
 struct Machine {
@@ -86,6 +90,13 @@ type Node = Arc<Mutex<Option<RunningNode>>>;
 impl Cluster {
     /// Returns machines with empty disks. No node runs.
     pub fn new(seed: u64, net: Net) -> Self {
+        Self::numbered_after(0, seed, net)
+    }
+
+    /// Like [`Cluster::new`], for one of several clusters: `base` is added to the numbers of machines and nodes.
+    pub fn numbered_after(base: Host, seed: u64, net: Net) -> Self {
+        let (seed, listed, hosts) =
+            (seed ^ (base << 32), NODES.map(|id| base + id), MACHINES.map(|id| base + id));
         let clocks = Rng::new(seed, "wall clocks");
         let machine = || Machine {
             disk: Disk::new(),
@@ -94,23 +105,25 @@ impl Cluster {
             node: Node::default(),
             end_task: None,
         };
-        let machines = MACHINES.map(|id| (id, machine())).into();
+        let machines = hosts.map(|id| (id, machine())).into();
         Self {
             net,
             rng: Rng::new(seed, "cluster"),
             machines,
-            nodes: NODES.into(),
+            listed,
+            nodes: listed.into(),
             joined: BTreeSet::new(),
             alone: None,
             leaving: None,
             removed: 0,
             running: Running::default(),
-            addresses: MACHINES.map(|id| (id, address(id))).into(),
+            addresses: hosts.map(|id| (id, address(id))).into(),
             dismissed: Dismissed::default(),
             watch: Watch::default(),
             absent: None,
             lease_reads: seed.is_multiple_of(2),
             resume_term: false,
+            has_objects: true,
         }
     }
 
@@ -156,7 +169,7 @@ impl Cluster {
         if self.absent.is_some() || self.nodes.len() >= *SIZES.end() {
             return;
         }
-        let Some(id) = MACHINES.into_iter().find(|id| !self.nodes.contains(id)) else { return };
+        let Some(id) = self.machines.keys().copied().find(|id| !self.nodes.contains(id)) else { return };
         note!("node {id} is to join");
         self.nodes.push(id);
         self.joined.insert(id);
@@ -255,10 +268,11 @@ impl Cluster {
         } else if self.alone == Some(id) {
             MembersFlag::Alone
         } else {
-            MembersFlag::Listed(self.addresses_of(&NODES))
+            MembersFlag::Listed(self.addresses_of(&self.listed))
         };
         let mut settings = settings(id, &own, members_flag);
         settings.raft.lease_reads = self.lease_reads;
+        let objects = objects().filter(|_| self.has_objects);
         let machine = self.machine(id);
         let vfs = machine.disk.vfs();
         let executor = Arc::new(TaskExecutor::new(rng.clone(), machine.step_time.clone()));
@@ -269,7 +283,7 @@ impl Cluster {
             dialer: Arc::new(dialer),
             resume_term,
             features: FEATURES,
-            objects: objects(),
+            objects,
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
             Ok(dir) => {

@@ -20,7 +20,7 @@ use crate::values::{self, ValueId};
 use crate::workload::{ALL_EXPIRED_AFTER, CLIENT_HOSTS, SharedHistory, User};
 use crate::{check, faults, operator};
 
-const SETTINGS: [(&str, &str); 4] = [
+pub const SETTINGS: [(&str, &str); 4] = [
     ("KVNODE_COLD_DISK_PERCENT", "0"),
     ("KVNODE_COLD_AGE_MS", "0"),
     ("KVNODE_COLD_VALUE_BYTES_MIN", "0"),

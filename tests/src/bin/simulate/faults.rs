@@ -102,7 +102,8 @@ pub fn plan(rng: &Rng, rounds: u64, alone: bool) -> Vec<Round> {
     (0..rounds).map(|round| first.get(round as usize).cloned().unwrap_or_else(random)).collect()
 }
 
-fn random_fault(rng: &Rng) -> Fault {
+/// Returns a fault of any kind.
+pub fn random_fault(rng: &Rng) -> Fault {
     let leader = rng.one_in(2);
     match rng.range(0..28) {
         0 => Fault::Power { leader },

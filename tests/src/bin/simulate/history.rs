@@ -26,6 +26,8 @@ type Revision = u64;
 pub struct History {
     keys: BTreeMap<String, Register>,
     last_id: ValueId,
+    /// Limit of the length of new values.
+    pub value_bytes_max: Option<usize>,
     /// Number of acknowledged writes.
     pub acknowledged: u64,
     /// Number of writes with an unknown outcome.
@@ -96,9 +98,17 @@ impl History {
         self.begin(key, None)
     }
 
+    /// Records the start of a read that may see any earlier version.
+    pub fn begin_stale_read(&mut self, key: &str) -> Begun {
+        Begun { floor: 0, gone: 0, ..self.begin_read(key) }
+    }
+
     /// Records the start of a write, and returns the new value to write.
     pub fn begin_put(&mut self, key: &str) -> (Begun, Bytes) {
         self.last_id += 1;
+        while self.value_bytes_max.is_some_and(|max| values::length(self.last_id) > max) {
+            self.last_id += 1;
+        }
         let id = self.last_id;
         let begun = self.begin(key, Some(Change::Put(id)));
         self.register(key).unseen.insert(id);

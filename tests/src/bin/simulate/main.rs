@@ -16,6 +16,7 @@
 //! - `--watch`: see [`watchers`];
 //! - `--flip-bits`: see [`bit_rot`];
 //! - `--cold`: see [`cold`];
+//! - `--ranges`: see [`ranges`];
 //! - `--two-sites`: see [`sites`].
 //!
 //! Modules in reading order: [`machine`] (real time), [`clocks`] (what the machines take for it), [`net`], [`disk`],
@@ -39,6 +40,7 @@ mod net;
 mod once;
 mod operator;
 mod outcomes;
+mod ranges;
 mod restored;
 mod resume;
 mod rng;
@@ -78,7 +80,7 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers | --upload | --outcomes | --watch | --flip-bits | --cold] [--show]"
+             --lose-answers | --upload | --outcomes | --watch | --flip-bits | --cold | --ranges] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -134,6 +136,8 @@ fn main() -> ExitCode {
         println!("damaged={}", runtime.block_on(bit_rot::flip_bits(seed)));
     } else if given("--cold") {
         runtime.block_on(cold::use_object_store(seed));
+    } else if given("--ranges") {
+        runtime.block_on(ranges::move_under_faults(seed));
     } else if given("--two-sites") {
         runtime.block_on(sites::write_through_a_tunnel(seed));
     } else {

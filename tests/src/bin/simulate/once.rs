@@ -39,8 +39,9 @@ struct Told {
     may_be_unknown: bool,
 }
 
+/// Returns a client with a long deadline.
 #[expect(clippy::expect_used, reason = "the client has endpoints")]
-fn client(seed: u64, net: &Net, host: Host) -> Client {
+pub fn client(seed: u64, net: &Net, host: Host) -> Client {
     let builder = Client::builder().seed(seed ^ host).deadline(Duration::from_secs(600));
     let builder = builder.endpoints(MACHINES.into_iter().flat_map(addresses));
     builder.dialer(net.start_machine(host)).build().expect("a client")
@@ -65,13 +66,12 @@ pub async fn start(seed: u64) -> (Cluster, Vec<Client>, tokio::task::JoinHandle<
 #[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn count(seed: u64) {
     let (mut cluster, clients, watching) = start(seed).await;
-    let (rng, told) = (Rng::new(seed, "faults"), Arc::new(Mutex::new(Told::default())));
+    let (rng, counters) = (Rng::new(seed, "faults"), Counters::new("", usize::MAX));
     let (end, mut working) = (CancellationToken::new(), JoinSet::new());
     for (number, client) in clients.iter().cycle().take(clients.len() * TASKS as usize).enumerate() {
-        working.spawn(work(
+        working.spawn(counters.clone().work(
             client.clone(),
             Rng::new(seed, &format!("task{number}")),
-            told.clone(),
             end.clone(),
         ));
     }
@@ -82,31 +82,22 @@ pub async fn count(seed: u64) {
         faults::strike(&mut cluster, &rng, round).await;
         operator::bring_back_nodes(&mut cluster, &rng).await;
         if rng.one_in(6) {
-            told.lock().may_be_unknown = true;
+            counters.allow_unknown();
             expire_sessions(&mut cluster).await;
         }
     }
     end.cancel();
     working.join_all().await;
     let client = clients.first().expect("a client");
-    let increments = told.lock().increments;
-    for (key, (done, unknown)) in COUNTERS.into_iter().zip(increments) {
-        let count = number(client.get(key).await.expect("a counter").as_ref());
-        assert!(
-            (done..=done + unknown).contains(&count),
-            "{key} is {count} after {done} increments, {unknown} unknown"
-        );
-    }
-    assert_eq!(total(client).await, Ok(0), "sum of the accounts");
+    let (done, unknown) = counters.check(client).await;
     check::converge(cluster.running()).await;
     watching.abort();
     check::assert_same_contents(cluster.stop().await);
-    let (done, unknown): (Vec<i64>, Vec<i64>) = increments.into_iter().unzip();
-    println!("increments={} unknown={}", done.iter().sum::<i64>(), unknown.iter().sum::<i64>());
+    println!("increments={done} unknown={unknown}");
 }
 
 /// Moves log time two hours ahead.
-async fn expire_sessions(cluster: &mut Cluster) {
+pub async fn expire_sessions(cluster: &mut Cluster) {
     note!("two hours pass");
     let leader = cluster.leader();
     cluster.clock(leader).set_ahead(TWO_HOURS);
@@ -120,82 +111,126 @@ pub fn number(value: Option<&Value>) -> i64 {
     value.and_then(|value| kv_lsm::parse_counter(&value.bytes)).unwrap_or(0)
 }
 
-async fn work(client: Client, rng: Rng, told: Arc<Mutex<Told>>, end: CancellationToken) {
-    while !end.is_cancelled() {
-        let kind = rng.range(0..7) as usize;
-        let result = call(&client, kind, &rng, &told).await;
-        note!("call {kind} ends: {result:?}");
-        {
-            let told = &mut *told.lock();
-            let is_unknown = result.as_ref().is_err_and(Error::may_have_happened);
-            // A full disk ends the attempts of a write.
-            let is_full = result.as_ref().is_err_and(|error| error.to_string().contains("disk"));
-            let is_expected = result.is_ok() || is_full || told.may_be_unknown && is_unknown;
-            assert!(is_expected, "call {kind} has failed: {result:?}");
-            if let Some((done, unknown)) = told.increments.get_mut(kind) {
-                *done += i64::from(result.is_ok());
-                *unknown += i64::from(is_unknown);
+/// Counters, accounts and a queue. Clones share them.
+#[derive(Clone)]
+pub struct Counters {
+    /// Prefix of all keys.
+    unit: &'static str,
+    value_bytes_max: usize,
+    told: Arc<Mutex<Told>>,
+}
+
+impl Counters {
+    pub fn new(unit: &'static str, value_bytes_max: usize) -> Self {
+        Self { unit, value_bytes_max, told: Arc::default() }
+    }
+
+    /// Accepts unknown outcomes from now on, because sessions expire.
+    pub fn allow_unknown(&self) {
+        self.told.lock().may_be_unknown = true;
+    }
+
+    /// Checks the sums after all work has ended. Returns the numbers of acknowledged and of unknown increments.
+    #[expect(clippy::expect_used, reason = "all nodes run at the end")]
+    pub async fn check(&self, client: &Client) -> (i64, i64) {
+        let increments = self.told.lock().increments;
+        for (key, (done, unknown)) in self.keys().into_iter().zip(increments) {
+            let count = number(client.get(&key).await.expect("a counter").as_ref());
+            assert!(
+                (done..=done + unknown).contains(&count),
+                "{key} is {count} after {done} increments, {unknown} unknown"
+            );
+        }
+        assert_eq!(self.total(client).await, Ok(0), "sum of the accounts");
+
+        increments.into_iter().fold((0, 0), |sums, (done, unknown)| (sums.0 + done, sums.1 + unknown))
+    }
+
+    fn keys(&self) -> [String; COUNTERS.len()] {
+        COUNTERS.map(|name| format!("{}{name}", self.unit))
+    }
+
+    /// Makes one call after the other until `end` is cancelled.
+    pub async fn work(self, client: Client, rng: Rng, end: CancellationToken) {
+        while !end.is_cancelled() {
+            let kind = rng.range(0..7) as usize;
+            let result = self.call(&client, kind, &rng).await;
+            note!("call {kind} ends: {result:?}");
+            {
+                let told = &mut *self.told.lock();
+                let is_unknown = result.as_ref().is_err_and(Error::may_have_happened);
+                // A full disk ends the attempts of a write.
+                let is_full = result.as_ref().is_err_and(|error| error.to_string().contains("disk"));
+                let is_expected = result.is_ok() || is_full || told.may_be_unknown && is_unknown;
+                assert!(is_expected, "call {kind} has failed: {result:?}");
+                if let Some((done, unknown)) = told.increments.get_mut(kind) {
+                    *done += i64::from(result.is_ok());
+                    *unknown += i64::from(is_unknown);
+                }
+            }
+            sleep(rng.millis(0..400)).await;
+        }
+    }
+
+    async fn call(&self, client: &Client, kind: usize, rng: &Rng) -> Result<(), Error> {
+        let (Self { unit, told, .. }, [added, updated, counted]) = (self, &self.keys());
+        match kind {
+            0 => {
+                let sum = client.add(added, 1).await?;
+                assert!(told.lock().sums.insert(sum), "two additions have the sum {sum}");
+            }
+            1 => drop(client.update(updated, |value| (number(value) + 1).to_string()).await?),
+            2 => {
+                // A long value, so that the client asks for the answer before it repeats the write.
+                let padding = if rng.one_in(8) { self.value_bytes_max.min(70_000) } else { 0 };
+                let increment = async |t: kv_client::Transaction| {
+                    t.put(counted, (number(t.get(counted).await?.as_ref()) + 1).to_string());
+                    t.put(format!("{unit}padding"), vec![0; padding]);
+                    Ok(())
+                };
+                client.transaction(increment).await?;
+            }
+            3 => {
+                let [from, to] = [(); 2].map(|()| format!("{unit}account/{}", rng.range(0..ACCOUNTS)));
+                let transfer = async |t: kv_client::Transaction| {
+                    for (account, amount) in [(&from, -7), (&to, 7)] {
+                        t.put(account, (number(t.get(account).await?.as_ref()) + amount).to_string());
+                    }
+                    Ok(())
+                };
+                client.transaction(transfer).await?;
+            }
+            4 => assert_eq!(self.total(client).await?, 0, "sum of the accounts"),
+            5 => drop(
+                client
+                    .commit(Batch::new().put(format!("{unit}job/{:016x}", rng.range(0..u64::MAX)), "work"))
+                    .await?,
+            ),
+            _ => {
+                let take = async |t: kv_client::Transaction| {
+                    let job =
+                        t.scan(Scan::prefix(format!("{unit}job/")).limit(1)).await?.pop().map(|job| job.key);
+                    job.iter().for_each(|job| t.delete(job));
+                    Ok(job)
+                };
+                let job = client.transaction(take).await?;
+                assert!(job.is_none_or(|job| told.lock().jobs.insert(job.to_vec())), "a job was taken twice");
             }
         }
-        sleep(rng.millis(0..400)).await;
+        Ok(())
     }
-}
 
-async fn call(client: &Client, kind: usize, rng: &Rng, told: &Mutex<Told>) -> Result<(), Error> {
-    let [added, updated, counted] = COUNTERS;
-    match kind {
-        0 => {
-            let sum = client.add(added, 1).await?;
-            assert!(told.lock().sums.insert(sum), "two additions have the sum {sum}");
-        }
-        1 => drop(client.update(updated, |value| (number(value) + 1).to_string()).await?),
-        2 => {
-            // A long value, so that the client asks for the answer before it repeats the write.
-            let padding = if rng.one_in(8) { 70_000 } else { 0 };
-            let increment = async |t: kv_client::Transaction| {
-                t.put(counted, (number(t.get(counted).await?.as_ref()) + 1).to_string());
-                t.put("padding", vec![0; padding]);
-                Ok(())
-            };
-            client.transaction(increment).await?;
-        }
-        3 => {
-            let [from, to] = [(); 2].map(|()| format!("account/{}", rng.range(0..ACCOUNTS)));
-            let transfer = async |t: kv_client::Transaction| {
-                for (account, amount) in [(&from, -7), (&to, 7)] {
-                    t.put(account, (number(t.get(account).await?.as_ref()) + amount).to_string());
-                }
-                Ok(())
-            };
-            client.transaction(transfer).await?;
-        }
-        4 => assert_eq!(total(client).await?, 0, "sum of the accounts"),
-        5 => drop(
-            client.commit(Batch::new().put(format!("job/{:016x}", rng.range(0..u64::MAX)), "work")).await?,
-        ),
-        _ => {
-            let take = async |t: kv_client::Transaction| {
-                let job = t.scan(Scan::prefix("job/").limit(1)).await?.pop().map(|job| job.key);
-                job.iter().for_each(|job| t.delete(job));
-                Ok(job)
-            };
-            let job = client.transaction(take).await?;
-            assert!(job.is_none_or(|job| told.lock().jobs.insert(job.to_vec())), "a job was taken twice");
-        }
+    /// Returns the sum of all accounts, which it reads one by one.
+    async fn total(&self, client: &Client) -> Result<i64, Error> {
+        let sum = async |t: kv_client::Transaction| {
+            let mut sum = 0;
+            for account in 0..ACCOUNTS {
+                sum += number(t.get(format!("{}account/{account}", self.unit)).await?.as_ref());
+            }
+            Ok(sum)
+        };
+        client.transaction(sum).await
     }
-    Ok(())
-}
-
-/// Returns the sum of all accounts, which it reads one by one.
-async fn total(client: &Client) -> Result<i64, Error> {
-    let sum = async |t: kv_client::Transaction| {
-        let mut sum = 0;
-        for account in 0..ACCOUNTS {
-            sum += number(t.get(format!("account/{account}")).await?.as_ref());
-        }
-        Ok(sum)
-    };
-    client.transaction(sum).await
 }
 
 /// What happens between a write and its repetition.

@@ -19,7 +19,7 @@ use crate::once::{number, start};
 use crate::rng::Rng;
 use crate::trace::note;
 use crate::values::{self, ValueId};
-use crate::{check, faults, operator, settings};
+use crate::{check, faults, machine, operator, settings};
 
 const ROUNDS: u64 = 4;
 const UPLOAD_TTL: Duration = Duration::from_secs(200);
@@ -29,8 +29,10 @@ const SETTINGS: &[(&str, &str)] =
 const VALUE_BYTES: RangeInclusive<usize> = 3_000..=40_000;
 
 /// The only writer of a key.
-struct Writer {
+pub struct Uploader {
     client: Client,
+    /// Prefix of all keys.
+    unit: &'static str,
     key: String,
     rng: Rng,
     /// Revision and number of the key's value.
@@ -61,19 +63,7 @@ pub async fn upload(seed: u64) {
     multipart.expect("an upload").end().await.expect("its end");
     let (rng, end, mut working) = (Rng::new(seed, "faults"), CancellationToken::new(), JoinSet::new());
     for (number, client) in clients.iter().cloned().enumerate() {
-        let (key, rng) = (format!("value/{number}"), Rng::new(seed, &format!("writer{number}")));
-        working.spawn(
-            Writer {
-                client,
-                key,
-                rng,
-                current: None,
-                attributes: Attributes::new(),
-                interrupted: None,
-                batches: 0,
-            }
-            .work(end.clone()),
-        );
+        working.spawn(Uploader::new(seed, client, "", number).work(end.clone()));
     }
     let is_alone = false;
     for round in
@@ -99,7 +89,7 @@ pub async fn upload(seed: u64) {
 }
 
 /// Checks that the tables keep exactly the records of existing keys, of which none is a part.
-fn assert_only_live_values(store: &Store) -> Result<(), kv_lsm::StoreError> {
+pub fn assert_only_live_values(store: &Store) -> Result<(), kv_lsm::StoreError> {
     store.compact_range(&ScanRange::default())?;
     let mut records = 0;
     for item in store.scan(ScanRange::default())? {
@@ -127,7 +117,21 @@ impl PartReader for PartContent {
     }
 }
 
-impl Writer {
+impl Uploader {
+    pub fn new(seed: u64, client: Client, unit: &'static str, number: usize) -> Self {
+        let (key, rng) = (format!("{unit}value/{number}"), Rng::new(seed, &format!("writer{number}")));
+        Self {
+            client,
+            unit,
+            key,
+            rng,
+            current: None,
+            attributes: Attributes::new(),
+            interrupted: None,
+            batches: 0,
+        }
+    }
+
     fn next_attributes(&self) -> Attributes {
         Attributes::new().with_metadata("n", "x".repeat(self.rng.range(0..300) as usize))
     }
@@ -160,7 +164,8 @@ impl Writer {
         Ok(())
     }
 
-    async fn work(mut self, end: CancellationToken) -> i64 {
+    /// Makes calls until `end` is cancelled. Returns the sum that it has added to the counter `batches` of its unit.
+    pub async fn work(mut self, end: CancellationToken) -> i64 {
         while !end.is_cancelled() {
             let kind = self.rng.range(0..9);
             let result = self.call(kind).await;
@@ -168,8 +173,9 @@ impl Writer {
             // A full disk ends the attempts of a write, and an outage may last longer than a part lives.
             let is_expected = |error: &Error| {
                 let text = error.to_string();
+                let has_expired = text.contains("no longer there") && machine::now() > UPLOAD_TTL;
                 !error.may_have_happened()
-                    && ["disk", "no longer there", "upload_bytes_max"].iter().any(|why| text.contains(why))
+                    && (has_expired || ["disk", "upload_bytes_max"].iter().any(|why| text.contains(why)))
             };
             assert!(result.as_ref().err().is_none_or(is_expected), "call {kind} has failed: {result:?}");
             sleep(self.rng.millis(0..1_000)).await;
@@ -181,7 +187,7 @@ impl Writer {
         let mut ids = std::iter::repeat_with(|| self.rng.range(1..u64::MAX));
         self.interrupted
             .take()
-            .or_else(|| ids.find(|id| VALUE_BYTES.contains(&values::bytes(*id).len())))
+            .or_else(|| ids.find(|id| VALUE_BYTES.contains(&values::length(*id))))
             .unwrap_or(1)
     }
 
@@ -191,9 +197,9 @@ impl Writer {
             0 | 1 => {
                 let id = self.next_value();
                 let batch = Batch::new().put_upload(client.upload(key, content(id)).await?, Ttl::Never);
-                let attributes = self.next_attributes();
+                let (attributes, counter) = (self.next_attributes(), format!("{}batches", self.unit));
                 self.current =
-                    Some((client.commit(batch.attributes(&attributes).add("batches", 1)).await?, id));
+                    Some((client.commit(batch.attributes(&attributes).add(counter, 1)).await?, id));
                 self.attributes = attributes;
                 self.batches += 1;
             }
@@ -234,7 +240,10 @@ impl Writer {
             }
             7 => self.upload_numbered().await?,
             _ => {
-                let listed: Vec<_> = client.walk(Scan::prefix("value/").keys_only()).try_collect().await?;
+                let listed: Vec<_> = client
+                    .walk(Scan::prefix(format!("{}value/", self.unit)).keys_only())
+                    .try_collect()
+                    .await?;
                 for item in listed {
                     let found = client.get(item.key).await?;
                     assert!(

@@ -11,19 +11,28 @@ const LENGTHS: [usize; 8] = [16, 100, 1_023, 1_024, 3_000, 9_000, 40_000, 300_00
 /// Length of the longest values, which a node reads in parts while it sends them.
 const LONGEST: usize = 1_300_000;
 
-/// Returns the value with this number.
-pub fn bytes(id: ValueId) -> Bytes {
-    let mix = id.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+fn mix(id: ValueId) -> u64 {
+    id.wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+/// Returns the length of the value with this number.
+pub fn length(id: ValueId) -> usize {
+    let mix = mix(id);
     // Only one value in 40 has the last of the lengths, and one in 300 the longest of all, because copying
     // long values takes most of a simulation's real time.
     let class = (mix >> 32) % 40;
     let last = LENGTHS.len() - 1;
     let at = if class == 39 { last } else { class as usize % last };
     let length = LENGTHS.get(at).copied().unwrap_or(16);
-    let length = if (mix >> 48).is_multiple_of(300) { LONGEST } else { length };
+    if (mix >> 48).is_multiple_of(300) { LONGEST } else { length }
+}
+
+/// Returns the value with this number.
+pub fn bytes(id: ValueId) -> Bytes {
+    let length = length(id);
     let mut bytes = id.to_le_bytes().to_vec();
     // Not 0, because the shifts below would leave it at 0.
-    let mut state = mix | 1;
+    let mut state = mix(id) | 1;
     while bytes.len() < length {
         // Every second value does not compress.
         if id.is_multiple_of(2) {

@@ -28,7 +28,7 @@ const VALUE_BYTES_MAX: u64 = 100_000;
 const TTL: Duration = Duration::from_secs(2);
 
 /// Key and length of the value of each change.
-type Changes = BTreeMap<Revision, (Bytes, Option<u64>)>;
+pub type Changes = BTreeMap<Revision, (Bytes, Option<u64>)>;
 
 #[derive(Default)]
 struct Told {
@@ -47,21 +47,8 @@ pub async fn follow(seed: u64) {
     }
     let (mut cluster, clients, checking) = start(seed).await;
     let client = clients.first().expect("a client");
-    let first = client.put("begin", "").await.expect("a put");
-    let (told, end) = (Arc::new(Mutex::new(Told::default())), CancellationToken::new());
-    let (mut writers, mut watchers, mut mirrors) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
-    let (last_revision, last) = watch::channel(Revision::MAX);
-    for (number, client) in clients.iter().cycle().take(WATCHERS).enumerate() {
-        let rng = |name| Rng::new(seed, &format!("{name}{number}"));
-        let reader = if number % 2 == 0 { client.clone() } else { client.stale() };
-        watchers.spawn(watch_all(reader.clone(), first, rng("watcher"), number >= 3));
-        mirrors.spawn(mirror(reader, rng("mirror"), last.clone()));
-        if number < WRITERS {
-            writers.spawn(write(client.clone(), rng("writer"), told.clone(), end.clone()));
-        } else {
-            writers.spawn(hold_lock(client.clone(), rng("holder"), told.clone(), end.clone()));
-        }
-    }
+    let end = CancellationToken::new();
+    let mut watched = WatchedKeys::begin(seed, &clients, "", VALUE_BYTES_MAX, 0..WATCHERS, &end).await;
     let (rng, is_alone) = (Rng::new(seed, "faults"), false);
     for round in
         faults::plan(&rng, ROUNDS + 2, is_alone).iter().skip(rng.range(0..3) as usize).take(ROUNDS as usize)
@@ -70,39 +57,119 @@ pub async fn follow(seed: u64) {
         operator::bring_back_nodes(&mut cluster, &rng).await;
     }
     end.cancel();
-    writers.join_all().await;
+    watched.join_writers().await;
     // Until all keys with a time to live have expired.
     sleep(TTL * 3).await;
-    let revision = client.put(LAST, "").await.expect("a put");
-    last_revision.send_replace(revision);
-    let mut told = std::mem::take(&mut *told.lock());
-    told.changes.insert(revision, (LAST.into(), Some(0)));
-    let mut gaps = 0;
-    for (seen, missed) in watchers.join_all().await {
-        let is_missed = |revision| missed.iter().any(|gap| gap.contains(revision));
-        for (revision, change) in told.changes.iter().filter(|(revision, _)| !is_missed(revision)) {
-            assert_eq!(seen.get(revision), Some(change), "a watcher lacks revision {revision}");
-        }
-        let others = seen.keys().filter(|revision| !told.changes.contains_key(revision)).count();
-        assert!(others <= told.unknown, "a watcher has {others} changes that nobody made");
-        gaps += missed.len();
-    }
-    let keys = client.scan(Scan::prefix(PREFIX).keys_only()).map_ok(|item| (item.key, item.revision));
-    let keys: BTreeMap<_, _> = keys.try_collect().await.expect("a scan");
-    mirrors.join_all().await.iter().for_each(|mirrored| assert_eq!(*mirrored, keys, "a mirror differs"));
-    assert!(told.tokens.values().is_sorted(), "a write with an old token: {:?}", told.tokens);
+    let WatchedChanges { changes, gaps, locked_writes } = watched.check(client).await;
     check::converge(cluster.running()).await;
     checking.abort();
     check::assert_same_contents(cluster.stop().await);
-    println!("changes={} gaps={gaps} locked_writes={}", told.changes.len(), told.tokens.len());
+    println!("changes={} gaps={gaps} locked_writes={locked_writes}", changes.len());
 }
 
-async fn write(client: Client, rng: Rng, told: Arc<Mutex<Told>>, end: CancellationToken) {
+/// Keys with their writers, watchers and mirrors.
+pub struct WatchedKeys {
+    /// Prefix of all keys.
+    unit: &'static str,
+    told: Arc<Mutex<Told>>,
+    writers: JoinSet<()>,
+    watchers: JoinSet<(Changes, Vec<RangeInclusive<Revision>>)>,
+    mirrors: JoinSet<BTreeMap<Bytes, Revision>>,
+    last_revision: watch::Sender<Revision>,
+}
+
+/// Result of [`WatchedKeys::check`].
+pub struct WatchedChanges {
+    /// Acknowledged changes.
+    pub changes: Changes,
+    /// Number of gaps that the watchers were told of.
+    pub gaps: usize,
+    pub locked_writes: usize,
+}
+
+#[expect(clippy::expect_used, reason = "all nodes run at the start and at the end")]
+impl WatchedKeys {
+    /// Starts a watcher and a mirror for each number: stale if it is odd, and slow from 3 on. Each number below
+    /// [`WRITERS`] also has a writer, and each other one a holder of the lock.
+    pub async fn begin(
+        seed: u64,
+        clients: &[Client],
+        unit: &'static str,
+        value_bytes_max: u64,
+        numbers: impl IntoIterator<Item = usize>,
+        end: &CancellationToken,
+    ) -> Self {
+        let first = clients.first().expect("a client").put(format!("{unit}begin"), "").await.expect("a put");
+        let told = Arc::new(Mutex::new(Told::default()));
+        let (mut writers, mut watchers, mut mirrors) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
+        let (last_revision, last) = watch::channel(Revision::MAX);
+        for (number, client) in numbers.into_iter().zip(clients.iter().cycle()) {
+            let rng = |name| Rng::new(seed, &format!("{unit}{name}{number}"));
+            let reader = if number % 2 == 0 { client.clone() } else { client.stale() };
+            watchers.spawn(watch_all(reader.clone(), unit, first, rng("watcher"), number >= 3));
+            mirrors.spawn(mirror(reader, unit, rng("mirror"), last.clone()));
+            if number < WRITERS {
+                writers.spawn(write(
+                    client.clone(),
+                    unit,
+                    value_bytes_max,
+                    rng("writer"),
+                    told.clone(),
+                    end.clone(),
+                ));
+            } else {
+                writers.spawn(hold_lock(client.clone(), unit, rng("holder"), told.clone(), end.clone()));
+            }
+        }
+        Self { unit, told, writers, watchers, mirrors, last_revision }
+    }
+
+    /// Waits until the writers have noticed the end.
+    pub async fn join_writers(&mut self) {
+        std::mem::take(&mut self.writers).join_all().await;
+    }
+
+    /// Checks what the watchers and mirrors have seen. All keys with a time to live must have expired.
+    pub async fn check(self, client: &Client) -> WatchedChanges {
+        let Self { unit, told, watchers, mirrors, last_revision, .. } = self;
+        let last = format!("{unit}{LAST}");
+        let revision = client.put(&last, "").await.expect("a put");
+        last_revision.send_replace(revision);
+        let mut told = std::mem::take(&mut *told.lock());
+        told.changes.insert(revision, (last.into(), Some(0)));
+        let mut gaps = 0;
+        for (seen, missed) in watchers.join_all().await {
+            let is_missed = |revision| missed.iter().any(|gap| gap.contains(revision));
+            for (revision, change) in told.changes.iter().filter(|(revision, _)| !is_missed(revision)) {
+                assert_eq!(seen.get(revision), Some(change), "a watcher lacks revision {revision}");
+            }
+            let others = seen.keys().filter(|revision| !told.changes.contains_key(revision)).count();
+            assert!(others <= told.unknown, "a watcher has {others} changes that nobody made");
+            gaps += missed.len();
+        }
+        let keys = client
+            .scan(Scan::prefix(format!("{unit}{PREFIX}")).keys_only())
+            .map_ok(|item| (item.key, item.revision));
+        let keys: BTreeMap<_, _> = keys.try_collect().await.expect("a scan");
+        mirrors.join_all().await.iter().for_each(|mirrored| assert_eq!(*mirrored, keys, "a mirror differs"));
+        assert!(told.tokens.values().is_sorted(), "a write with an old token: {:?}", told.tokens);
+        WatchedChanges { changes: told.changes, gaps, locked_writes: told.tokens.len() }
+    }
+}
+
+async fn write(
+    client: Client,
+    unit: &str,
+    value_bytes_max: u64,
+    rng: Rng,
+    told: Arc<Mutex<Told>>,
+    end: CancellationToken,
+) {
     while !end.is_cancelled() {
         let (mut batch, mut changes) = (Batch::new(), Vec::new());
         for _ in 0..rng.range(1..4) {
-            let key = Bytes::from(format!("{PREFIX}{}", rng.range(0..20)));
-            let length = if rng.one_in(20) { rng.range(0..VALUE_BYTES_MAX) } else { rng.range(0..2_000) };
+            let key = Bytes::from(format!("{unit}{PREFIX}{}", rng.range(0..20)));
+            let length = if rng.one_in(20) { rng.range(0..value_bytes_max) } else { rng.range(0..2_000) };
             let value: Vec<u8> =
                 (0..length).map(|at| if at < 6_000 { rng.range(0..256) as u8 } else { 0 }).collect();
             let kind = rng.range(0..5);
@@ -114,12 +181,12 @@ async fn write(client: Client, rng: Rng, told: Arc<Mutex<Told>>, end: Cancellati
             changes.push((key, (kind > 0).then_some(length)));
         }
         if rng.one_in(5) {
-            batch = batch.check("begin", Expect::Absent);
+            batch = batch.check(format!("{unit}begin"), Expect::Absent);
         }
         match client.commit(batch).await {
             Ok(revision) => {
                 told.lock().changes.extend((revision..).zip(changes));
-                let position = client.reading_nearby().watch(Scan::all(), None).position().await;
+                let position = client.reading_nearby().watch(Scan::prefix(unit), None).position().await;
                 assert!(
                     position.as_ref().is_ok_and(|at| at.revision >= revision),
                     "a watch begins before a write: {position:?}"
@@ -135,11 +202,12 @@ async fn write(client: Client, rng: Rng, told: Arc<Mutex<Told>>, end: Cancellati
 /// Returns the changes, and the gaps.
 async fn watch_all(
     client: Client,
+    unit: &str,
     mut after: Revision,
     rng: Rng,
     is_slow: bool,
 ) -> (Changes, Vec<RangeInclusive<Revision>>) {
-    let range = Scan::prefix(PREFIX).value_bytes_max(VALUE_BYTES_MAX);
+    let range = Scan::prefix(format!("{unit}{PREFIX}")).value_bytes_max(VALUE_BYTES_MAX);
     let (mut seen, mut gaps, mut changes) =
         (Changes::new(), Vec::new(), client.watch(range.clone(), Some(after)));
     loop {
@@ -148,7 +216,7 @@ async fn watch_all(
                 assert!(change.revision > after, "revision {} follows {after}", change.revision);
                 after = change.revision;
                 seen.insert(after, (change.key.clone(), change.put.map(|put| put.value_bytes)));
-                if change.key == LAST {
+                if change.key.ends_with(LAST.as_bytes()) {
                     return (seen, gaps);
                 }
             }
@@ -167,9 +235,14 @@ async fn watch_all(
 
 /// Returns the revision of each key, as of the revision `last`.
 #[expect(clippy::expect_used, reason = "a mirror waits through all faults")]
-async fn mirror(client: Client, rng: Rng, last: watch::Receiver<Revision>) -> BTreeMap<Bytes, Revision> {
+async fn mirror(
+    client: Client,
+    unit: &str,
+    rng: Rng,
+    last: watch::Receiver<Revision>,
+) -> BTreeMap<Bytes, Revision> {
     let (mut events, mut keys) =
-        (client.mirror(Scan::prefix(PREFIX).value_bytes_max(1_000)), BTreeMap::new());
+        (client.mirror(Scan::prefix(format!("{unit}{PREFIX}")).value_bytes_max(1_000)), BTreeMap::new());
     loop {
         match events.next().await.expect("no end").expect("no error") {
             Mirrored::Put(change) => {
@@ -181,7 +254,8 @@ async fn mirror(client: Client, rng: Rng, last: watch::Receiver<Revision>) -> BT
             }
             Mirrored::Gone(key) => drop(keys.remove(&key)),
             Mirrored::Current(position)
-                if keys.contains_key(LAST.as_bytes()) || position.revision >= *last.borrow() =>
+                if keys.contains_key(format!("{unit}{LAST}").as_bytes())
+                    || position.revision >= *last.borrow() =>
             {
                 return keys;
             }
@@ -191,8 +265,10 @@ async fn mirror(client: Client, rng: Rng, last: watch::Receiver<Revision>) -> BT
     }
 }
 
-async fn hold_lock(client: Client, rng: Rng, told: Arc<Mutex<Told>>, end: CancellationToken) {
-    while let Some(acquired) = end.run_until_cancelled(Lock::acquire(&client, "lock", TTL)).await {
+async fn hold_lock(client: Client, unit: &str, rng: Rng, told: Arc<Mutex<Told>>, end: CancellationToken) {
+    while let Some(acquired) =
+        end.run_until_cancelled(Lock::acquire(&client, format!("{unit}lock"), TTL)).await
+    {
         // A full disk refuses the lock.
         let Ok(lock) = acquired.map(Arc::new) else {
             sleep(TTL).await;
@@ -207,7 +283,7 @@ async fn hold_lock(client: Client, rng: Rng, told: Arc<Mutex<Told>>, end: Cancel
         }
         for _ in 0..rng.range(1..6) {
             sleep(rng.millis(0..1_500)).await;
-            if let Ok(revision) = lock.commit(Batch::new().put("guarded", "")).await {
+            if let Ok(revision) = lock.commit(Batch::new().put(format!("{unit}guarded"), "")).await {
                 told.lock().tokens.insert(revision, lock.token());
             }
         }

@@ -40,19 +40,25 @@ const DEADLINES_MS: [u64; 4] = [500, 1_000, 2_000, 4_000];
 /// Maximum time that the healed cluster may take to answer all final reads, or to accept a write.
 const RECOVERY: Duration = Duration::from_secs(60);
 
+fn deadline(host: Host) -> Duration {
+    Duration::from_millis(DEADLINES_MS.into_iter().cycle().nth(host as usize).unwrap_or_default())
+}
+
 /// One client.
 pub struct User {
     client: Client,
     history: SharedHistory,
     rng: Rng,
     host: Host,
+    keys: Vec<String>,
+    /// Keys whose values may get a time to live.
+    expiring: Vec<String>,
 }
 
 impl User {
     /// A client on a machine of its own.
     #[expect(clippy::expect_used, reason = "the client has endpoints")]
     pub fn new(seed: u64, net: &Net, host: Host, history: SharedHistory) -> Self {
-        let deadline_ms = DEADLINES_MS.into_iter().cycle().nth(host as usize).unwrap_or_default();
         let (client, dialer) = (Client::builder().seed(seed ^ host), net.start_machine(host));
         let client = if host == MAPPED_CLIENT {
             let refuses = seed.is_multiple_of(2);
@@ -60,8 +66,28 @@ impl User {
         } else {
             client.endpoints(NODES.into_iter().flat_map(addresses)).dialer(dialer)
         };
-        let client = client.deadline(Duration::from_millis(deadline_ms)).build().expect("a client");
-        Self { client, history, rng: Rng::new(seed, &format!("user{host}")), host }
+        let keys: Vec<_> = (0..KEYS).map(|number| format!("key{number:02}")).collect();
+        Self::with_keys(
+            seed,
+            &client.deadline(deadline(host)).build().expect("a client"),
+            host,
+            history,
+            keys.clone(),
+            keys,
+        )
+    }
+
+    /// Returns a user of these keys, of which some may expire.
+    pub fn with_keys(
+        seed: u64,
+        client: &Client,
+        host: Host,
+        history: SharedHistory,
+        keys: Vec<String>,
+        expiring: Vec<String>,
+    ) -> Self {
+        let client = client.with_deadline(deadline(host));
+        Self { client, history, rng: Rng::new(seed, &format!("user{host}")), host, keys, expiring }
     }
 
     /// Makes one call after the other until `stop` is cancelled.
@@ -71,7 +97,8 @@ impl User {
             match self.rng.range(0..100) {
                 0..30 => self.put(&key).await,
                 30..36 => self.call_at_once().await,
-                36..45 => self.put_with_ttl(&key).await,
+                36..45 if self.expiring.contains(&key) => self.put_with_ttl(&key).await,
+                36..45 => self.read_stale(&key).await,
                 45..60 => self.compare_and_set(&key).await,
                 60..67 => self.remove(&key).await,
                 67..97 => drop(self.read(&key).await),
@@ -82,7 +109,7 @@ impl User {
     }
 
     fn key(&self) -> String {
-        format!("key{:02}", self.rng.range(0..KEYS))
+        self.keys.get(self.rng.range(0..self.keys.len() as u64) as usize).cloned().unwrap_or_default()
     }
 
     /// Makes several calls at the same time, so that the client combines them.
@@ -146,7 +173,16 @@ impl User {
 
     async fn read(&self, key: &str) -> Result<(), Error> {
         let begun = self.history.lock().begin_read(key);
-        let read = self.client.get(key.to_owned()).await;
+        self.read_with(&self.client, key, begun).await
+    }
+
+    async fn read_stale(&self, key: &str) {
+        let begun = self.history.lock().begin_stale_read(key);
+        drop(self.read_with(&self.client.stale(), key, begun).await);
+    }
+
+    async fn read_with(&self, client: &Client, key: &str, begun: Begun) -> Result<(), Error> {
+        let read = client.get(key.to_owned()).await;
         let revision = read.as_ref().map(|found| found.as_ref().map(|found| found.revision));
         note!("user {} {begun:?} reads: {revision:?}", self.host);
         assert!(!matches!(read, Err(Error::Corrupt(_))), "a client has met damage: {revision:?}");
@@ -165,6 +201,7 @@ impl User {
         let found: Result<Vec<_>, Error> = self.client.scan(Scan::all().page_items(7)).try_collect().await;
         note!("user {} scans: {:?}", self.host, found.as_ref().map(Vec::len));
         let Ok(found) = found else { return };
+        assert!(found.is_sorted_by(|a, b| a.key < b.key), "the keys of a scan do not ascend");
         let mut history = self.history.lock();
         for (key, begun) in begun {
             let item = found.iter().find(|item| item.key == key.as_bytes());

@@ -21,7 +21,7 @@ use connection::Connection;
 pub use mapped::{MappedDialer, mapped_address};
 use pipe::Pipe;
 
-/// Number of a machine: 1 to 5 are for nodes, 11 and higher for clients.
+/// Number of a machine: 1 to 5 are for nodes, 11 to 99 for clients, and higher ones for nodes of further clusters.
 pub type Host = u64;
 
 /// Pause between two attempts to dial an unreachable machine.
