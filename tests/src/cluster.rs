@@ -41,7 +41,9 @@ pub struct Cluster {
     pub nodes: BTreeMap<u64, Node>,
     /// Proxies between nodes, by (dialling node, dialled node). Empty if the nodes connect directly.
     links: BTreeMap<(u64, u64), Link>,
-    /// Runs `links`.
+    /// Proxies to nodes of other clusters, by (dialling node, dialled address).
+    outer_links: BTreeMap<(u64, String), Link>,
+    /// Runs all links.
     proxy: Option<Proxy>,
 }
 
@@ -55,15 +57,22 @@ impl Cluster {
         // The process id is a part of the address, so that no other process uses the same one.
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let address = |id| (id, format!("127.74.{high}.{low}:{}", base + id));
+        Self::at(dir, program, IDS.map(address).collect())
+    }
+
+    /// Like [`Cluster::new`], for any number of nodes with these addresses.
+    #[must_use]
+    pub fn at(dir: &Path, program: &Path, addresses: BTreeMap<u64, String>) -> Self {
         Self {
             dir: dir.to_owned(),
             program: program.to_owned(),
             settings: Vec::new(),
             variables: Vec::new(),
             flags: Vec::new(),
-            addresses: IDS.map(address).collect(),
+            addresses,
             nodes: BTreeMap::new(),
             links: BTreeMap::new(),
+            outer_links: BTreeMap::new(),
             proxy: None,
         }
     }
@@ -73,13 +82,26 @@ impl Cluster {
     /// names the proxies ([`Detour::VARIABLE`]).
     #[must_use]
     pub fn linked(dir: &Path, program: &Path) -> Self {
+        Self::new(dir, program).with_links(&[])
+    }
+
+    /// Adds the proxies of [`Cluster::linked`], and one from each node to each of these addresses of other clusters.
+    #[must_use]
+    pub fn with_links(mut self, outer: &[String]) -> Self {
         let proxy = Proxy::default();
-        let mut cluster = Self::new(dir, program);
-        let pairs = IDS.flat_map(|from| IDS.map(move |to| (from, to)));
-        for (from, to) in pairs.filter(|(from, to)| from != to) {
-            cluster.links.insert((from, to), proxy.link(&cluster.addresses[&to]));
+        for from in self.ids() {
+            let others = self.addresses.iter().filter(|(to, _)| **to != from);
+            self.links.extend(others.map(|(to, address)| ((from, *to), proxy.link(address))));
+            self.outer_links
+                .extend(outer.iter().map(|address| ((from, address.clone()), proxy.link(address))));
         }
-        Self { proxy: Some(proxy), ..cluster }
+        Self { proxy: Some(proxy), ..self }
+    }
+
+    /// Returns the numbers of all nodes, running or not.
+    #[must_use]
+    pub fn ids(&self) -> Vec<u64> {
+        self.addresses.keys().copied().collect()
     }
 
     /// Sets a setting of all nodes, by its name in the configuration file.
@@ -107,7 +129,7 @@ impl Cluster {
     /// vote until it has caught up, and the cluster would not survive the loss of another one.
     #[must_use]
     pub fn start(mut self) -> Self {
-        self.launch_all(IDS);
+        self.launch_all(self.ids());
         let deadline = Instant::now() + BOOTSTRAP_DEADLINE;
         for node in self.nodes.values() {
             loop {
@@ -165,7 +187,10 @@ impl Cluster {
 
     fn detour(&self, id: u64) -> Detour {
         let outgoing = self.links.iter().filter(|((from, _), _)| *from == id);
-        Detour::new(outgoing.map(|((_, to), link)| (self.addresses[to].clone(), link.address.clone())))
+        let inner = outgoing.map(|((_, to), link)| (&self.addresses[to], link));
+        let outer =
+            self.outer_links.iter().filter_map(|((from, to), link)| (*from == id).then_some((to, link)));
+        Detour::new(inner.chain(outer).map(|(to, link)| (to.clone(), link.address.clone())))
     }
 
     /// Data directory of a node.
@@ -185,7 +210,7 @@ impl Cluster {
         for node in self.nodes.values() {
             node.process.signal(Signal::KILL);
         }
-        IDS.for_each(|id| self.kill(id));
+        self.ids().into_iter().for_each(|id| self.kill(id));
     }
 
     /// Stops a node with SIGTERM. Panics unless it exits with code 0.
@@ -235,6 +260,11 @@ impl Cluster {
         }
     }
 
+    /// Sets which bytes pass on the connections that the nodes dial to other clusters.
+    pub fn limit_outer(&self, passing: PassedBytes) {
+        self.outer_links.values().for_each(|link| link.set_passing(passing));
+    }
+
     /// Sets delay and bandwidth of all links between nodes.
     pub fn set_distance(&self, distance: Distance) {
         self.links.values().for_each(|link| link.set_distance(distance));
@@ -250,6 +280,7 @@ impl Cluster {
     /// Lets all bytes pass on all links between nodes.
     pub fn heal(&self) {
         self.links.values().for_each(|link| link.set_passing(PassedBytes::All));
+        self.limit_outer(PassedBytes::All);
     }
 
     /// Opens one link to each node for clients, and returns the links and the detour through them. Both are

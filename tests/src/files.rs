@@ -56,7 +56,8 @@ pub fn names(dir: &Path) -> Vec<String> {
 #[must_use]
 pub fn disk_bytes(dir: &Path) -> u64 {
     let entries = fs::read_dir(dir).unwrap();
-    entries.map(|entry| entry.unwrap().metadata().unwrap().blocks() * 512).sum()
+    // A running node may delete a file meanwhile.
+    entries.filter_map(|entry| entry.unwrap().metadata().ok()).map(|file| file.blocks() * 512).sum()
 }
 
 /// Number of the device that holds a path.

@@ -26,10 +26,14 @@ impl Disk {
     /// Mounts a new file system of 1 GB. Returns `None` if this system does not allow that.
     pub fn mount(mount_point: &Path) -> Option<Self> {
         // In memory, so that a busy disk of this machine does not delay the node.
-        let image = tempfile::tempdir_in("/dev/shm").unwrap();
+        Self::mount_image(mount_point, tempfile::tempdir_in("/dev/shm").unwrap(), 1 << 30)
+    }
+
+    /// Like [`Disk::mount`], for a file system of this size whose image is in this directory.
+    pub fn mount_image(mount_point: &Path, image: TempDir, bytes: u64) -> Option<Self> {
         let path = image.path().join("image");
         files::make_dir(mount_point, 0o700);
-        let mounted = run("truncate", &["--size=1G".as_ref(), &path])
+        let mounted = run("truncate", &[format!("--size={bytes}").as_ref(), &path])
             && run("mkfs.ext4", &["-q".as_ref(), "-F".as_ref(), "-N".as_ref(), INODES.as_ref(), &path])
             && run("mount", &["-o".as_ref(), MOUNT_OPTIONS.as_ref(), &path, mount_point]);
         if !mounted {

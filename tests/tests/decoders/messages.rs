@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::{KvRequest, KvResponse};
+use kv_api::ranges::{KeySpan, SpanSet, StoreMap};
 use kv_api::transport::frame::OutFrame;
 use kv_api::transport::message::{
     Prepared, ToClient, ToServer, cancel, decode_to_client, decode_to_server, reply, request,
@@ -56,6 +57,7 @@ pub fn decoders(generator: &mut Generator) -> Vec<Decoder> {
             generator,
             check_reply::<AdminResponse>,
         ),
+        replies::<StoreMap>("maps of ranges", "", generator, check_map),
         requests::<PeerRequest>("requests of nodes", OF_NODES, generator, check_peer_request),
         replies::<PeerResponse>("replies to nodes", OF_NODES, generator, check_reply::<PeerResponse>),
         Decoder::new("cancellations", NO_HEAD, recorded(OF_FAILURES, "cancellation"), check_cancellation),
@@ -129,6 +131,17 @@ fn check_reply<T: Message>(input: &Bytes) -> bool {
         Some((id, outcome.ok()?.decode::<T>().ok()?))
     };
     check(input, read, |(id, message)| encode_reply(*id, message))
+}
+
+/// Like [`check_reply`]. Clients route by any map that they can decode, so it must give each key exactly one group.
+fn check_map(input: &Bytes) -> bool {
+    let body = decode_to_client(input.clone()).ok().and_then(|reply| reply.outcome.ok());
+    if let Some(map) = body.and_then(|body| body.decode::<StoreMap>().ok()) {
+        let spans: Vec<_> = map.placement().into_iter().map(|(span, _)| span).collect();
+        assert!(spans.is_sorted_by(|a, b| a.to.as_ref() == Some(&b.from)), "{spans:?}");
+        assert_eq!(SpanSet::from(spans), KeySpan::default().into());
+    }
+    check_reply::<StoreMap>(input)
 }
 
 fn check_cancellation(input: &Bytes) -> bool {

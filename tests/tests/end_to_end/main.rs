@@ -44,6 +44,7 @@ mod once;
 mod operator;
 mod port_mappings;
 mod proxy;
+mod ranges;
 mod recipes;
 mod repaired;
 mod resets;

@@ -65,6 +65,8 @@ pub struct OwnPlaces {
 pub struct ArgumentPools {
     pub rng: StdRng,
     pub places: OwnPlaces,
+    /// True once the store has ranges. No call switches them on before.
+    pub has_ranges: bool,
     /// Last known revision of each key.
     pub revisions: BTreeMap<Bytes, u64>,
     /// Highest known revision.
@@ -87,6 +89,7 @@ impl ArgumentPools {
         Self {
             rng: StdRng::seed_from_u64(seed),
             places,
+            has_ranges: false,
             revisions: BTreeMap::new(),
             newest: 0,
             uploads: BTreeMap::new(),

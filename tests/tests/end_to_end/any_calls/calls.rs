@@ -14,6 +14,7 @@ use kv_api::listing::ListRequest;
 use kv_api::members::MemberChange;
 use kv_api::multipart::{PieceRun, is_multipart};
 use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl};
+use kv_api::ranges::{KeySpan, MapStamp, RangeCommand, UnitRule};
 use kv_api::uploads::UploadsRequest;
 use kv_api::users::{SecretKey, Token, User, UserRole};
 use kv_api::watch::{WAIT_MS_MAX, WatchRequest};
@@ -24,6 +25,9 @@ use super::tally::kind_of;
 
 /// Number of the learner, the only other member that runs. No call changes its role.
 pub const LEARNER: u64 = 2;
+
+/// Prefix of the first rule of ranges. It has a few of the keys.
+pub const RULE: &str = "k1";
 
 /// Number of the first piece of the first part of a multipart upload.
 const FIRST_PIECE: u32 = 1 << 18;
@@ -61,7 +65,7 @@ impl AnyCall for KvRequest {
             p.upload_of(key)
         };
         let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
-        match p.below(47) {
+        match p.below(51) {
             0..4 => Self::Get { request: get(p) },
             4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
             5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
@@ -120,6 +124,9 @@ impl AnyCall for KvRequest {
                 let (from, to) = p.range();
                 Self::Multiparts { request: UploadsRequest { from, to, after: p.rarely(3, upload) } }
             }
+            28 => Self::Map { known: MapStamp::default() },
+            29 => Self::Locate { span: span(p), after: p.revision() },
+            30 | 31 => Self::WriteEach { request: once(p) },
             _ => Self::WriteOnce { request: once(p) },
         }
     }
@@ -325,7 +332,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(48) {
+        match p.below(55) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 => Self::Verify {},
@@ -375,6 +382,8 @@ impl AnyCall for AdminRequest {
             32 => Self::ColdStatus { with_files: p.one_in(2) },
             33 => Self::Recall { files: (!p.one_in(4)).then(|| p.list(|p| p.small(40).into())) },
             34 => Self::VerifyCold {},
+            39 => Self::StoreStatus {},
+            40..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },
             _ => Self::ChangeMembers { change: member_change(p), dry_run: p.one_in(3) },
         }
     }
@@ -399,6 +408,34 @@ impl AnyCall for AdminRequest {
             _ => {}
         }
         true
+    }
+}
+
+fn span(p: &mut ArgumentPools) -> KeySpan {
+    let (from, to) = p.range();
+    KeySpan { from, to }
+}
+
+/// Returns a command for a store whose only group is the first one.
+fn range_command(p: &mut ArgumentPools) -> RangeCommand {
+    let (group, yes) = (p.pick(&[0, 1, 1, 1, 2, 64, 65, u8::MAX]), p.one_in(2));
+    let prefix = if p.one_in(2) { Bytes::from_static(RULE.as_bytes()) } else { p.range().0 };
+    match p.below(14) {
+        0 => RangeCommand::AddGroup(group, p.address()),
+        1 => RangeCommand::Drain(group, yes),
+        2 => RangeCommand::RemoveGroup(group),
+        3 => {
+            let addresses = p.rarely(2, |p| (group, p.address())).into_iter().collect();
+            RangeCommand::Attach { addresses, accepts_loss: yes }
+        }
+        4 => RangeCommand::Forbid(prefix),
+        5 => RangeCommand::Pin(prefix, yes.then_some(group)),
+        6 => RangeCommand::Move(if yes { KeySpan::prefix(&prefix) } else { span(p) }, group),
+        7 => RangeCommand::Abort,
+        8 => RangeCommand::Pause(yes),
+        9 => RangeCommand::Hold(p.small(62)),
+        10 => RangeCommand::Limit(p.extreme()),
+        _ => RangeCommand::Allow(UnitRule { prefix, depth: p.pick(&[0, 1, 2, u8::MAX]), is_enforced: yes }),
     }
 }
 

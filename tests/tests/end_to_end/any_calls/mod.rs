@@ -3,6 +3,7 @@
 //! ```text
 //! round   a new directory, and four runs of its node
 //! run     start with random settings -> concurrent calls -> SIGKILL or SIGTERM
+//!         the store has ranges from the second run on
 //!         a learner joins for the last two runs, with other settings
 //! end     both nodes have equal contents, and both directories pass `kvadmin check`
 //! ```
@@ -24,6 +25,7 @@ use std::time::{Duration, Instant};
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::KvRequest;
 use kv_api::members::MemberChange;
+use kv_api::ranges::{RangeCommand, UnitRule};
 use kv_api::transport::client::too_long;
 use kv_api::transport::{Service, context};
 use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, number_from_env, programs, seed};
@@ -33,7 +35,7 @@ use tokio::net::TcpListener;
 use tokio::task::{JoinSet, block_in_place};
 
 use self::arguments::{ArgumentPools, FEW_OPS, OwnPlaces};
-use self::calls::{AnyCall, LEARNER, token};
+use self::calls::{AnyCall, LEARNER, RULE, token};
 use self::connection::{PATIENCE, ask, open};
 use self::tally::{CallTally, outcome_of, start_of};
 
@@ -161,14 +163,19 @@ fn stop(mut node: Node, is_clean: bool) {
     assert!(!ended.stderr.contains("panicked") && ended.code == is_clean.then_some(0), "{}", ended.stderr);
 }
 
+async fn remove_absent_members(node: &Node) {
+    let admin: Channel<_, AdminResponse> = open(&node.listen, Service::ADMIN, None).await;
+    for id in [3, u64::MAX] {
+        ask(&admin, AdminRequest::ChangeMembers { change: MemberChange::Remove { id }, dry_run: false })
+            .await;
+    }
+}
+
 /// Removes the members that do not run, and compares the others.
 async fn compare(node: &Node) {
     let (admin, began) = (open(&node.listen, Service::ADMIN, None).await, Instant::now());
     loop {
-        for id in [3, u64::MAX] {
-            ask(&admin, AdminRequest::ChangeMembers { change: MemberChange::Remove { id }, dry_run: false })
-                .await;
-        }
+        remove_absent_members(node).await;
         match ask(&admin, AdminRequest::CompareContents {}).await {
             AdminResponse::CompareContents(Ok(report)) => {
                 return assert_eq!((report.nodes, report.differences), (vec![1, LEARNER], Vec::new()));
@@ -190,6 +197,12 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
             let content = futures::stream::iter([Ok::<_, std::io::Error>("part".into())]);
             drop(node.client().upload("first", content).await.unwrap());
             kv_client::Multipart::begin(&node.client(), "first".into(), Default::default()).await.unwrap();
+        }
+        search.lock().pools.has_ranges = run > 1;
+        if run == 2 {
+            remove_absent_members(&node).await;
+            let rule = UnitRule { prefix: RULE.into(), depth: 0, is_enforced: true };
+            node.client().admin().change_ranges(RangeCommand::Allow(rule)).await.unwrap();
         }
         let learner = has_learner.then(|| start(search, dir, cluster, LEARNER));
         make_calls(search, &node, calls.div_ceil(8) * eighths).await;

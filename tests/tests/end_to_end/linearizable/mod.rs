@@ -1,10 +1,10 @@
 //! Linearizability of a cluster of real processes under faults.
 
-mod clients;
+pub mod clients;
 mod history;
 mod http;
 mod known;
-mod model;
+pub mod model;
 mod nemesis;
 mod s3;
 
