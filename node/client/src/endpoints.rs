@@ -247,6 +247,14 @@ impl Nodes {
         nodes.addresses = addresses;
     }
 
+    /// Adds addresses that another group has named. They stay until a node sends the next list.
+    pub(crate) fn add(&self, addresses: &[String]) {
+        let known = &mut self.0.lock().addresses;
+        known.retain(|address| !addresses.contains(address));
+        known.splice(..0, addresses.iter().cloned());
+        known.truncate(LEARNED_MAX);
+    }
+
     /// Returns the address of the leader, as a node has named it.
     pub(crate) fn leader(&self) -> Option<String> {
         self.0.lock().leader.clone()

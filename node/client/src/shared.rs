@@ -112,6 +112,10 @@ impl ClientInner {
         self.cluster.lock().record_ranges();
     }
 
+    pub(crate) fn add_addresses(&self, addresses: &[String]) {
+        self.endpoints.nodes.add(addresses);
+    }
+
     pub(crate) fn set_map_stamp(&self, stamp: MapStamp) {
         *self.map_stamp.lock() = stamp;
     }

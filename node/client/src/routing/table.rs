@@ -91,6 +91,10 @@ impl RouteTable {
         let kept = |id, mapped: &MappedGroup| {
             let (known, before) = (self.groups.get(&id)?, self.map.settings.groups.get(&id)?);
             let is_same = before.cluster == mapped.cluster || known.identity().may_be(mapped.cluster);
+            if is_same && before.addresses != mapped.addresses {
+                // A write with an open attempt keeps its connections, even if the next table has others.
+                known.add_addresses(&mapped.addresses);
+            }
             // The given endpoints may be the only ones at which the client can reach the home group.
             let has_addresses = before.addresses == mapped.addresses || known.has_group_of(home);
             (is_same && has_addresses).then(|| Arc::clone(&known.group))

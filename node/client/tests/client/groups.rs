@@ -91,6 +91,24 @@ async fn only_calls_without_an_open_attempt_leave_a_dead_group() {
     assert_eq!((later, first.fake.count("once")), ((Ok(None), Ok(100)), 1));
 }
 
+/// Catches: a write that waits for its answer at the former addresses of its group.
+#[tokio::test]
+async fn open_write_finds_its_group_at_new_addresses() {
+    let (first, second) = two_groups().await;
+    let (client, relocated) = (first.client(), group(2).await);
+    first.fake.fail_next([moved()]);
+    second.fake.fail_next(vec![KvError::Unknown("lost".into()); 1_000]);
+    let relocating = async {
+        while second.fake.count("once") == 0 {
+            tokio::task::yield_now().await;
+        }
+        second.kill().await;
+        share_map(&[&first, &relocated], 2);
+    };
+    assert_eq!(tokio::join!(client.put("b", "v"), relocating).0, Ok(100));
+    assert!(relocated.fake.0.once_requests.lock().unwrap().pop().unwrap().is_repeated);
+}
+
 /// Catches: a node of another cluster that gets keys; a client that refuses a restored group after it was attached.
 #[tokio::test]
 async fn only_the_map_gives_a_group_a_new_identity() {
