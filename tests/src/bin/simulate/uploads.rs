@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _, stream};
+use kv_api::uploads::UploadName;
 use kv_client::{
     Attributes, Batch, Client, Error, Expect, Multipart, PartReader, PartWindow, PutOptions, Scan, Ttl,
     ValuePart,
@@ -43,6 +44,8 @@ pub struct Uploader {
     interrupted: Option<ValueId>,
     /// Number of batches that have joined a value.
     batches: i64,
+    /// Uploads that may keep parts after their join, if the writer is to end them. Otherwise these parts expire.
+    leftovers: Option<Vec<UploadName>>,
 }
 
 /// Each client uploads, also in numbered parts, interrupts, continues, touches and deletes a value with attributes, and reads
@@ -129,7 +132,13 @@ impl Uploader {
             attributes: Attributes::new(),
             interrupted: None,
             batches: 0,
+            leftovers: None,
         }
+    }
+
+    /// Makes the writer end its interrupted uploads after its work. A shorter value that continues one leaves parts.
+    pub fn tidy(self) -> Self {
+        Self { leftovers: Some(Vec::new()), ..self }
     }
 
     fn next_attributes(&self) -> Attributes {
@@ -160,7 +169,9 @@ impl Uploader {
             Some((self.client.commit(upload.join(Batch::new(), pieces).attributes(&attributes)).await?, id));
         self.attributes = attributes;
         // Otherwise the other pieces expire.
-        _ = upload.end().await;
+        if let (Err(_), Some(leftovers)) = (upload.end().await, &mut self.leftovers) {
+            leftovers.push(upload.ticket().name.clone());
+        }
         Ok(())
     }
 
@@ -178,7 +189,14 @@ impl Uploader {
                     && (has_expired || ["disk", "upload_bytes_max"].iter().any(|why| text.contains(why)))
             };
             assert!(result.as_ref().err().is_none_or(is_expected), "call {kind} has failed: {result:?}");
+            if let Some(leftovers) = self.leftovers.as_mut().filter(|_| kind == 3 || result.is_err()) {
+                let unfinished = self.client.uploads(Scan::prefix(&self.key)).await;
+                leftovers.extend(unfinished.into_iter().flatten().map(|upload| upload.name));
+            }
             sleep(self.rng.millis(0..1_000)).await;
+        }
+        for name in self.leftovers.into_iter().flatten() {
+            assert_eq!(self.client.end_upload(name).await, Ok(()));
         }
         self.batches
     }

@@ -74,8 +74,9 @@ impl UnitClients {
             working.spawn(counters.clone().work(next(), Rng::new(seed, &format!("task{task}")), end.clone()));
         }
 
-        let upload =
-            |(task, unit)| (unit, tokio::spawn(Uploader::new(seed, next(), unit, task).work(end.clone())));
+        let upload = |(task, unit)| {
+            (unit, tokio::spawn(Uploader::new(seed, next(), unit, task).tidy().work(end.clone())))
+        };
         let uploaders = [b, c].into_iter().filter(|_| keeps_time).enumerate().map(upload).collect();
 
         let mut watched = Vec::new();
