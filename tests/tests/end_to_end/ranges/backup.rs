@@ -50,7 +50,10 @@ async fn restored_store_has_each_value_and_revision() {
     let (original, before) = (groups.node(1), contents(groups.node(1)).await);
     assert_eq!(before.len(), 15);
     json(original, &format!("backup create {url}"));
-    assert_eq!(json(original, &format!("backup prune {url} --keep 1"))["deleted_backups"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        json(original, &format!("backup prune {url} --keep 1"))["deleted_backups"].as_array().unwrap().len(),
+        1
+    );
     json(original, &format!("backup verify {url}"));
     json(original, "delete --prefix u/ --yes");
     assert_eq!(json(original, &format!("restore {url} --prefix u/ --group 3"))["written"], 3);

@@ -37,13 +37,17 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     }
     json(first, &format!("import {dir}/tree --prefix photos/"));
     let revision = json(first, "get photos/ann/1")["revision"].take();
-    let script = include_str!("../../../../docs/ranges.md").split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
-    let script = script.replace("10.0.2.1:7400", &groups.node(2).listen).replace("10.0.3.1:7400", &groups.node(3).listen);
+    let script =
+        include_str!("../../../../docs/ranges.md").split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
+    let script = script
+        .replace("10.0.2.1:7400", &groups.node(2).listen)
+        .replace("10.0.3.1:7400", &groups.node(3).listen);
     assert!(script.lines().count() == 10 && !script.contains("10.0."), "{script}");
     for line in script.replace("/mnt/disk", &dir).lines() {
         run(first, line.split('#').next().unwrap().strip_prefix("kvadmin ").unwrap()).expect_code(0);
     }
-    let status = groups.wait_until(|now| is_idle(now) && owns(now, 3, &KeySpan::prefix(b"photos/archive/"))).await;
+    let status =
+        groups.wait_until(|now| is_idle(now) && owns(now, 3, &KeySpan::prefix(b"photos/archive/"))).await;
     assert!(owns(&status, 2, &KeySpan::prefix(b"photos/ann/")));
 
     let third = groups.node(3);
@@ -113,7 +117,8 @@ async fn bad_input_is_refused_and_changes_nothing() {
         run(first, line).fails_with_code(1, &[why]);
         assert_eq!(groups.status().await.map, before, "{line}");
     }
-    let refused = groups.client().commit(Batch::new().put("photos/bob/1", "1").put("photos/eve/1", "1")).await;
+    let refused =
+        groups.client().commit(Batch::new().put("photos/bob/1", "1").put("photos/eve/1", "1")).await;
     assert_eq!(refused.unwrap_err().cause(), Some(Cause::SpansUnits));
     assert_eq!(json(first, "ls --count")["keys"], 0);
     assert_eq!(run(groups.node(3), "get mine").expect_code(0), "1");
