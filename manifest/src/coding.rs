@@ -59,7 +59,7 @@ fn put_edit(out: &mut Vec<u8>, edit: &Edit) {
         }
         Edit::LogChecksum(log) => put_kind(out, EditKind::LogChecksum, &[log.index, log.checksum]),
         Edit::Sessions(sessions) => {
-            out.push(EditKind::Sessions as u8);
+            out.push(EditKind::of_sessions(sessions) as u8);
             put_bytes(out, sessions);
         }
         Edit::KeySpace { number, name } => {
@@ -367,7 +367,10 @@ impl Input<'_> {
             EditKind::KeySpace => self.key_space()?,
             EditKind::LogTime => Edit::LogTime(self.time_step()?),
             EditKind::HistoryFloor => Edit::HistoryFloor(self.optional("the history floor")?),
-            EditKind::Sessions => Edit::Sessions(self.bytes("the sessions")?),
+            kind @ (EditKind::Sessions | EditKind::LaterSessions) => match self.bytes("the sessions")? {
+                sessions if EditKind::of_sessions(&sessions) == kind => Edit::Sessions(sessions),
+                _ => return Err(DecodeError::Malformed { what: "the format of the sessions" }),
+            },
             EditKind::LogChecksum => Edit::LogChecksum(LogChecksum {
                 index: self.number("the entry of a log checksum")?,
                 checksum: self.number("a log checksum")?,

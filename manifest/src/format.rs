@@ -110,11 +110,18 @@ pub enum EditKind {
     ColdObject = 20,
     /// [`crate::Edit::ColdClaim`]. Only directories with cold files have it.
     ColdClaim = 21,
+    /// [`crate::Edit::Sessions`] in a later format than the first, which programs without ranges would take for damage.
+    LaterSessions = 22,
 }
 
 impl EditKind {
     /// Highest kind that this program can decode.
-    pub const LAST: u8 = EditKind::ColdClaim as u8;
+    pub const LAST: u8 = EditKind::LaterSessions as u8;
+
+    /// Returns the kind for sessions. Their first byte is their format.
+    pub(crate) fn of_sessions(sessions: &[u8]) -> EditKind {
+        if sessions.first().is_some_and(|format| *format > 1) { Self::LaterSessions } else { Self::Sessions }
+    }
 
     /// Returns the kind that is stored as this byte; `None` if it is unknown.
     pub fn from_byte(byte: u8) -> Option<EditKind> {
@@ -140,6 +147,7 @@ impl EditKind {
             19 => EditKind::KeySpace,
             20 => EditKind::ColdObject,
             21 => EditKind::ColdClaim,
+            22 => EditKind::LaterSessions,
             _ => return None,
         })
     }

@@ -164,6 +164,13 @@ fn kinds_keep_their_bytes() {
     assert_eq!(decode_change_set(&unknown), Err(why));
 }
 
+/// Catches: a directory with ranges that an older program calls damaged, and offers to repair.
+#[test]
+fn sessions_of_a_later_format_have_a_kind_of_their_own() {
+    let decodes = |kind, format| decode_change_set(&[1, 0, 0, 1, kind, 1, format]).is_ok();
+    assert_eq!([decodes(18, 1), decodes(22, 2), decodes(18, 2), decodes(22, 1)], [true, true, false, false]);
+}
+
 #[test]
 fn a_change_set_with_a_whole_state_is_decoded() {
     let state = blank();
