@@ -10,6 +10,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Net;
+use super::echo::CallEcho;
 use super::pipe::{Arrival, Pipe};
 use crate::trace::note;
 
@@ -20,11 +21,12 @@ pub(super) struct Connection {
     writes: Arc<Pipe>,
     /// Timer for the arrival of the next packet. Kept, because a dropped timer would not wake the reader.
     arrival: Option<Pin<Box<Sleep>>>,
+    echo: Option<CallEcho>,
 }
 
 impl Connection {
     pub(super) fn new(net: Net, reads: Arc<Pipe>, writes: Arc<Pipe>) -> Self {
-        Self { net, reads, writes, arrival: None }
+        Self { net, reads, writes, arrival: None, echo: None }
     }
 
     /// Returns the time when a packet arrives that is sent now.
@@ -57,12 +59,20 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let rate = self.net.rate(self.writes.direction());
-        let polled = self.writes.poll_write(cx, bytes, self.due(), rate);
+        let due = self.due();
+        let Self { net, writes, echo, .. } = self.get_mut();
+        let polled = match echo.as_mut().is_some_and(|echo| echo.loses(net, bytes)) {
+            true => Poll::Ready(Ok(bytes.len())),
+            false => writes.poll_write(cx, bytes, due, net.rate(writes.direction())),
+        };
         if let Poll::Ready(Ok(sent)) = polled {
-            let (from, to) = self.writes.direction();
-            let hash = xxh3_64(bytes.get(..sent).unwrap_or_default());
+            let ((from, to), bytes) = (writes.direction(), bytes.get(..sent).unwrap_or_default());
+            let hash = xxh3_64(bytes);
             note!("net {from} -> {to}: {sent} bytes {hash:016x}");
+            match echo {
+                Some(echo) => echo.hear(net, to, bytes),
+                None => *echo = CallEcho::of(from, bytes),
+            }
         }
         polled
     }

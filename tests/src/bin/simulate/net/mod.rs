@@ -1,6 +1,7 @@
 //! Network with latency, cuts, resets and power failures of machines.
 
 mod connection;
+mod echo;
 mod mapped;
 mod pipe;
 
@@ -54,6 +55,8 @@ struct State {
     rates: BTreeMap<(Host, Host), u64>,
     /// Maximum latency of a packet, in microseconds.
     latency_us_max: u64,
+    /// True if calls between groups also arrive late, or twice.
+    has_echoes: bool,
 }
 
 impl Net {
@@ -133,6 +136,15 @@ impl Net {
     /// Sets the maximum latency of later packets.
     pub fn set_latency(&self, longest: Duration) {
         self.0.state.lock().latency_us_max = longest.as_micros() as u64;
+    }
+
+    /// Begins or ends the late copies of calls between groups.
+    pub fn set_echoes(&self, has_echoes: bool) {
+        self.0.state.lock().has_echoes = has_echoes;
+    }
+
+    fn has_echoes(&self) -> bool {
+        self.0.state.lock().has_echoes
     }
 
     fn latency(&self) -> Duration {

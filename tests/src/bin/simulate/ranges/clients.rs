@@ -18,6 +18,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::expiry::follow_expiries;
 use super::{Flavour, RULE, UNITS};
 use crate::net::Net;
 use crate::once::{self, Counters, number};
@@ -64,6 +65,10 @@ impl UnitClients {
         let users: Vec<_> = CLIENT_HOSTS.take(2).map(user).map(Arc::new).collect();
         for user in &users {
             working.spawn(user.clone().work(end.clone()));
+        }
+
+        if keeps_time {
+            working.spawn(follow_expiries(next(), e, end.clone()));
         }
 
         let counters = Vec::from([a, c].map(|unit| Counters::new(unit, bytes_max)));

@@ -8,6 +8,7 @@
 mod clients;
 mod commands;
 mod constants;
+mod expiry;
 mod groups;
 mod owners;
 
@@ -95,12 +96,14 @@ pub async fn move_under_faults(seed: u64) {
     let reading = tokio::spawn(constants.clone().read(groups.owners().clone(), end.clone()));
     let commanding = tokio::spawn(operator.clone().work(end.clone()));
     let began = Instant::now();
+    net.set_echoes(true);
     while began.elapsed() < FAULTS_END {
         groups.strike().await;
         operator.add_groups(groups.addresses()).await;
         groups.rest().await;
     }
     end.cancel();
+    net.set_echoes(false);
     commanding.await.expect("no panic");
     reading.await.expect("no panic");
     let (moves, aborts) = groups.owners().counts();

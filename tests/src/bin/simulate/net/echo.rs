@@ -1,0 +1,78 @@
+//! Calls between groups that arrive late, or twice. Cuts alone rarely delay one beyond the next step of its move.
+
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::sleep;
+
+use super::{Host, Net};
+use crate::trace::note;
+
+/// Machine from which the copies come.
+const ECHO: Host = 23;
+/// Longest delay of a copy, in milliseconds.
+const DELAY_MS_MAX: u64 = 6_000;
+/// Time for which the connection of a copy stays open. Its end would cancel the call.
+const OPEN_TIME: Duration = Duration::from_millis(500);
+// From docs/format/wire.md and docs/format/ranges.md.
+const PREAMBLE_BYTES: usize = 16;
+const SERVICE_AT: usize = 10;
+const GROUP_SERVICE: u8 = 8;
+const METHOD_AT: usize = 21;
+const BEGIN: u8 = 7;
+const CANCEL: u8 = 10;
+
+/// Listens to what a node sends to another group.
+pub(super) struct CallEcho {
+    preamble: Bytes,
+    /// Start of the next frame.
+    heard: BytesMut,
+    is_lost: bool,
+}
+
+impl CallEcho {
+    /// Returns an echo if these bytes begin a connection between groups.
+    pub(super) fn of(from: Host, bytes: &[u8]) -> Option<Self> {
+        let is_preamble = bytes.len() == PREAMBLE_BYTES && bytes.starts_with(b"KVNODE\r\n");
+        (is_preamble && bytes.get(SERVICE_AT) == Some(&GROUP_SERVICE) && from != ECHO).then(|| Self {
+            preamble: Bytes::copy_from_slice(bytes),
+            heard: BytesMut::new(),
+            is_lost: false,
+        })
+    }
+
+    /// Returns true if these and all later bytes arrive only as copies.
+    pub(super) fn loses(&mut self, net: &Net, bytes: &[u8]) -> bool {
+        let is_begin = self.heard.is_empty() && bytes.get(METHOD_AT) == Some(&BEGIN);
+        self.is_lost |= is_begin && net.has_echoes() && net.0.rng.one_in(12);
+        self.is_lost
+    }
+
+    pub(super) fn hear(&mut self, net: &Net, to: Host, bytes: &[u8]) {
+        self.heard.extend_from_slice(bytes);
+        while let Ok(length) = self.heard.as_ref().try_get_u32_le()
+            && self.heard.len() >= 4 + length as usize
+        {
+            let (frame, rng) = (self.heard.split_to(4 + length as usize), &net.0.rng);
+            if let Some(&method @ BEGIN..=CANCEL) = frame.get(METHOD_AT)
+                && (self.is_lost && method == BEGIN || rng.one_in(2))
+            {
+                let longest = if self.is_lost { None } else { rng.pick(&[40, 500, DELAY_MS_MAX]) };
+                let delay = rng.millis(0..longest.unwrap_or(DELAY_MS_MAX));
+                tokio::spawn(repeat(net.clone(), to, [&*self.preamble, &*frame].concat(), delay));
+            }
+        }
+    }
+}
+
+async fn repeat(net: Net, to: Host, bytes: Vec<u8>, delay: Duration) {
+    sleep(delay).await;
+    let listener = net.0.state.lock().listeners.values().find(|(host, _)| *host == to).cloned();
+    let Some((_, incoming)) = listener.filter(|_| net.has_echoes()) else { return };
+    note!("net repeats call {:?} to {to} after {delay:?}", bytes.get(PREAMBLE_BYTES + METHOD_AT));
+    let (mut near, far) = net.connect(ECHO, to);
+    if incoming.send((Box::new(far), format!("host{ECHO}"))).is_ok() && near.write_all(&bytes).await.is_ok() {
+        sleep(OPEN_TIME).await;
+    }
+}
