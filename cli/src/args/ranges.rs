@@ -50,6 +50,9 @@ pub enum GroupAction {
         /// Number and one address of each such group, except group 1.
         #[arg(value_name = "N=HOST:PORT", value_parser = group_address)]
         addresses: Vec<(GroupId, String)>,
+        /// Remove this group, which is lost without a backup. Can be repeated.
+        #[arg(long, value_name = "N", value_parser = group)]
+        lost: Vec<GroupId>,
         /// Continue even if some ranges are in no group. They are then empty.
         #[arg(long)]
         accept_loss: bool,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use kv_api::admin::{BackupFile, BackupPart, PinnedBackup};
 use kv_api::ranges::{GroupId, SpanSet, StoreStatus};
-use kv_client::{Admin, Client};
+use kv_client::{Admin, Cause, Client};
 
 use super::{Catalogue, GroupBackup, StoredFile, lease};
 use crate::args::Global;
@@ -104,7 +104,11 @@ impl BackupSource {
         context: &Context,
     ) -> Result<Self, Failure> {
         let timeout = context.global.timeout.unwrap_or(BEGIN_TIMEOUT);
-        let pinned = client.with_deadline(timeout).admin().on(&node).begin_backup().await?;
+        let admin = client.with_deadline(timeout).admin().on(&node);
+        let pinned = match admin.begin_backup().await {
+            Err(error) if error.cause() == Some(Cause::Moved) => admin.begin_group_backup().await?,
+            pinned => pinned?,
+        };
         Ok(Self { client, node, pinned, share })
     }
 

@@ -395,6 +395,8 @@ pub trait Admin {
     async fn change_ranges(command: crate::ranges::RangeCommand) -> Result<(), KvError>;
     /// Asks the leaders of all groups for their state; `None`: the store has no ranges.
     async fn store_status() -> Result<Option<crate::ranges::StoreStatus>, KvError>;
+    /// Like `begin_backup`, which a store with several groups refuses: its caller would take the files for the whole store.
+    async fn begin_group_backup() -> Result<PinnedBackup, KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

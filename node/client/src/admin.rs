@@ -446,9 +446,18 @@ impl Admin {
     /// go to the same node: see [`Admin::on`]. Nodes of the oldest supported version do not support this.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. A store with several groups refuses this call: use `kvadmin backup create`.
     pub async fn begin_backup(&self) -> Result<PinnedBackup, Error> {
         self.call(|| AdminRequest::BeginBackup {}, reply!(BeginBackup)).await
+    }
+
+    /// [`Admin::begin_backup`] in a store with several groups. The files are those of one group.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    #[doc(hidden)]
+    pub async fn begin_group_backup(&self) -> Result<PinnedBackup, Error> {
+        self.call(|| AdminRequest::BeginGroupBackup {}, reply!(BeginGroupBackup)).await
     }
 
     /// Returns the next files of a backup, in the order of their names; none after the last one. `after` is

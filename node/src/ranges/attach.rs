@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv_api::KvError;
-use kv_api::ranges::{FIRST_GROUP, GroupClaim, GroupId, MappedGroup, MovePhase, SpanSet, StoreMap};
+use kv_api::ranges::{FIRST_GROUP, GroupClaim, GroupId, KeySpan, MappedGroup, MovePhase, SpanSet, StoreMap};
 
-use super::commands::{group_in, require};
-use super::group::OwnGroup;
+use super::commands::{first_record, group_in, require};
+use super::group::{OwnGroup, no_ranges};
 use super::links::{CALL_TIME, GroupLinks, group_call};
+use super::record::GroupRecord;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports};
 use super::wire::GroupReport;
@@ -17,73 +18,166 @@ use super::wire::GroupReport;
 const NUMBER_LEAP: u64 = 1 << 20;
 /// The same for revisions: 2^30 log entries.
 const REVISION_LEAP: u64 = 1 << 46;
+/// Number of lost ranges that a refusal names.
+const NAMED_MAX: usize = 8;
 
-/// Attaches the first group if it needs that, and the groups at these addresses. Returns the new map.
-pub(super) async fn attach(
-    group: &OwnGroup,
-    links: &GroupLinks,
-    state: &GroupState,
-    addresses: &BTreeMap<GroupId, String>,
+/// One run of `group attach` at the leader of the first group.
+pub(super) struct GroupAttacher<'a> {
+    group: &'a OwnGroup,
+    links: &'a GroupLinks,
+    /// Groups that leave the store without handing over their keys.
+    lost: &'a BTreeSet<GroupId>,
     accepts_loss: bool,
-) -> Result<StoreMap, KvError> {
-    let mut places = BTreeMap::new();
-    for (id, address) in addresses {
-        let any = MappedGroup { addresses: vec![address.clone()], ..MappedGroup::default() };
-        let found = links.call(&any, REPORT_TIME, group_call!(describe())).await;
-        let found = found.map_err(|error| KvError::Failed(format!("cannot reach group {id}: {error}")))?;
-        require!(
-            found.member_of == Some((state.record().map.store, *id)),
-            "{address} does not have the data of group {id} of this store"
-        );
-        places.insert(*id, found.place);
+    /// The first group, and those that the operator has named.
+    places: BTreeMap<GroupId, MappedGroup>,
+}
+
+impl<'a> GroupAttacher<'a> {
+    pub(super) fn new(
+        group: &'a OwnGroup,
+        links: &'a GroupLinks,
+        lost: &'a BTreeSet<GroupId>,
+        accepts_loss: bool,
+    ) -> Self {
+        Self { group, links, lost, accepts_loss, places: BTreeMap::new() }
     }
-    places.insert(FIRST_GROUP, group.place());
-    let placed = |map: &StoreMap| {
+
+    /// Attaches the first group if it needs that, and the groups at these addresses. Returns the new map.
+    pub(super) async fn attach(mut self, addresses: &BTreeMap<GroupId, String>) -> Result<StoreMap, KvError> {
+        for id in self.lost {
+            require!(
+                *id != FIRST_GROUP,
+                "the first group cannot be given up: restore it, or start an empty cluster in its place"
+            );
+            require!(!addresses.contains_key(id), "group {id} cannot be both lost and attached");
+        }
+        self.find(addresses).await?;
+        self.rejoin().await?;
+        self.places.insert(FIRST_GROUP, self.group.place());
+        let mut recorded = self.group.state().ok_or_else(no_ranges)?.record().map.clone();
+        let mut store = StoreReports::collect(self.links, self.placed(&recorded)).await;
+        if recorded.merge(store.map()) {
+            // The others may know more groups, or newer addresses.
+            store = StoreReports::collect(self.links, self.placed(&recorded)).await;
+        }
+        // Copies of all groups are a store of their own, as in a drill.
+        if store.answers().any(|(_, report)| report.status.is_attached) {
+            let is_replaced = |id: GroupId, former: &MappedGroup| {
+                self.places.get(&id).is_some_and(|place| {
+                    !place.cluster.may_be(former.cluster)
+                        || !place.addresses.iter().any(|own| former.addresses.contains(own))
+                }) && store.of(id).is_ok_and(|report| is_behind(store.map(), id, report))
+            };
+            self.check_stopped(recorded, |id, former| self.lost.contains(&id) || is_replaced(id, former))
+                .await?;
+        }
+        self.reset(&store).await
+    }
+
+    async fn find(&mut self, addresses: &BTreeMap<GroupId, String>) -> Result<(), KvError> {
+        let mut store = self.group.state().map(|state| state.record().map.store);
+        for (id, address) in addresses {
+            let any = MappedGroup { addresses: vec![address.clone()], ..MappedGroup::default() };
+            let found = self.links.call(&any, REPORT_TIME, group_call!(describe())).await;
+            let found =
+                found.map_err(|error| KvError::Failed(format!("cannot reach group {id}: {error}")))?;
+            require!(
+                found
+                    .member_of
+                    .is_some_and(|(own, number)| own == *store.get_or_insert(own) && number == *id),
+                "{address} does not have the data of group {id} of this store"
+            );
+            self.places.insert(*id, found.place);
+        }
+        Ok(())
+    }
+
+    /// Gives a first group from before the second one the map of a named group. It is then like any other restored copy.
+    async fn rejoin(&self) -> Result<(), KvError> {
+        let state = self.group.state();
+        let is_alone = state.as_ref().is_none_or(|state| state.record().map.settings.groups.len() == 1);
+        let Some(other) = self.places.values().next_back().filter(|_| is_alone) else { return Ok(()) };
+        let version = 0u64;
+        let map = self
+            .links
+            .call(other, REPORT_TIME, group_call!(newer_map(version)))
+            .await?
+            .ok_or_else(no_ranges)?;
+        let cluster = group_in(&map, FIRST_GROUP)?.cluster;
+        if cluster.may_be(self.group.raft().cluster()) {
+            return Ok(());
+        }
+        self.check_stopped(map.clone(), |id, _| id == FIRST_GROUP).await?;
+        require!(
+            self.accepts_loss,
+            "this cluster knows no other groups, so it has served all keys. As group {FIRST_GROUP}, it deletes those that \
+             the others own, with all writes to them since its restore: to go on, add --accept-loss"
+        );
+        if state.is_none() {
+            self.group.found(|place| first_record(map.store, place), Vec::new()).await?;
+        }
+        let detach = |record: &mut GroupRecord, _: &GroupState| {
+            (record.cluster, record.map) = (cluster, map);
+            Ok(())
+        };
+        self.group.update(detach).await.map(drop)
+    }
+
+    /// Returns a map with the new places, and without the lost groups.
+    fn placed(&self, map: &StoreMap) -> StoreMap {
         let mut map = map.clone();
-        for (id, place) in &places {
+        for (id, place) in &self.places {
             let known = map.settings.groups.entry(*id).or_default();
             *known = MappedGroup { is_draining: known.is_draining, ..place.clone() };
         }
+        map.settings.groups.retain(|id, _| !self.lost.contains(id));
+        map.settings.pins.retain(|(_, id)| !self.lost.contains(id));
         map
-    };
-    let mut store = StoreReports::collect(links, placed(&state.record().map)).await;
-    let mut recorded = state.record().map.clone();
-    if recorded.merge(store.map()) {
-        // The others may know more groups, or newer addresses.
-        store = StoreReports::collect(links, placed(&recorded)).await;
-    }
-    recorded.settings.groups.retain(|id, former| {
-        places.get(id).is_some_and(|place| {
-            !place.cluster.may_be(former.cluster)
-                || !place.addresses.iter().any(|own| former.addresses.contains(own))
-        }) && store.of(*id).is_ok_and(|report| is_behind(store.map(), *id, report))
-    });
-    for (id, report) in StoreReports::collect(links, recorded).await.answers() {
-        let addresses = report.place.addresses.join(", ");
-        require!(
-            !report.status.is_attached,
-            "the original of group {id} still runs at {addresses}: stop it for good first"
-        );
     }
 
-    let mut map = placed(store.map());
-    map.settings.version += NUMBER_LEAP;
-    let claims = reconcile(&store, accepts_loss)?;
-    let known = store.answers().map(|(_, report)| report.status.last_move);
-    let number = known.chain(map.claims.values().map(|claim| claim.number)).max().unwrap_or(0) + NUMBER_LEAP;
-    let floor = store.answers().map(|(_, report)| report.status.revision).max().unwrap_or(0) + REVISION_LEAP;
-    // The first group is the last: until then, it refuses other commands. After a failure, the command can be repeated.
-    let mut order = Vec::from_iter(claims);
-    order.sort_by_key(|(id, _)| {
-        (store.of(*id).is_ok_and(|report| is_behind(store.map(), *id, report)), Reverse(*id))
-    });
-    for (id, keys) in order {
-        map.claims.insert(id, GroupClaim { number, keys });
-        let before = &store.of(id)?.status;
-        let reset = links.call(group_in(&map, id)?, CALL_TIME, group_call!(reset(map, before, floor))).await;
-        reset.map_err(|error| KvError::Unknown(format!("group {id} may not be attached yet: {error}")))?;
+    /// Returns an error if one of the chosen groups of this map serves keys.
+    async fn check_stopped(
+        &self,
+        mut map: StoreMap,
+        is_chosen: impl Fn(GroupId, &MappedGroup) -> bool,
+    ) -> Result<(), KvError> {
+        map.settings.groups.retain(|id, former| is_chosen(*id, former));
+        for (id, report) in StoreReports::collect(self.links, map).await.answers() {
+            let addresses = report.place.addresses.join(", ");
+            require!(
+                !report.status.is_attached,
+                "the original of group {id} still runs at {addresses}: stop it for good first"
+            );
+        }
+        Ok(())
     }
-    Ok(map)
+
+    /// Gives the groups their keys.
+    async fn reset(&self, store: &StoreReports) -> Result<StoreMap, KvError> {
+        let mut map = self.placed(store.map());
+        map.settings.version += NUMBER_LEAP;
+        let mut claims = Vec::from_iter(reconcile(store, self.accepts_loss)?);
+        let known = store.answers().map(|(_, report)| report.status.last_move);
+        let number =
+            known.chain(map.claims.values().map(|claim| claim.number)).max().unwrap_or(0) + NUMBER_LEAP;
+        let newest = store.answers().map(|(_, report)| report.status.revision).max().unwrap_or(0);
+        // An earlier leap may be lost with its group. The numbers of moves have leapt as often.
+        let floor = (newest + REVISION_LEAP).max(number / NUMBER_LEAP * REVISION_LEAP);
+        map.claims.extend(self.lost.iter().map(|id| (*id, GroupClaim { number, keys: SpanSet::default() })));
+        // The first group is the last: until then, it refuses other commands. After a failure, the command can be repeated.
+        claims.sort_by_key(|(id, _)| {
+            (store.of(*id).is_ok_and(|report| is_behind(store.map(), *id, report)), Reverse(*id))
+        });
+        for (id, keys) in claims {
+            map.claims.insert(id, GroupClaim { number, keys });
+            let before = &store.of(id)?.status;
+            let reset =
+                self.links.call(group_in(&map, id)?, CALL_TIME, group_call!(reset(map, before, floor))).await;
+            reset
+                .map_err(|error| KvError::Unknown(format!("group {id} may not be attached yet: {error}")))?;
+        }
+        Ok(map)
+    }
 }
 
 /// Returns true for a restored group, and for one that has forgotten a move.
@@ -92,28 +186,35 @@ fn is_behind(map: &StoreMap, id: GroupId, report: &GroupReport) -> bool {
         || map.claims.get(&id).is_some_and(|claim| claim.number > report.status.last_move)
 }
 
-/// Returns the keys of each group that is behind, or in a move with such a group.
+/// Returns the keys of each group that is behind, or in a move with such a group or a lost one.
 fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<BTreeMap<GroupId, SpanSet>, KvError> {
     let ids = store.map().settings.groups.keys();
-    let mut reports = ids.map(|id| Ok((*id, store.of(*id)?))).collect::<Result<Vec<_>, KvError>>()?;
+    let report = |id: &GroupId| {
+        store.of(*id).map(|report| (*id, report)).map_err(|error| {
+            KvError::Failed(format!(
+                "{error}. Start it, name its copy as {id}=HOST:PORT, or give it up with --lost {id}"
+            ))
+        })
+    };
+    let mut reports = ids.map(report).collect::<Result<Vec<_>, KvError>>()?;
     let behind: BTreeSet<GroupId> = reports
         .iter()
         .filter(|(id, report)| is_behind(store.map(), *id, report))
         .map(|(id, _)| *id)
         .collect();
     reports.sort_by_key(|(id, report)| (behind.contains(id), Reverse(report.claim_number)));
+    let is_out = |id: &GroupId| behind.contains(id) || group_in(store.map(), *id).is_err();
+    // A group whose move goes on.
+    let mut undisturbed = None;
     // Whole copies of ranges: whether the group is behind, the age of the copy, the group, and the keys.
     let (mut copies, mut claims) = (Vec::new(), BTreeMap::<GroupId, SpanSet>::new());
     for (id, GroupReport { status, claim_number, .. }) in &reports {
         let moving = status.moving.as_ref().filter(|moving| moving.phase != MovePhase::Cleaning);
         let is_concerned = behind.contains(id)
-            || moving.is_some_and(|moving| {
-                behind.contains(&moving.planned.source) || behind.contains(&moving.planned.target)
-            });
-        require!(
-            is_concerned || moving.is_none() || behind.is_empty(),
-            "group {id} takes part in a move: pause the planner, and try again when the move has ended"
-        );
+            || moving.is_some_and(|moving| [moving.planned.source, moving.planned.target].iter().any(is_out));
+        if !is_concerned && moving.is_some() {
+            undisturbed = Some(id);
+        }
         claims.extend(is_concerned.then(|| (*id, SpanSet::default())));
         copies.push((behind.contains(id), Reverse((*claim_number, true)), *id, status.owned.clone()));
         // A source keeps its copy until the target has confirmed that it owns the range.
@@ -128,21 +229,31 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<BTreeMap<GroupI
         taken = taken.with(&keys);
     }
     let missing = taken.complement();
-    if let (Some(first), Some(heir)) = (missing.spans().first(), behind.first()) {
+    // Reports from different moments of a move may show a range in neither group, or in both.
+    if let Some(id) = undisturbed.filter(|_| !claims.is_empty() || !missing.is_empty()) {
+        return Err(KvError::Invalid(format!(
+            "group {id} takes part in a move: pause the planner, and try again when the move has ended"
+        )));
+    }
+    if !missing.is_empty() {
+        let mut named = Vec::from_iter(missing.spans().iter().take(NAMED_MAX).map(KeySpan::to_string));
+        let more = missing.spans().len() - named.len();
+        named.extend((more > 0).then(|| format!("and {more} more ranges")));
         require!(
             accepts_loss,
-            "no group has the keys of {} ranges, the first of which is {first}: they have moved since the backup. Restore \
-             all groups from one backup, or give these keys up with --accept-loss",
-            missing.spans().len()
+            "restore all groups from one backup, or use --accept-loss to give up the keys that no group has: {}",
+            named.join(", ")
         );
-        claims.entry(*heir).and_modify(|own| *own = own.with(&missing));
+        let heir = behind.first().copied().unwrap_or(FIRST_GROUP);
+        let own = claims.get(&heir).unwrap_or(&store.of(heir)?.status.owned);
+        claims.insert(heir, own.with(&missing));
     }
     Ok(claims)
 }
 
 #[cfg(test)]
 mod tests {
-    use kv_api::ranges::{GroupStatus, KeySpan, MoveStatus, PlannedMove};
+    use kv_api::ranges::{GroupStatus, MoveStatus, PlannedMove};
 
     use super::*;
 

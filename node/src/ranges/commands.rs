@@ -248,7 +248,8 @@ pub(super) fn check_removal(store: &StoreReports, id: GroupId) -> Result<(), KvE
     }
     require!(
         !is_needed,
-        "group {id} still owns keys, or takes part in a move: run `kvadmin group drain {id}` first"
+        "group {id} still owns keys, or takes part in a move: run `kvadmin group drain {id}` first, or \
+         `kvadmin group attach --lost {id}` if it is lost without a backup"
     );
     Ok(())
 }

@@ -13,13 +13,13 @@ use kv_api::ranges::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::attach::attach;
+use super::attach::GroupAttacher;
 use super::commands::{change_settings, check_move, check_new_group, check_removal, first_record, group_in};
-use super::group::{OwnGroup, no_ranges};
+use super::group::{OwnGroup, REPLACED, no_ranges};
 use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::state::GroupState;
-use super::status::{REPORT_TIME, StoreReports};
+use super::status::{REPORT_TIME, StoreReports, problem};
 use super::wire::{GroupTerms, SharedUsers};
 
 /// Pause between two rounds.
@@ -61,7 +61,11 @@ impl Coordinator {
         {
             store = StoreReports::collect(&self.links, store.map().clone()).await;
         }
-        Some(store.into_status(state.record().group))
+        let mut status = store.into_status(state.record().group);
+        if self.group.is_replaced(&state) {
+            status.problems = vec![problem("group-replaced", REPLACED.into(), None)];
+        }
+        Some(status)
     }
 
     /// Runs a command of the operator.
@@ -79,11 +83,13 @@ impl Coordinator {
                 self.found().await?;
                 self.change(|record| change_settings(record, &command)).await?;
             }
-            (_, None) => return Err(no_ranges()),
-            (RangeCommand::Attach { addresses, accepts_loss }, Some(state)) => {
-                let map = attach(&self.group, &self.links, state, addresses, *accepts_loss).await?;
+            (RangeCommand::Attach { addresses, lost, accepts_loss }, _) => {
+                let map = GroupAttacher::new(&self.group, &self.links, lost, *accepts_loss)
+                    .attach(addresses)
+                    .await?;
                 self.learn(&StoreReports::new(map, BTreeMap::new())).await?;
             }
+            (_, None) => return Err(no_ranges()),
             (RangeCommand::RemoveGroup(id), _) => self.remove_group(*id).await?,
             (RangeCommand::Move(span, target), _) => return self.move_first_part(span, *target).await,
             (RangeCommand::Abort, _) => return self.abort_moves().await,
@@ -144,7 +150,7 @@ impl Coordinator {
         let learn = |record: &mut GroupRecord| {
             record.map.merge(store.map());
             if !group_in(&record.map, FIRST_GROUP)?.cluster.may_be(record.cluster) {
-                return Err(KvError::Failed("a restored copy has replaced this group".into()));
+                return Err(KvError::Failed(REPLACED.into()));
             }
             for (id, report) in store.answers().filter(|(_, report)| report.status.is_attached) {
                 if let Some(known) = record

@@ -304,9 +304,10 @@ impl<'a> RangeCopier<'a> {
         loop {
             self.page_number += 1;
             let number = self.page_number;
-            if let Some(time) =
-                self.links.call(self.target, time, group_call!(page(ticket, number, versions))).await?
-            {
+            let sent = self.links.call(self.target, time, group_call!(page(ticket, number, versions))).await;
+            let of_target =
+                |error| KvError::Failed(format!("group {} takes no more: {error}", ticket.planned.target));
+            if let Some(time) = sent.map_err(of_target)? {
                 return Ok(time);
             }
         }

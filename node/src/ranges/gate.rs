@@ -69,6 +69,12 @@ impl RangeGate {
         self.state().is_some_and(|state| matches!(state.record().moving, Some((_, MoveStep::Incoming(_)))))
     }
 
+    /// Returns true if the store has further groups.
+    pub(crate) fn has_other_groups(&self) -> bool {
+        self.state()
+            .is_some_and(|state| state.record().map.settings.groups.keys().ne([&state.record().group]))
+    }
+
     /// Answers a client that asks for the map. A restored copy must not lead it to the groups of the original.
     pub(crate) fn map(&self, known: &MapStamp) -> Result<Option<MapReply>, KvError> {
         let Some(state) = self.state() else { return Ok(None) };
@@ -95,12 +101,15 @@ impl RangeGate {
     ) -> Result<Option<T>, KvError> {
         let mut since = None;
         while let Some(state) = self.state() {
+            if has_map && self.group.is_replaced(&state) {
+                return Err(texts::moved());
+            }
             self.group.check_attached(&state)?;
             if !has_map && spans.iter().any(|span| state.enforced().touched_by(span).is_some()) {
                 return Err(texts::moved());
             }
             let is_visible = state.ownership().seq() <= self.group.store().newest_revision();
-            if let Some(found) = ready(&state)?.filter(|_| is_visible) {
+            if let Some(found) = ready(&state)?.filter(|_| is_visible && !self.group.is_starting()) {
                 return Ok(Some(found));
             }
             if since.get_or_insert_with(Instant::now).elapsed() >= FROZEN_WAIT.0 {

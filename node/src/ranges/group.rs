@@ -1,6 +1,7 @@
 //! The group of this node: reads its record, and changes it through the log.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +24,8 @@ use crate::tasks::run_blocking;
 /// Time after which a job looks again whether this node leads: with ranges, and without.
 const JOB_INTERVALS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
 
+pub(super) const REPLACED: &str = "`kvadmin group attach` has replaced this cluster, so it serves no keys: stop it, and use another group's address";
+
 /// Access to the own group.
 pub(super) struct OwnGroup {
     raft: RaftNode,
@@ -30,6 +33,10 @@ pub(super) struct OwnGroup {
     decoded: Mutex<Option<Arc<GroupState>>>,
     /// Sequence number with which this directory has last begun as a copy of another one.
     forked_at: u64,
+    /// True until the node has asked the other groups whether this one is replaced.
+    is_starting: AtomicBool,
+    /// Version of settings by which it is; 0: none are known.
+    replaced_in: AtomicU64,
     /// Held during a change of the record, so that the changes of this node do not refuse each other.
     changing: tokio::sync::Mutex<()>,
     changed: Notify,
@@ -58,8 +65,9 @@ impl OwnGroup {
         let forks = Ownership::of(store).and_then(|_| store.scan(ScanRange::prefix(Fork::KEY_PREFIX)).ok());
         let forked_at =
             forks.into_iter().flatten().map_while(Result::ok).map(|fork| fork.revision).max().unwrap_or(0);
-        let (decoded, changing, changed) = Default::default();
-        Self { raft, decoded, forked_at, changing, changed, progress: Mutex::new((Instant::now(), 0)) }
+        let (decoded, replaced_in, changing, changed) = Default::default();
+        let (is_starting, progress) = (AtomicBool::new(true), Mutex::new((Instant::now(), 0)));
+        Self { raft, decoded, forked_at, is_starting, replaced_in, changing, changed, progress }
     }
 
     pub(super) fn raft(&self) -> &RaftNode {
@@ -83,11 +91,39 @@ impl OwnGroup {
         Some(decoded.get_or_insert_with(|| Arc::new(GroupState::of(ownership))).clone())
     }
 
-    /// Returns an error if this cluster is a copy of the group, so that others may own its keys by now.
+    pub(super) fn is_starting(&self) -> bool {
+        self.is_starting.load(SeqCst)
+    }
+
+    pub(super) fn end_start(&self) {
+        self.is_starting.store(false, SeqCst);
+    }
+
+    /// Makes this node refuse all keys until its record has the settings of this version, which then decide.
+    pub(super) fn note_replacement(&self, version: u64) {
+        if self.replaced_in.fetch_max(version, SeqCst) == 0 {
+            tracing::error!("{REPLACED}");
+        }
+    }
+
+    pub(super) fn is_replaced(&self, state: &GroupState) -> bool {
+        let record = state.record();
+        self.replaced_in.load(SeqCst) > record.map.settings.version || record.is_replaced_in(&record.map)
+    }
+
+    /// Returns true if the record was written for this cluster, and not restored into it.
+    pub(super) fn is_original(&self, state: &GroupState) -> bool {
+        self.forked_at < state.ownership().seq() && state.record().cluster.may_be(self.raft.cluster())
+    }
+
+    /// Returns an error if this cluster is a copy of the group, or is replaced. Others may own its keys by now.
     pub(super) fn check_attached(&self, state: &GroupState) -> Result<(), KvError> {
-        let GroupRecord { group, cluster, map, .. } = state.record();
+        if self.is_replaced(state) {
+            return Err(KvError::Failed(REPLACED.into()));
+        }
+        let GroupRecord { group, map, .. } = state.record();
         let is_alone = *group == FIRST_GROUP && map.settings.groups.len() == 1;
-        if is_alone || self.forked_at < state.ownership().seq() && cluster.may_be(self.raft.cluster()) {
+        if is_alone || self.is_original(state) {
             return Ok(());
         }
         Err(KvError::Failed(format!(

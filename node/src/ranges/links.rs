@@ -117,7 +117,10 @@ impl GroupLinks {
             error => crate::tls::explain(&error),
         })?;
         if !is_wanted(welcome.cluster()) {
-            return Err("another cluster answers there; after a restore, run `kvadmin group attach`".into());
+            return Err(
+                "another cluster answers there; after a restore, run `kvadmin group attach N=HOST:PORT`"
+                    .into(),
+            );
         }
         let new =
             GroupPeerClient::new(tarpc::client::Config::default(), ClientTransport::new(io, FRAME_BYTES_MAX));

@@ -5,6 +5,7 @@ mod cleaner;
 mod commands;
 mod coordinator;
 mod copier;
+mod fence;
 mod gate;
 mod group;
 mod handovers;
@@ -27,6 +28,7 @@ use kv_api::Limits;
 use kv_api::ranges::{MovePhase, SpanSet, StoreStatus};
 
 use self::coordinator::Coordinator;
+use self::fence::GroupFence;
 pub(crate) use self::gate::{RangeGate, WriteScope};
 use self::group::OwnGroup;
 use self::links::GroupLinks;
@@ -45,6 +47,7 @@ pub struct Ranges {
     mover: Arc<RangeMover>,
     surveyor: Arc<Surveyor>,
     coordinator: Coordinator,
+    fence: GroupFence,
     responder: GroupResponder,
 }
 
@@ -57,6 +60,7 @@ impl Ranges {
         let gate = Arc::new(RangeGate::new(group.clone()));
         let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone()));
         let surveyor = Arc::new(Surveyor::new(group.clone(), gate.clone()));
+        let fence = GroupFence::new(group.clone(), links.clone());
         let coordinator = Coordinator::new(group.clone(), links, terms.clone());
         let responder = GroupResponder::new(
             group.clone(),
@@ -65,7 +69,7 @@ impl Ranges {
             surveyor.clone(),
             terms,
         );
-        Arc::new(Self { gate, mover, surveyor, coordinator, responder })
+        Arc::new(Self { gate, mover, surveyor, coordinator, fence, responder })
     }
 
     pub(crate) fn gate(&self) -> &RangeGate {
@@ -91,9 +95,10 @@ impl Ranges {
         Box::pin(self.coordinator.status()).await
     }
 
-    /// Runs the jobs of a leader, until aborted.
+    /// Runs the jobs, until aborted.
     pub(crate) async fn run(self: Arc<Self>) {
         futures::join!(
+            Box::pin(self.fence.run()),
             Box::pin(self.mover.run()),
             Box::pin(self.surveyor.run()),
             Box::pin(self.coordinator.run())

@@ -30,6 +30,8 @@ const EXPIRY_WAIT_MAX: LogTime = 3;
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of versions after which the size of a range is not counted further.
 const COUNTED_MAX: u64 = 250_000;
+/// Pause between two attempts to tell a target of an abort.
+const CANCEL_PAUSE: Duration = Duration::from_secs(1);
 const NEW_LEADER: &str = "the source has got a new leader";
 
 /// Job that takes the own group through the steps of its move.
@@ -54,6 +56,11 @@ impl RangeMover {
             Some(_) => return Err(in_another_move(planned.source)),
             None => map.merge(&state.record().map),
         };
+        if let Some(earlier) =
+            state.record().uncancelled.iter().find(|earlier| earlier.planned.target == planned.target)
+        {
+            self.cancel_again(earlier, &map).await?;
+        }
         let known = map.stamp();
         let reported =
             self.links.call(group_in(&map, planned.target)?, CALL_TIME / 2, group_call!(report(known)));
@@ -113,6 +120,36 @@ impl RangeMover {
 
     /// Runs until aborted.
     pub(super) async fn run(&self) {
+        futures::join!(self.take_steps(), self.repeat_cancels());
+    }
+
+    /// Tells targets of aborts that they have missed, because they were down.
+    async fn repeat_cancels(&self) {
+        loop {
+            let state = self.group.next_turn().await;
+            for ticket in &state.record().uncancelled {
+                // The next turn repeats what fails.
+                let _ = self.cancel_again(ticket, &state.record().map).await;
+            }
+            sleep(CANCEL_PAUSE).await;
+        }
+    }
+
+    async fn cancel_again(&self, ticket: &MoveTicket, map: &StoreMap) -> Result<(), KvError> {
+        self.cancel(ticket, map).await?;
+        let forget = |record: &mut GroupRecord, _: &GroupState| {
+            record.uncancelled.retain(|other| other != ticket);
+            Ok(())
+        };
+        self.group.update(forget).await.map(drop)
+    }
+
+    async fn cancel(&self, ticket: &MoveTicket, map: &StoreMap) -> Result<(), KvError> {
+        let Ok(target) = group_in(map, ticket.planned.target) else { return Ok(()) };
+        self.links.call(target, CALL_TIME, group_call!(cancel(ticket))).await
+    }
+
+    async fn take_steps(&self) {
         loop {
             let state = self.group.next_turn().await;
             let mut has_work = state.record().moving.is_some();
@@ -132,6 +169,7 @@ impl RangeMover {
             return Ok(false);
         };
         let PlannedMove { span, target, .. } = &ticket.planned;
+        let mut uncancelled = None;
         let next = match *step {
             // A target never ends a move by itself: the source may have released the range.
             MoveStep::Incoming(_) => return Ok(false),
@@ -149,9 +187,8 @@ impl RangeMover {
                 Some(MoveStep::Cleaning)
             }
             MoveStep::Aborted => {
-                if let Ok(group) = group_in(map, *target) {
-                    self.links.call(group, CALL_TIME, group_call!(cancel(ticket))).await?;
-                }
+                // A target that is down must not keep this group from moves with others.
+                uncancelled = self.cancel(ticket, map).await.err().map(|_| ticket.clone());
                 tracing::warn!(
                     why = last_abort.as_deref(),
                     "the move of {span} to group {target} is aborted"
@@ -160,7 +197,11 @@ impl RangeMover {
             }
             MoveStep::Cleaning => clean(&self.group, ticket).await.map(|()| None)?,
         };
-        self.group.update(|record, _| record.advance(ticket, *step, next)).await.map(|_| true)
+        let advance = |record: &mut GroupRecord, _: &GroupState| {
+            record.uncancelled.extend(uncancelled);
+            record.advance(ticket, *step, next)
+        };
+        self.group.update(advance).await.map(|_| true)
     }
 
     /// Returns the reason for an abort, unless the range is released.

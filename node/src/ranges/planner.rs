@@ -41,6 +41,11 @@ impl IdleGroup<'_> {
         self.live / self.capacity
     }
 
+    /// Returns the bytes below which a move to this group must stay.
+    fn space(&self) -> u64 {
+        self.report.status.free_bytes / 10 * 9
+    }
+
     /// Returns the bytes after whose move the target uses `lead` more of its capacity than this group.
     fn bytes_until(&self, target: &Self, lead: f64) -> u64 {
         ((self.used() - target.used() + lead) / (1.0 / self.capacity + 1.0 / target.capacity)) as u64
@@ -186,6 +191,9 @@ impl<'a> Planner<'a> {
             .filter(|slice| self.pin_of(slice).is_none())
             .max_by_key(|slice| slice.bytes);
         obstacles.push(match largest.filter(|slice| slice.bytes > 0) {
+            Some(slice) if slice.bytes >= target.space() => {
+                format!("{}, but its free space is too small for {}", uses(source, target), slice.span)
+            }
             Some(KeySlice { span, bytes, .. }) => {
                 format!(
                     "{}, but {span} cannot be cut, and its {} MiB are too many",
@@ -243,7 +251,7 @@ impl<'a> Planner<'a> {
         let slices: Vec<&KeySlice> =
             source.report.slices.iter().filter(|slice| self.pin_of(slice) == budget.pin).collect();
         let (status, [least, most, most_of_one]) = (&target.report.status, budget.gains);
-        let bytes_end = budget.bytes_max.min(status.free_bytes / 10 * 9);
+        let bytes_end = budget.bytes_max.min(target.space());
         let mut best = None;
         for (at, first) in slices.iter().enumerate() {
             let follows_target =

@@ -33,6 +33,8 @@ pub(super) struct GroupRecord {
     /// Revision of the first group as of which this one has the users.
     pub users_at: Revision,
     pub last_abort: Option<String>,
+    /// Aborted moves whose targets have not confirmed that yet: at most one for each group.
+    pub uncancelled: Vec<MoveTicket>,
 }
 
 /// Identity of a move.
@@ -112,6 +114,13 @@ impl GroupRecord {
         }
     }
 
+    /// Returns true if, by this map, another cluster is the group, or its keys were given up.
+    pub(super) fn is_replaced_in(&self, map: &StoreMap) -> bool {
+        let named = map.settings.groups.get(&self.group);
+        map.store == self.map.store
+            && named.map_or(!self.claim.keys.is_empty(), |named| !named.cluster.may_be(self.cluster))
+    }
+
     /// Makes the group the source of a move.
     pub(super) fn start(&mut self, ticket: &MoveTicket) -> Result<(), KvError> {
         let span = &ticket.planned.span;
@@ -120,6 +129,9 @@ impl GroupRecord {
                 "group {} does not own all of {span}: try again",
                 self.group
             )));
+        }
+        if self.uncancelled.iter().any(|earlier| earlier.planned.target == ticket.planned.target) {
+            return Err(in_another_move(ticket.planned.target));
         }
         self.last_abort = None;
         self.enter(ticket, MoveStep::Sending)

@@ -175,4 +175,10 @@ impl GroupPeer for GroupResponder {
     async fn cancel(self, _: Context, ticket: MoveTicket) -> Result<(), KvError> {
         self.receiver.cancel(&ticket).await
     }
+
+    async fn newer_map(self, _: Context, version: u64) -> Result<Option<StoreMap>, KvError> {
+        self.group.raft().wait_recovered().await?;
+        let state = self.group.state().ok_or_else(no_ranges)?;
+        Ok(Some(&state.record().map).filter(|map| map.settings.version > version).cloned())
+    }
 }

@@ -123,7 +123,7 @@ impl StoreReports {
     }
 }
 
-fn problem(kind: &str, message: String, command: Option<&str>) -> Problem {
+pub(super) fn problem(kind: &str, message: String, command: Option<&str>) -> Problem {
     Problem { node: None, kind: kind.into(), message, command: command.map(Into::into) }
 }
 

@@ -1,4 +1,4 @@
-//! Calls between groups. Only leaders answer, and each call can be repeated.
+//! Calls between groups. Leaders answer them, and each can be repeated.
 
 use bytes::Bytes;
 use kv_api::kv::Revision;
@@ -48,6 +48,8 @@ pub(crate) trait GroupPeer {
     async fn accept(ticket: MoveTicket, release: RangeRelease, map: StoreMap) -> Result<(), KvError>;
     /// Makes the target delete its copy.
     async fn cancel(ticket: MoveTicket) -> Result<(), KvError>;
+    /// Returns the map if its settings are newer than this version. Any node answers.
+    async fn newer_map(version: u64) -> Result<Option<StoreMap>, KvError>;
 }
 
 /// Settings of a node that must suit those of the other groups.

@@ -210,6 +210,15 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
+        let call = self.0.into();
+        call.raft.read_barrier().await?;
+        if call.ranges.gate().has_other_groups() {
+            return Err(kv_api::cause::texts::moved());
+        }
+        backups::begin(call).await
+    }
+
+    async fn begin_group_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
         backups::begin(self.0.into()).await
     }
 

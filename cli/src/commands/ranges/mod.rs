@@ -24,8 +24,8 @@ use crate::{groups, keys};
 pub async fn group(action: GroupAction, context: &mut Context) -> Result<Exit, Failure> {
     let (command, json, text) = match action {
         GroupAction::List => return lists::groups(context).await,
-        GroupAction::Attach { addresses, accept_loss } => {
-            return attach(addresses, accept_loss, context).await;
+        GroupAction::Attach { addresses, lost, accept_loss } => {
+            return attach(addresses, lost, accept_loss, context).await;
         }
         GroupAction::Drain { number, undo: false, no_wait } => {
             return moves::drain(number, !no_wait, context).await;
@@ -172,6 +172,7 @@ async fn allow(
 
 async fn attach(
     named: Vec<(GroupId, String)>,
+    lost: Vec<GroupId>,
     accepts_loss: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
@@ -184,6 +185,6 @@ async fn attach(
             ));
         }
     }
-    let command = RangeCommand::Attach { addresses, accepts_loss };
+    let command = RangeCommand::Attach { addresses, lost: lost.into_iter().collect(), accepts_loss };
     change(command, &json!({ "attached": true }), "all groups are attached", context).await
 }

@@ -102,8 +102,7 @@ async fn begin(
     let Err(refusal) = groups::change(client, RangeCommand::Move(span.clone(), target)).await else {
         return Ok(true);
     };
-    let is_overtaken =
-        |now: StoreStatus| last_moves(&now) != last_moves(before) && !running_moves(&now).is_empty();
+    let is_overtaken = |now: StoreStatus| last_moves(&now) != last_moves(before);
     if groups::status(client).await.is_ok_and(is_overtaken) { Ok(false) } else { Err(refusal) }
 }
 

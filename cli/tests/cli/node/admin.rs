@@ -266,6 +266,10 @@ impl Admin for Services {
         Ok(())
     }
 
+    async fn begin_group_backup(self, context: Context) -> Result<PinnedBackup, KvError> {
+        self.begin_backup(context).await
+    }
+
     async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
         let stores = &mut self.0.lock().unwrap().stores;
         Ok(if stores.len() > 1 { stores.pop_front() } else { stores.front().cloned() })

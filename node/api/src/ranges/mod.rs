@@ -6,7 +6,7 @@ mod span;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,8 @@ pub enum RangeCommand {
     Attach {
         /// An address of each such group. The first group needs none.
         addresses: BTreeMap<GroupId, String>,
+        /// Groups to remove, although they do not answer, and may own keys.
+        lost: BTreeSet<GroupId>,
         /// Continues even if no group has some keys.
         accepts_loss: bool,
     },

@@ -522,6 +522,10 @@ impl Admin for Fake {
         self.begin("change_ranges", b"").await
     }
 
+    async fn begin_group_backup(self, context: Context) -> Result<PinnedBackup, KvError> {
+        self.begin_backup(context).await
+    }
+
     async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
         self.begin("store_status", b"").await.map(|()| None)
     }

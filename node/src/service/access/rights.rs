@@ -164,6 +164,7 @@ methods! {
         AddS3User { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
         ChangeRanges { } needs Admin, Keys::All, "all keys";
         StoreStatus { } needs Read, Keys::None, "";
+        BeginGroupBackup { } needs Admin, Keys::All, "all keys";
     }
 }
 

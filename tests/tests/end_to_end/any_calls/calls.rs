@@ -365,6 +365,7 @@ impl AnyCall for AdminRequest {
             }
             18 => Self::Users {},
             19 => Self::RemoveUser { name: name(p) },
+            20 if p.one_in(2) => Self::BeginGroupBackup {},
             20 => Self::BeginBackup {},
             21 => Self::BackupFiles { backup, after: file(p) },
             22 | 36 => {
@@ -395,7 +396,9 @@ impl AnyCall for AdminRequest {
 
     fn learn(p: &mut ArgumentPools, _: &[KeyChange], response: &AdminResponse) -> bool {
         match response {
-            AdminResponse::BeginBackup(Ok(pinned)) => p.backup = pinned.backup,
+            AdminResponse::BeginBackup(Ok(pinned)) | AdminResponse::BeginGroupBackup(Ok(pinned)) => {
+                p.backup = pinned.backup
+            }
             AdminResponse::BackupFiles(Ok(files)) if !files.is_empty() => {
                 p.backup_files = files.iter().map(|file| file.name.clone()).collect();
             }
@@ -426,7 +429,11 @@ fn range_command(p: &mut ArgumentPools) -> RangeCommand {
         2 => RangeCommand::RemoveGroup(group),
         3 => {
             let addresses = p.rarely(2, |p| (group, p.address())).into_iter().collect();
-            RangeCommand::Attach { addresses, accepts_loss: yes }
+            RangeCommand::Attach {
+                addresses,
+                lost: p.rarely(3, |_| group).into_iter().collect(),
+                accepts_loss: yes,
+            }
         }
         4 => RangeCommand::Forbid(prefix),
         5 => RangeCommand::Pin(prefix, yes.then_some(group)),

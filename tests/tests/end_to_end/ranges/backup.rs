@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::ranges::{GroupId, KeySpan};
-use kv_client::Scan;
-use kv_tests::{Cluster, NO_NODE, Node, kvadmin};
+use kv_client::{Cause, Scan};
+use kv_tests::{NO_NODE, Node, kvadmin};
 
 use super::Groups;
 use super::operator::{json, noise, run};
@@ -46,7 +46,7 @@ fn restored(groups: &Groups, url: &str, group: GroupId) -> Node {
 /// sends commands to the original.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_store_has_each_value_and_revision() {
-    let (mut groups, url) = store_with_backup().await;
+    let (groups, url) = store_with_backup().await;
     let (original, before) = (groups.node(1), contents(groups.node(1)).await);
     assert_eq!(before.len(), 15);
     json(original, &format!("backup create {url}"));
@@ -67,7 +67,6 @@ async fn restored_store_has_each_value_and_revision() {
     let [first, second, third] = [1, 2, 3].map(|group| restored(&groups, &url, group));
     run(&first, "get u/a/short").fails_with_code(1, &["group attach"]);
     run(&first, "--group 2 flush").fails_with_code(1, &["restored copy"]);
-    groups.clusters.values_mut().for_each(Cluster::kill_all);
     json(&first, &format!("group attach 2={} 3={}", second.listen, third.listen));
     assert!(contents(&third).await == before);
     json(&first, "range move --prefix u/b/ --to 3");
@@ -75,6 +74,10 @@ async fn restored_store_has_each_value_and_revision() {
     let revision = first.client().put("u/b/late", "new").await.unwrap();
     assert!(before.iter().all(|(key, earlier, _)| !key.starts_with(b"u/b/") || revision > *earlier));
     run(&first, "cluster health").expect_code(0);
+    assert!(values(contents(original).await).eq(values(before)), "a drill must leave the original alone");
+    run(original, "cluster health").expect_code(0);
+    let of_older_program = groups.client().admin().begin_backup().await;
+    assert_eq!(of_older_program.unwrap_err().cause(), Some(Cause::Moved));
 }
 
 /// Catches: an old copy that displaces keys which have moved away; keys that are lost without the operator's consent.
@@ -99,4 +102,76 @@ async fn group_is_restored_from_a_backup_older_than_its_moves() {
     assert!(contents(first).await == expected, "the deleted key must not return from the old copy");
     assert_eq!(json(first, &format!("restore {url} --prefix u/a/"))["written"], 3);
     run(first, "cluster health").expect_code(0);
+}
+
+/// Catches: acknowledged writes that end in a cluster which is no longer part of the store.
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_group_serves_nothing_when_it_returns() {
+    let (mut groups, url) = store_with_backup().await;
+    let with_old_map = groups.client();
+    with_old_map.get("u/b/short").await.unwrap();
+    let second = restored(&groups, &url, 2);
+    let attach = format!("group attach 2={}", second.listen);
+    run(groups.node(1), &attach).fails_with_code(1, &["still runs"]);
+    groups.cluster(2).kill_all();
+    json(groups.node(1), &attach);
+    groups.cluster(2).launch(1);
+    with_old_map.put("u/b/short", "new").await.unwrap();
+    assert_eq!(run(&second, "get u/b/short").expect_code(0), "new");
+    run(groups.node(2), "put u/b/short lost").fails_with_code(1, &["has replaced this cluster"]);
+    let problems = groups.node(2).client().admin().store_status().await.unwrap().unwrap().problems;
+    assert_eq!(problems[0].kind, "group-replaced");
+}
+
+/// Catches: a store that can neither list nor back up its keys for ever; a running group that is given up.
+#[tokio::test(flavor = "multi_thread")]
+async fn group_without_a_backup_can_be_given_up() {
+    let (mut groups, url) = store_with_backup().await;
+    json(groups.node(1), "range pin u/d/ --to 3");
+    run(groups.node(1), "group attach --lost 3 --accept-loss").fails_with_code(1, &["still runs"]);
+    let (lost, kept): (Vec<_>, Vec<_>) =
+        contents(groups.node(1)).await.into_iter().partition(|(key, ..)| key.starts_with(b"u/d/"));
+    groups.cluster(3).kill_all();
+    let first = groups.node(1);
+    run(first, "group attach --lost 3").fails_with_code(1, &["u/d/", "--accept-loss"]);
+    json(first, "group attach --lost 3 --accept-loss");
+    assert!(contents(groups.node(2)).await == kept);
+    let revision = groups.operator.put("u/d/late", "new").await.unwrap();
+    assert!(lost.iter().all(|(_, earlier, _)| revision > *earlier));
+    json(first, &format!("backup create {url}"));
+    run(first, "cluster health").expect_code(0);
+    groups.cluster(3).launch(1);
+    run(groups.node(3), "get u/d/late").fails_with_code(1, &["has replaced this cluster"]);
+}
+
+/// Catches: a first group that cannot return from its only backup; its writes deleted without the operator's consent.
+#[tokio::test(flavor = "multi_thread")]
+async fn first_group_is_restored_from_before_the_second_one() {
+    for has_rule in [false, true] {
+        let mut groups = Groups::apart(2, 1, |_, cluster| cluster);
+        let [url, dir] =
+            ["backups", "restored"].map(|name| groups.dir.path().join(name).display().to_string());
+        for key in ["other", "u/a/1", "u/b/1"] {
+            groups.operator.put(key, "old").await.unwrap();
+        }
+        if has_rule {
+            groups.allow("u/", 1).await;
+        }
+        json(groups.node(1), &format!("backup create {url}"));
+        groups.allow("u/", 1).await;
+        groups.add_all().await;
+        groups.move_to(KeySpan::prefix(b"u/a/"), 2).await;
+        groups.operator.put("u/a/1", "new").await.unwrap();
+        let expected = contents(groups.node(1)).await;
+        kvadmin(NO_NODE, ["restore", &url, "--data-dir", &dir]).expect_code(0);
+        let (first, attach) =
+            (Node::start(dir.as_ref()), format!("group attach 2={}", groups.node(2).listen));
+        run(&first, &format!("{attach} --accept-loss")).fails_with_code(1, &["still runs"]);
+        groups.cluster(1).kill_all();
+        run(&first, &attach).fails_with_code(1, &["--accept-loss"]);
+        json(&first, &format!("{attach} --accept-loss"));
+        assert!(contents(groups.node(2)).await == expected);
+        json(&first, "range move --prefix u/a/ --to 1");
+        assert!(contents(&first).await == expected);
+    }
 }

@@ -164,3 +164,19 @@ async fn running_move_is_shown_and_can_be_aborted() {
     json(first, line);
     assert_eq!(json(first, "du --group 2")["total"]["keys"], 4);
 }
+
+/// Catches: a dead target that keeps its source from all other moves; a copy that stays when it returns.
+#[tokio::test(flavor = "multi_thread")]
+async fn source_goes_on_while_the_target_of_an_aborted_move_is_down() {
+    let mut groups = Groups::start(3, 1).await;
+    groups.allow("u/", 1).await;
+    groups.operator.put("u/a/1", noise(200_000)).await.unwrap();
+    json(groups.node(1), "range limit 1KiB");
+    json(groups.node(1), "range move --prefix u/a/ --to 3 --no-wait");
+    groups.wait_until(|now| now.groups[&3].as_ref().is_ok_and(|target| target.moving.is_some())).await;
+    groups.cluster(3).kill_all();
+    json(groups.node(1), "range abort");
+    json(groups.node(1), "range move --prefix u/b/ --to 2");
+    groups.cluster(3).launch(1);
+    assert!(owns(&groups.wait_until(is_idle).await, 1, &KeySpan::prefix(b"u/a/")));
+}

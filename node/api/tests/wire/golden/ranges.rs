@@ -53,7 +53,11 @@ pub fn of_admin() -> Vec<Sample> {
         command("remove a group", RangeCommand::RemoveGroup(2)),
         command(
             "attach groups",
-            RangeCommand::Attach { addresses: [(2, "n:1".into())].into(), accepts_loss: true },
+            RangeCommand::Attach {
+                addresses: [(2, "n:1".into())].into(),
+                lost: [3].into(),
+                accepts_loss: true,
+            },
         ),
         command("allow ranges", RangeCommand::Allow(rule())),
         command("forbid ranges", RangeCommand::Forbid("a/".into())),
@@ -64,6 +68,7 @@ pub fn of_admin() -> Vec<Sample> {
         command("hold the planner", RangeCommand::Hold(30)),
         command("limit moves", RangeCommand::Limit(70_000)),
         reply_of("change ranges", &AdminResponse::ChangeRanges(Ok(()))),
+        request_of("begin the backup of a group", &AdminRequest::BeginGroupBackup {}),
         request_of("store status", &AdminRequest::StoreStatus {}),
         reply_of("store status", &AdminResponse::StoreStatus(Ok(Some(status())))),
         reply_of("store status, no ranges", &AdminResponse::StoreStatus(Ok(None))),
