@@ -376,6 +376,26 @@ fn hashes_of_contents_cover_the_metadata() {
     }
 }
 
+/// Catches: a node that stops at a join, because a table with other keys is damaged.
+#[test]
+fn a_join_reads_only_the_keys_of_its_parts() {
+    let replica = Replica::filled();
+    replica.store.flush().unwrap();
+    let list = replica.upload(&[(1, 10), (2, 10)]);
+    let data_bytes = replica.store.shared.tree.view().tables.iter().next().unwrap().reader.data_bytes();
+    (0..data_bytes)
+        .step_by(20)
+        .for_each(|offset| replica.disk.corrupt(&replica.only_table(), offset, 1).unwrap());
+    let log = replica.store.log();
+    let entry = log.append_next(1, 0, vec![join("new", &list)], None).unwrap();
+    log.set_committed(entry.at.index + 1);
+    log.wait_durable().unwrap();
+    assert!(replica.store.can_evaluate(&entry).is_err_and(|error| error.is_damage()));
+    let of_other_replica = WriteOutcome::Done { revision: entry.at.index << 16 };
+    replica.store.apply_as(&entry, Some(of_other_replica.into())).unwrap();
+    assert_eq!(replica.find("new").slot.value_bytes(), 20);
+}
+
 #[test]
 fn a_healed_table_has_the_extras_of_its_lost_versions() {
     let (replica, other) = (Replica::filled(), Replica::filled());

@@ -8,11 +8,9 @@ use super::metadata::EntryMetadata;
 use super::view::TreeView;
 use crate::error::StoreError;
 use crate::extras::VersionExtras;
-use crate::key::{InternalValue, ReadPoint, Seq, pointer};
+use crate::key::{InternalValue, Seq, pointer};
 use crate::parts::PartPointers;
-use crate::read::scan::{ScanOrder, scan};
 use crate::read::values::ScanRange;
-use crate::table::CacheUse;
 
 impl ScanRange {
     /// Returns the range of all keys of an upload.
@@ -68,15 +66,10 @@ fn find_parts(view: &TreeView, key: &[u8], list: &PartList) -> Result<PartPointe
             parts.filter(|parts| (parts.list().upload, &parts.list().parts) == (list.upload, &list.parts));
         pointers.extend(parts.iter().flat_map(PartPointers::iter).map(|part| pointer(&part.pointer)));
     } else {
-        // The evaluation has decided about expiry.
-        let newest = ReadPoint { seq: Seq::MAX, time: 0 };
-        let items = scan(view, keys_of_parts(list), ScanOrder::Ascending, newest, CacheUse::Peek)?;
-        let mut names = list.keys().peekable();
-        for item in items {
-            let item = item?;
-            if let Some((_, name)) = names.next_if(|(key, _)| key[..] == item.key)
-                && let InternalValue::Pointer(at, _) = item.slot
-                && (item.revision, at.value_bytes) == (name.seq, name.bytes.into())
+        // The evaluation has decided about expiry. Unlike a scan, a lookup meets no damage of other keys.
+        for (key, name) in list.keys() {
+            if let Some((seq, InternalValue::Pointer(at, _))) = view.get(&key, Seq::MAX)?
+                && (seq, at.value_bytes) == (name.seq, name.bytes.into())
             {
                 pointers.push(pointer(&at));
             }
