@@ -21,6 +21,7 @@ const SERVICE_AT: usize = 10;
 const GROUP_SERVICE: u8 = 8;
 const METHOD_AT: usize = 21;
 const BEGIN: u8 = 7;
+const PAGE: u8 = 8;
 const CANCEL: u8 = 10;
 
 /// Listens to what a node sends to another group.
@@ -44,8 +45,12 @@ impl CallEcho {
 
     /// Returns true if these and all later bytes arrive only as copies.
     pub(super) fn loses(&mut self, net: &Net, bytes: &[u8]) -> bool {
-        let is_begin = self.heard.is_empty() && bytes.get(METHOD_AT) == Some(&BEGIN);
-        self.is_lost |= is_begin && net.has_echoes() && net.0.rng.one_in(12);
+        let rarity = match bytes.get(METHOD_AT).filter(|_| self.heard.is_empty() && net.has_echoes()) {
+            Some(&BEGIN) => 12,
+            Some(&PAGE) => 80,
+            _ => return self.is_lost,
+        };
+        self.is_lost |= net.0.rng.one_in(rarity);
         self.is_lost
     }
 
@@ -56,7 +61,7 @@ impl CallEcho {
         {
             let (frame, rng) = (self.heard.split_to(4 + length as usize), &net.0.rng);
             if let Some(&method @ BEGIN..=CANCEL) = frame.get(METHOD_AT)
-                && (self.is_lost && method == BEGIN || rng.one_in(2))
+                && (self.is_lost && method <= PAGE || rng.one_in(2))
             {
                 let longest = if self.is_lost { None } else { rng.pick(&[40, 500, DELAY_MS_MAX]) };
                 let delay = rng.millis(0..longest.unwrap_or(DELAY_MS_MAX));

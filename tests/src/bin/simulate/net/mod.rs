@@ -128,9 +128,14 @@ impl Net {
 
     /// Resets a random part of a machine's connections.
     pub fn reset_some(&self, host: Host) {
+        self.reset(host, || self.0.rng.one_in(2));
+    }
+
+    /// Resets the chosen connections of a machine.
+    pub fn reset(&self, host: Host, is_chosen: impl Fn() -> bool) {
         let state = self.0.state.lock();
         let pipes = state.pipes.iter().filter(|pipe| pipe.touches(host));
-        pipes.filter(|_| self.0.rng.one_in(2)).for_each(|pipe| pipe.reset());
+        pipes.filter(|_| is_chosen()).for_each(|pipe| pipe.reset());
     }
 
     /// Sets the maximum latency of later packets.

@@ -99,13 +99,17 @@ impl RangeOperator {
             }
             _ => {
                 self.insist(RangeCommand::Pause(true)).await;
-                let span = self.span();
-                let command = RangeCommand::Move(span.clone(), group);
-                self.wait_for(group, Some(command), |status| status.owned.covers(&span)).await;
+                self.move_to(self.span(), group).await;
             }
         }
         self.insist(RangeCommand::Pause(true)).await;
         self.wait_for(group, None, |_| true).await;
+    }
+
+    /// Returns when a group owns these keys, and all are idle.
+    pub async fn move_to(&self, span: KeySpan, group: GroupId) {
+        let command = RangeCommand::Move(span.clone(), group);
+        self.wait_for(group, Some(command), |status| status.owned.covers(&span)).await;
     }
 
     /// Waits until all groups are idle, and one of them fulfils a condition. Repeats a command meanwhile.
@@ -133,13 +137,13 @@ impl RangeOperator {
         }
     }
 
-    async fn attempt(&self, command: RangeCommand) {
+    pub async fn attempt(&self, command: RangeCommand) {
         let result = self.client.with_deadline(COMMAND_MAX).admin().change_ranges(command.clone()).await;
         note!("command {command:?}: {result:?}");
     }
 
     /// Repeats a command until it succeeds: a group may still elect its leader.
-    async fn insist(&self, command: RangeCommand) {
+    pub async fn insist(&self, command: RangeCommand) {
         let until = Instant::now() + SETTLING_MAX;
         while let Err(error) = self.client.admin().change_ranges(command.clone()).await {
             note!("command {command:?}: {error}");

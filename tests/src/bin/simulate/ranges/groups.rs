@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
+use kv_api::ranges::GroupId;
 use kv_client::{Batch, Client, Expect};
 use kv_vfs::ObjectFaults;
 use tokio::task::JoinSet;
@@ -70,6 +71,10 @@ impl SimulatedGroups {
     /// Returns an address of each group.
     pub fn addresses(&self) -> Vec<String> {
         self.clusters.iter().map(|cluster| cluster.address(cluster.leader())).collect()
+    }
+
+    pub fn nodes(&self, group: GroupId) -> Vec<Host> {
+        self.clusters.get(usize::from(group) - 1).expect("a group").nodes()
     }
 
     pub fn owners(&self) -> &OwnerWatch {

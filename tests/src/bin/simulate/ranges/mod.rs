@@ -2,7 +2,7 @@
 //!
 //! The groups begin with very different log lengths and log times. The third group begins with one node. The seed also
 //! selects a [`Flavour`]. [`groups`] has the clusters and their faults, [`commands`] the operator, [`clients`] and
-//! [`constants`] the load with its checks, and [`owners`] the checks that look into the nodes.
+//! [`constants`] the load with its checks, and [`owners`] the checks that look into the nodes. [`races`] follow the faults.
 #![expect(clippy::expect_used, reason = "the simulation fails if healed groups refuse a call")]
 
 mod clients;
@@ -11,6 +11,7 @@ mod constants;
 mod expiry;
 mod groups;
 mod owners;
+mod races;
 
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use self::clients::UnitClients;
 use self::commands::RangeOperator;
 use self::constants::Constants;
 use self::groups::SimulatedGroups;
+use self::races::MoveRaces;
 use crate::net::Net;
 use crate::rng::Rng;
 use crate::settings::{OBJECTS, OF_SCENARIO};
@@ -107,6 +109,9 @@ pub async fn move_under_faults(seed: u64) {
     commanding.await.expect("no panic");
     reading.await.expect("no panic");
     let (moves, aborts) = groups.owners().counts();
+    if matches!(flavour, Flavour::Plain | Flavour::HealthyNodes) {
+        MoveRaces::run(seed, &net, &groups, &operator).await;
+    }
     operator.place_and_settle().await;
     clients.join().await;
     constants.check().await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_api::ranges::{KeySpan, MovePhase, SpanSet};
+use kv_api::ranges::{GroupId, KeySpan, MovePhase, SpanSet};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{Ownership, ScanRange};
 use kvnode::service::Shared;
@@ -68,6 +68,13 @@ impl OwnerWatch {
     pub async fn steps(&self, count: u64) {
         for _ in 0..count {
             self.stepped.notified().await;
+        }
+    }
+
+    /// Waits until a group is in this phase.
+    pub async fn reaches(&self, group: GroupId, phase: MovePhase) {
+        while self.groups.lock().get(usize::from(group) - 1).expect("a group").phase != Some(phase) {
+            self.steps(1).await;
         }
     }
 
@@ -136,6 +143,8 @@ impl SeenGroup {
             "group {number} is {phase:?}, and owns {}",
             Vec::from_iter(owned.spans().iter().map(KeySpan::to_string)).join(", ")
         );
+        let goes_on = matches!(phase, Some(MovePhase::Frozen | MovePhase::Released));
+        assert!(!goes_on || self.phase != Some(MovePhase::Aborted), "an aborted move goes on");
         self.arrivals += u64::from(!is_first && !owned.without(&self.owned).is_empty());
         self.aborts += u64::from(phase == Some(MovePhase::Aborted));
         (self.owned, self.phase) = (owned, phase);

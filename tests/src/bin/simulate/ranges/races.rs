@@ -1,0 +1,160 @@
+//! Races with a move that random faults rarely produce. One of them runs on the healed groups, in a unit of its own.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use kv_api::kv::KvClient;
+use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
+use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapStamp, MovePhase, NOT_OWNED, RangeCommand};
+use kv_api::transport::client::connect;
+use kv_api::transport::{ClientTransport, Service, context};
+use kv_client::{Batch, Client, Scan};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::commands::RangeOperator;
+use super::expiry::follow_expiries;
+use super::groups::SimulatedGroups;
+use crate::net::{Host, Net};
+use crate::once::{self, number};
+use crate::rng::Rng;
+
+const RACER: Host = 24;
+const UNIT: &str = "u/f/";
+const COUNTER: &str = "u/f/counter";
+const TARGET: GroupId = 2;
+/// Maximum time for what healed groups do at once.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A client, and the means to move its unit.
+pub struct MoveRaces<'a> {
+    client: Client,
+    net: &'a Net,
+    groups: &'a SimulatedGroups,
+    operator: &'a RangeOperator,
+}
+
+impl<'a> MoveRaces<'a> {
+    /// Runs the race that the seed selects. No pin and no drain may be in force.
+    pub async fn run(seed: u64, net: &'a Net, groups: &'a SimulatedGroups, operator: &'a RangeOperator) {
+        let races = Self { client: once::client(seed, net, RACER), net, groups, operator };
+        operator.insist(RangeCommand::Pause(true)).await;
+        races.move_to(FIRST_GROUP).await;
+        let (first, _) = races.add().await;
+        match Rng::new(seed, "races").range(0..6) {
+            0 => races.lose_an_answer().await,
+            1 => races.delay_an_attempt().await,
+            2 => races.watch_late(first).await,
+            3 => races.expire_on_the_way().await,
+            4 => races.abort_at(MovePhase::Sending).await,
+            _ => races.abort_at(MovePhase::Frozen).await,
+        }
+        operator.insist(RangeCommand::Pause(false)).await;
+    }
+
+    /// A write takes effect, and its keys move before its client hears of that.
+    async fn lose_an_answer(&self) {
+        self.groups.nodes(FIRST_GROUP).into_iter().for_each(|node| self.net.cut(node, RACER));
+        let moving = async {
+            self.move_to(TARGET).await;
+            self.net.reset(RACER, || true);
+            self.net.heal();
+        };
+        let ((_, sum), ()) = futures::join!(self.add(), moving);
+        assert_eq!(sum, 2, "an addition has taken effect in both groups");
+    }
+
+    /// The first attempt of a write arrives after the second one was refused, and the keys have come back.
+    async fn delay_an_attempt(&self) {
+        let (dialer, mut id) = (self.net.start_machine(RACER), None);
+        for (owner, is_repeated) in [(TARGET, true), (FIRST_GROUP, false)] {
+            self.move_to(owner).await;
+            let leader = self.groups.addresses().swap_remove(0);
+            let (io, welcome) = connect(&dialer, &leader, Service::KV).await.expect("a connection");
+            let new = KvClient::new(Default::default(), ClientTransport::new(io, u32::MAX));
+            tokio::spawn(new.dispatch);
+            _ = new.client.map(context(PATIENCE), MapStamp::default()).await.expect("an answer");
+            let id = *id
+                .get_or_insert(WriteId { session: welcome.sessions.expect("a grant").session(0), number: 1 });
+            let changes = vec![KeyChange::Delete { key: COUNTER.into() }];
+            let request = OnceRequest {
+                id,
+                is_repeated,
+                write: AtomicWrite { conditions: Vec::new(), changes },
+                turn: None,
+            };
+            match new.client.write_once(context(PATIENCE), request).await.expect("an answer") {
+                Ok(OnceReply::Refused { op: NOT_OWNED, .. }) => {}
+                // Another error, as after a change of the leader, promises nothing.
+                other => {
+                    return assert!(
+                        !matches!(other, Ok(OnceReply::Done { .. })),
+                        "a refused write has taken effect"
+                    );
+                }
+            }
+        }
+    }
+
+    /// A watch begins at the new group, with a position from before the move.
+    async fn watch_late(&self, after: u64) {
+        let (before, _) = self.add().await;
+        self.move_to(TARGET).await;
+        let (later, _) = self.add().await;
+        let changes = self.client.watch(Scan::prefix(UNIT), Some(after)).map_ok(|change| change.revision);
+        let seen = timeout(PATIENCE, changes.take(2).try_collect::<Vec<_>>()).await;
+        assert_eq!(seen, Ok(Ok(vec![before, later])), "changes that a late watcher gets");
+    }
+
+    /// Keys expire at the source after they were copied.
+    async fn expire_on_the_way(&self) {
+        let end = CancellationToken::new();
+        self.client.put(COUNTER, vec![0; 8 << 10]).await.expect("a put");
+        self.operator.insist(RangeCommand::Limit(4 << 10)).await;
+        let moving = async {
+            sleep(Duration::from_secs(2)).await;
+            self.move_to(TARGET).await;
+            sleep(Duration::from_millis(250)).await;
+            end.cancel();
+        };
+        futures::join!(follow_expiries(self.client.clone(), UNIT, end.clone()), moving);
+        self.operator.insist(RangeCommand::Limit(64 << 20)).await;
+    }
+
+    /// The operator aborts a move while its source waits for the target, whose answer then comes.
+    async fn abort_at(&self, phase: MovePhase) {
+        let end = CancellationToken::new();
+        // Without changes, the last round would not wait for the target.
+        let adding = async {
+            let mut sum = 1;
+            while !end.is_cancelled() {
+                sum = self.add().await.1;
+            }
+            sum
+        };
+        let aborting = async {
+            _ = timeout(PATIENCE / 20, self.groups.owners().reaches(FIRST_GROUP, phase)).await;
+            end.cancel();
+            for from in self.groups.nodes(TARGET) {
+                self.groups.nodes(FIRST_GROUP).into_iter().for_each(|to| self.net.cut(from, to));
+            }
+            self.operator.attempt(RangeCommand::Abort).await;
+            self.net.heal();
+        };
+        let starting = self.operator.attempt(RangeCommand::Move(KeySpan::prefix(UNIT.as_bytes()), TARGET));
+        let (sum, (), ()) = futures::join!(adding, aborting, starting);
+        self.move_to(TARGET).await;
+        assert_eq!(number(self.client.get(COUNTER).await.expect("a get").as_ref()), sum);
+    }
+
+    /// Increments the counter. Returns revision and sum.
+    async fn add(&self) -> (u64, i64) {
+        let (revision, sums) =
+            self.client.commit_with_sums(Batch::new().add(COUNTER, 1)).await.expect("an addition");
+        (revision, sums.into_iter().sum())
+    }
+
+    async fn move_to(&self, group: GroupId) {
+        self.operator.move_to(KeySpan::prefix(UNIT.as_bytes()), group).await;
+    }
+}
