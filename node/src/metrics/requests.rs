@@ -111,7 +111,7 @@ replies!(AdminResponse, kind_of_error:
     ChangeRanges StoreStatus BeginGroupBackup;
     Self::RemoveUser(Ok(false)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
-    NewerMap);
+    NewerMap Users);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare

@@ -12,7 +12,7 @@ use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports};
-use super::wire::GroupReport;
+use super::wire::{GroupReport, SharedUsers};
 
 /// Distance by which numbers of moves and versions of settings leap, beyond any that the restore has lost.
 const NUMBER_LEAP: u64 = 1 << 20;
@@ -54,24 +54,69 @@ impl<'a> GroupAttacher<'a> {
         self.find(addresses).await?;
         self.rejoin().await?;
         self.places.insert(FIRST_GROUP, self.group.place());
-        let mut recorded = self.group.state().ok_or_else(no_ranges)?.record().map.clone();
+        let state = self.group.state().ok_or_else(no_ranges)?;
+        let mut recorded = state.record().map.clone();
         let mut store = StoreReports::collect(self.links, self.placed(&recorded)).await;
         if recorded.merge(store.map()) {
             // The others may know more groups, or newer addresses.
             store = StoreReports::collect(self.links, self.placed(&recorded)).await;
         }
+        self.check_members(&state, &recorded)?;
         // Copies of all groups are a store of their own, as in a drill.
         if store.answers().any(|(_, report)| report.status.is_attached) {
             let is_replaced = |id: GroupId, former: &MappedGroup| {
                 self.places.get(&id).is_some_and(|place| {
                     !place.cluster.may_be(former.cluster)
                         || !place.addresses.iter().any(|own| former.addresses.contains(own))
-                }) && store.of(id).is_ok_and(|report| is_behind(store.map(), id, report))
+                            && store.of(id).is_ok_and(|report| is_behind(store.map(), id, report))
+                })
             };
+            // The newer map may be that of a drill, which does not know the originals.
+            if recorded.settings.groups != state.record().map.settings.groups {
+                self.check_stopped(state.record().map.clone(), is_replaced).await?;
+            }
             self.check_stopped(recorded, |id, former| self.lost.contains(&id) || is_replaced(id, former))
                 .await?;
         }
         self.reset(&store).await
+    }
+
+    /// Refuses groups that have left the store, or were never in it. `newest`: the maps of all groups, merged.
+    fn check_members(&self, state: &GroupState, newest: &StoreMap) -> Result<(), KvError> {
+        require!(
+            !self.group.is_original(state) || !state.record().is_replaced_in(newest),
+            "these groups belong to a restored copy of this cluster, at {}: run the command there",
+            group_in(newest, FIRST_GROUP)?.addresses.join(", ")
+        );
+        for id in self.places.keys() {
+            require!(
+                group_in(newest, *id).is_ok(),
+                "group {id} was removed or given up. To get its keys back, run `kvadmin backup create URL --group {id}` at \
+                 its address, and `kvadmin restore URL --prefix PREFIX` here"
+            );
+        }
+        // A group that was given up keeps an empty claim, so the command can be repeated.
+        self.lost
+            .iter()
+            .filter(|id| !newest.claims.contains_key(id))
+            .try_for_each(|id| group_in(newest, *id).map(drop))
+    }
+
+    /// Gives a restored first group the newest users of the running ones. Otherwise it would revive removed tokens in them all.
+    async fn recover_users(&self, store: &StoreReports) -> Result<(), KvError> {
+        let mut newest = None::<SharedUsers>;
+        for (id, _) in store.answers().filter(|(id, report)| !is_behind(store.map(), *id, report)) {
+            if id == FIRST_GROUP {
+                return Ok(());
+            }
+            let users = self.links.call(group_in(store.map(), id)?, CALL_TIME, group_call!(users())).await?;
+            if users.revision > newest.as_ref().map_or(0, |newest| newest.revision) {
+                newest = Some(users);
+            }
+        }
+        let Some(users) = newest else { return Ok(()) };
+        let ops = users.replacing(&SharedUsers::of(self.group).await?);
+        if ops.is_empty() { Ok(()) } else { self.group.write(ops).await.map(drop) }
     }
 
     async fn find(&mut self, addresses: &BTreeMap<GroupId, String>) -> Result<(), KvError> {
@@ -157,6 +202,7 @@ impl<'a> GroupAttacher<'a> {
         let mut map = self.placed(store.map());
         map.settings.version += NUMBER_LEAP;
         let mut claims = Vec::from_iter(reconcile(store, self.accepts_loss)?);
+        self.recover_users(store).await?;
         let known = store.answers().map(|(_, report)| report.status.last_move);
         let number =
             known.chain(map.claims.values().map(|claim| claim.number)).max().unwrap_or(0) + NUMBER_LEAP;
@@ -191,8 +237,9 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<BTreeMap<GroupI
     let ids = store.map().settings.groups.keys();
     let report = |id: &GroupId| {
         store.of(*id).map(|report| (*id, report)).map_err(|error| {
+            let KvError::Failed(why) = error else { return error };
             KvError::Failed(format!(
-                "{error}. Start it, name its copy as {id}=HOST:PORT, or give it up with --lost {id}"
+                "{why}. Start it, name its copy as {id}=HOST:PORT, or give it up with --lost {id}"
             ))
         })
     };
@@ -235,15 +282,21 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<BTreeMap<GroupI
             "group {id} takes part in a move: pause the planner, and try again when the move has ended"
         )));
     }
-    if !missing.is_empty() {
-        let mut named = Vec::from_iter(missing.spans().iter().take(NAMED_MAX).map(KeySpan::to_string));
-        let more = missing.spans().len() - named.len();
+    // A restored group may have older versions of the keys of a lost one.
+    let of_lost =
+        store.map().placement().into_iter().filter(|(_, owner)| group_in(store.map(), *owner).is_err());
+    let lost = missing.with(&of_lost.map(|(span, _)| span).collect());
+    if !lost.is_empty() {
+        let mut named = Vec::from_iter(lost.spans().iter().take(NAMED_MAX).map(KeySpan::to_string));
+        let more = lost.spans().len() - named.len();
         named.extend((more > 0).then(|| format!("and {more} more ranges")));
         require!(
             accepts_loss,
-            "restore all groups from one backup, or use --accept-loss to give up the keys that no group has: {}",
+            "restore all groups from one backup, or use --accept-loss to give up these keys, or their last changes: {}",
             named.join(", ")
         );
+    }
+    if !missing.is_empty() {
         let heir = behind.first().copied().unwrap_or(FIRST_GROUP);
         let own = claims.get(&heir).unwrap_or(&store.of(heir)?.status.owned);
         claims.insert(heir, own.with(&missing));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_api::ranges::{FIRST_GROUP, GroupId};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::group::OwnGroup;
 use super::links::{GroupLinks, group_call};
@@ -15,6 +15,8 @@ use super::record::GroupRecord;
 
 /// Time for an answer. A node that starts while the other groups are down serves its keys so much later.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Standstill that counts as an absence. `group attach` waits longer for an answer of the original.
+const ABSENCE_MIN: Duration = Duration::from_millis(1_600);
 /// Pause between two questions of a leader.
 const PAUSE: Duration = Duration::from_secs(2);
 
@@ -29,14 +31,30 @@ impl GroupFence {
         Self { group, links }
     }
 
-    /// Asks all groups at the start of the node. Then, while it leads, asks the first and one more. Runs until aborted.
+    /// Runs until aborted.
     pub(super) async fn run(&self) {
         // The record may be in the part of the log that is applied after the start. Only a stop is an error.
         let _ = self.group.raft().wait_recovered().await;
-        if let Some(state) = self.group.state().filter(|state| self.group.check_attached(state).is_ok()) {
-            self.ask(state.record(), |_| true).await;
+        futures::join!(self.ask_after_absences(), self.ask_in_turn());
+    }
+
+    /// Asks all groups after the start of the node, and after it has stood still. Requests wait meanwhile.
+    async fn ask_after_absences(&self) {
+        loop {
+            let state = self.group.state().filter(|state| state.record().map.settings.groups.len() > 1);
+            if let Some(state) = &state
+                && !self.group.is_awake()
+                && self.group.check_attached(state).is_ok()
+            {
+                self.ask(state.record(), |_| true).await;
+            }
+            self.group.stay_awake(state.as_ref().map(|_| Instant::now() + ABSENCE_MIN));
+            sleep(if state.is_some() { ABSENCE_MIN / 4 } else { PAUSE }).await;
         }
-        self.group.end_start();
+    }
+
+    /// While this node leads, asks the first group and one more. The group may have been cut off.
+    async fn ask_in_turn(&self) {
         for turn in 0.. {
             sleep(PAUSE).await;
             let Some(state) = self.group.state().filter(|_| self.group.raft().is_leader()) else { continue };

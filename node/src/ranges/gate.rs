@@ -109,7 +109,7 @@ impl RangeGate {
                 return Err(texts::moved());
             }
             let is_visible = state.ownership().seq() <= self.group.store().newest_revision();
-            if let Some(found) = ready(&state)?.filter(|_| is_visible && !self.group.is_starting()) {
+            if let Some(found) = ready(&state)?.filter(|_| is_visible && self.group.is_awake()) {
                 return Ok(Some(found));
             }
             if since.get_or_insert_with(Instant::now).elapsed() >= FROZEN_WAIT.0 {
@@ -206,14 +206,16 @@ impl RangeGate {
             request.wait_ms = if until.is_some() { 0 } else { request.wait_ms };
         }
         // Without ranges, sequence numbers are revisions.
-        let after = after.unwrap_or_else(newest);
+        let (after, asked) = (after.unwrap_or_else(newest), request.after);
         let page = changes(request).await;
         let Some(state) = self.state() else { return page };
         let mut page = page.map_err(|error| match error {
             KvError::Compacted { oldest } => KvError::Compacted { oldest: state.revision_of(oldest) },
             other => other,
         })?;
-        let until = state.feed(&span, after)?.1.unwrap_or(Revision::MAX);
+        let (seq, until) = state.feed(&span, after)?;
+        // A node that was behind the watcher has missed a shift of the revisions. Its page begins too late, so it is dropped.
+        let until = if Some(seq) < asked { after } else { until.unwrap_or(Revision::MAX) };
         page.newest = state.revision_of(page.newest);
         page.through = state.revision_of(page.through).min(until).max(after);
         page.changes.iter_mut().for_each(|change| change.revision = state.revision_of(change.revision));
@@ -246,3 +248,7 @@ fn spanned(rules: &UnitRules, spans: &[KeySpan]) -> Option<String> {
         false => Some(span.to_string()),
     })
 }
+
+#[cfg(test)]
+#[path = "gate_tests.rs"]
+mod tests;

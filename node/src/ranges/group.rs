@@ -1,7 +1,7 @@
 //! The group of this node: reads its record, and changes it through the log.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,8 +33,8 @@ pub(super) struct OwnGroup {
     decoded: Mutex<Option<Arc<GroupState>>>,
     /// Sequence number with which this directory has last begun as a copy of another one.
     forked_at: u64,
-    /// True until the node has asked the other groups whether this one is replaced.
-    is_starting: AtomicBool,
+    /// Time from which the node must ask the other groups whether this one is replaced; `None`: there are none.
+    awake_until: Mutex<Option<Instant>>,
     /// Version of settings by which it is; 0: none are known.
     replaced_in: AtomicU64,
     /// Held during a change of the record, so that the changes of this node do not refuse each other.
@@ -66,8 +66,8 @@ impl OwnGroup {
         let forked_at =
             forks.into_iter().flatten().map_while(Result::ok).map(|fork| fork.revision).max().unwrap_or(0);
         let (decoded, replaced_in, changing, changed) = Default::default();
-        let (is_starting, progress) = (AtomicBool::new(true), Mutex::new((Instant::now(), 0)));
-        Self { raft, decoded, forked_at, is_starting, replaced_in, changing, changed, progress }
+        let (awake_until, progress) = (Mutex::new(Some(Instant::now())), Mutex::new((Instant::now(), 0)));
+        Self { raft, decoded, forked_at, awake_until, replaced_in, changing, changed, progress }
     }
 
     pub(super) fn raft(&self) -> &RaftNode {
@@ -91,12 +91,13 @@ impl OwnGroup {
         Some(decoded.get_or_insert_with(|| Arc::new(GroupState::of(ownership))).clone())
     }
 
-    pub(super) fn is_starting(&self) -> bool {
-        self.is_starting.load(SeqCst)
+    /// Returns false after the start of the process, and after it has stood still.
+    pub(super) fn is_awake(&self) -> bool {
+        self.awake_until.lock().is_none_or(|until| Instant::now() < until)
     }
 
-    pub(super) fn end_start(&self) {
-        self.is_starting.store(false, SeqCst);
+    pub(super) fn stay_awake(&self, until: Option<Instant>) {
+        *self.awake_until.lock() = until;
     }
 
     /// Makes this node refuse all keys until its record has the settings of this version, which then decide.

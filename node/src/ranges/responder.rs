@@ -176,6 +176,11 @@ impl GroupPeer for GroupResponder {
         self.receiver.cancel(&ticket).await
     }
 
+    async fn users(self, _: Context) -> Result<SharedUsers, KvError> {
+        let revision = self.group.leading().await?.record().users_at;
+        Ok(SharedUsers { revision, ..SharedUsers::of(&self.group).await? })
+    }
+
     async fn newer_map(self, _: Context, version: u64) -> Result<Option<StoreMap>, KvError> {
         self.group.raft().wait_recovered().await?;
         let state = self.group.state().ok_or_else(no_ranges)?;

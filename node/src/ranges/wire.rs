@@ -50,6 +50,8 @@ pub(crate) trait GroupPeer {
     async fn cancel(ticket: MoveTicket) -> Result<(), KvError>;
     /// Returns the map if its settings are newer than this version. Any node answers.
     async fn newer_map(version: u64) -> Result<Option<StoreMap>, KvError>;
+    /// Returns the users as the first group has last told them.
+    async fn users() -> Result<SharedUsers, KvError>;
 }
 
 /// Settings of a node that must suit those of the other groups.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::ranges::{GroupId, KeySpan};
 use kv_client::{Cause, Scan};
-use kv_tests::{NO_NODE, Node, kvadmin};
+use kv_tests::{NO_NODE, Node, Signal, kvadmin};
 
 use super::Groups;
 use super::operator::{json, noise, run};
@@ -74,6 +74,9 @@ async fn restored_store_has_each_value_and_revision() {
     let revision = first.client().put("u/b/late", "new").await.unwrap();
     assert!(before.iter().all(|(key, earlier, _)| !key.starts_with(b"u/b/") || revision > *earlier));
     run(&first, "cluster health").expect_code(0);
+    drop(first);
+    run(original, &format!("group attach 2={} 3={}", second.listen, third.listen))
+        .fails_with_code(1, &["belong to a restored copy"]);
     assert!(values(contents(original).await).eq(values(before)), "a drill must leave the original alone");
     run(original, "cluster health").expect_code(0);
     let of_older_program = groups.client().admin().begin_backup().await;
@@ -107,20 +110,31 @@ async fn group_is_restored_from_a_backup_older_than_its_moves() {
 /// Catches: acknowledged writes that end in a cluster which is no longer part of the store.
 #[tokio::test(flavor = "multi_thread")]
 async fn replaced_group_serves_nothing_when_it_returns() {
-    let (mut groups, url) = store_with_backup().await;
-    let with_old_map = groups.client();
-    with_old_map.get("u/b/short").await.unwrap();
-    let second = restored(&groups, &url, 2);
-    let attach = format!("group attach 2={}", second.listen);
-    run(groups.node(1), &attach).fails_with_code(1, &["still runs"]);
-    groups.cluster(2).kill_all();
-    json(groups.node(1), &attach);
-    groups.cluster(2).launch(1);
-    with_old_map.put("u/b/short", "new").await.unwrap();
-    assert_eq!(run(&second, "get u/b/short").expect_code(0), "new");
-    run(groups.node(2), "put u/b/short lost").fails_with_code(1, &["has replaced this cluster"]);
-    let problems = groups.node(2).client().admin().store_status().await.unwrap().unwrap().problems;
-    assert_eq!(problems[0].kind, "group-replaced");
+    for is_killed in [true, false] {
+        let (mut groups, url) = store_with_backup().await;
+        let with_old_map = groups.client();
+        with_old_map.get("u/b/short").await.unwrap();
+        let second = restored(&groups, &url, 2);
+        let attach = format!("group attach 2={}", second.listen);
+        run(groups.node(1), &attach).fails_with_code(1, &["still runs"]);
+        if is_killed {
+            groups.cluster(2).kill_all()
+        } else {
+            groups.node(2).process.signal(Signal::STOP)
+        }
+        json(groups.node(1), &attach);
+        let writing = tokio::spawn(async move { with_old_map.put("u/b/short", "new").await });
+        if is_killed {
+            groups.cluster(2).launch(1)
+        } else {
+            groups.node(2).process.signal(Signal::CONT)
+        }
+        writing.await.unwrap().unwrap();
+        assert_eq!(run(&second, "get u/b/short").expect_code(0), "new");
+        run(groups.node(2), "put u/b/short lost").fails_with_code(1, &["has replaced this cluster"]);
+        let problems = groups.node(2).client().admin().store_status().await.unwrap().unwrap().problems;
+        assert_eq!(problems[0].kind, "group-replaced");
+    }
 }
 
 /// Catches: a store that can neither list nor back up its keys for ever; a running group that is given up.
@@ -142,9 +156,15 @@ async fn group_without_a_backup_can_be_given_up() {
     run(first, "cluster health").expect_code(0);
     groups.cluster(3).launch(1);
     run(groups.node(3), "get u/d/late").fails_with_code(1, &["has replaced this cluster"]);
+    run(groups.node(1), &format!("group attach 3={}", groups.node(3).listen))
+        .fails_with_code(1, &["given up", "backup create"]);
+    json(groups.node(3), &format!("backup create {url}-of-3 --group 3"));
+    json(groups.node(1), &format!("restore {url}-of-3 --prefix u/d/short"));
+    assert!(groups.operator.exists("u/d/short").await.unwrap());
 }
 
-/// Catches: a first group that cannot return from its only backup; its writes deleted without the operator's consent.
+/// Catches: a first group that cannot return from its only backup; its writes deleted without the operator's consent; a
+/// removed user who returns; an original that takes the store back.
 #[tokio::test(flavor = "multi_thread")]
 async fn first_group_is_restored_from_before_the_second_one() {
     for has_rule in [false, true] {
@@ -154,6 +174,7 @@ async fn first_group_is_restored_from_before_the_second_one() {
         for key in ["other", "u/a/1", "u/b/1"] {
             groups.operator.put(key, "old").await.unwrap();
         }
+        json(groups.node(1), "user add gone --role read");
         if has_rule {
             groups.allow("u/", 1).await;
         }
@@ -162,6 +183,7 @@ async fn first_group_is_restored_from_before_the_second_one() {
         groups.add_all().await;
         groups.move_to(KeySpan::prefix(b"u/a/"), 2).await;
         groups.operator.put("u/a/1", "new").await.unwrap();
+        json(groups.node(1), "user remove gone");
         let expected = contents(groups.node(1)).await;
         kvadmin(NO_NODE, ["restore", &url, "--data-dir", &dir]).expect_code(0);
         let (first, attach) =
@@ -173,5 +195,9 @@ async fn first_group_is_restored_from_before_the_second_one() {
         assert!(contents(groups.node(2)).await == expected);
         json(&first, "range move --prefix u/a/ --to 1");
         assert!(contents(&first).await == expected);
+        assert_eq!(groups.node(2).client().admin().users().await.unwrap(), []);
+        drop(first);
+        groups.cluster(1).launch(1);
+        run(groups.node(1), "group attach").fails_with_code(1, &["belong to a restored copy"]);
     }
 }

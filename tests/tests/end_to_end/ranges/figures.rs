@@ -45,19 +45,19 @@ impl Values {
         self.0.slice((number % MIB) as usize..).slice(..self.0.len() - MIB as usize)
     }
 
-    async fn write(&self, client: &Client, count: u64, callers: usize) {
+    async fn write(&self, client: &Client, numbers: impl Iterator<Item = u64>, callers: usize) {
         let put = async |number| _ = client.put(key(number), self.get(number)).await.unwrap();
-        stream::iter(0..count).for_each_concurrent(callers, put).await;
+        stream::iter(numbers).for_each_concurrent(callers, put).await;
     }
 
-    async fn verify(&self, client: &Client, count: u64, callers: usize) {
+    async fn verify(&self, client: &Client, numbers: impl Iterator<Item = u64>, callers: usize) {
         let get = async |number| {
             assert!(
                 client.get(key(number)).await.unwrap().unwrap().bytes == self.get(number),
                 "value {number}"
             );
         };
-        stream::iter(0..count).for_each_concurrent(callers, get).await;
+        stream::iter(numbers).for_each_concurrent(callers, get).await;
     }
 }
 
@@ -93,7 +93,7 @@ async fn three_groups_store_twice_as_much_as_one_disk() {
         }
     };
 
-    values.write(&client, count / 4, 4).await;
+    values.write(&client, 0..count / 4, 4).await;
     groups.add_all().await;
     groups.allow(RULE, 0).await;
     report("groups added", &groups.status().await);
@@ -113,7 +113,7 @@ async fn three_groups_store_twice_as_much_as_one_disk() {
     report(&format!("{count} MiB written, with {refusals} s at a full disk"), &groups.status().await);
     let is_even = |percents: Vec<f64>| percents.iter().all(|a| percents.iter().all(|b| a - b <= 10.0));
     wait_until("balanced", &|status| is_even(live_percents(status))).await;
-    values.verify(&client, count, 4).await;
+    values.verify(&client, 0..count, 4).await;
 
     let kept = count / 3;
     client.delete_keys(stream::iter(kept..count).map(|number| Ok(key(number).into()))).await.unwrap();
@@ -123,7 +123,7 @@ async fn three_groups_store_twice_as_much_as_one_disk() {
     wait_until("space returned", &|_| used(3) < disk_mib * MIB / 3).await;
     groups.change(RangeCommand::RemoveGroup(3)).await;
     groups.node(3).process.signal(kv_tests::Signal::KILL);
-    values.verify(&client, kept, 4).await;
+    values.verify(&client, 0..kept, 4).await;
     assert_eq!(client.count(Scan::all()).await, Ok(kept));
     report("removed", &groups.status().await);
 }
@@ -147,7 +147,7 @@ async fn move_runs_at_its_limit_and_hardly_pauses_writes() {
     groups.change(RangeCommand::Limit(limit * MIB)).await;
     groups.allow(RULE, 0).await;
     let (client, values, count) = (groups.client(), Values::new(value_bytes), mib * MIB / value_bytes);
-    values.write(&client, count, 32).await;
+    values.write(&client, 0..count, 32).await;
     let (span, mut results) = (KeySpan::prefix(RULE.as_bytes()), Vec::new());
     for target in [2, 1, 2, 1] {
         let end = CancellationToken::new();
@@ -164,7 +164,7 @@ async fn move_runs_at_its_limit_and_hardly_pauses_writes() {
         );
         results.push((percent, pause));
     }
-    values.verify(&client, count, 32).await;
+    values.verify(&client, 0..count, 32).await;
     assert!(results.iter().all(|(percent, pause)| (80.0..110.0).contains(percent) && *pause < SECOND / 2));
 }
 
@@ -194,13 +194,26 @@ async fn each_group_does_its_share_of_an_even_load() {
         let times = || {
             Vec::from_iter((1..=count).map(|group| files::processor_time(groups.node(group).process.id())))
         };
+        let before: Duration = times().into_iter().sum();
+        sleep(4 * SECOND).await;
+        println!(
+            "{count} groups: {:.0?} in each idle second",
+            (times().into_iter().sum::<Duration>() - before) / 4
+        );
         // For each kind of call: the seconds of each group in each run.
         let mut runs: BTreeMap<_, Vec<Vec<f64>>> = BTreeMap::new();
-        for kind in ["put", "get"].repeat(number_from_env("KV_RUNS", 3) as usize) {
+        for kind in ["put", "get", "put in key order", "get in key order"]
+            .repeat(number_from_env("KV_RUNS", 3) as usize)
+        {
+            let mut numbers = Vec::from_iter(0..calls);
+            // Then one process after the other has the caches of the processor, as on a machine of its own.
+            if kind.ends_with("key order") {
+                numbers.sort_by_key(|number| number.reverse_bits());
+            }
             let before = times();
-            match kind {
-                "put" => values.write(&client, calls, callers).await,
-                _ => values.verify(&client, calls, callers).await,
+            match kind.starts_with("put") {
+                true => values.write(&client, numbers.into_iter(), callers).await,
+                false => values.verify(&client, numbers.into_iter(), callers).await,
             }
             let spent = times().into_iter().zip(before).map(|(after, before)| (after - before).as_secs_f64());
             runs.entry(kind).or_default().push(spent.collect());

@@ -135,6 +135,17 @@ async fn target_without_space_is_refused() {
     json(&first, "range allow photos/ --enforce");
     first.client().put("photos/1", noise(3 << 20)).await.unwrap();
     disk.fill_except(1 << 20);
+    // The node measures its disk at intervals.
+    let admin = first.client().admin();
+    let noticing = async {
+        while !admin.store_status().await.unwrap().unwrap().groups[&2]
+            .as_ref()
+            .is_ok_and(|group| group.free_bytes == 0)
+        {
+            tokio::time::sleep(super::POLL).await;
+        }
+    };
+    tokio::time::timeout(super::PATIENCE, noticing).await.unwrap();
     run(&first, "range move --prefix photos/ --to 2").fails_with_code(1, &["space"]);
     assert_eq!(json(&first, "du --group 1")["total"]["live_bytes"], 3 << 20);
     assert_eq!(json(&first, "range list")["ranges"].as_array().unwrap().len(), 1);
