@@ -109,8 +109,8 @@ impl<'a> MoveRaces<'a> {
     /// Keys expire at the source after they were copied.
     async fn expire_on_the_way(&self) {
         let end = CancellationToken::new();
-        self.client.put(COUNTER, vec![0; 8 << 10]).await.expect("a put");
-        self.operator.insist(RangeCommand::Limit(4 << 10)).await;
+        self.client.put(COUNTER, vec![0; 4_000]).await.expect("a put");
+        self.operator.insist(RangeCommand::Limit(2 << 10)).await;
         let moving = async {
             sleep(Duration::from_secs(2)).await;
             self.move_to(TARGET).await;
