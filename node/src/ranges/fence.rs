@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_api::ranges::{FIRST_GROUP, GroupId};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::group::OwnGroup;
 use super::links::{GroupLinks, group_call};
@@ -41,15 +41,14 @@ impl GroupFence {
     /// Asks all groups after the start of the node, and after it has stood still. Requests wait meanwhile.
     async fn ask_after_absences(&self) {
         loop {
-            let state = self.group.state().filter(|state| state.record().map.settings.groups.len() > 1);
-            if let Some(state) = &state
+            if let Some(state) = &self.group.state()
                 && !self.group.is_awake()
                 && self.group.check_attached(state).is_ok()
             {
                 self.ask(state.record(), |_| true).await;
             }
-            self.group.stay_awake(state.as_ref().map(|_| Instant::now() + ABSENCE_MIN));
-            sleep(if state.is_some() { ABSENCE_MIN / 4 } else { PAUSE }).await;
+            self.group.stay_awake(ABSENCE_MIN);
+            sleep(ABSENCE_MIN / 3).await;
         }
     }
 

@@ -101,6 +101,8 @@ impl RangeGate {
     ) -> Result<Option<T>, KvError> {
         let mut since = None;
         while let Some(state) = self.state() {
+            // Read first: the node wakes after it has learnt of a replacement.
+            let is_awake = self.group.is_awake();
             if has_map && self.group.is_replaced(&state) {
                 return Err(texts::moved());
             }
@@ -109,7 +111,7 @@ impl RangeGate {
                 return Err(texts::moved());
             }
             let is_visible = state.ownership().seq() <= self.group.store().newest_revision();
-            if let Some(found) = ready(&state)?.filter(|_| is_visible && self.group.is_awake()) {
+            if let Some(found) = ready(&state)?.filter(|_| is_visible && is_awake) {
                 return Ok(Some(found));
             }
             if since.get_or_insert_with(Instant::now).elapsed() >= FROZEN_WAIT.0 {

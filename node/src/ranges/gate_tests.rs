@@ -17,7 +17,7 @@ async fn first_group() -> Arc<OwnGroup> {
     node.raft().wait(None).current_leader(1, "it is alone").await.unwrap();
     let group = Arc::new(OwnGroup::new(node));
     group.found(|place| first_record(1, place), Vec::new()).await.unwrap();
-    group.stay_awake(None);
+    group.stay_awake(Duration::from_secs(3_600));
     group
 }
 

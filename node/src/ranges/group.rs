@@ -33,8 +33,8 @@ pub(super) struct OwnGroup {
     decoded: Mutex<Option<Arc<GroupState>>>,
     /// Sequence number with which this directory has last begun as a copy of another one.
     forked_at: u64,
-    /// Time from which the node must ask the other groups whether this one is replaced; `None`: there are none.
-    awake_until: Mutex<Option<Instant>>,
+    /// Time from which the node must ask the other groups whether this one is replaced.
+    awake_until: Mutex<Instant>,
     /// Version of settings by which it is; 0: none are known.
     replaced_in: AtomicU64,
     /// Held during a change of the record, so that the changes of this node do not refuse each other.
@@ -66,7 +66,7 @@ impl OwnGroup {
         let forked_at =
             forks.into_iter().flatten().map_while(Result::ok).map(|fork| fork.revision).max().unwrap_or(0);
         let (decoded, replaced_in, changing, changed) = Default::default();
-        let (awake_until, progress) = (Mutex::new(Some(Instant::now())), Mutex::new((Instant::now(), 0)));
+        let (awake_until, progress) = (Mutex::new(Instant::now()), Mutex::new((Instant::now(), 0)));
         Self { raft, decoded, forked_at, awake_until, replaced_in, changing, changed, progress }
     }
 
@@ -93,11 +93,11 @@ impl OwnGroup {
 
     /// Returns false after the start of the process, and after it has stood still.
     pub(super) fn is_awake(&self) -> bool {
-        self.awake_until.lock().is_none_or(|until| Instant::now() < until)
+        Instant::now() < *self.awake_until.lock()
     }
 
-    pub(super) fn stay_awake(&self, until: Option<Instant>) {
-        *self.awake_until.lock() = until;
+    pub(super) fn stay_awake(&self, time: Duration) {
+        *self.awake_until.lock() = Instant::now() + time;
     }
 
     /// Makes this node refuse all keys until its record has the settings of this version, which then decide.

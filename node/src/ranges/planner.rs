@@ -192,7 +192,12 @@ impl<'a> Planner<'a> {
             .max_by_key(|slice| slice.bytes);
         obstacles.push(match largest.filter(|slice| slice.bytes > 0) {
             Some(slice) if slice.bytes >= target.space() => {
-                format!("{}, but its free space is too small for {}", uses(source, target), slice.span)
+                format!(
+                    "{}, but {} cannot be cut, and group {} has no space for it",
+                    uses(source, target),
+                    slice.span,
+                    target.id
+                )
             }
             Some(KeySlice { span, bytes, .. }) => {
                 format!(
