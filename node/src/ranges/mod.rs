@@ -29,7 +29,7 @@ use kv_api::ranges::{MovePhase, SpanSet, StoreStatus};
 
 use self::coordinator::Coordinator;
 use self::fence::GroupFence;
-pub(crate) use self::gate::{RangeGate, WriteScope};
+pub(crate) use self::gate::{RANGES_CHANGED, RangeGate, WriteScope};
 use self::group::OwnGroup;
 use self::links::GroupLinks;
 use self::mover::RangeMover;

@@ -3,11 +3,14 @@
 use kv_api::KvError;
 use kv_lsm::StoreError;
 
+use crate::ranges::RANGES_CHANGED;
+
 /// Converts an error of the store. Any user may see the result.
 pub(super) fn to_wire(error: &StoreError) -> KvError {
     match error {
         StoreError::Invalid(why) => KvError::Invalid(why.clone()),
         StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest: *oldest },
+        StoreError::Cancelled(why) if why == RANGES_CHANGED => KvError::Unavailable(why.clone()),
         damage if damage.is_damage() => KvError::Corrupt(damage.to_string()),
         other => KvError::Unavailable(other.public_text()),
     }

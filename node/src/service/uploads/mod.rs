@@ -363,10 +363,22 @@ pub(super) async fn end_named(call: &ClientCall, name: UploadName) -> Result<(),
     call.raft.log_time().await?;
     let span = KeySpan::of_key(&name.key);
     call.admit(|| vec![span.clone()]).await?;
-    let position = call.store.newest_revision();
-    let owned = call.ranges.gate().state().map(|_| Op::Owned { key: name.key.clone() });
-    end(call, UploadId(name.id()), owned).await?;
-    call.ranges.gate().confirm(position, &span).map(drop).map_err(|error| KvError::Unknown(error.to_string()))
+    loop {
+        let position = call.store.newest_revision();
+        let owned = call.ranges.gate().state().map(|_| Op::Owned { key: name.key.clone() });
+        end(call, UploadId(name.id()), owned).await?;
+        if call.ranges.gate().confirm(position, &span).is_ok() {
+            return Ok(());
+        }
+        // The ranges have changed meanwhile. If the rest of the upload has moved, the client ends it there.
+        call.admit(|| vec![span.clone()]).await.map_err(|error| {
+            if error.cause() == Some(kv_api::Cause::Moved) { error } else { partly_ended(error) }
+        })?;
+    }
+}
+
+fn partly_ended(error: KvError) -> KvError {
+    KvError::Unknown(format!("parts of the upload are deleted, but perhaps not all: {error}"))
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts. Stops
@@ -392,10 +404,7 @@ async fn end(call: &ClientCall, id: UploadId, owned: Option<Op>) -> Result<(), K
     // The record is the last key. So a part that is stored meanwhile is found in the next round, or refused.
     let mut has_deleted = delete_some().await?;
     while has_deleted {
-        let partly = |error| {
-            KvError::Unknown(format!("parts of the upload are deleted, but perhaps not all: {error}"))
-        };
-        has_deleted = delete_some().await.map_err(partly)?;
+        has_deleted = delete_some().await.map_err(partly_ended)?;
     }
     Ok(())
 }
