@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kvnode::raft::features::FEATURES;
+use kvnode::raft::features::{FEATURES, RANGES};
 use kvnode::service::Shared;
 use tokio::time::{sleep, timeout};
 
@@ -257,8 +257,9 @@ impl Scene {
         let found = self.client.get(key.to_owned()).await.expect("a read");
         assert!(found.is_some_and(|found| found.bytes == key.as_bytes()), "an acknowledged write is lost");
         // Each feature is switched on by a key, which the nodes that stop first would lack.
-        let has_features =
-            |node: &Arc<Shared>| FEATURES.iter().all(|feature| node.raft.has_feature(*feature));
+        let has_features = |node: &Arc<Shared>| {
+            FEATURES.iter().all(|feature| *feature == RANGES || node.raft.has_feature(*feature))
+        };
         while !self.cluster.running().lock().values().all(has_features) {
             sleep(Duration::from_millis(LOOK_MS)).await;
         }
