@@ -57,6 +57,8 @@ impl<'a> MoveRaces<'a> {
         self.groups.nodes(FIRST_GROUP).into_iter().for_each(|node| self.net.cut(node, RACER));
         let moving = async {
             self.move_to(TARGET).await;
+            // Long enough for the client to learn the new owner from the other groups.
+            sleep(Duration::from_secs(2)).await;
             self.net.reset(RACER, || true);
             self.net.heal();
         };
