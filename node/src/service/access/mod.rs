@@ -23,6 +23,7 @@ use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::USER_PREFIX;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 pub(super) use guard::Guard;
 
@@ -42,6 +43,9 @@ const FIRST_USER: &str = "restart all nodes without `require_tokens`, create an 
 
 /// Time between two attempts to learn whether there are users.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time for which an unknown access key waits for a leader, and between two attempts.
+const LEADER_WAIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
 
 /// User as the store contains it, without the name, which is in the key. Each variant is a version of the
 /// format.
@@ -174,8 +178,14 @@ pub(crate) async fn s3_user(
     if let Some(found) = current_users(shared).await?.with_secret.get(name) {
         return Ok(Some(found.clone()));
     }
-    // The user may be so new that this node does not know it yet.
-    shared.raft.read_barrier().await?;
+    // The user may be so new that this node does not know it yet. No client repeats this step during an election.
+    let until = Instant::now() + LEADER_WAIT.0;
+    while let Err(error) = shared.raft.read_barrier().await {
+        if Instant::now() >= until {
+            return Err(error);
+        }
+        tokio::time::sleep(LEADER_WAIT.1).await;
+    }
     Ok(current_users(shared).await?.with_secret.get(name).cloned())
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use futures::future::join_all;
 use kv_client::{Attributes, Batch, ContentHeader, Ttl, User, UserRole};
-use kv_tests::{Cluster, IDS, Launch, NO_NODE, Node, Process, kvadmin_command, programs, seed};
+use kv_tests::{Cluster, IDS, Launch, NO_NODE, Node, Process, kvadmin_command, next_node, programs, seed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -146,6 +146,18 @@ async fn one_of_many_conditional_writers_wins() {
         condition = ("if-match", won[0].etag());
     }
     assert_eq!(cluster.client().uploads(kv_client::Scan::all()).await, Ok(vec![]), "parts of refused writes");
+}
+
+/// Catches: a lookup of an access key that fails during an election, which all other steps of a request wait for.
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_access_key_waits_for_a_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
+    let leader = cluster.leader().await;
+    let s3 = S3Client::new(&cluster.addresses[&next_node(leader)]);
+    s3.ask("PUT /shop").await.ok();
+    cluster.kill(leader);
+    s3.as_user("nobody", "secret").ask("GET /shop/a").await.fails(403, "InvalidAccessKeyId");
 }
 
 /// Catches: a call that bypasses the prefixes or the role of its user, such as the source of a copy.
