@@ -18,7 +18,7 @@ use rand::{RngCore as _, SeedableRng as _};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Groups, is_idle, new_cluster, owns};
+use super::{Groups, client_of, is_idle, new_cluster, owns};
 
 const RULE: &str = "data/";
 const MIB: u64 = 1 << 20;
@@ -181,49 +181,43 @@ async fn longest_put(client: Client, end: CancellationToken) -> Duration {
 
 /// Prints the processor time of all nodes for each call. Catches: work that one group does for the calls of the others.
 ///
-/// `KV_CALLS`, `KV_RUNS`, `KV_VALUE_BYTES` and `KV_CALLERS` set the load. With several callers, fewer groups combine more calls.
+/// Processes that share processors slow each other down. So the same load also goes to as many separate stores without
+/// ranges. `KV_CALLS`, `KV_RUNS` and `KV_VALUE_BYTES` set the load.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement"]
 async fn each_group_does_its_share_of_an_even_load() {
-    let (calls, callers) = (number_from_env("KV_CALLS", 10_000), number_from_env("KV_CALLERS", 1) as usize);
+    let calls = number_from_env("KV_CALLS", 4_000);
     let values = Values::new(number_from_env("KV_VALUE_BYTES", 4 << 10));
     let mut is_even = true;
     for count in [1, 2, 4, 8] {
-        let groups = evenly_divided(count).await;
-        let client = groups.client();
-        let times = || {
-            Vec::from_iter((1..=count).map(|group| files::processor_time(groups.node(group).process.id())))
-        };
-        let before: Duration = times().into_iter().sum();
-        sleep(4 * SECOND).await;
-        println!(
-            "{count} groups: {:.0?} in each idle second",
-            (times().into_iter().sum::<Duration>() - before) / 4
-        );
-        // For each kind of call: the seconds of each group in each run.
+        let (joined, apart) = (evenly_divided(count).await, Groups::apart(count, 1, |_, cluster| cluster));
+        let stores = [
+            ("groups", &joined, vec![joined.client()]),
+            ("separate stores", &apart, apart.clusters.values().map(client_of).collect()),
+        ];
+        // The seconds of each node in each run.
         let mut runs: BTreeMap<_, Vec<Vec<f64>>> = BTreeMap::new();
-        for kind in ["put", "get", "put in key order", "get in key order"]
-            .repeat(number_from_env("KV_RUNS", 3) as usize)
-        {
-            let mut numbers = Vec::from_iter(0..calls);
-            // Then one process after the other has the caches of the processor, as on a machine of its own.
-            if kind.ends_with("key order") {
-                numbers.sort_by_key(|number| number.reverse_bits());
+        for kind in ["put", "get"].repeat(number_from_env("KV_RUNS", 5) as usize) {
+            for (name, groups, clients) in &stores {
+                let times =
+                    || (1..=count).map(|group| files::processor_time(groups.node(group).process.id()));
+                let before = Vec::from_iter(times());
+                for (number, client) in (0..calls).zip(clients.iter().cycle()) {
+                    match kind {
+                        "put" => values.write(client, number..=number, 1).await,
+                        _ => values.verify(client, number..=number, 1).await,
+                    }
+                }
+                let spent = times().zip(before).map(|(after, before)| (after - before).as_secs_f64());
+                runs.entry((kind, name)).or_default().push(spent.collect());
             }
-            let before = times();
-            match kind.starts_with("put") {
-                true => values.write(&client, numbers.into_iter(), callers).await,
-                false => values.verify(&client, numbers.into_iter(), callers).await,
-            }
-            let spent = times().into_iter().zip(before).map(|(after, before)| (after - before).as_secs_f64());
-            runs.entry(kind).or_default().push(spent.collect());
         }
-        for (kind, runs) in runs {
+        for ((kind, name), runs) in runs {
             let micros = Vec::from_iter(runs.iter().map(|run| 1e6 * run.iter().sum::<f64>() / calls as f64));
             let total: f64 = runs.iter().flatten().sum();
             let share = |group: usize| 100.0 * runs.iter().map(|run| run[group]).sum::<f64>() / total;
             let shares = Vec::from_iter((0..count.into()).map(share));
-            println!("{count} groups: {micros:.0?} µs for each {kind}; shares {shares:.1?} %");
+            println!("{count} {name}: {micros:.0?} µs for each {kind}; shares {shares:.1?} %");
             is_even &= shares.iter().all(|share| (50.0..150.0).contains(&(share * f64::from(count))));
         }
     }
