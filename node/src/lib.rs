@@ -31,3 +31,5 @@ mod upload_record;
 
 #[cfg(fuzzing)]
 pub use gateway::fuzzing;
+#[doc(hidden)]
+pub use tasks::{WorkStage, delay_blocking_work};

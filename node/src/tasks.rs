@@ -7,12 +7,14 @@
 //! connection or one request are not vital and use `tokio::spawn`. A panic in a thread of the engine ends the process,
 //! too (`kv_vfs::ThreadExecutor`).
 
-use std::any::Any;
+use std::any::{Any, type_name_of_val};
+use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::mpsc;
 use std::{io, thread};
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use kv_vlog::OnFatal;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
@@ -26,9 +28,42 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
     match Handle::current().runtime_flavor() {
-        RuntimeFlavor::CurrentThread => Ok(work()),
+        RuntimeFlavor::CurrentThread => Ok(Box::pin(run_in_place(work)).await),
         _ => tokio::task::spawn_blocking(work).await,
     }
+}
+
+/// Point at which other tasks can overtake blocking work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorkStage {
+    /// It waits for a thread.
+    Queued,
+    /// It has run, and its caller has not got the result yet.
+    Finished,
+}
+
+/// Returns what work waits for. The text is the type of the work, which names the function that has made it.
+type WorkDelay = fn(&str, WorkStage) -> Option<BoxFuture<'static, ()>>;
+
+thread_local! {
+    static DELAY: Cell<WorkDelay> = const { Cell::new(|_, _| None) };
+}
+
+/// Lets a simulation delay the blocking work of the single-threaded runtime on this thread.
+pub fn delay_blocking_work(delay: WorkDelay) {
+    DELAY.set(delay);
+}
+
+async fn run_in_place<T>(work: impl FnOnce() -> T) -> T {
+    let name = type_name_of_val(&work);
+    if let Some(delay) = DELAY.get()(name, WorkStage::Queued) {
+        delay.await;
+    }
+    let result = work();
+    if let Some(delay) = DELAY.get()(name, WorkStage::Finished) {
+        delay.await;
+    }
+    result
 }
 
 /// Work for an [`OwnThread`].

@@ -1,4 +1,4 @@
-//! Work that a move overtakes. The simulation has one thread, so it rarely produces this.
+//! Work that a move overtakes.
 
 use kv_api::kv::Consistency;
 use kv_api::ranges::PlannedMove;

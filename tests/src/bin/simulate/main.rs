@@ -20,7 +20,7 @@
 //! - `--two-sites`: see [`sites`].
 //!
 //! Modules in reading order: [`machine`] (real time), [`clocks`] (what the machines take for it), [`net`], [`disk`],
-//! [`exec`] (engine workers), [`settings`], [`check`] and [`checksums`] (invariants), [`cluster`], [`workload`]
+//! [`exec`] (engine workers), [`pool`], [`settings`], [`check`] and [`checksums`] (invariants), [`cluster`], [`workload`]
 //! (clients), [`history`] (check of the answers), [`faults`], [`operator`] (repairs after faults).
 
 mod bit_rot;
@@ -40,6 +40,7 @@ mod net;
 mod once;
 mod operator;
 mod outcomes;
+mod pool;
 mod ranges;
 mod restored;
 mod resume;

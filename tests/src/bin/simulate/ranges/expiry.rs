@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use kv_client::{Bytes, Client, Scan};
+use kv_client::{Bytes, Cause, Client, Scan};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +18,10 @@ pub async fn follow_expiries(client: Client, unit: &str, end: CancellationToken)
     for number in (0..).take_while(|_| !end.is_cancelled()) {
         let key = Bytes::from(format!("{prefix}{number}"));
         living.insert(key.clone(), Instant::now() + TTL);
-        client.put_with_ttl(key, "", TTL).await.expect("a put waits through all faults");
+        if let Err(error) = client.put_with_ttl(&key, "", TTL).await {
+            assert_eq!(error.cause(), Some(Cause::DiskFull), "a put waits through all other faults: {error}");
+            living.remove(&key);
+        }
         let listing = client.scan(Scan::prefix(&prefix).keys_only()).map_ok(|item| item.key);
         let listed: BTreeSet<Bytes> = listing.try_collect().await.expect("a scan waits through all faults");
         assert_eq!(listed.iter().find(|key| !living.contains_key(*key)), None, "an expired key is back");

@@ -77,6 +77,10 @@ impl SimulatedGroups {
         self.clusters.get(usize::from(group) - 1).expect("a group").nodes()
     }
 
+    pub fn leader(&self, group: GroupId) -> Host {
+        self.clusters.get(usize::from(group) - 1).expect("a group").leader()
+    }
+
     pub fn owners(&self) -> &OwnerWatch {
         &self.owners
     }

@@ -24,6 +24,7 @@ use self::constants::Constants;
 use self::groups::SimulatedGroups;
 use self::races::MoveRaces;
 use crate::net::Net;
+use crate::pool::SlowPool;
 use crate::rng::Rng;
 use crate::settings::{OBJECTS, OF_SCENARIO};
 use crate::trace::note;
@@ -53,11 +54,14 @@ enum Flavour {
     Cold,
     /// Only the network between groups and to clients fails. So no watcher may be told of a gap.
     HealthyNodes,
+    /// Blocking work waits for its thread, and its result comes late.
+    SlowThreads,
 }
 
 impl Flavour {
     fn of(seed: u64) -> Self {
         match seed % 10 {
+            3 => Self::SlowThreads,
             4 => Self::LongValues,
             5 => Self::ShortChangeList,
             6 => Self::ExpiringSessions,
@@ -99,6 +103,7 @@ pub async fn move_under_faults(seed: u64) {
     let commanding = tokio::spawn(operator.clone().work(end.clone()));
     let began = Instant::now();
     net.set_echoes(true);
+    SlowPool::delay_at_random((flavour == Flavour::SlowThreads).then(|| Rng::new(seed, "pool")));
     while began.elapsed() < FAULTS_END {
         groups.strike().await;
         operator.add_groups(groups.addresses()).await;
@@ -106,6 +111,7 @@ pub async fn move_under_faults(seed: u64) {
     }
     end.cancel();
     net.set_echoes(false);
+    SlowPool::delay_at_random(None);
     commanding.await.expect("no panic");
     reading.await.expect("no panic");
     let (moves, aborts) = groups.owners().counts();

@@ -71,9 +71,14 @@ impl OwnerWatch {
         }
     }
 
+    pub fn phase(&self, group: GroupId) -> Option<MovePhase> {
+        self.look();
+        self.groups.lock().get(usize::from(group) - 1).expect("a group").phase
+    }
+
     /// Waits until a group is in this phase.
     pub async fn reaches(&self, group: GroupId, phase: MovePhase) {
-        while self.groups.lock().get(usize::from(group) - 1).expect("a group").phase != Some(phase) {
+        while self.phase(group) != Some(phase) {
             self.steps(1).await;
         }
     }

@@ -9,6 +9,7 @@ use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapStamp, MovePhase, NOT_OWN
 use kv_api::transport::client::connect;
 use kv_api::transport::{ClientTransport, Service, context};
 use kv_client::{Batch, Client, Scan};
+use kvnode::WorkStage;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -17,11 +18,13 @@ use super::expiry::follow_expiries;
 use super::groups::SimulatedGroups;
 use crate::net::{Host, Net};
 use crate::once::{self, number};
+use crate::pool::SlowPool;
 use crate::rng::Rng;
 
 const RACER: Host = 24;
 const UNIT: &str = "u/f/";
 const COUNTER: &str = "u/f/counter";
+const DELETED: &str = "u/f/deleted";
 const TARGET: GroupId = 2;
 /// Maximum time for what healed groups do at once.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -41,12 +44,15 @@ impl<'a> MoveRaces<'a> {
         operator.insist(RangeCommand::Pause(true)).await;
         races.move_to(FIRST_GROUP).await;
         let (first, _) = races.add().await;
-        match Rng::new(seed, "races").range(0..6) {
+        match Rng::new(seed, "races").range(0..9) {
             0 => races.lose_an_answer().await,
             1 => races.delay_an_attempt().await,
             2 => races.watch_late(first).await,
             3 => races.expire_on_the_way().await,
             4 => races.abort_at(MovePhase::Sending).await,
+            5 => races.overtake_a_read().await,
+            6 => races.overtake_the_cleaner().await,
+            7 => races.read_while_frozen().await,
             _ => races.abort_at(MovePhase::Frozen).await,
         }
         operator.insist(RangeCommand::Pause(false)).await;
@@ -125,6 +131,69 @@ impl<'a> MoveRaces<'a> {
 
     /// The operator aborts a move while its source waits for the target, whose answer then comes.
     async fn abort_at(&self, phase: MovePhase) {
+        self.stall_at(phase, self.operator.attempt(RangeCommand::Abort)).await;
+    }
+
+    /// A source that answered while it is frozen could show a key as expired that the target still has.
+    async fn read_while_frozen(&self) {
+        let is_frozen = || self.groups.owners().phase(FIRST_GROUP) == Some(MovePhase::Frozen);
+        let reading = async {
+            let was_frozen = is_frozen();
+            let found = self.client.with_deadline(PATIENCE / 20).get(COUNTER).await;
+            assert!(!(was_frozen && is_frozen() && found.is_ok()), "a frozen range answers a read");
+        };
+        self.stall_at(MovePhase::Frozen, reading).await;
+    }
+
+    /// A read is admitted before its keys leave, runs while they are away, and ends after they have come back.
+    async fn overtake_a_read(&self) {
+        let [queued, finished] = [WorkStage::Queued, WorkStage::Finished]
+            .map(|stage| SlowPool::hold("inventory::key_history", stage));
+        let moving = async {
+            timeout(PATIENCE, queued.reached()).await.expect("a read on another thread");
+            self.move_to(TARGET).await;
+            drop(queued);
+            self.move_to(FIRST_GROUP).await;
+            drop(finished);
+        };
+        let admin = self.client.admin();
+        let (history, ()) = futures::join!(admin.key_history(COUNTER.as_bytes(), 1), moving);
+        assert_eq!(history.expect("a history").revisions.len(), 1, "a late read misses its key");
+    }
+
+    /// The source has listed the keys of its copy, and deletes them only after another leader has taken the range back.
+    async fn overtake_the_cleaner(&self) {
+        let start =
+            |group| self.operator.attempt(RangeCommand::Move(KeySpan::prefix(UNIT.as_bytes()), group));
+        self.client.put(DELETED, "").await.expect("a put");
+        let cleaning = SlowPool::hold("cleaner::clean", WorkStage::Finished);
+        let moving = async {
+            while timeout(PATIENCE / 10, cleaning.reached()).await.is_err() {
+                start(TARGET).await;
+            }
+        };
+        timeout(6 * PATIENCE, moving).await.expect("a cleaner on another thread");
+        self.client.delete(DELETED).await.expect("a delete");
+        // This must be refused, because the old copy still has the deleted key.
+        start(FIRST_GROUP).await;
+        sleep(PATIENCE / 20).await;
+        let (admin, cleaner) = (self.client.admin(), self.groups.leader(FIRST_GROUP));
+        let other = self.groups.nodes(FIRST_GROUP).into_iter().find(|node| *node != cleaner);
+        // After an abort or an election, another node may be the one that is held up.
+        let overtaking = async {
+            admin.transfer_leader(other?).await.ok()?;
+            self.move_to(FIRST_GROUP).await;
+            admin.transfer_leader(cleaner).await.ok()
+        };
+        _ = timeout(PATIENCE, overtaking).await;
+        drop(cleaning);
+        sleep(PATIENCE / 20).await;
+        assert_eq!(self.client.get(DELETED).await, Ok(None), "a deleted key is back");
+        assert_eq!(self.add().await.1, 2, "a late delete has hit the next copy");
+    }
+
+    /// Keeps the answers of the target from a source in this phase, until `meanwhile` has ended.
+    async fn stall_at(&self, phase: MovePhase, meanwhile: impl Future<Output = ()>) {
         let end = CancellationToken::new();
         // Without changes, the last round would not wait for the target.
         let adding = async {
@@ -134,17 +203,17 @@ impl<'a> MoveRaces<'a> {
             }
             sum
         };
-        let aborting = async {
+        let stalling = async {
             _ = timeout(PATIENCE / 20, self.groups.owners().reaches(FIRST_GROUP, phase)).await;
             end.cancel();
             for from in self.groups.nodes(TARGET) {
                 self.groups.nodes(FIRST_GROUP).into_iter().for_each(|to| self.net.cut(from, to));
             }
-            self.operator.attempt(RangeCommand::Abort).await;
+            meanwhile.await;
             self.net.heal();
         };
         let starting = self.operator.attempt(RangeCommand::Move(KeySpan::prefix(UNIT.as_bytes()), TARGET));
-        let (sum, (), ()) = futures::join!(adding, aborting, starting);
+        let (sum, (), ()) = futures::join!(adding, stalling, starting);
         self.move_to(TARGET).await;
         assert_eq!(number(self.client.get(COUNTER).await.expect("a get").as_ref()), sum);
     }
