@@ -24,6 +24,16 @@ const BEGIN: u8 = 7;
 const PAGE: u8 = 8;
 const CANCEL: u8 = 10;
 
+/// Calls between groups that arrive late.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Echoes {
+    #[default]
+    Off,
+    Random,
+    /// The first call of each move.
+    LateBegins,
+}
+
 /// Listens to what a node sends to another group.
 pub(super) struct CallEcho {
     preamble: Bytes,
@@ -45,9 +55,10 @@ impl CallEcho {
 
     /// Returns true if these and all later bytes arrive only as copies.
     pub(super) fn loses(&mut self, net: &Net, bytes: &[u8]) -> bool {
-        let rarity = match bytes.get(METHOD_AT).filter(|_| self.heard.is_empty() && net.has_echoes()) {
-            Some(&BEGIN) => 12,
-            Some(&PAGE) => 80,
+        let rarity = match (net.echoes(), bytes.get(METHOD_AT).filter(|_| self.heard.is_empty())) {
+            (Echoes::LateBegins, Some(&BEGIN)) => 1,
+            (Echoes::Random, Some(&BEGIN)) => 12,
+            (Echoes::Random, Some(&PAGE)) => 80,
             _ => return self.is_lost,
         };
         self.is_lost |= net.0.rng.one_in(rarity);
@@ -74,7 +85,7 @@ impl CallEcho {
 async fn repeat(net: Net, to: Host, bytes: Vec<u8>, delay: Duration) {
     sleep(delay).await;
     let listener = net.0.state.lock().listeners.values().find(|(host, _)| *host == to).cloned();
-    let Some((_, incoming)) = listener.filter(|_| net.has_echoes()) else { return };
+    let Some((_, incoming)) = listener.filter(|_| net.echoes() != Echoes::Off) else { return };
     note!("net repeats call {:?} to {to} after {delay:?}", bytes.get(PREAMBLE_BYTES + METHOD_AT));
     let (mut near, far) = net.connect(ECHO, to);
     if incoming.send((Box::new(far), format!("host{ECHO}"))).is_ok() && near.write_all(&bytes).await.is_ok() {

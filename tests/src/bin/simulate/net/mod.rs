@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+pub use self::echo::Echoes;
 use crate::rng::Rng;
 use crate::trace::note;
 use connection::Connection;
@@ -55,8 +56,7 @@ struct State {
     rates: BTreeMap<(Host, Host), u64>,
     /// Maximum latency of a packet, in microseconds.
     latency_us_max: u64,
-    /// True if calls between groups also arrive late, or twice.
-    has_echoes: bool,
+    echoes: Echoes,
 }
 
 impl Net {
@@ -144,12 +144,12 @@ impl Net {
     }
 
     /// Begins or ends the late copies of calls between groups.
-    pub fn set_echoes(&self, has_echoes: bool) {
-        self.0.state.lock().has_echoes = has_echoes;
+    pub fn set_echoes(&self, echoes: Echoes) {
+        self.0.state.lock().echoes = echoes;
     }
 
-    fn has_echoes(&self) -> bool {
-        self.0.state.lock().has_echoes
+    fn echoes(&self) -> Echoes {
+        self.0.state.lock().echoes
     }
 
     fn latency(&self) -> Duration {

@@ -23,7 +23,7 @@ use self::commands::RangeOperator;
 use self::constants::Constants;
 use self::groups::SimulatedGroups;
 use self::races::MoveRaces;
-use crate::net::Net;
+use crate::net::{Echoes, Net};
 use crate::pool::SlowPool;
 use crate::rng::Rng;
 use crate::settings::{OBJECTS, OF_SCENARIO};
@@ -102,7 +102,7 @@ pub async fn move_under_faults(seed: u64) {
     let reading = tokio::spawn(constants.clone().read(groups.owners().clone(), end.clone()));
     let commanding = tokio::spawn(operator.clone().work(end.clone()));
     let began = Instant::now();
-    net.set_echoes(true);
+    net.set_echoes(Echoes::Random);
     SlowPool::delay_at_random((flavour == Flavour::SlowThreads).then(|| Rng::new(seed, "pool")));
     while began.elapsed() < FAULTS_END {
         groups.strike().await;
@@ -110,7 +110,7 @@ pub async fn move_under_faults(seed: u64) {
         groups.rest().await;
     }
     end.cancel();
-    net.set_echoes(false);
+    net.set_echoes(Echoes::Off);
     SlowPool::delay_at_random(None);
     commanding.await.expect("no panic");
     reading.await.expect("no panic");

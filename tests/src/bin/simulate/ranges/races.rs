@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::commands::RangeOperator;
 use super::expiry::follow_expiries;
 use super::groups::SimulatedGroups;
-use crate::net::{Host, Net};
+use crate::net::{Echoes, Host, Net};
 use crate::once::{self, number};
 use crate::pool::SlowPool;
 use crate::rng::Rng;
@@ -44,7 +44,7 @@ impl<'a> MoveRaces<'a> {
         operator.insist(RangeCommand::Pause(true)).await;
         races.move_to(FIRST_GROUP).await;
         let (first, _) = races.add().await;
-        match Rng::new(seed, "races").range(0..9) {
+        match Rng::new(seed, "races").range(0..10) {
             0 => races.lose_an_answer().await,
             1 => races.delay_an_attempt().await,
             2 => races.watch_late(first).await,
@@ -53,6 +53,7 @@ impl<'a> MoveRaces<'a> {
             5 => races.overtake_a_read().await,
             6 => races.overtake_the_cleaner().await,
             7 => races.read_while_frozen().await,
+            8 => races.overtake_the_begin().await,
             _ => races.abort_at(MovePhase::Frozen).await,
         }
         operator.insist(RangeCommand::Pause(false)).await;
@@ -145,6 +146,17 @@ impl<'a> MoveRaces<'a> {
         self.stall_at(MovePhase::Frozen, reading).await;
     }
 
+    /// The target hears of an abort before it hears of the move. It must stay free for the next one.
+    async fn overtake_the_begin(&self) {
+        self.net.set_echoes(Echoes::LateBegins);
+        self.start_move(TARGET).await;
+        sleep(PATIENCE / 100).await;
+        self.operator.attempt(RangeCommand::Abort).await;
+        sleep(PATIENCE / 2).await;
+        self.net.set_echoes(Echoes::Off);
+        self.move_to(TARGET).await;
+    }
+
     /// A read is admitted before its keys leave, runs while they are away, and ends after they have come back.
     async fn overtake_a_read(&self) {
         let [queued, finished] = [WorkStage::Queued, WorkStage::Finished]
@@ -163,19 +175,17 @@ impl<'a> MoveRaces<'a> {
 
     /// The source has listed the keys of its copy, and deletes them only after another leader has taken the range back.
     async fn overtake_the_cleaner(&self) {
-        let start =
-            |group| self.operator.attempt(RangeCommand::Move(KeySpan::prefix(UNIT.as_bytes()), group));
         self.client.put(DELETED, "").await.expect("a put");
         let cleaning = SlowPool::hold("cleaner::clean", WorkStage::Finished);
         let moving = async {
             while timeout(PATIENCE / 10, cleaning.reached()).await.is_err() {
-                start(TARGET).await;
+                self.start_move(TARGET).await;
             }
         };
         timeout(6 * PATIENCE, moving).await.expect("a cleaner on another thread");
         self.client.delete(DELETED).await.expect("a delete");
         // This must be refused, because the old copy still has the deleted key.
-        start(FIRST_GROUP).await;
+        self.start_move(FIRST_GROUP).await;
         sleep(PATIENCE / 20).await;
         let (admin, cleaner) = (self.client.admin(), self.groups.leader(FIRST_GROUP));
         let other = self.groups.nodes(FIRST_GROUP).into_iter().find(|node| *node != cleaner);
@@ -212,8 +222,7 @@ impl<'a> MoveRaces<'a> {
             meanwhile.await;
             self.net.heal();
         };
-        let starting = self.operator.attempt(RangeCommand::Move(KeySpan::prefix(UNIT.as_bytes()), TARGET));
-        let (sum, (), ()) = futures::join!(adding, stalling, starting);
+        let (sum, (), ()) = futures::join!(adding, stalling, self.start_move(TARGET));
         self.move_to(TARGET).await;
         assert_eq!(number(self.client.get(COUNTER).await.expect("a get").as_ref()), sum);
     }
@@ -223,6 +232,10 @@ impl<'a> MoveRaces<'a> {
         let (revision, sums) =
             self.client.commit_with_sums(Batch::new().add(COUNTER, 1)).await.expect("an addition");
         (revision, sums.into_iter().sum())
+    }
+
+    async fn start_move(&self, group: GroupId) {
+        self.operator.attempt(RangeCommand::Move(KeySpan::prefix(UNIT.as_bytes()), group)).await;
     }
 
     async fn move_to(&self, group: GroupId) {
