@@ -166,6 +166,7 @@ impl SimulatedGroups {
 
     /// Checks the contents of all nodes, and stops them. Returns the number of installed snapshots.
     pub async fn check_and_stop(mut self) -> usize {
+        self.owners.settled().await;
         for cluster in &self.clusters {
             check::converge(cluster.running()).await;
         }

@@ -17,6 +17,9 @@ use crate::trace::note;
 /// Interval between two looks: less than a commit takes.
 const LOOK: Duration = Duration::from_millis(2);
 
+/// More than a round of the coordinator.
+const QUIET: Duration = Duration::from_millis(1_200);
+
 /// Observations of all groups. Clones share them.
 #[derive(Clone)]
 pub struct OwnerWatch {
@@ -80,6 +83,19 @@ impl OwnerWatch {
     pub async fn reaches(&self, group: GroupId, phase: MovePhase) {
         while self.phase(group) != Some(phase) {
             self.steps(1).await;
+        }
+    }
+
+    /// Waits until no record changes any more. The coordinator spreads the map only in its next round after a move.
+    pub async fn settled(&self) {
+        let records = || Vec::from_iter(self.groups.lock().iter().map(|group| group.seq));
+        for round in 0.. {
+            let before = records();
+            sleep(QUIET).await;
+            if records() == before {
+                return;
+            }
+            assert!(round < 20, "idle groups keep changing their records");
         }
     }
 
