@@ -135,7 +135,14 @@ impl OwnGroup {
 
     /// Returns the present identity and addresses of this cluster.
     pub(super) fn place(&self) -> MappedGroup {
-        let addresses = self.raft.members().into_iter().map(|member| member.addr).collect();
+        let (mut members, present) = (self.raft.members(), self.raft.core().address());
+        // Just after all nodes have moved, the membership has only addresses at which none answers.
+        if let Some(own) =
+            members.iter_mut().find(|member| member.id == self.raft.id() && !present.is_empty())
+        {
+            own.addr = present;
+        }
+        let addresses = members.into_iter().map(|member| member.addr).collect();
         MappedGroup { cluster: self.raft.cluster(), addresses, is_draining: false }
     }
 
@@ -263,3 +270,7 @@ impl OwnGroup {
         (at.elapsed(), bytes)
     }
 }
+
+#[cfg(test)]
+#[path = "group_tests.rs"]
+mod tests;
