@@ -39,7 +39,7 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Time between two short requests that check if the nodes still answer during a request with
 /// [`LONG_TIMEOUT`].
-const SHORT_REQUEST_INTERVAL: Duration = Duration::from_secs(2);
+pub const SHORT_REQUEST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum length of a file with a token, in bytes.
 const TOKEN_FILE_BYTES_MAX: u64 = 1024;

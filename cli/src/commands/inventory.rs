@@ -2,12 +2,13 @@
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, short_size};
-use kv_client::{Client, Error};
+use kv_api::ranges::KeySpan;
+use kv_client::{Client, Error, Scan};
 use serde::Serialize;
 use serde_json::json;
 
 use super::node::{failure_of_new_call, require_attributes};
-use crate::context::Context;
+use crate::context::{Context, SHORT_REQUEST_INTERVAL};
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
@@ -17,6 +18,17 @@ use crate::{args, keys};
 const NOT_KEPT: &str = "this node keeps no past revisions: set engine.keep_versions or engine.keep_age_ms";
 /// Maximum number of revisions whose content types are read at the same time.
 const PARALLEL: usize = 16;
+
+/// Fails once a group with keys of the prefix does not answer. Returns if the store has no ranges.
+async fn watch_owners(client: &Client, prefix: &[u8]) -> Result<(), Error> {
+    loop {
+        tokio::time::sleep(SHORT_REQUEST_INTERVAL).await;
+        let Some(map) = client.store_map().await? else { return Ok(()) };
+        for span in map.shares_of(&KeySpan::prefix(prefix)).values().filter_map(|spans| spans.first()) {
+            client.count(Scan::all().within(span.clone()).limit(1)).await?;
+        }
+    }
+}
 
 /// Runs `du`.
 ///
@@ -30,8 +42,10 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
         Some(_) => drop(client.admin().members().await?),
         None => drop(keys::none_with_prefix(&client, prefix).await?),
     }
-    let usage =
-        context.long_request_to(group, async |admin| admin.prefix_usage(prefix, args.limit).await).await?;
+    let usage = tokio::select! {
+        usage = context.long_request_to(group, async |admin| admin.prefix_usage(prefix, args.limit).await) => usage?,
+        Err(error) = watch_owners(&client, prefix), if group.is_none() => Err(error),
+    };
     let PrefixUsage { groups, other_groups, total, largest } = usage.map_err(failure_of_new_call)?;
     let hint = keys::wildcard_hint(prefix);
     if total.keys == 0 && !hint.is_empty() {

@@ -7,6 +7,7 @@ use crate::{
     KvError,
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
+    ranges::SpanSet,
     stats::Stats,
     users::{SecretKey, TokenHash, User},
 };
@@ -397,6 +398,9 @@ pub trait Admin {
     async fn store_status() -> Result<Option<crate::ranges::StoreStatus>, KvError>;
     /// Like `begin_backup`, which a store with several groups refuses: its caller would take the files for the whole store.
     async fn begin_group_backup() -> Result<PinnedBackup, KvError>;
+    /// Like `prefix_usage`, for those of `keys` that the group owns, until its ranges change. Also returns the keys that it
+    /// has covered.
+    async fn range_usage(prefix: Bytes, keys: SpanSet) -> Result<(PrefixUsage, SpanSet), KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

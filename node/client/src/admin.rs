@@ -6,7 +6,6 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use futures::future::try_join_all;
 use kv_api::{
     admin::{
         AdminRequest, AdminResponse, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus,
@@ -14,8 +13,8 @@ use kv_api::{
         ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
     members::{Member, MemberChange, MembersChange},
-    overview::{KeyHistory, PrefixUsage, ROWS_MAX},
-    ranges::{FIRST_GROUP, KeySpan, RangeCommand, StoreStatus},
+    overview::{KeyHistory, PrefixUsage},
+    ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
     stats::Stats,
     users::{SecretKey, Token, User},
 };
@@ -28,7 +27,7 @@ use crate::{
     retry::Repeat,
     routing::{PlacedRange, Sought},
     shared::ClientInner,
-    usage::sum_of,
+    usage::{collect_shares, sum_of},
 };
 
 /// Closure that takes the result out of a response of this kind. It returns `None` for any other kind.
@@ -115,25 +114,20 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn prefix_usage(&self, prefix: &[u8], limit: u32) -> Result<PrefixUsage, Error> {
-        let (until, span) = (self.client.until(), KeySpan::prefix(prefix));
-        let table =
-            if self.client.is_of_group { None } else { self.client.router.fresh_table(until).await? };
-        let mut owners: Vec<_> =
-            table.iter().flat_map(|table| table.divide(&span)).map(|(_, owner)| owner).collect();
-        owners.sort_by_key(|owner| owner.id());
-        owners.dedup_by_key(|owner| owner.id());
-        let count = |group: Arc<ClientInner>, limit| async move {
-            let request = || AdminRequest::PrefixUsage { prefix: Bytes::copy_from_slice(prefix), limit };
-            // With `Repeat::Read`, the other nodes would begin, too.
-            ask_in(&group, &self.route_in(&group), Repeat::WriteAgain, until, request, reply!(PrefixUsage))
-                .await
-        };
-        if owners.len() <= 1 {
-            return count(Arc::clone(owners.first().map_or(&self.client.inner, |only| only.group())), limit)
+        let (router, until, prefix) =
+            (&self.client.router, self.client.until(), &Bytes::copy_from_slice(prefix));
+        // With `Repeat::Read`, the other nodes would begin, too.
+        let repeat = Repeat::WriteAgain;
+        if self.client.is_of_group || router.fresh_table(until).await?.is_none() {
+            let request = || AdminRequest::PrefixUsage { prefix: prefix.clone(), limit };
+            return ask_in(&self.client.inner, &self.route(), repeat, until, request, reply!(PrefixUsage))
                 .await;
         }
-        let counting = owners.into_iter().map(|owner| count(Arc::clone(owner.group()), ROWS_MAX));
-        Ok(sum_of(try_join_all(counting).await?, limit))
+        let count = |owner: Arc<PlacedRange>, keys: SpanSet| async move {
+            let request = || AdminRequest::RangeUsage { prefix: prefix.clone(), keys: keys.clone() };
+            ask_in(&owner, &self.route_in(owner.group()), repeat, until, request, reply!(RangeUsage)).await
+        };
+        Ok(sum_of(collect_shares(router, KeySpan::prefix(prefix).into(), until, count).await?, limit))
     }
 
     /// Returns the newest `limit` revisions of a key that the node can read, at most 1,000.

@@ -85,7 +85,10 @@ impl Scan {
     }
 
     /// Returns a scan of other keys with the same settings.
-    pub(crate) fn within(&self, KeySpan { from, to }: KeySpan) -> Self {
+    /// Replaces the bounds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(&self, KeySpan { from, to }: KeySpan) -> Self {
         Self { from, to, ..*self }
     }
 

@@ -171,17 +171,13 @@ impl RangeGate {
             return Err(KvError::Busy { retry_after_ms: SLOWED_MS });
         }
         self.changes.fetch_add(write.changes.len() as u64, Relaxed);
-        Ok(state.record().claim.number)
+        Ok(state.claim_number())
     }
 
-    /// Returns an error if the owned keys have changed since a write was admitted. Its keys may have been away while the
-    /// leader read them to prepare the entry.
+    /// Returns an error if the owned keys have changed since a request was admitted. Its keys may have been away while the
+    /// node read them.
     pub(crate) fn check_unmoved(&self, admitted: u64) -> Result<(), KvError> {
-        if self.state().is_none_or(|state| state.record().claim.number == admitted) {
-            Ok(())
-        } else {
-            Err(again())
-        }
+        if self.state().is_none_or(|state| state.claim_number() == admitted) { Ok(()) } else { Err(again()) }
     }
 
     /// Answers a watcher. `changes` does so with sequence numbers for revisions, and as if no range moved.
@@ -230,6 +226,10 @@ impl RangeGate {
 
     pub(super) fn set_slowdown(&self, slowdown: u32) {
         self.slowdown.store(slowdown, Relaxed);
+    }
+
+    pub(super) fn is_slowing(&self) -> bool {
+        self.slowdown.load(Relaxed) > 0
     }
 
     /// Returns the number of admitted changes of keys.

@@ -1,6 +1,6 @@
 //! The record of a group as of one log entry, and what it says about keys and revisions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -90,7 +90,23 @@ impl GroupState {
         &self.record.claim.keys
     }
 
-    /// Returns those of them that are not frozen.
+    /// Returns the number of the last change of these keys.
+    pub(crate) fn claim_number(&self) -> u64 {
+        self.record.claim.number
+    }
+
+    /// Returns the owner of a key, as far as this group knows.
+    pub(crate) fn owner_of(&self, key: &[u8]) -> GroupId {
+        let next = self.placement.partition_point(|(span, _)| *span.from <= *key);
+        self.placement.get(next.saturating_sub(1)).map_or(FIRST_GROUP, |(_, group)| *group)
+    }
+
+    /// Divides an interval by its owners, as far as this group knows.
+    pub(crate) fn shares_of(&self, span: &KeySpan) -> BTreeMap<GroupId, Vec<KeySpan>> {
+        self.record.map.shares_of(span)
+    }
+
+    /// Returns the owned keys that are not frozen.
     pub(crate) fn served(&self) -> &SpanSet {
         &self.served
     }
@@ -148,10 +164,7 @@ impl GroupState {
             let group = match holder {
                 KeyHolder::Here { .. } => self.record.group,
                 KeyHolder::Other(group) if self.record.map.settings.groups.contains_key(&group) => group,
-                KeyHolder::Elsewhere => {
-                    let next = self.placement.partition_point(|(span, _)| span.from <= piece.from);
-                    self.placement.get(next.saturating_sub(1)).map_or(FIRST_GROUP, |(_, group)| *group)
-                }
+                KeyHolder::Elsewhere => self.owner_of(&piece.from),
                 KeyHolder::Other(_) | KeyHolder::Forgotten => return Err(self.compacted()),
             };
             match located.last_mut() {

@@ -10,8 +10,8 @@ use kv_api::admin::{
     SegmentStatus, TablesReport, VerifyReport,
 };
 use kv_api::members::{Member, MemberChange, MembersChange};
-use kv_api::overview::{KeyHistory, PrefixUsage};
-use kv_api::ranges::{RangeCommand, StoreStatus};
+use kv_api::overview::{KeyHistory, PrefixUsage, ROWS_MAX};
+use kv_api::ranges::{RangeCommand, SpanSet, StoreStatus};
 use kv_api::stats::Stats;
 use kv_api::users::{SecretKey, TokenHash, User};
 use kv_lsm::ScanRange;
@@ -139,7 +139,16 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {
-        inventory::prefix_usage(&self.0.into(), prefix, limit).await
+        Ok(inventory::usage(&self.0.into(), prefix, None, limit).await?.0)
+    }
+
+    async fn range_usage(
+        self,
+        _: Context,
+        prefix: Bytes,
+        keys: SpanSet,
+    ) -> Result<(PrefixUsage, SpanSet), KvError> {
+        inventory::usage(&self.0.into(), prefix, Some(keys), ROWS_MAX).await
     }
 
     async fn key_history(self, _: Context, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX};
-use kv_api::ranges::KeySpan;
+use kv_api::ranges::{KeySpan, SpanSet};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
 use tokio_util::sync::CancellationToken;
@@ -15,7 +15,6 @@ use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::{check_keys, hidden};
 use super::reports::keep_settings;
 use super::shared::Shared;
-use crate::ranges::GroupState;
 
 /// Number of the largest keys in an answer.
 const LARGEST_KEYS: usize = 3;
@@ -26,41 +25,66 @@ const PREFIX_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct InventoryTurn(tokio::sync::Mutex<()>);
 
-/// Returns the sizes of the keys with a prefix. Such requests take turns, and end when their caller gives up.
-pub(super) async fn prefix_usage(
+/// Returns the sizes of the own keys with a prefix, and the keys that this covers. With `wanted`, it counts only among these,
+/// and ends when a range comes or leaves. Such requests take turns, and end when their caller gives up.
+pub(super) async fn usage(
     call: &ClientCall,
     prefix: Bytes,
+    wanted: Option<SpanSet>,
     limit: u32,
-) -> Result<PrefixUsage, KvError> {
+) -> Result<(PrefixUsage, SpanSet), KvError> {
     call.raft.read_barrier().await?;
     let (_turn, given_up) = (call.inventory.0.lock().await, CancellationToken::new());
     let _gives_up = given_up.clone().drop_guard();
     let group = call.ranges.gate().state();
-    call.read_store(move |store| count(store, group.as_deref(), &prefix, limit, &given_up)).await
+    if let Some(first) = wanted.as_ref().and_then(|keys| keys.spans().first()) {
+        call.ranges.gate().admit(true, &[KeySpan::of_key(&first.from)]).await?;
+    }
+    let mut keys = SpanSet::from(KeySpan::prefix(&prefix));
+    for bound in wanted.iter().chain(group.as_ref().map(|group| group.owned())) {
+        keys = keys.without(&bound.complement());
+    }
+    let claim = wanted.and(group).map(|group| group.claim_number());
+    let read = move |node: &Shared, _: &Attempt| {
+        let is_valid = || claim.is_none_or(|claim| node.ranges.gate().check_unmoved(claim).is_ok());
+        count(&node.store, prefix.len(), &keys, limit, is_valid, &given_up)
+    };
+    call.read(Threads::Blocking, read).await
 }
 
+/// `is_valid` confirms all that was read before its call, also that no key was missing.
 fn count(
     store: &Store,
-    group: Option<&GroupState>,
-    prefix: &[u8],
+    prefix_bytes: usize,
+    keys: &SpanSet,
     limit: u32,
+    is_valid: impl Fn() -> bool,
     given_up: &CancellationToken,
-) -> Result<PrefixUsage, StoreError> {
+) -> Result<(PrefixUsage, SpanSet), StoreError> {
     let mut groups = Groups { limit: limit.min(ROWS_MAX) as usize, ..Groups::default() };
-    let mut versions = 0u64;
-    store.visit_versions(ScanRange::prefix(prefix), |version| {
-        let is_value = version.usage != VersionUse::Dead && version.value != InternalValue::Tombstone;
-        if is_value
-            && hidden(version.key).is_none()
-            && group.is_none_or(|group| group.owned().contains(version.key))
-        {
-            groups.add(prefix.len(), version);
-        }
-        versions += 1;
-        !versions.is_multiple_of(1024) || !given_up.is_cancelled()
-    })?;
+    // `next` is the key just after the last one that is counted.
+    let (mut versions, mut next) = (0u64, Vec::new());
+    for KeySpan { from, to } in keys.spans().iter().take_while(|_| !given_up.is_cancelled()).cloned() {
+        store.visit_versions(ScanRange { from, to }, |version| {
+            if *version.key >= *next {
+                if !is_valid() {
+                    return false;
+                }
+                version.key.clone_into(&mut next);
+                next.push(0);
+            }
+            let is_value = version.usage != VersionUse::Dead && version.value != InternalValue::Tombstone;
+            if is_value && hidden(version.key).is_none() {
+                groups.add(prefix_bytes, version);
+            }
+            versions += 1;
+            !versions.is_multiple_of(1024) || !given_up.is_cancelled()
+        })?;
+    }
     groups.end_group();
-    Ok(PrefixUsage { groups: groups.largest.into_values().collect(), ..groups.usage })
+    let rest = (!is_valid()).then(|| KeySpan { from: next.into(), to: None });
+    let usage = PrefixUsage { groups: groups.largest.into_values().collect(), ..groups.usage };
+    Ok((usage, keys.without(&rest.into_iter().collect())))
 }
 
 /// Sums up versions that come in the order of their keys.
@@ -155,3 +179,7 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
     call.has_map = true;
     call.while_served(span, call.read(Threads::Blocking, read)).await
 }
+
+#[cfg(test)]
+#[path = "inventory_tests.rs"]
+mod tests;

@@ -266,6 +266,15 @@ impl Admin for Services {
         Ok(())
     }
 
+    async fn range_usage(
+        self,
+        context: Context,
+        prefix: Bytes,
+        keys: kv_api::ranges::SpanSet,
+    ) -> Result<(PrefixUsage, kv_api::ranges::SpanSet), KvError> {
+        Ok((self.prefix_usage(context, prefix, u32::MAX).await?, keys))
+    }
+
     async fn begin_group_backup(self, context: Context) -> Result<PinnedBackup, KvError> {
         self.begin_backup(context).await
     }

@@ -95,6 +95,18 @@ impl StoreMap {
         placed
     }
 
+    /// Divides an interval by its owners.
+    #[must_use]
+    pub fn shares_of(&self, span: &KeySpan) -> BTreeMap<GroupId, Vec<KeySpan>> {
+        let mut shares = BTreeMap::<_, Vec<_>>::new();
+        for (range, owner) in self.placement() {
+            if let Some(part) = range.overlap(span) {
+                shares.entry(owner).or_default().push(part);
+            }
+        }
+        shares
+    }
+
     /// Returns the numbers by which a node tells whether its map has anything newer.
     #[must_use]
     pub fn stamp(&self) -> MapStamp {

@@ -522,6 +522,15 @@ impl Admin for Fake {
         self.begin("change_ranges", b"").await
     }
 
+    async fn range_usage(
+        self,
+        context: Context,
+        prefix: Bytes,
+        keys: kv_api::ranges::SpanSet,
+    ) -> Result<(kv_api::overview::PrefixUsage, kv_api::ranges::SpanSet), KvError> {
+        Ok((self.prefix_usage(context, prefix, u32::MAX).await?, keys))
+    }
+
     async fn begin_group_backup(self, context: Context) -> Result<PinnedBackup, KvError> {
         self.begin_backup(context).await
     }

@@ -378,6 +378,10 @@ impl AnyCall for AdminRequest {
             27 => Self::CompareContents {},
             28 => Self::RebuildNode { id: p.pick(&[LEARNER, LEARNER, 0, 1, 3, u64::MAX]) },
             29 => Self::Overview { recount: p.one_in(2) },
+            46 => {
+                let (from, to) = p.range();
+                Self::RangeUsage { prefix: p.range().0, keys: KeySpan { from, to }.into() }
+            }
             30 => Self::PrefixUsage { prefix: p.range().0, limit: p.small(5) },
             31 => Self::KeyHistory { key: p.key(), limit: p.small(5) },
             32 => Self::ColdStatus { with_files: p.one_in(2) },

@@ -69,6 +69,14 @@ pub fn of_admin() -> Vec<Sample> {
         command("limit moves", RangeCommand::Limit(70_000)),
         reply_of("change ranges", &AdminResponse::ChangeRanges(Ok(()))),
         request_of("begin the backup of a group", &AdminRequest::BeginGroupBackup {}),
+        request_of(
+            "usage of ranges",
+            &AdminRequest::RangeUsage { prefix: "a/".into(), keys: KeySpan::prefix(b"a/b").into() },
+        ),
+        reply_of(
+            "usage of ranges",
+            &AdminResponse::RangeUsage(Ok((Default::default(), KeySpan::prefix(b"a/b").into()))),
+        ),
         request_of("store status", &AdminRequest::StoreStatus {}),
         reply_of("store status", &AdminResponse::StoreStatus(Ok(Some(status())))),
         reply_of("store status, no ranges", &AdminResponse::StoreStatus(Ok(None))),

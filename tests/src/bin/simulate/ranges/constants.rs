@@ -20,7 +20,7 @@ const VALUE: &[u8] = &[7; 5_000];
 /// Deadline of a read under faults.
 const READ_MAX: Duration = Duration::from_millis(300);
 /// Number of ways in which [`exists`] reads.
-const KINDS: u64 = 3;
+const KINDS: u64 = 4;
 
 /// The constants, and their reader.
 #[derive(Clone)]
@@ -81,6 +81,10 @@ async fn exists(client: &Client, constant: &KeyInfo, kind: u64) -> Result<bool, 
     let is_same = match kind {
         0 => client.info(key).await?.map(|info| info == *constant),
         1 => client.get(key).await?.map(|found| found.revision == *revision && found.bytes == VALUE),
+        2 => {
+            let keys = client.admin().prefix_usage(key, 1).await?.total.keys;
+            (keys > 0).then_some(keys == 1)
+        }
         _ => client
             .scan(Scan::prefix(key).keys_only())
             .try_next()

@@ -50,7 +50,10 @@ impl<'a> MoveRaces<'a> {
             2 => races.watch_late(first).await,
             3 => races.expire_on_the_way().await,
             4 => races.abort_at(MovePhase::Sending).await,
-            5 => races.overtake_a_read().await,
+            5 => {
+                races.overtake_a_read().await;
+                races.overtake_a_count().await;
+            }
             6 => races.overtake_the_cleaner().await,
             7 => races.read_while_frozen().await,
             8 => races.overtake_the_begin().await,
@@ -171,6 +174,19 @@ impl<'a> MoveRaces<'a> {
         let admin = self.client.admin();
         let (history, ()) = futures::join!(admin.key_history(COUNTER.as_bytes(), 1), moving);
         assert_eq!(history.expect("a history").revisions.len(), 1, "a late read misses its key");
+    }
+
+    /// A count is admitted before its keys leave, and runs after their deletion.
+    async fn overtake_a_count(&self) {
+        let queued = SlowPool::hold("inventory::usage", WorkStage::Queued);
+        let moving = async {
+            timeout(PATIENCE, queued.reached()).await.expect("a count on another thread");
+            self.move_to(TARGET).await;
+            drop(queued);
+        };
+        let admin = self.client.admin();
+        let (usage, ()) = futures::join!(admin.prefix_usage(UNIT.as_bytes(), 1), moving);
+        assert_eq!(usage.expect("a count").total.keys, 1, "a late count misses its key");
     }
 
     /// The source has listed the keys of its copy, and deletes them only after another leader has taken the range back.
