@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use axum::http::header::LOCATION;
 use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
+use kv_api::ranges::KeySpan;
 use kv_api::uploads::UPLOADS_MAX;
 use kv_client::{Batch, Browse, Cause, Error, Expect, Multipart, Scan, UserRole, prefix_end};
 
@@ -25,6 +28,8 @@ use crate::gateway::reply::set;
 
 /// Maximum number of buckets in a page.
 const LISTED_MAX: u64 = 10_000;
+/// Time without an answer about a marker after which all groups are asked for a key of its bucket.
+const MARKER_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Returns true if AWS allows this name for a new bucket.
 fn is_valid_name(name: &str) -> bool {
@@ -65,13 +70,35 @@ impl S3Call {
             return Ok(true);
         }
         // Many deleted keys may follow the marker, and a list would look for the next key.
-        let exists = self.client.exists(marker.clone()).await?
-            || self.client.browse_stored(Browse::prefix(marker).limit(1)).try_next().await?.is_some();
+        let first_key = async {
+            let browse = Browse::prefix(marker.clone()).limit(1);
+            Ok::<_, Error>(
+                self.client.exists(marker.clone()).await?
+                    || self.client.browse_stored(browse).try_next().await?.is_some(),
+            )
+        };
+        let exists = tokio::select! {
+            biased;
+            exists = first_key => exists?,
+            true = self.find_in_any_group(&marker) => true,
+        };
         match exists {
             true => self.api.buckets.add(bucket),
             false => self.api.buckets.remove(bucket),
         }
         Ok(exists)
+    }
+
+    /// Returns true if a bucket is in several groups, and one of them shows a key. That of the marker may be down.
+    async fn find_in_any_group(&self, marker: &[u8]) -> bool {
+        let Some(state) = self.api.shared.ranges.gate().state() else { return false };
+        tokio::time::sleep(MARKER_PATIENCE).await;
+        let has_key =
+            |span| async move { self.client.count(Scan::all().within(span).limit(1)).await == Ok(1) };
+        let shares = state.shares_of(&KeySpan::prefix(marker));
+        let searches: FuturesUnordered<_> =
+            shares.into_values().map(|spans| stream::iter(spans).any(has_key)).collect();
+        searches.len() > 1 && searches.any(std::future::ready).await
     }
 
     pub(super) async fn head_bucket(&self) -> Result<Response, S3Error> {
@@ -102,7 +129,10 @@ impl S3Call {
                  each end and beside each dot, and is no IP address",
             ));
         }
-        if !exists || self.may(UserRole::Write, &marker) && !self.client.exists(marker.clone()).await? {
+        // An existing bucket can do without its marker, whose group may be down.
+        if !exists
+            || self.may(UserRole::Write, &marker) && self.client.exists(marker.clone()).await == Ok(false)
+        {
             match self.client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await
             {
                 Ok(_) | Err(Error::Refused { .. }) => self.api.buckets.add(bucket),

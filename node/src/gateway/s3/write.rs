@@ -1,9 +1,12 @@
 //! `PutObject`, `DeleteObject` and `DeleteObjects`.
 
+use std::collections::BTreeMap;
+
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use kv_client::{Attributes, Batch, Revision, Ttl};
 
@@ -168,10 +171,7 @@ impl S3Call {
         let (this, memory) = (&*self, self.document_memory().await);
         let mut refusals = objects.iter().filter_map(|object| object.conditions.as_ref().err());
         let denial = refusals.find(|error| error.is(S3Code::AccessDenied)).cloned();
-        let plain =
-            objects.iter().filter(|object| object.conditions.as_ref().is_ok_and(WriteConditions::is_empty));
-        let plain: Vec<_> = plain.map(|object| Ok(this.request.key_of(&object.name))).collect();
-        this.client.delete_keys(stream::iter(plain)).await?;
+        this.delete_unconditional(&mut objects).await?;
         let delete = |ObjectToDelete { name, conditions }| async move {
             let deleted = match conditions {
                 Ok(conditions) if !conditions.is_empty() => {
@@ -193,6 +193,35 @@ impl S3Call {
         let mut response = xml.into_long_response(memory);
         denial.into_iter().for_each(|denial| _ = response.extensions_mut().insert(denial));
         Ok(response)
+    }
+
+    /// Deletes the objects that have no conditions. If they are in several groups, the error of one goes to its objects.
+    async fn delete_unconditional(&self, objects: &mut [ObjectToDelete]) -> Result<(), S3Error> {
+        let (state, mut shares) =
+            (self.api.shared.ranges.gate().state(), BTreeMap::<_, (Vec<_>, Vec<_>)>::new());
+        for ObjectToDelete { name, conditions } in objects {
+            if conditions.as_ref().is_ok_and(WriteConditions::is_empty) {
+                let key = self.request.key_of(name);
+                let (keys, results) =
+                    shares.entry(state.as_ref().map(|state| state.owner_of(&key))).or_default();
+                keys.push(Ok(key));
+                results.push(conditions);
+            }
+        }
+        let (keys, results): (Vec<_>, Vec<_>) = shares.into_values().unzip();
+        let is_divided = keys.len() > 1;
+        let answers =
+            join_all(keys.into_iter().map(|keys| self.client.delete_keys(stream::iter(keys)))).await;
+        for (answer, results) in answers.into_iter().zip(results) {
+            match answer.map_err(S3Error::from) {
+                Ok(_) => {}
+                Err(error) if is_divided => {
+                    results.into_iter().for_each(|result| *result = Err(error.clone()))
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     fn object_to_delete(&self, mut record: XmlRecord) -> Result<ObjectToDelete, S3Error> {

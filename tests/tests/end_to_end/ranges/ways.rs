@@ -374,3 +374,24 @@ async fn bucket_can_be_in_several_groups() {
         (404, Ok(vec![]))
     );
 }
+
+/// Catches: a bucket that depends on the group of its marker; a `DeleteObjects` that does not say which objects remain.
+#[tokio::test(flavor = "multi_thread")]
+async fn bucket_outlasts_the_group_of_its_marker() {
+    let mut store = store(2).await;
+    S3Client::new(&store.node(1).listen).ask("PUT /shop").await.ok();
+    put_all(&store.operator).await;
+    store.move_to(unit("b"), 2).await;
+    store.cluster(1).kill_all();
+    let s3 = S3Client::new(&store.node(2).listen);
+    s3.send("PUT /shop/b/3", &[], "v").await.ok();
+    s3.ask("HEAD /shop").await.ok();
+    s3.ask("GET /shop/b/4").await.fails(404, "NoSuchKey");
+    let objects =
+        "<Delete><Quiet>true</Quiet><Object><Key>a/1</Key></Object><Object><Key>b/1</Key></Object></Delete>";
+    let (created, misspelt, deleted) =
+        tokio::join!(s3.ask("PUT /shop"), s3.ask("PUT /shpo"), s3.send("POST /shop?delete", &[], objects));
+    assert_eq!((created.status, misspelt.status), (200, 503));
+    assert_eq!(deleted.ok().fields("Key"), ["a/1"]);
+    assert_eq!(s3.ask("GET /shop?list-type=2&prefix=b%2F").await.ok().fields("Key"), ["b/2", "b/3"]);
+}
