@@ -97,7 +97,9 @@ impl From<Error> for Failure {
             _ => Exit::Error,
         };
         let hint = match &error {
-            Error::Unreachable { .. } => "; is a node running there? (--endpoints)",
+            Error::Unreachable { .. } if error.cause().is_none() => {
+                "; is a node running there? (--endpoints)"
+            }
             Error::Deadline { may_have_happened: true, .. } | Error::Unknown(_) => {
                 "; read the key before you repeat the write"
             }

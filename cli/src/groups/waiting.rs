@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kv_api::overview::running_moves;
-use kv_api::ranges::{GroupId, MoveStatus, RangeCommand, StoreStatus};
+use kv_api::ranges::{GroupId, MOVE_BEHIND, MoveStatus, RangeCommand, StoreStatus};
 use kv_client::Client;
 use tokio::time::{Instant, sleep};
 
@@ -59,6 +59,7 @@ pub struct MoveWait {
     moves: Vec<MoveStatus>,
     progressed: Instant,
     is_explained: bool,
+    is_behind: bool,
 }
 
 impl MoveWait {
@@ -72,6 +73,7 @@ impl MoveWait {
             moves: Vec::new(),
             progressed: Instant::now(),
             is_explained: false,
+            is_behind: false,
         }
     }
 
@@ -119,6 +121,11 @@ impl MoveWait {
                 self.progressed = self.progressed.max(progressed);
             }
         }
+        let behind = status.problems.iter().find(|problem| problem.kind == MOVE_BEHIND);
+        if let Some(problem) = behind.filter(|_| !self.is_behind) {
+            self.progress.note(&problem.message);
+        }
+        self.is_behind = behind.is_some();
         self.moves = moves.into_iter().cloned().collect();
     }
 }

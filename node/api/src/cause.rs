@@ -35,6 +35,8 @@ pub enum Cause {
     Moved,
     /// A batch, a transaction or a revision is used with keys of several units. `kvadmin range list` shows the rules.
     SpansUnits,
+    /// The group that has the keys cannot be reached. It is not the one of the given endpoints.
+    GroupDown,
 }
 
 /// Starts of the texts of a missing right.
@@ -88,6 +90,13 @@ impl Cause {
         text.contains("unavailable: the disk is nearly full").then_some(Self::DiskFull)
     }
 
+    /// Recognises the reason why no node was reached.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_unreachable(why: &str) -> Option<Self> {
+        why.ends_with(texts::GROUP_DOWN).then_some(Self::GroupDown)
+    }
+
     /// Recognises the reason why a server is no kvnode.
     #[doc(hidden)]
     #[must_use]
@@ -133,6 +142,8 @@ pub mod texts {
         "the upload is no longer there: it has expired, or another writer has continued or ended it";
     /// End of a problem with [`NotAMember`](super::Cause::NotAMember).
     pub const NOT_A_MEMBER: &str = "it is not a member of the cluster";
+    /// End of a reason with [`GroupDown`](super::Cause::GroupDown), after the name of the group.
+    pub const GROUP_DOWN: &str = "is down, or has other addresses: see `kvadmin cluster health`";
 
     const UPLOADS_ADVICE: &str = "`kvadmin uploads` lists and ends them";
 

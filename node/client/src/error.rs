@@ -1,7 +1,7 @@
 //! Errors of calls, and of single attempts.
 
 use bytes::Bytes;
-use kv_api::{Cause, KvError, Limit, kv::Revision, transport::TlsError};
+use kv_api::{Cause, KvError, Limit, cause::texts, kv::Revision, ranges::GroupId, transport::TlsError};
 
 use crate::values::Shortened;
 
@@ -149,6 +149,7 @@ impl Error {
             Error::Failed(why) => Cause::of_failure(why),
             Error::Invalid(why) => Cause::of_invalid(why),
             Error::Deadline { last, .. } => Cause::of_attempts(last),
+            Error::Unreachable { last, .. } => Cause::of_unreachable(last),
             Error::NotKvnode { reason, .. } => Cause::of_greeting(reason),
             _ => None,
         }
@@ -185,6 +186,18 @@ impl Error {
                 | Error::Failed(_)
                 | Error::Corrupt(_)
         )
+    }
+
+    /// Names the group that cannot be reached. Its addresses are from the map, so the user may not know them.
+    pub(crate) fn in_group(self, group: GroupId) -> Self {
+        let (endpoints, why) = match &self {
+            Error::Unreachable { endpoints, last } if self.cause().is_none() => {
+                (endpoints.clone(), last.clone())
+            }
+            Error::ForeignCluster { endpoint } => (vec![endpoint.clone()], self.to_string()),
+            _ => return self,
+        };
+        Error::Unreachable { endpoints, last: format!("{why}; group {group} {}", texts::GROUP_DOWN) }
     }
 
     /// Adapts this error to a write of which an earlier attempt may have taken effect.

@@ -152,8 +152,8 @@ impl<'a> RangeCopier<'a> {
         self.has_expiring_keys
     }
 
-    /// Sends all keys of the range.
-    pub(super) async fn scan(&mut self) -> Result<(), KvError> {
+    /// Sends all keys of the range. Returns their length.
+    pub(super) async fn scan(&mut self) -> Result<u64, KvError> {
         let mut rest = Some(self.ticket.planned.span.clone());
         while let Some(span) = rest {
             let items;
@@ -166,7 +166,7 @@ impl<'a> RangeCopier<'a> {
             }
             self.follow_changes()?;
         }
-        self.flush().await
+        self.flush().await.map(|()| self.bytes)
     }
 
     /// Sends the keys and uploads that have changed. Returns their length.

@@ -239,7 +239,6 @@ impl RangeMover {
         let (reception, target_map) =
             self.links.call(target, CALL_TIME, group_call!(begin(ticket, map, time))).await?;
         let mut copier = RangeCopier::new(group, &self.links, target, ticket);
-        copier.scan().await?;
         self.catch_up(&mut copier).await?;
         let now = reception.translate(group.raft().log_time().await?);
         if now.saturating_sub(copier.target_time().await?) > EXPIRY_WAIT_MAX {
@@ -267,9 +266,9 @@ impl RangeMover {
         group.update(release).await.map(drop)
     }
 
-    /// Sends rounds until one is short. Slows the writers down while they do not shrink.
+    /// Sends all keys, then rounds until one is short. Slows the writers down while the rounds do not shrink.
     async fn catch_up(&self, copier: &mut RangeCopier<'_>) -> Result<(), KvError> {
-        let (mut before, mut stalled) = (u64::MAX, 0);
+        let (mut before, mut stalled) = (copier.scan().await?, 0);
         while stalled < STALLED_ROUNDS_MAX {
             let bytes = copier.round().await?;
             if bytes < PAGE_BYTES {

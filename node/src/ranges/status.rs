@@ -6,7 +6,7 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::ranges::{
-    GroupId, MappedGroup, MovePhase, MoveStatus, PlannedMove, SpanSet, StoreMap, StoreStatus,
+    GroupId, MOVE_BEHIND, MappedGroup, MovePhase, MoveStatus, PlannedMove, SpanSet, StoreMap, StoreStatus,
 };
 
 use super::commands::group_in;
@@ -77,7 +77,7 @@ impl StoreReports {
     }
 
     /// `group`: that of this node.
-    pub(super) fn into_status(self, group: GroupId) -> StoreStatus {
+    pub(super) fn into_status(mut self, group: GroupId) -> StoreStatus {
         let MovePlan { next, reasons, obstacles } = self.plan();
         let mut problems: Vec<Problem> =
             self.reports.iter().filter_map(|(id, report)| problem_of_group(*id, report)).collect();
@@ -89,6 +89,9 @@ impl StoreReports {
             problems.extend(
                 obstacles.into_iter().map(|why| problem("cannot-move", why, Some("kvadmin range plan"))),
             );
+        }
+        for report in self.reports.values_mut().flatten() {
+            problems.extend(report.status.problems.extract_if(.., |problem| problem.kind == MOVE_BEHIND));
         }
         let groups =
             self.reports.into_iter().map(|(id, report)| (id, report.map(|report| report.status))).collect();
@@ -125,6 +128,14 @@ impl StoreReports {
 
 pub(super) fn problem(kind: &str, message: String, command: Option<&str>) -> Problem {
     Problem { node: None, kind: kind.into(), message, command: command.map(Into::into) }
+}
+
+pub(super) fn move_behind(source: GroupId) -> Problem {
+    let message = format!(
+        "clients write to a range faster than it leaves group {source}, and are throttled: raise `kvadmin range limit`, or \
+         run `kvadmin range abort`"
+    );
+    problem(MOVE_BEHIND, message, None)
 }
 
 fn problem_of_group(id: GroupId, report: &Result<GroupReport, String>) -> Option<Problem> {

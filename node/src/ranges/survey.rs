@@ -17,6 +17,7 @@ use super::commands::CUT_BYTES_MAX;
 use super::gate::RangeGate;
 use super::group::OwnGroup;
 use super::state::{GroupState, cut_at, scan_range};
+use super::status::move_behind;
 use super::wire::{GroupReport, KeySlice};
 
 /// Maximum number of cuts that a group offers, besides those at the bounds of ranges, rules and pins.
@@ -112,9 +113,11 @@ impl Surveyor {
             group.raft().facts().figures().into_values().filter_map(|figures| figures?.free_bytes);
         let ((idle, sent_bytes), (spanning_requests, spanning_batches)) =
             (group.progress(), self.gate.spanning());
+        let mut problems = group.raft().last_health().0.problems;
+        problems.extend(self.gate.is_slowing().then(|| move_behind(record.group)));
         let status = GroupStatus {
             is_attached: group.check_attached(state).is_ok(),
-            problems: group.raft().last_health().0.problems,
+            problems,
             owned: state.owned().clone(),
             live_bytes: survey.map(|survey| survey.live_bytes),
             capacity_bytes: last.as_ref().map_or(0, |last| last.capacity_bytes),

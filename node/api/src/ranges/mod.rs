@@ -91,6 +91,9 @@ pub struct StoreStatus {
     pub problems: Vec<Problem>,
 }
 
+/// Kind of the problem of a move that slows the writers to its range down.
+pub const MOVE_BEHIND: &str = "move-behind";
+
 /// State of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {

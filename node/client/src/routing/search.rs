@@ -139,6 +139,7 @@ impl KeyRouter {
         // Another cluster may answer at the addresses. The call had no effect.
         let end = time.end.min(Instant::now() + 2 * PATIENCE);
         let found = Box::pin(timeout_at(end, self.wait_for_other(owner, sought, &|| true))).await;
+        let error = if owner.has_group_of(&self.home) { error } else { error.in_group(owner.id()) };
         Err(if found.is_ok() && Instant::now() < time.end { Error::moved() } else { error })
     }
 

@@ -1,7 +1,7 @@
 //! `kvadmin` on a store with several groups.
 
-use kv_api::overview::Overview;
-use kv_api::ranges::KeySpan;
+use kv_api::overview::{Overview, running_moves};
+use kv_api::ranges::{KeySpan, StoreStatus};
 use kv_client::{Batch, Cause};
 use kv_tests::{Disk, Node, Process, ProcessResult, files, kvadmin_command};
 use rand::rngs::StdRng;
@@ -190,4 +190,51 @@ async fn source_goes_on_while_the_target_of_an_aborted_move_is_down() {
     json(groups.node(1), "range move --prefix u/b/ --to 2");
     groups.cluster(3).launch(1);
     assert!(owns(&groups.wait_until(is_idle).await, 1, &KeySpan::prefix(b"u/a/")));
+}
+
+/// Catches: a `du` that waits for days; an error that blames `--endpoints` for the address of another group.
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_name_the_group_that_is_down() {
+    let mut groups = Groups::start(2, 1).await;
+    groups.allow("u/", 0).await;
+    groups.operator.put("u/a", "v").await.unwrap();
+    groups.move_to(KeySpan::prefix(b"u/b"), 2).await;
+    groups.cluster(2).kill_all();
+    let start = |line: &str| Process::spawn(kvadmin_command(&groups.node(1).listen).args(line.split(' ')));
+    for command in ["du", "get u/b", "put u/b v", "ls u/b", "rm u/b", "history u/b"].map(start) {
+        command.wait().fails_with_code(7, &["group 2 is down"]);
+    }
+    assert_eq!(json(groups.node(1), "du u/a")["total"]["keys"], 1);
+}
+
+/// Catches: a move that falls behind for hours, while the store counts as healthy.
+#[tokio::test(flavor = "multi_thread")]
+async fn move_that_falls_behind_is_a_problem() {
+    let groups = Groups::start(2, 1).await;
+    let (first, value) = (groups.node(1), kv_client::Bytes::from(noise(1 << 20)));
+    groups.allow("u/", 0).await;
+    groups.operator.put("u/0", value.clone()).await.unwrap();
+    json(first, "range limit 1KiB");
+    json(first, "range move --prefix u/ --to 2 --no-wait");
+    let write_all = async || {
+        for number in 0..6 {
+            groups.operator.put(format!("u/{number}"), value.clone()).await.unwrap();
+        }
+    };
+    let sent = |now: &StoreStatus| running_moves(now).iter().map(|running| running.sent_bytes).sum::<u64>();
+    groups.wait_until(|now| sent(now) > 0).await;
+    write_all().await;
+    json(first, "range limit 1MiB");
+    let writing = async {
+        loop {
+            write_all().await;
+        }
+    };
+    tokio::select! {
+        _ = groups.wait_until(|now| now.problems.iter().any(|problem| problem.kind == "move-behind")) => {}
+        never = writing => never,
+    }
+    json(first, "range limit 1GiB");
+    let end = groups.wait_until(is_idle).await;
+    assert!(owns(&end, 2, &KeySpan::prefix(b"u/")) && end.problems.is_empty(), "{end:?}");
 }
