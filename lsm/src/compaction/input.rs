@@ -67,7 +67,7 @@ pub struct PickerInput<'a> {
     /// Oldest sequence number that a snapshot or a historical read may use; `None` if all reads use the
     /// newest state.
     pub oldest_snapshot: Option<Seq>,
-    /// True if nothing is being written.
+    /// True if nothing is being written, or the disk has no space for puts.
     pub idle: bool,
     /// Manual compactions.
     pub wanted: &'a [ManualCompaction],

@@ -230,15 +230,20 @@ impl StoreInner {
         let horizon = self.tree.horizon();
         let wanted: Vec<ManualCompaction> =
             compactions.manual_waiters.iter().map(|waiter| waiter.wanted.clone()).collect();
+        let is_starved = self.gc_state.usage_tracker.is_starved();
         let picker_input = PickerInput {
             running: &reservations,
             cursors: &compactions.cursors,
             oldest_snapshot: horizon.oldest(),
-            idle: self.is_idle(),
+            idle: self.is_idle() || is_starved,
             wanted: &wanted,
             ..self.picker_input_at(view, horizon.time())
         };
-        let options = self.tree.options.pick_options();
+        let mut options = self.tree.options.pick_options();
+        if is_starved {
+            // A single tombstone may hide enough for puts to resume.
+            options.garbage_percent = 0;
+        }
         let repair = next_repair(view, &mut compactions.repairs, &reservations);
         let plan = match &repair {
             Some(requested) => Some(repair_plan(requested, &compactions.cursors)),

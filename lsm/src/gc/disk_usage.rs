@@ -189,6 +189,7 @@ pub(crate) struct DiskUsageTracker {
     pub(super) collector: OnceLock<Arc<dyn WorkerHandle>>,
     /// True if the collector has found nothing to do.
     pub(super) is_collector_idle: AtomicBool,
+    is_starved: AtomicBool,
 }
 
 impl DiskUsageTracker {
@@ -234,6 +235,16 @@ impl DiskUsageTracker {
 
     pub(super) fn set_can_free_space(&self, can_free_space: bool) {
         self.can_free_space.store(can_free_space, Ordering::Release);
+    }
+
+    /// Returns true if the disk has no space for puts, and GC knows no garbage. Deletes alone would take too long to fill a
+    /// memtable or level 0, yet they keep the store from being idle.
+    pub(crate) fn is_starved(&self) -> bool {
+        self.is_starved.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_starved(&self, is_starved: bool) {
+        self.is_starved.store(is_starved, Ordering::Release);
     }
 
     pub(crate) fn attach(&self, collector: Arc<dyn WorkerHandle>) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_vfs::{Clock, Latch, Patience, Space, Step, Worker, is_bad_sector, planted_bug};
+use kv_vfs::{Clock, Latch, Patience, Space, Step, Worker, WorkerHandle, is_bad_sector, planted_bug};
 
 use super::decide::{
     Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits, decide,
@@ -40,6 +40,7 @@ const CANCELLED_MAX: u32 = 8;
 pub(crate) struct Collector {
     pub shared: Arc<StoreInner>,
     pub clock: Arc<dyn Clock>,
+    flusher: Arc<dyn WorkerHandle>,
     running: Option<RunningJob>,
     /// Files of a job that has found damage. Each is then collected alone, to find the damaged one.
     suspects: BTreeSet<u64>,
@@ -76,6 +77,7 @@ impl Worker for Collector {
             // Cancel the running job, so that it keeps no files during the pause. Only its copies are lost.
             self.running = None;
             self.shared.gc_state.usage_tracker.set_can_free_space(false);
+            self.shared.gc_state.usage_tracker.set_starved(false);
             // Files also age during the pause, and reports show their ages.
             self.update_file_ages();
             return Step::After(self.shared.tree.options.gc.interval);
@@ -89,8 +91,12 @@ impl Worker for Collector {
 }
 
 impl Collector {
-    pub(crate) fn new(shared: Arc<StoreInner>, clock: Arc<dyn Clock>) -> Self {
-        Self { shared, clock, running: None, suspects: BTreeSet::new() }
+    pub(crate) fn new(
+        shared: Arc<StoreInner>,
+        clock: Arc<dyn Clock>,
+        flusher: Arc<dyn WorkerHandle>,
+    ) -> Self {
+        Self { shared, clock, flusher, running: None, suspects: BTreeSet::new() }
     }
 
     /// Purges the log, drops unneeded segments, and begins the next GC job, if one is worthwhile.
@@ -131,6 +137,14 @@ impl Collector {
             decision.plan.take_if(gains_little);
         }
         usage_tracker.set_can_free_space(decision.plan.is_some() || shared.compactions.lock().is_busy());
+        let space = Space { available: report.footprint.available_bytes, total: u64::MAX };
+        let limits = shared.tree.options.gc_limits(shared.manifest.live_bytes(), space);
+        let is_full = space.available < limits.write_reserve_bytes(gc);
+        usage_tracker.set_starved(is_full && decision.plan.is_none());
+        if usage_tracker.is_starved() {
+            self.flusher.wake();
+            shared.wake_compactors();
+        }
         let Some(plan) = decision.plan else { return Ok(Step::After(gc.interval)) };
         usage_tracker.set_collector_idle(false);
         let mut files = plan.files;

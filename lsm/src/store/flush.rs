@@ -22,6 +22,9 @@ const RETRY: Duration = Duration::from_millis(2);
 /// Delay until the next attempt if the disk was full.
 const NO_ROOM_RETRY: Duration = Duration::from_secs(1);
 
+/// Minimum time between two flushes that look for garbage on a full disk.
+const STARVED_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Number of versions between two reports of progress.
 const PROGRESS_VERSIONS: u64 = 4096;
 
@@ -106,9 +109,11 @@ impl Flusher {
             age_max.is_some_and(|age_max| since.is_none_or(|since| now.saturating_sub(since) >= age_max))
         };
         if let Some(since) = shared.tree.unflushed_since() {
+            let may_hide_garbage = shared.gc_state.usage_tracker.is_starved()
+                && since.is_none_or(|since| since <= last_change && since + STARVED_INTERVAL <= now);
             // `freeze` returns false while an entry is being applied. The store is then not idle, and a later
             // step freezes the memtable if it is old.
-            if (is_quiet || is_old(since)) && self.freeze(now) {
+            if (is_quiet || is_old(since) || may_hide_garbage) && self.freeze(now) {
                 return Step::More;
             }
         } else if is_quiet && let Some(index) = changed {

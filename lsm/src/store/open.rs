@@ -201,8 +201,10 @@ impl Store {
         let deletion_worker = DeletionWorker::new(shared.deletion_pacer.clone(), Box::new(stop_store));
         shared.deletion_pacer.attach(executor.spawn("file-deleter", Box::new(deletion_worker)));
         let stall_timer = executor.spawn("stall-timer", Box::new(StallTimer { shared: shared.clone() }));
-        let collector =
-            executor.spawn("collector", Box::new(Collector::new(shared.clone(), environment.clock.clone())));
+        let collector = executor.spawn(
+            "collector",
+            Box::new(Collector::new(shared.clone(), environment.clock.clone(), flusher.clone())),
+        );
         shared.gc_state.usage_tracker.attach(collector.clone());
         if shared.cold.is_on() {
             shared

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_lsm::gc::{Eligibility, FileDecision, GcOptions, IneligibleReason, Priority, file_usage};
-use kv_lsm::{Db, Environment, Options};
+use kv_lsm::{Db, Environment, Options, ScanRange};
 use kv_manifest::names;
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 
@@ -187,6 +187,33 @@ fn a_full_disk_is_freed_in_pieces() {
     disk.set_space(100 << 20);
     overwrite(&node, 3);
     assert_round(&node, 3);
+}
+
+/// Catches: tombstones that stay in the memtable or in level 0, because puts are refused and the store is never idle.
+#[test]
+fn a_full_disk_is_freed_while_deletes_continue() {
+    let (disk, world) = memory();
+    let gc = GcOptions { reserve_bytes: 4 << 20, ..GcOptions::default() };
+    let Options { log_kept_bytes, segment_bytes, group_bytes_max, .. } = automatic();
+    let node = world
+        .open_with(Options { gc, log_kept_bytes, segment_bytes, group_bytes_max, ..Options::default() })
+        .unwrap();
+    // Among these, the tombstones seem to hide less than `garbage_percent`.
+    node.write(&Vec::from_iter((KEYS..30 * KEYS).map(|number| (key(number), Some("v".into()))))).unwrap();
+    overwrite(&node, 0);
+    node.store.compact_range(&ScanRange::default()).unwrap();
+    // Enough for GC, but not for puts.
+    disk.set_space(6 << 20);
+    advance_seconds(&world, 30);
+    let bytes_before = disk_bytes(&disk);
+    node.write(&Vec::from_iter((10..KEYS).map(|number| (key(number), None)))).unwrap();
+    for number in 0..3 {
+        node.write(&[(key(number), None)]).unwrap();
+        advance_seconds(&world, 1);
+    }
+    assert!(disk_bytes(&disk) < bytes_before * 2 / 3, "{} bytes after {bytes_before}", disk_bytes(&disk));
+    let contents = node.contents();
+    assert!((3..10).all(|number| contents[&key(number)] == of_round(0, number)));
 }
 
 /// An embedded database with automatic GC. All keys are written three times, in a mixed order.
