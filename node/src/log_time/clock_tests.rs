@@ -122,6 +122,7 @@ async fn clock_far_ahead_is_adopted_at_once_on_request() {
     assert!(store.get(b"k", None).unwrap().is_some());
     node.trust_clock().await.unwrap();
     assert_eq!(u64::from(store.log_time()), in_90_days);
+    assert_eq!(node.core().time().to_wall_clock(store.log_time()), in_90_days);
     assert_eq!(store.get(b"k", None).unwrap(), None);
     assert_eq!(node.core().time().problem(1), None);
     node.shutdown().await;

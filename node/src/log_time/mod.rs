@@ -59,7 +59,9 @@ impl Timekeeper {
         }
         self.core.time().trust_clock();
         // This timestamp entry sets log time on all nodes.
-        self.core.write_timestamp().await.map(drop)
+        self.core.write_timestamp().await?;
+        // Clients see times of expiry by the recorded offsets.
+        self.core.time().record_offsets().await.map_err(KvError::Unavailable)
     }
 
     /// Records the clock offsets of this node when they change. While this node leads, also appends timestamp
