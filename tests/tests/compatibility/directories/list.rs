@@ -28,7 +28,8 @@ impl Entry {
     /// Returns true if a node may return this entry for the recorded one.
     pub fn agrees_with(&self, recorded: &Self) -> bool {
         let expires_in_time = match (self.expires_at, recorded.expires_at) {
-            (Some(found), Some(recorded)) => (recorded..=recorded + LATE_MAX).contains(&found),
+            // The node that has shown the recorded time may have rounded it up.
+            (Some(found), Some(recorded)) => (recorded - 1..=recorded + LATE_MAX).contains(&found),
             (found, recorded) => found == recorded,
         };
         expires_in_time && Self { expires_at: recorded.expires_at, ..self.clone() } == *recorded
