@@ -175,12 +175,28 @@ impl Restore {
                 }
             }
             let health = self.client.admin().cluster_health().await.unwrap();
-            if health.problems.is_empty() {
+            if health.problems.is_empty() && self.all_follow().await {
                 return;
             }
             assert!(begun.elapsed() < RECOVERY, "the restored cluster does not become healthy: {health:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+    }
+
+    /// Returns true if all nodes apply new entries. A node that has just started takes a second to report a difference.
+    async fn all_follow(&self) -> bool {
+        let applied = async || {
+            let status = self.client.admin().cluster_status().await.unwrap();
+            Vec::from_iter(status.nodes.iter().map(|node| node.applied))
+        };
+        let before = applied().await;
+        self.client.delete("no such key").await.unwrap();
+        let has_advanced = async {
+            while applied().await.iter().zip(&before).any(|(now, before)| now <= before) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(2), has_advanced).await.is_ok()
     }
 
     /// Replaces a node that has stopped, as its message says. The others must report the same.

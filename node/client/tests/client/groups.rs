@@ -9,7 +9,7 @@ use kv_api::{
     once::{OnceReply, SessionGrant},
     ranges::*,
 };
-use kv_client::{Batch, Error, Scan};
+use kv_client::{Batch, Cause, Error, Scan};
 
 use crate::fake::{Fake, Node};
 
@@ -116,7 +116,7 @@ async fn only_the_map_gives_a_group_a_new_identity() {
     let client = first.client();
     second.fake.0.cluster.lock().unwrap().number += 1;
     first.fake.fail_next([moved()]);
-    assert!(matches!(client.get("b").await, Err(Error::ForeignCluster { .. })));
+    assert_eq!(client.get("b").await.unwrap_err().cause(), Some(Cause::GroupDown));
     share_map(&[&first, &second], 2);
     assert_eq!((client.get("b").await, second.fake.count("get")), (Ok(None), 1));
 }

@@ -264,7 +264,9 @@ fn change(p: &mut ArgumentPools, key: Option<&Bytes>) -> KeyChange {
         2 => KeyChange::Delete { key },
         3 | 4 => KeyChange::Add { key, summand: p.mostly(1).cast_signed() },
         5 | 6 => KeyChange::Add { key: joined, summand: p.mostly(1).cast_signed() },
-        7 | 8 => KeyChange::Touch { key: joined, ttl },
+        7 => KeyChange::Touch { key: joined, ttl },
+        // Other values in parts are soon overwritten.
+        8 => KeyChange::Touch { key: super::UPLOADED.into(), ttl: PutTtl::Never },
         _ => upload_step(p, key, ttl),
     }
 }

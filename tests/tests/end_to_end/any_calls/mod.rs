@@ -41,6 +41,8 @@ use self::tally::{CallTally, outcome_of, start_of};
 
 /// Maximum number of calls in a round.
 const ROUND_CALLS_MAX: u64 = 40_000;
+/// Key that has a value in parts from the start of a round.
+const UPLOADED: &str = "first";
 /// Calls of each run, in eighths of its round, and true if the learner takes part. It makes a write twice as expensive.
 const RUNS: [(u64, bool); 4] = [(3, false), (3, false), (1, true), (1, true)];
 /// Number of calls of the service `Admin` in a run. Many of them read or write all files.
@@ -195,8 +197,8 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
         node.client().add("runs", 1).await.unwrap();
         if run == 1 {
             let content = futures::stream::iter([Ok::<_, std::io::Error>("part".into())]);
-            drop(node.client().upload("first", content).await.unwrap());
-            kv_client::Multipart::begin(&node.client(), "first".into(), Default::default()).await.unwrap();
+            drop(node.client().upload(UPLOADED, content).await.unwrap());
+            kv_client::Multipart::begin(&node.client(), UPLOADED.into(), Default::default()).await.unwrap();
         }
         search.lock().pools.has_ranges = run > 1;
         if run == 2 {
