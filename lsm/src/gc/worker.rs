@@ -137,6 +137,7 @@ impl Collector {
             decision.plan.take_if(gains_little);
         }
         usage_tracker.set_can_free_space(decision.plan.is_some() || shared.compactions.lock().is_busy());
+        // The reserve for writes does not depend on the size of the disk.
         let space = Space { available: report.footprint.available_bytes, total: u64::MAX };
         let limits = shared.tree.options.gc_limits(shared.manifest.live_bytes(), space);
         let is_full = space.available < limits.write_reserve_bytes(gc);

@@ -109,6 +109,7 @@ impl Flusher {
             age_max.is_some_and(|age_max| since.is_none_or(|since| now.saturating_sub(since) >= age_max))
         };
         if let Some(since) = shared.tree.unflushed_since() {
+            // A memtable that began after the last change has no tombstones.
             let may_hide_garbage = shared.gc_state.usage_tracker.is_starved()
                 && since.is_none_or(|since| since <= last_change && since + STARVED_INTERVAL <= now);
             // `freeze` returns false while an entry is being applied. The store is then not idle, and a later

@@ -99,7 +99,7 @@ async fn use_data(data: &Path, mut list: List) {
     check(data);
     let node = with_small_files(Launch::new(data)).start();
     let client = node.client();
-    count_a_long_pause(&client).await;
+    trust_clock_after_long_pause(&client).await;
     read_node(&client).await.assert_is(&list.at(now()), "opened");
     write_node(&client, &mut list).await;
     maintain_and_verify(&client, &node.listen).await;
@@ -166,7 +166,7 @@ async fn send_log_time(client: &Client) {
 }
 
 /// A node that was off for more than 30 days counts this time only if the operator confirms its clock.
-async fn count_a_long_pause(client: &Client) {
+async fn trust_clock_after_long_pause(client: &Client) {
     let status = client.admin().cluster_status().await.unwrap();
     if status.nodes.iter().all(|node| node.log_time + 30 * 86_400 <= now()) {
         client.admin().trust_clock().await.unwrap();
@@ -177,7 +177,7 @@ async fn three_nodes(mut nodes: Cluster, mut list: List) {
     // If the third node led just after it has caught up with the old entries, the pause would not count.
     nodes.launch_all([1, 2]);
     let client = nodes.client();
-    count_a_long_pause(&client).await;
+    trust_clock_after_long_pause(&client).await;
     send_log_time(&client).await;
     nodes.launch(3);
     send_log_time(&client).await;
@@ -364,7 +364,7 @@ async fn cold_files_of_an_earlier_version_still_work() {
         let launch = with_small_files(Launch::new(&data)).setting("cold.url", url);
         let node = if is_moved { launch.arg("--moved") } else { launch }.start();
         assert!(cold_files(&node) >= 4);
-        count_a_long_pause(&node.client()).await;
+        trust_clock_after_long_pause(&node.client()).await;
         read_node(&node.client()).await.assert_is(&list.at(now()), "cold");
         node.kvadmin(["verify", "--cold"]).expect_code(0);
         node.kvadmin(["cold", "recall", "--all"]).expect_code(0);
