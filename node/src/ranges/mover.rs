@@ -240,21 +240,22 @@ impl RangeMover {
             self.links.call(target, CALL_TIME, group_call!(begin(ticket, map, time))).await?;
         let mut copier = RangeCopier::new(group, &self.links, target, ticket);
         self.catch_up(&mut copier).await?;
-        let now = reception.translate(group.raft().log_time().await?);
-        if now.saturating_sub(copier.target_time().await?) > EXPIRY_WAIT_MAX {
-            return Err(KvError::Failed(
-                "the log time of the target has fallen behind during the move".into(),
-            ));
-        }
+        check_expiry_wait(&mut copier, reception.translate(group.raft().log_time().await?)).await?;
         group.update(|record, _| record.advance(ticket, MoveStep::Sending, Some(MoveStep::Frozen))).await?;
         let late = |_| {
             KvError::Failed(format!("the last changes have not reached the target within {FROZEN_MAX:?}"))
         };
-        timeout(FROZEN_MAX, copier.last_round()).await.map_err(late)??;
-        let release_of = |state: &GroupState| RangeRelease {
-            revision: state.revision(),
-            time: copier.has_expiring_keys().then(|| group.store().log_time()),
+        let completing = async {
+            copier.last_round().await?;
+            if !copier.has_expiring_keys() {
+                return Ok(None);
+            }
+            // Log time may have leapt since the first check. Later leaps do not matter: a frozen range answers no reads.
+            let time = group.store().log_time();
+            check_expiry_wait(&mut copier, reception.translate(time)).await.map(|()| Some(time))
         };
+        let time = timeout(FROZEN_MAX, completing).await.map_err(late)??;
+        let release_of = |state: &GroupState| RangeRelease { revision: state.revision(), time };
         if planted_bug::is("accept before the release") {
             let release = release_of(&*group.leading().await?);
             self.links.call(target, CALL_TIME, group_call!(accept(ticket, release, map))).await?;
@@ -281,6 +282,14 @@ impl RangeMover {
             "clients write to the range faster than it moves: raise `kvadmin range limit`".into(),
         ))
     }
+}
+
+/// Fails if the log time of the target is far from `time`. After a release, no group would serve the range until then.
+async fn check_expiry_wait(copier: &mut RangeCopier<'_>, time: LogTime) -> Result<(), KvError> {
+    if time.saturating_sub(copier.target_time().await?) > EXPIRY_WAIT_MAX {
+        return Err(KvError::Failed("the log time of the target has fallen behind during the move".into()));
+    }
+    Ok(())
 }
 
 /// Returns the size of a range, or of its first keys.

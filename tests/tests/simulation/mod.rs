@@ -265,6 +265,13 @@ fn ranges_move_between_groups_under_faults() {
     }
 }
 
+/// Catches: a range that no group serves for hours, because its target waits for the log time of the release.
+#[test]
+fn move_ends_although_log_time_leaps_at_its_frozen_source() {
+    let output = simulate(&["6", "--ranges"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// Catches: a session that a restart, a flush or a snapshot forgets.
 #[test]
 fn write_whose_answer_is_lost_takes_effect_once() {

@@ -423,8 +423,9 @@ impl Cluster {
     }
 
     /// Returns the clocks of a node's machine.
-    pub fn clock(&mut self, id: Host) -> &MachineClock {
-        &self.machine(id).clock
+    #[expect(clippy::expect_used, reason = "`new` creates all machines")]
+    pub fn clock(&self, id: Host) -> &MachineClock {
+        &self.machines.get(&id).expect("a machine of the cluster").clock
     }
 
     /// Returns the disk of a node, to inject faults.

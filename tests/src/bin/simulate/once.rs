@@ -83,7 +83,7 @@ pub async fn count(seed: u64) {
         operator::bring_back_nodes(&mut cluster, &rng).await;
         if rng.one_in(6) {
             counters.allow_unknown();
-            expire_sessions(&mut cluster).await;
+            expire_sessions(&cluster).await;
         }
     }
     end.cancel();
@@ -97,7 +97,7 @@ pub async fn count(seed: u64) {
 }
 
 /// Moves log time two hours ahead.
-pub async fn expire_sessions(cluster: &mut Cluster) {
+pub async fn expire_sessions(cluster: &Cluster) {
     note!("two hours pass");
     let leader = cluster.leader();
     cluster.clock(leader).set_ahead(TWO_HOURS);
@@ -271,7 +271,7 @@ pub async fn lose_answers(seed: u64) {
                 }
                 sleep(Duration::from_secs(20)).await;
             }
-            Meanwhile::TwoHours => expire_sessions(&mut cluster).await,
+            Meanwhile::TwoHours => expire_sessions(&cluster).await,
         }
         cluster.start_all().await;
         check::converge(cluster.running()).await;

@@ -74,11 +74,20 @@ impl SimulatedGroups {
     }
 
     pub fn nodes(&self, group: GroupId) -> Vec<Host> {
-        self.clusters.get(usize::from(group) - 1).expect("a group").nodes()
+        self.cluster(group).nodes()
     }
 
     pub fn leader(&self, group: GroupId) -> Host {
-        self.clusters.get(usize::from(group) - 1).expect("a group").leader()
+        self.cluster(group).leader()
+    }
+
+    /// Advances the log time of a group by hours.
+    pub async fn leap(&self, group: GroupId) {
+        once::expire_sessions(self.cluster(group)).await;
+    }
+
+    fn cluster(&self, group: GroupId) -> &Cluster {
+        self.clusters.get(usize::from(group) - 1).expect("a group")
     }
 
     pub fn owners(&self) -> &OwnerWatch {

@@ -115,7 +115,7 @@ pub async fn move_under_faults(seed: u64) {
     commanding.await.expect("no panic");
     reading.await.expect("no panic");
     let (moves, aborts) = groups.owners().counts();
-    if matches!(flavour, Flavour::Plain | Flavour::HealthyNodes) {
+    if matches!(flavour, Flavour::Plain | Flavour::HealthyNodes | Flavour::ExpiringSessions) {
         MoveRaces::run(seed, &net, &groups, &operator).await;
     }
     operator.place_and_settle().await;

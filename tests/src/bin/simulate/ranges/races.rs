@@ -13,6 +13,7 @@ use kvnode::WorkStage;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::Flavour;
 use super::commands::RangeOperator;
 use super::expiry::follow_expiries;
 use super::groups::SimulatedGroups;
@@ -25,6 +26,7 @@ const RACER: Host = 24;
 const UNIT: &str = "u/f/";
 const COUNTER: &str = "u/f/counter";
 const DELETED: &str = "u/f/deleted";
+const EXPIRING: &str = "u/f/expiring";
 const TARGET: GroupId = 2;
 /// Maximum time for what healed groups do at once.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -45,6 +47,7 @@ impl<'a> MoveRaces<'a> {
         races.move_to(FIRST_GROUP).await;
         let (first, _) = races.add().await;
         match Rng::new(seed, "races").range(0..10) {
+            _ if Flavour::of(seed) == Flavour::ExpiringSessions => races.leap_while_frozen().await,
             0 => races.lose_an_answer().await,
             1 => races.delay_an_attempt().await,
             2 => races.watch_late(first).await,
@@ -147,6 +150,12 @@ impl<'a> MoveRaces<'a> {
             assert!(!(was_frozen && is_frozen() && found.is_ok()), "a frozen range answers a read");
         };
         self.stall_at(MovePhase::Frozen, reading).await;
+    }
+
+    /// Log time leaps at a frozen source. After a release, the target would wait as long for a key to expire.
+    async fn leap_while_frozen(&self) {
+        self.client.put_with_ttl(EXPIRING, "", Duration::from_secs(600)).await.expect("a put");
+        self.stall_at(MovePhase::Frozen, self.groups.leap(FIRST_GROUP)).await;
     }
 
     /// The target hears of an abort before it hears of the move. It must stay free for the next one.
