@@ -156,6 +156,7 @@ impl<'a> MoveRaces<'a> {
     async fn leap_while_frozen(&self) {
         self.client.put_with_ttl(EXPIRING, "", Duration::from_secs(600)).await.expect("a put");
         self.stall_at(MovePhase::Frozen, self.groups.leap(FIRST_GROUP)).await;
+        self.client.delete(EXPIRING).await.expect("a delete");
     }
 
     /// The target hears of an abort before it hears of the move. It must stay free for the next one.
