@@ -284,7 +284,7 @@ impl RangeMover {
     }
 }
 
-/// Fails if the log time of the target is far from `time`. After a release, no group would serve the range until then.
+/// Fails if the log time of the target is far behind `time`. After a release, no group would serve the range until then.
 async fn check_expiry_wait(copier: &mut RangeCopier<'_>, time: LogTime) -> Result<(), KvError> {
     if time.saturating_sub(copier.target_time().await?) > EXPIRY_WAIT_MAX {
         return Err(KvError::Failed("the log time of the target has fallen behind during the move".into()));

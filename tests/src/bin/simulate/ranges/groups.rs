@@ -81,7 +81,7 @@ impl SimulatedGroups {
         self.cluster(group).leader()
     }
 
-    /// Advances the log time of a group by hours.
+    /// Advances the log time of a group by hours, unless the clock of its leader is too far behind.
     pub async fn leap(&self, group: GroupId) {
         once::expire_sessions(self.cluster(group)).await;
     }
