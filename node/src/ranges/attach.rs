@@ -12,7 +12,7 @@ use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports};
-use super::wire::{GroupReport, SharedUsers};
+use super::wire::{GroupReport, ReportDetail, SharedUsers};
 
 /// Distance by which numbers of moves and versions of settings leap, beyond any that the restore has lost.
 const NUMBER_LEAP: u64 = 1 << 20;
@@ -56,10 +56,10 @@ impl<'a> GroupAttacher<'a> {
         self.places.insert(FIRST_GROUP, self.group.place());
         let state = self.group.state().ok_or_else(no_ranges)?;
         let mut recorded = state.record().map.clone();
-        let mut store = StoreReports::collect(self.links, self.placed(&recorded)).await;
+        let mut store = StoreReports::collect(self.links, self.placed(&recorded), ReportDetail::Totals).await;
         if recorded.merge(store.map()) {
             // The others may know more groups, or newer addresses.
-            store = StoreReports::collect(self.links, self.placed(&recorded)).await;
+            store = StoreReports::collect(self.links, self.placed(&recorded), ReportDetail::Totals).await;
         }
         self.check_members(&state, &recorded)?;
         // Copies of all groups are a store of their own, as in a drill.
@@ -187,7 +187,7 @@ impl<'a> GroupAttacher<'a> {
         is_chosen: impl Fn(GroupId, &MappedGroup) -> bool,
     ) -> Result<(), KvError> {
         map.settings.groups.retain(|id, former| is_chosen(*id, former));
-        for (id, report) in StoreReports::collect(self.links, map).await.answers() {
+        for (id, report) in StoreReports::collect(self.links, map, ReportDetail::Totals).await.answers() {
             let addresses = report.place.addresses.join(", ");
             require!(
                 !report.status.is_attached,

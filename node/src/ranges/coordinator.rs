@@ -20,7 +20,7 @@ use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports, problem};
-use super::wire::{GroupTerms, SharedUsers};
+use super::wire::{GroupTerms, ReportDetail, SharedUsers};
 
 /// Pause between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(750);
@@ -55,11 +55,12 @@ impl Coordinator {
     /// Asks all groups for their state. Works on any node.
     pub(super) async fn status(&self) -> Option<StoreStatus> {
         let state = self.group.state()?;
-        let mut store = StoreReports::collect(&self.links, self.group.map(&state)).await;
+        let mut store =
+            StoreReports::collect(&self.links, self.group.map(&state), ReportDetail::Slices).await;
         if store.map().settings.groups.keys().ne(state.record().map.settings.groups.keys())
             && self.group.check_attached(&state).is_ok()
         {
-            store = StoreReports::collect(&self.links, store.map().clone()).await;
+            store = StoreReports::collect(&self.links, store.map().clone(), ReportDetail::Slices).await;
         }
         let mut status = store.into_status(state.record().group);
         if self.group.is_replaced(&state) {
@@ -168,9 +169,9 @@ impl Coordinator {
         self.change(learn).await
     }
 
-    async fn collect(&self) -> Result<StoreReports, KvError> {
+    async fn collect(&self, detail: ReportDetail) -> Result<StoreReports, KvError> {
         let state = self.group.leading().await?;
-        Ok(StoreReports::collect(&self.links, self.group.map(&state)).await)
+        Ok(StoreReports::collect(&self.links, self.group.map(&state), detail).await)
     }
 
     async fn add_group(&self, id: GroupId, address: &str) -> Result<(), KvError> {
@@ -184,7 +185,7 @@ impl Coordinator {
         let new = self.links.call(&any, CALL_TIME, group_call!(describe())).await.map_err(unreachable)?;
         let is_founded = self.group.state().is_some();
         let store = match is_founded {
-            true => self.collect().await?,
+            true => self.collect(ReportDetail::Totals).await?,
             false => StoreReports::new(first_record(0, self.group.place()).map, BTreeMap::new()),
         };
         let known = group_in(store.map(), id).ok().filter(|known| known.cluster.may_be(new.place.cluster));
@@ -214,13 +215,13 @@ impl Coordinator {
     }
 
     async fn remove_group(&self, id: GroupId) -> Result<(), KvError> {
-        let store = self.collect().await?;
+        let store = self.collect(ReportDetail::Totals).await?;
         let Ok(group) = group_in(store.map(), id) else { return Ok(()) };
         check_removal(&store, id)?;
         // Once all others know that it is draining, none starts a move to it.
         self.change(|record| change_settings(record, &RangeCommand::Drain(id, true))).await?;
         self.share(|other| other != id).await.map_err(KvError::Unknown)?;
-        let store = self.collect().await?;
+        let store = self.collect(ReportDetail::Totals).await?;
         check_removal(&store, id)?;
         let remove = |record: &mut GroupRecord| {
             record.map.merge(store.map());
@@ -237,7 +238,7 @@ impl Coordinator {
     }
 
     async fn move_first_part(&self, span: &KeySpan, target: GroupId) -> Result<(), KvError> {
-        let store = self.collect().await?;
+        let store = self.collect(ReportDetail::Totals).await?;
         check_move(store.map(), span, target)?;
         let mut others = store.map().placement().into_iter().filter(|(_, owner)| *owner != target);
         let Some((span, source)) = others.find_map(|(own, owner)| Some((own.overlap(span)?, owner))) else {
@@ -258,7 +259,7 @@ impl Coordinator {
     }
 
     async fn abort_moves(&self) -> Result<(), KvError> {
-        let store = self.collect().await?;
+        let store = self.collect(ReportDetail::Totals).await?;
         let mut moves: Vec<PlannedMove> =
             store.answers().filter_map(|(_, report)| Some(report.status.moving.clone()?.planned)).collect();
         moves.sort_by_key(|planned| store.of(planned.source).is_err());
@@ -284,7 +285,7 @@ impl Coordinator {
     }
 
     async fn round(&self) -> Result<(), KvError> {
-        let mut store = self.collect().await?;
+        let store = self.collect(ReportDetail::Totals).await?;
         self.learn(&store).await?;
         let (state, users_hash) = (self.group.leading().await?, SharedUsers::of(&self.group).await?.hash());
         let is_behind = |id| {
@@ -295,6 +296,10 @@ impl Coordinator {
         if state.record().map.settings.groups.keys().copied().any(is_behind) {
             let _ = self.share(is_behind).await;
         }
+        if store.map().settings.is_paused || store.is_settled() {
+            return Ok(());
+        }
+        let mut store = self.collect(ReportDetail::Slices).await?;
         let held_until = self.turn.lock().await;
         let settings = &store.map().settings;
         let is_current =

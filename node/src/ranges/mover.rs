@@ -19,6 +19,7 @@ use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, in_another_move};
 use super::state::{GroupState, scan_range};
 use super::survey::stored_bytes;
+use super::wire::ReportDetail;
 
 /// Time after which a frozen range is served again.
 const FROZEN_MAX: Duration = Duration::from_secs(5);
@@ -61,9 +62,12 @@ impl RangeMover {
         {
             self.cancel_again(earlier, &map).await?;
         }
-        let known = map.stamp();
-        let reported =
-            self.links.call(group_in(&map, planned.target)?, CALL_TIME / 2, group_call!(report(known)));
+        let (known, detail) = (map.stamp(), ReportDetail::Totals);
+        let reported = self.links.call(
+            group_in(&map, planned.target)?,
+            CALL_TIME / 2,
+            group_call!(report(known, detail)),
+        );
         let target = reported.await?.status;
         if target.moving.is_some() {
             return Err(in_another_move(planned.target));

@@ -41,6 +41,15 @@ impl IdleGroup<'_> {
         self.live / self.capacity
     }
 
+    fn is_fuller_than(&self, target: &Self) -> bool {
+        self.used() - target.used() > USE_DIFFERENCE_MAX
+    }
+
+    fn is_busier_than(&self, target: &Self) -> bool {
+        let writes = self.report.lasting_writes;
+        writes >= BUSY_WRITES_MIN && writes / 2 >= target.report.status.writes_per_second
+    }
+
     /// Returns the bytes below which a move to this group must stay.
     fn space(&self) -> u64 {
         self.report.status.free_bytes / 10 * 9
@@ -75,35 +84,25 @@ struct Planner<'a> {
     idle: Vec<IdleGroup<'a>>,
 }
 
-pub(super) fn plan(
-    settings: &StoreSettings,
-    reports: &BTreeMap<GroupId, Result<GroupReport, String>>,
-) -> MovePlan {
-    let (mut plan, mut idle) = (MovePlan::default(), Vec::new());
-    for (&id, group) in &settings.groups {
-        let why = match reports.get(&id) {
-            None | Some(Err(_)) => "does not answer",
-            Some(Ok(report)) if !report.status.is_attached => "is not attached",
-            Some(Ok(report)) if report.status.moving.is_some() => "takes part in a move",
-            Some(Ok(report)) => match report.status.live_bytes {
-                None => "counts its keys",
-                Some(live) => {
-                    let capacity = report.status.capacity_bytes.max(1) as f64;
-                    idle.push(IdleGroup {
-                        id,
-                        report,
-                        live: live as f64,
-                        capacity,
-                        is_draining: group.is_draining,
-                    });
-                    continue;
-                }
-            },
-        };
-        plan.reasons.push(format!("group {id} {why}"));
-    }
-    idle.sort_by(|a, b| a.used().total_cmp(&b.used()));
-    let (planner, obstacles) = (Planner { settings, idle }, &mut plan.obstacles);
+type Reports = BTreeMap<GroupId, Result<GroupReport, String>>;
+
+/// Returns true if [`plan`] finds no move, whatever the slices are.
+pub(super) fn is_settled(settings: &StoreSettings, reports: &Reports) -> bool {
+    let has_pin_of = |source: &IdleGroup<'_>, target| {
+        let mut pins = settings.pins.iter().filter(|(_, group)| *group == target);
+        pins.any(|(prefix, _)| source.report.status.owned.within(&KeySpan::prefix(prefix)).next().is_some())
+    };
+    !Planner::new(settings, reports, &mut Vec::new()).pairs().any(|(source, target)| {
+        has_pin_of(source, target.id)
+            || source.is_draining && !source.report.status.owned.is_empty()
+            || source.is_fuller_than(target)
+            || source.is_busier_than(target)
+    })
+}
+
+pub(super) fn plan(settings: &StoreSettings, reports: &Reports) -> MovePlan {
+    let mut plan = MovePlan::default();
+    let (planner, obstacles) = (Planner::new(settings, reports, &mut plan.reasons), &mut plan.obstacles);
     let found = (planner.for_pins(obstacles).or_else(|| planner.for_drains(obstacles)))
         .or_else(|| planner.for_bytes(obstacles))
         .or_else(|| planner.for_writes());
@@ -129,6 +128,35 @@ pub(super) fn plan(
 type Choice = Option<(PlannedMove, String)>;
 
 impl<'a> Planner<'a> {
+    /// Adds a reason for each group that cannot begin a move.
+    fn new(settings: &'a StoreSettings, reports: &'a Reports, reasons: &mut Vec<String>) -> Self {
+        let mut idle = Vec::new();
+        for (&id, group) in &settings.groups {
+            let why = match reports.get(&id) {
+                None | Some(Err(_)) => "does not answer",
+                Some(Ok(report)) if !report.status.is_attached => "is not attached",
+                Some(Ok(report)) if report.status.moving.is_some() => "takes part in a move",
+                Some(Ok(report)) => match report.status.live_bytes {
+                    None => "counts its keys",
+                    Some(live) => {
+                        let capacity = report.status.capacity_bytes.max(1) as f64;
+                        idle.push(IdleGroup {
+                            id,
+                            report,
+                            live: live as f64,
+                            capacity,
+                            is_draining: group.is_draining,
+                        });
+                        continue;
+                    }
+                },
+            };
+            reasons.push(format!("group {id} {why}"));
+        }
+        idle.sort_by(|a, b| a.used().total_cmp(&b.used()));
+        Self { settings, idle }
+    }
+
     /// Returns sources and targets: first the fullest group with the emptiest one.
     fn pairs(&self) -> impl Iterator<Item = (&IdleGroup<'a>, &IdleGroup<'a>)> {
         let pairs =
@@ -174,8 +202,7 @@ impl<'a> Planner<'a> {
     }
 
     fn for_bytes(&self, obstacles: &mut Vec<String>) -> Choice {
-        let uneven =
-            || self.pairs().filter(|(source, target)| source.used() - target.used() > USE_DIFFERENCE_MAX);
+        let uneven = || self.pairs().filter(|(source, target)| source.is_fuller_than(target));
         let uses = |source: &IdleGroup<'_>, target: &IdleGroup<'_>| {
             let (high, low) = (100.0 * source.used(), 100.0 * target.used());
             format!(
@@ -221,11 +248,8 @@ impl<'a> Planner<'a> {
     }
 
     fn for_writes(&self) -> Choice {
-        self.pairs().find_map(|(source, target)| {
+        self.pairs().filter(|(source, target)| source.is_busier_than(target)).find_map(|(source, target)| {
             let (high, low) = (source.report.lasting_writes, target.report.status.writes_per_second);
-            if high < BUSY_WRITES_MIN || high / 2 < low {
-                return None;
-            }
             let (emptiest, fullest) = (self.idle.first()?.used(), self.idle.last()?.used());
             let room = (emptiest + USE_DIFFERENCE_MAX - target.used()) * target.capacity;
             let spare = (source.used() + USE_DIFFERENCE_MAX - fullest) * source.capacity;

@@ -45,14 +45,22 @@ impl Fleet {
         GroupReport { status, slices: slices.collect(), lasting_writes: writes, ..GroupReport::default() }
     }
 
+    fn reports(&self) -> Reports {
+        self.settings.groups.keys().map(|id| (*id, Ok(self.report(*id)))).collect()
+    }
+
+    fn is_settled(&self) -> bool {
+        let mut totals = self.reports();
+        totals.values_mut().flatten().for_each(|report| report.slices.clear());
+        is_settled(&self.settings, &totals)
+    }
+
     /// Runs the planned moves. Returns the plan without one.
     fn settle(&mut self) -> MovePlan {
         for _ in 0..100 {
-            let plan = plan(
-                &self.settings,
-                &self.settings.groups.keys().map(|id| (*id, Ok(self.report(*id)))).collect(),
-            );
+            let plan = plan(&self.settings, &self.reports());
             let Some(PlannedMove { span, source, target }) = plan.next else { return plan };
+            assert!(!self.is_settled(), "the totals hide this move: {:?}", plan.reasons);
             for (_, unit) in self.units.iter_mut().enumerate().filter(|(at, _)| span.covers(&span_of(*at))) {
                 assert_eq!(std::mem::replace(&mut unit.2, target), source);
             }
@@ -88,6 +96,19 @@ fn pins_come_before_the_balance_and_drains_take_all() {
     fleet.settings.groups.get_mut(&2).unwrap().is_draining = true;
     fleet.settle();
     assert!(fleet.report(2).status.owned.is_empty());
+}
+
+/// Catches: a pin or a drain that an even store ignores; slices in each round after they are served.
+#[test]
+fn served_pins_and_drains_need_no_slices() {
+    let mut fleet = Fleet::new(&[1_000; 3], [(10, 0); 3]);
+    assert!(fleet.is_settled());
+    fleet.settings.pins.push((span_of(0).from, 3));
+    fleet.settle();
+    assert!(fleet.is_settled() && fleet.units[0].2 == 3);
+    fleet.settings.groups.get_mut(&1).unwrap().is_draining = true;
+    fleet.settle();
+    assert!(fleet.is_settled() && fleet.report(1).status.owned.is_empty());
 }
 
 #[test]

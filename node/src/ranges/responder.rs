@@ -16,7 +16,9 @@ use super::mover::RangeMover;
 use super::receiver::RangeReceiver;
 use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
 use super::survey::Surveyor;
-use super::wire::{ClusterDescription, GroupPeer, GroupReport, GroupTerms, MovedVersion, SharedUsers};
+use super::wire::{
+    ClusterDescription, GroupPeer, GroupReport, GroupTerms, MovedVersion, ReportDetail, SharedUsers,
+};
 
 /// Implementation of [`GroupPeer`].
 #[derive(Clone)]
@@ -86,7 +88,7 @@ impl GroupPeer for GroupResponder {
         Ok(self.group.place())
     }
 
-    async fn report(self, _: Context, known: MapStamp) -> Result<GroupReport, KvError> {
+    async fn report(self, _: Context, known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError> {
         let state = self.group.newest().await?.ok_or_else(no_ranges)?;
         let GroupRecord { map, claim, .. } = state.record();
         Ok(GroupReport {
@@ -96,7 +98,7 @@ impl GroupPeer for GroupResponder {
             claim_number: claim.number,
             stamp: map.stamp(),
             map: map.is_newer_than(&known).then(|| map.clone()),
-            ..self.surveyor.report(&state)
+            ..self.surveyor.report(&state, detail)
         })
     }
 

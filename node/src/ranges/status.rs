@@ -11,8 +11,8 @@ use kv_api::ranges::{
 
 use super::commands::group_in;
 use super::links::{GroupLinks, group_call};
-use super::planner::{MovePlan, plan};
-use super::wire::GroupReport;
+use super::planner::{MovePlan, is_settled, plan};
+use super::wire::{GroupReport, ReportDetail};
 
 /// Time in which a group must answer.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(2);
@@ -36,10 +36,10 @@ impl StoreReports {
     }
 
     /// Asks all groups of a map.
-    pub(super) async fn collect(links: &GroupLinks, map: StoreMap) -> Self {
+    pub(super) async fn collect(links: &GroupLinks, map: StoreMap, detail: ReportDetail) -> Self {
         let known = &map.stamp();
         let ask = |(id, group): (GroupId, MappedGroup)| async move {
-            let report = links.call(&group, REPORT_TIME, group_call!(report(known))).await;
+            let report = links.call(&group, REPORT_TIME, group_call!(report(known, detail))).await;
             (
                 id,
                 report.map_err(
@@ -72,6 +72,11 @@ impl StoreReports {
         self.reports.remove(&id);
     }
 
+    pub(super) fn is_settled(&self) -> bool {
+        is_settled(&self.map.settings, &self.reports)
+    }
+
+    /// Needs [`ReportDetail::Slices`].
     pub(super) fn plan(&self) -> MovePlan {
         plan(&self.map.settings, &self.reports)
     }

@@ -23,7 +23,7 @@ pub(crate) trait GroupPeer {
     /// Makes an empty cluster a group of this store. Returns its place.
     async fn enroll(group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError>;
     /// Returns the state of the group.
-    async fn report(known: MapStamp) -> Result<GroupReport, KvError>;
+    async fn report(known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError>;
     /// Tells the map, and perhaps the users.
     async fn share(map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError>;
     /// Gives the group its claim in this map, unless it has changed its part in moves since it has reported `before`.
@@ -71,6 +71,15 @@ pub(crate) struct ClusterDescription {
     pub member_of: Option<(u64, GroupId)>,
     /// True if it has keys, or owns a range.
     pub has_keys: bool,
+}
+
+/// How much of a [`GroupReport`] the caller needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ReportDetail {
+    /// All but the slices, which are most of its bytes.
+    Totals,
+    /// All, for a plan. The group then counts its keys sooner.
+    Slices,
 }
 
 /// State of a group.
