@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use kv_api::ranges::{GroupId, GroupStatus, KeySpan, RangeCommand, StoreStatus};
 use kv_client::{Bytes, Cause, Client, Scan};
@@ -18,7 +19,7 @@ use rand::{RngCore as _, SeedableRng as _};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Groups, client_of, is_idle, new_cluster, owns};
+use super::{Groups, is_idle, new_cluster, owns};
 
 const RULE: &str = "data/";
 const MIB: u64 = 1 << 20;
@@ -181,45 +182,47 @@ async fn longest_put(client: Client, end: CancellationToken) -> Duration {
 
 /// Prints the processor time of all nodes for each call. Catches: work that one group does for the calls of the others.
 ///
-/// Processes that share processors slow each other down. So the same load also goes to as many separate stores without
-/// ranges. `KV_CALLS`, `KV_RUNS` and `KV_VALUE_BYTES` set the load.
+/// Processes that share processors slow each other down. So besides one store of 1 to 8 groups, eight nodes form stores of
+/// each size. Each run starts new nodes. `KV_CALLS`, `KV_RUNS` and `KV_VALUE_BYTES` set the load.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement"]
 async fn each_group_does_its_share_of_an_even_load() {
-    let calls = number_from_env("KV_CALLS", 4_000);
+    let calls = number_from_env("KV_CALLS", 8_000);
     let values = Values::new(number_from_env("KV_VALUE_BYTES", 4 << 10));
-    let mut is_even = true;
-    for count in [1, 2, 4, 8] {
-        let (joined, apart) = (evenly_divided(count).await, Groups::apart(count, 1, |_, cluster| cluster));
-        let stores = [
-            ("groups", &joined, vec![joined.client()]),
-            ("separate stores", &apart, apart.clusters.values().map(client_of).collect()),
-        ];
-        // The seconds of each node in each run.
-        let mut runs: BTreeMap<_, Vec<Vec<f64>>> = BTreeMap::new();
-        for kind in ["put", "get"].repeat(number_from_env("KV_RUNS", 5) as usize) {
-            for (name, groups, clients) in &stores {
-                let times =
-                    || (1..=count).map(|group| files::processor_time(groups.node(group).process.id()));
-                let before = Vec::from_iter(times());
-                for (number, client) in (0..calls).zip(clients.iter().cycle()) {
+    let layouts = [(1, 1), (1, 2), (1, 4), (1, 8), (2, 4), (4, 2), (8, 1)];
+    // The microseconds of each node for a call, in each run.
+    let mut runs: BTreeMap<_, Vec<Vec<f64>>> = BTreeMap::new();
+    for (count, groups) in layouts.repeat(number_from_env("KV_RUNS", 5) as usize) {
+        let stores = join_all((0..count).map(|_| evenly_divided(groups))).await;
+        let clients = Vec::from_iter(stores.iter().map(Groups::client));
+        let nodes = || stores.iter().flat_map(|store| (1..=groups).map(|group| store.node(group)));
+        let times = || nodes().map(|node| files::processor_time(node.process.id()));
+        let loads = [("one caller", 1, calls), ("16 callers per node", 16 * nodes().count(), 4 * calls)];
+        for (load, callers, calls) in loads {
+            for kind in ["put", "get"] {
+                let call = async |turn: u64| {
+                    let (client, number) = (&clients[(turn % count) as usize], turn / count);
                     match kind {
                         "put" => values.write(client, number..=number, 1).await,
                         _ => values.verify(client, number..=number, 1).await,
                     }
-                }
-                let spent = times().zip(before).map(|(after, before)| (after - before).as_secs_f64());
-                runs.entry((kind, name)).or_default().push(spent.collect());
+                };
+                let before = Vec::from_iter(times());
+                stream::iter(0..calls).for_each_concurrent(callers, call).await;
+                let spent = times().zip(before).map(|(after, before)| (after - before).as_micros() as f64);
+                let run = spent.map(|micros| micros / calls as f64).collect();
+                runs.entry((load, kind, count, groups)).or_default().push(run);
             }
         }
-        for ((kind, name), runs) in runs {
-            let micros = Vec::from_iter(runs.iter().map(|run| 1e6 * run.iter().sum::<f64>() / calls as f64));
-            let total: f64 = runs.iter().flatten().sum();
-            let share = |group: usize| 100.0 * runs.iter().map(|run| run[group]).sum::<f64>() / total;
-            let shares = Vec::from_iter((0..count.into()).map(share));
-            println!("{count} {name}: {micros:.0?} µs for each {kind}; shares {shares:.1?} %");
-            is_even &= shares.iter().all(|share| (50.0..150.0).contains(&(share * f64::from(count))));
-        }
+    }
+    let mut is_even = true;
+    for ((load, kind, count, groups), runs) in runs {
+        let (micros, nodes) = (Vec::from_iter(runs.iter().map(|run| run.iter().sum::<f64>())), runs[0].len());
+        let total: f64 = micros.iter().sum();
+        let share = |node: usize| 100.0 * runs.iter().map(|run| run[node]).sum::<f64>() / total;
+        let shares = Vec::from_iter((0..nodes).map(share));
+        println!("{load}, {count} x {groups} groups: {micros:.0?} µs for each {kind}; shares {shares:.1?} %");
+        is_even &= shares.iter().all(|share| (50.0..150.0).contains(&(share * nodes as f64)));
     }
     assert!(is_even);
 }
@@ -233,5 +236,6 @@ async fn evenly_divided(count: GroupId) -> Groups {
         let from = format!("{RULE}{:x}", 16 / count * (group - 1)).into();
         groups.move_to(KeySpan { from, ..KeySpan::prefix(RULE.as_bytes()) }, group).await;
     }
+    groups.change(RangeCommand::Pause(false)).await;
     groups
 }
