@@ -268,8 +268,14 @@ fn ranges_move_between_groups_under_faults() {
 /// Catches: a range that no group serves for hours, because its target waits for the log time of the release.
 #[test]
 fn move_ends_although_log_time_leaps_at_its_frozen_source() {
-    let output = simulate(&["6", "--ranges"]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    // With some seeds, the move ends before the leap.
+    let is_aborted = |seed| {
+        let output = simulate(&[seed, "--ranges", "--show"]);
+        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+            .contains(r#""u/f/" to group 2 is aborted why="the log time of the target"#)
+    };
+    assert!(["6", "16", "26", "36"].into_iter().any(is_aborted), "no leap has hit a frozen source");
 }
 
 /// Catches: a session that a restart, a flush or a snapshot forgets.
