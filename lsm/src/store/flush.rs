@@ -22,8 +22,11 @@ const RETRY: Duration = Duration::from_millis(2);
 /// Delay until the next attempt if the disk was full.
 const NO_ROOM_RETRY: Duration = Duration::from_secs(1);
 
-/// Minimum time between two flushes that look for garbage on a full disk.
-const STARVED_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two flushes that look for garbage on a full disk, in seconds: at least, and at most.
+const STARVED_SECONDS: (u64, u64) = (1, 60);
+
+/// Bytes of tables for each of these seconds. The compactions after such a flush may rewrite all tables, and free nothing.
+const STARVED_BYTES_PER_SECOND: u64 = 1 << 20;
 
 /// Number of versions between two reports of progress.
 const PROGRESS_VERSIONS: u64 = 4096;
@@ -111,7 +114,7 @@ impl Flusher {
         if let Some(since) = shared.tree.unflushed_since() {
             // A memtable that began after the last change has no tombstones.
             let may_hide_garbage = shared.gc_state.usage_tracker.is_starved()
-                && since.is_none_or(|since| since <= last_change && since + STARVED_INTERVAL <= now);
+                && since.is_none_or(|since| since <= last_change && since + self.starved_interval() <= now);
             // `freeze` returns false while an entry is being applied. The store is then not idle, and a later
             // step freezes the memtable if it is old.
             if (is_quiet || is_old(since) || may_hide_garbage) && self.freeze(now) {
@@ -130,6 +133,13 @@ impl Flusher {
         let next_check = if is_quiet { options.idle_after } else { until_quiet };
         // Checks twice within `age_max`, so that no memtable becomes much older.
         Step::After(age_max.map_or(next_check, |age_max| next_check.min(age_max / 2)))
+    }
+
+    fn starved_interval(&self) -> Duration {
+        let view = self.shared.tree.view();
+        let bytes: u64 =
+            view.tables.levels.iter().flat_map(|level| level.iter()).map(|table| table.meta.bytes).sum();
+        Duration::from_secs((bytes / STARVED_BYTES_PER_SECOND).clamp(STARVED_SECONDS.0, STARVED_SECONDS.1))
     }
 
     fn freeze(&self, now: Duration) -> bool {

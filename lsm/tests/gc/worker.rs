@@ -216,6 +216,28 @@ fn a_full_disk_is_freed_while_deletes_continue() {
     assert!((3..10).all(|number| contents[&key(number)] == of_round(0, number)));
 }
 
+/// Catches: all tables rewritten each second for a trickle of deletes that free next to nothing.
+#[test]
+fn deletes_on_a_full_disk_rewrite_large_tables_rarely() {
+    let (disk, world) = memory();
+    let gc = GcOptions { reserve_bytes: 64 << 20, ..GcOptions::default() };
+    let node = world.open_with(Options { gc, ..Options::default() }).unwrap();
+    // Short enough to stay in the tables: 5 MiB.
+    node.write(&Vec::from_iter((0..6_000).map(|number| (key(number), Some(value(2 * number, 900))))))
+        .unwrap();
+    node.store.compact_range(&ScanRange::default()).unwrap();
+    disk.set_space(32 << 20);
+    advance_seconds(&world, 30);
+    let written_mib = || node.store.stats().unwrap().compactions.written_bytes >> 20;
+    let before = written_mib();
+    for number in 0..20 {
+        node.write(&[(key(number), None), (key(5_999 - number), None)]).unwrap();
+        advance_seconds(&world, 1);
+    }
+    let mib = written_mib() - before;
+    assert!((5..=25).contains(&mib), "{mib} MiB in 20 s");
+}
+
 /// An embedded database with automatic GC. All keys are written three times, in a mixed order.
 #[test]
 fn an_embedded_database_collects_garbage_automatically() {
