@@ -313,12 +313,20 @@ impl Coordinator {
         }
     }
 
-    /// Returns the next move of a source whose last one has not failed lately.
+    /// Returns the next move that rests on recent counts, of a source whose last one has not failed lately.
     fn next_move(&self, store: &mut StoreReports) -> Option<PlannedMove> {
         let mut attempts = self.attempts.lock();
         loop {
             let plan = store.plan();
             let PlannedMove { span, source, target } = plan.next.as_ref()?;
+            if let Some(old) = [*source, *target]
+                .into_iter()
+                .find(|id| store.of(*id).is_ok_and(|report| report.has_old_count))
+            {
+                // It counts now, because it was asked for slices.
+                store.leave_out(old);
+                continue;
+            }
             let basis = (store.of(*source).ok()?.claim_number, store.map().settings.version);
             let failed = attempts.get(source).filter(|last| last.basis == basis);
             if failed.is_some_and(|last| last.at.elapsed() < last.wait) {

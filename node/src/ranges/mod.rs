@@ -5,6 +5,7 @@ mod cleaner;
 mod commands;
 mod coordinator;
 mod copier;
+mod count_schedule;
 mod fence;
 mod gate;
 mod group;

@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::commands::CUT_BYTES_MAX;
+use super::count_schedule::CountSchedule;
 use super::gate::RangeGate;
 use super::group::OwnGroup;
 use super::state::{GroupState, cut_at, scan_range};
@@ -23,12 +23,6 @@ use super::wire::{GroupReport, KeySlice, ReportDetail};
 
 /// Maximum number of cuts that a group offers, besides those at the bounds of ranges, rules and pins.
 const CUTS_MAX: usize = 512;
-/// Pause after a count: at least this time, and this multiple of its duration.
-const COUNT_PAUSE: (Duration, u32) = (Duration::from_secs(1), 50);
-/// Factor by which the pause is longer while no plan is made, and the free space hardly changes.
-const CALM_FACTOR: u32 = 10;
-/// Share of the disk by which the free space must change for the short pause.
-const SHIFT_SHARE: u64 = 100;
 /// Number of changes that show where the writes go.
 const SAMPLED_CHANGES: usize = 4096;
 /// Length and number of the periods over which the rate of writes is known.
@@ -41,8 +35,7 @@ pub(super) struct Surveyor {
     group: Arc<OwnGroup>,
     gate: Arc<RangeGate>,
     last: Mutex<Option<Arc<KeySurvey>>>,
-    /// True if a caller has asked for slices since the last count began.
-    is_wanted: AtomicBool,
+    schedule: Mutex<CountSchedule>,
     /// Changes per second in the last periods since the last move.
     rates: Mutex<VecDeque<u64>>,
 }
@@ -55,25 +48,6 @@ struct KeySurvey {
     live_bytes: u64,
     capacity_bytes: u64,
     slices: Vec<KeySlice>,
-}
-
-/// Decides when changed keys are counted again. A count reads all tables, however few keys have changed.
-struct CountPause {
-    began: Instant,
-    short: Duration,
-    /// Free space before the count.
-    free_bytes: u64,
-}
-
-impl CountPause {
-    fn after(count: Duration, free_bytes: u64) -> Self {
-        Self { began: Instant::now(), short: COUNT_PAUSE.0.max(count * COUNT_PAUSE.1), free_bytes }
-    }
-
-    fn is_over(&self, is_wanted: bool, free_bytes: u64, capacity_bytes: u64) -> bool {
-        let is_calm = !is_wanted && free_bytes.abs_diff(self.free_bytes) < capacity_bytes / SHIFT_SHARE;
-        self.began.elapsed() >= if is_calm { self.short * CALM_FACTOR } else { self.short }
-    }
 }
 
 /// Term of the leader, number of the claim, and version of the settings.
@@ -93,7 +67,7 @@ pub(super) fn stored_bytes(version: &KeptVersion<'_>) -> u64 {
 
 impl Surveyor {
     pub(super) fn new(group: Arc<OwnGroup>, gate: Arc<RangeGate>) -> Self {
-        Self { group, gate, last: Mutex::default(), is_wanted: false.into(), rates: Mutex::default() }
+        Self { group, gate, last: Mutex::default(), schedule: Mutex::default(), rates: Mutex::default() }
     }
 
     fn basis(&self, state: &GroupState) -> SurveyBasis {
@@ -106,8 +80,7 @@ impl Surveyor {
 
     /// Runs until aborted.
     pub(super) async fn run(&self) {
-        let (mut pause, mut period, mut last_basis) =
-            (CountPause::after(Duration::ZERO, 0), (Instant::now(), 0), None);
+        let (mut period, mut last_basis) = ((Instant::now(), 0), None);
         loop {
             let state = self.group.next_turn().await;
             let (basis, now, changes) = (self.basis(&state), Instant::now(), self.gate.changes());
@@ -121,14 +94,13 @@ impl Surveyor {
             let last = self.last.lock().clone().filter(|last| last.basis == basis);
             let (before, capacity_bytes) = last.map_or((0, 0), |last| (last.position, last.capacity_bytes));
             let (free_bytes, _) = self.group.disk().bytes();
-            let is_due = pause.is_over(self.is_wanted.load(Relaxed), free_bytes, capacity_bytes);
-            if is_new || is_due && before != self.group.store().newest_revision() {
-                self.is_wanted.store(false, Relaxed);
+            let has_changed = before != self.group.store().newest_revision();
+            if is_new || has_changed && self.schedule.lock().note_changes(free_bytes, capacity_bytes) {
                 match self.group.read(move |store| survey(store, &state, basis, before)).await {
                     Ok(survey) => *self.last.lock() = Some(Arc::new(survey)),
                     Err(error) => tracing::debug!(%error, "the keys of this group are not counted"),
                 }
-                pause = CountPause::after(now.elapsed(), free_bytes);
+                self.schedule.lock().note_count(now.elapsed(), free_bytes);
             }
         }
     }
@@ -136,7 +108,11 @@ impl Surveyor {
     /// Returns the figures of the group.
     pub(super) fn report(&self, state: &GroupState, detail: ReportDetail) -> GroupReport {
         let wants_slices = detail == ReportDetail::Slices;
-        self.is_wanted.fetch_or(wants_slices, Relaxed);
+        if wants_slices {
+            self.schedule.lock().note_plan();
+        }
+        // Before the result is read, because a count may end meanwhile.
+        let has_old_count = self.schedule.lock().is_postponed();
         let (group, record, rates) = (&*self.group, state.record(), self.rates.lock().clone());
         let last = self.last.lock().clone();
         let survey = last.as_ref().filter(|last| last.basis == self.basis(state));
@@ -169,6 +145,7 @@ impl Surveyor {
         };
         GroupReport {
             status,
+            has_old_count,
             slices: survey.filter(|_| wants_slices).map(|survey| survey.slices.clone()).unwrap_or_default(),
             lasting_writes: rates.iter().copied().min().filter(|_| rates.len() == PERIODS.1).unwrap_or(0),
             ..GroupReport::default()
@@ -291,18 +268,6 @@ fn cut_between(rule: &UnitRule, before: &[u8], key: &[u8]) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Catches: a pass over all tables each second for a trickle of writes; a filling disk that the planner sees late.
-    #[tokio::test(start_paused = true)]
-    async fn keys_are_counted_sooner_for_a_plan_or_a_changed_disk() {
-        let pause = CountPause::after(Duration::from_millis(100), 500);
-        let cases = [(false, 509), (true, 500), (false, 490), (false, 510)];
-        let urgent = [false, true, true, true];
-        for (seconds, expected) in [(4, [false; 4]), (1, urgent), (44, urgent), (1, [true; 4])] {
-            tokio::time::advance(Duration::from_secs(seconds)).await;
-            assert_eq!(cases.map(|(is_wanted, free)| pause.is_over(is_wanted, free, 1_000)), expected);
-        }
-    }
 
     /// Catches: a cut within a unit, keys in no slice, or a report that grows with the number of keys.
     #[test]

@@ -93,6 +93,8 @@ pub(crate) struct GroupReport {
     /// Its map, if that has anything new for the caller.
     pub map: Option<StoreMap>,
     pub users_hash: u64,
+    /// True if live bytes and slices are too old for a move.
+    pub has_old_count: bool,
     /// The keys that can move, in ascending order.
     pub slices: Vec<KeySlice>,
     /// Lowest rate of changes per second during the last minutes; 0 soon after a move.
