@@ -313,7 +313,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the next move that rests on recent counts, of a source whose last one has not failed lately.
+    /// Returns the next move. Skips groups with an old count, and sources whose last move has failed lately.
     fn next_move(&self, store: &mut StoreReports) -> Option<PlannedMove> {
         let mut attempts = self.attempts.lock();
         loop {

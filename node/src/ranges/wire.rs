@@ -73,7 +73,7 @@ pub(crate) struct ClusterDescription {
     pub has_keys: bool,
 }
 
-/// How much of a [`GroupReport`] the caller needs.
+/// Parts of a [`GroupReport`] that the caller needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ReportDetail {
     /// All but the slices, which are most of its bytes.
