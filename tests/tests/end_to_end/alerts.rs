@@ -334,9 +334,9 @@ fn clock(dir: &Path) -> Vec<Case> {
 fn cluster(dir: &Path) -> Vec<Case> {
     let mut cluster = Cluster::linked(dir, Path::new(env!("CARGO_BIN_EXE_faulty_node"))).start();
     let healthy = |cluster: &Cluster| read_until(|| Samples::of_cluster(cluster), Samples::are_healthy);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let find_leader = |cluster: &Cluster| {
-        let leads = |node: &Node| node.http_get("/metrics").1.contains("\nkvnode_raft_is_leader 1\n");
-        cluster.nodes.iter().find(|(_, node)| leads(node)).map(|(id, _)| *id).unwrap()
+        runtime.block_on(async { tokio::time::timeout(PATIENCE, cluster.leader()).await.unwrap() })
     };
     let mut cases = Vec::new();
 
@@ -474,7 +474,8 @@ fn object_storage(dir: &Path) -> Vec<Case> {
         let now = read_until(read, |now| now.sum(ALONE, &format!("kvnode_problem{{kind=\"{kind}\"")) == 1.0);
         Case { alert, nodes: vec![ALONE], minutes: 5, seen: vec![before.clone(), now] }
     };
-    files::remove_dir(&store);
+    // In one step, because the node may still write there.
+    cold::rename(&store, &dir.join("unmounted"));
     let fails = case("KvnodeColdStorageFails", "cold-denied");
     files::make_dir(&store, 0o700);
     vec![fails, case("KvnodeColdObjects", "cold-lost")]

@@ -124,7 +124,7 @@ fn offline(args: &[&str]) -> kv_tests::ProcessResult {
     kvadmin(NO_NODE, ["-o", "json"].iter().chain(args))
 }
 
-fn rename(from: &Path, to: &Path) {
+pub(crate) fn rename(from: &Path, to: &Path) {
     assert!(Command::new("mv").arg(from).arg(to).status().unwrap().success());
 }
 
