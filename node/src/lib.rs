@@ -12,6 +12,9 @@ pub mod config;
 pub mod datadir;
 pub mod disk;
 mod gateway;
+#[cfg(test)]
+#[path = "../api/tests/wire/golden/frames.rs"]
+mod golden_frames;
 mod healing;
 pub mod http;
 mod identity;

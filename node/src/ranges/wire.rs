@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{MoveTicket, RangeRelease, Reception};
 
+#[cfg(test)]
+mod golden;
+
 /// Service for the nodes of other groups.
 pub(crate) const GROUPS: Service = Service(Service::PEER_FIRST.0 + 6);
 /// Maximum number of versions in a page. Each becomes up to three operations.

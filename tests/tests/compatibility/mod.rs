@@ -14,3 +14,7 @@ mod documents;
 mod public_items;
 mod readme;
 mod reserved_keys;
+#[path = "../end_to_end/s3/client.rs"]
+#[expect(dead_code, reason = "the end-to-end tests use the rest")]
+mod s3_client;
+mod s3_facts;

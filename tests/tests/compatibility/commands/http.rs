@@ -73,6 +73,10 @@ const REQUESTS: &[&str] = &[
     r#"POST /?batch | Content-Type: application/json | ={"ops":[{"add":"hits","by":"3","ttl":"1h"}]}"#,
     "GET /hits",
     "GET /?list&delimiter=/&limit=2",
+    "PUT /b | Content-MD5: 1B2M2Y8AsgTpgAmY7PhCfg== | =other",
+    "PUT /b | x-amz-checksum-crc32: y/Q5Jg== | =123456789",
+    "PUT /b | x-amz-checksum-crc32: y/Q5Jg== | =other",
+    "GET /a/?list&delimiter=/",
 ];
 
 /// Requests to the monitoring port.
@@ -235,8 +239,8 @@ async fn transcript(node: &Node) -> BTreeSet<String> {
 /// Catches: another status, a header or a JSON field that is removed, renamed, or has another value.
 #[tokio::test(flavor = "multi_thread")]
 async fn http_answers_stay() {
-    // reqwest needs it, also without TLS.
-    rustls::crypto::ring::default_provider().install_default().unwrap();
+    // reqwest needs it, also without TLS. Another test of this program may have installed it.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let dir = tempfile::tempdir().unwrap();
     let node = Launch::new(&dir.path().join("data"))
         .setting("web.origins", "https://app.example")

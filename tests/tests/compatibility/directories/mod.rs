@@ -13,13 +13,18 @@
 //! - 9768bfed, in the folder `of_9768bfed`. It also has a backup of `closed`, and `users`: a node with a user, and
 //!   with a long value in parts;
 //! - 2bea7820, in the folder `of_2bea7820`. Instead of `closed`, it has the directories of [`record_features`]:
-//!   `uploads`, `key_spaces`, `cold` with its objects, and a backup of `cold`.
+//!   `uploads`, `key_spaces`, `cold` with its objects, and a backup of `cold`;
+//! - 7dcde7b8, in the folder `of_7dcde7b8`. Instead of `closed`, it has the directories of [`record_objects`]: `objects`,
+//!   and `groups` with their backup.
 
 mod list;
+mod objects;
 mod record;
 mod record_features;
+mod record_objects;
 mod stores;
 
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -30,6 +35,7 @@ use kv_tests::{Cluster, IDS, Launch, files, kvadmin};
 use rustix::fs::{CWD, FlockOperation, Mode, OFlags, flock, openat};
 use tempfile::TempDir;
 
+use super::{s3_client, s3_facts};
 use list::{Entry, List};
 use record_features::{
     UNFINISHED_PARTS, cold_files, content, read_key_spaces, unfinished_content, with_short_parts,
@@ -126,6 +132,7 @@ async fn directory_of_a_killed_node_still_works() {
     one_node("killed", include_str!("killed.txt")).await;
     one_node("of_9768bfed/killed", include_str!("of_9768bfed/killed.txt")).await;
     one_node("of_2bea7820/killed", include_str!("of_2bea7820/killed.txt")).await;
+    one_node("of_7dcde7b8/killed", include_str!("of_7dcde7b8/killed.txt")).await;
 }
 
 /// Catches: empty files of the reserve that keep their former names, or that exist under both names.
@@ -142,20 +149,26 @@ fn reserved_inodes_get_their_present_names() {
     check(&data);
 }
 
-/// Catches: a membership, a vote or an entry of the earlier version that nodes do not understand.
-#[tokio::test(flavor = "multi_thread")]
-async fn directories_of_a_cluster_still_work() {
-    // The addresses are fixed, so only one run at a time is possible on a machine.
+/// Waits until no other test on this machine uses the recorded addresses. Dropping the result frees them.
+fn lock_addresses() -> OwnedFd {
     let lock = std::env::temp_dir().join("kvnode-recorded-cluster.lock");
     let lock = openat(CWD, lock, OFlags::CREATE | OFlags::RDWR, Mode::RUSR | Mode::WUSR).unwrap();
     flock(&lock, FlockOperation::LockExclusive).unwrap();
+    lock
+}
 
+/// Catches: a membership, a vote or an entry of the earlier version that nodes do not understand.
+#[tokio::test(flavor = "multi_thread")]
+async fn directories_of_a_cluster_still_work() {
+    let _lock = lock_addresses();
     let (dir, list) = unpack("cluster", include_str!("cluster.txt"));
     three_nodes(cluster(dir.path()), list).await;
     let (dir, list) = unpack("of_9768bfed/cluster", include_str!("of_9768bfed/cluster.txt"));
     // The nodes recognise that their directories were copied.
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
     let (dir, list) = unpack("of_2bea7820/cluster", include_str!("of_2bea7820/cluster.txt"));
+    three_nodes(cluster(dir.path()).flag("--moved"), list).await;
+    let (dir, list) = unpack("of_7dcde7b8/cluster", include_str!("of_7dcde7b8/cluster.txt"));
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
 }
 
@@ -203,6 +216,7 @@ fn directory_of_an_embedded_database_still_works() {
     embedded("embedded", include_str!("embedded.txt"));
     embedded("of_9768bfed/embedded", include_str!("of_9768bfed/embedded.txt"));
     embedded("of_2bea7820/embedded", include_str!("of_2bea7820/embedded.txt"));
+    embedded("of_7dcde7b8/embedded", include_str!("of_7dcde7b8/embedded.txt"));
 }
 
 fn embedded(name: &str, list: &str) {

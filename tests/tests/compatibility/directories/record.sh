@@ -31,6 +31,12 @@ if git -C "$here" merge-base --is-ancestor 2bea7820 "$commit"; then
     cp "$here/record_features.rs" "$tree/tests/tests/directories/"
     echo 'mod record_features;' >>"$tree/tests/tests/directories/main.rs"
 fi
+if git -C "$here" merge-base --is-ancestor 7dcde7b8 "$commit"; then
+    cp "$here"/{record_objects,../s3_facts}.rs "$tree/tests/tests/directories/"
+    cp "$here/../../end_to_end/s3/client.rs" "$tree/tests/tests/directories/s3_client.rs"
+    printf 'mod %s;\n' record_objects s3_client s3_facts >>"$tree/tests/tests/directories/main.rs"
+fi
 cd "$tree"
-KV_RECORD=$out cargo test -p kv-tests --test directories --locked -- --ignored ::record
+# One at a time, because the recordings use the same addresses.
+KV_RECORD=$out cargo test -p kv-tests --test directories --locked -- --ignored --test-threads=1 ::record
 ls -l "$out"

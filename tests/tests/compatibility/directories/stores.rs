@@ -10,8 +10,8 @@ use kv_tests::{Cluster, IDS, Launch, programs};
 
 use super::list::{Entry, List};
 
-/// Addresses that the recorded directories of `cluster` contain. Linux never assigns these ports on its own.
-const ADDRESSES: [&str; 3] = ["127.0.0.1:61741", "127.0.0.1:61742", "127.0.0.1:61743"];
+/// Addresses that the recorded directories of `cluster` and `groups` contain. Linux never assigns these ports on its own.
+pub const ADDRESSES: [&str; 3] = ["127.0.0.1:61741", "127.0.0.1:61742", "127.0.0.1:61743"];
 
 /// Adds settings with which little data fills many files.
 pub fn with_small_files(launch: Launch) -> Launch {

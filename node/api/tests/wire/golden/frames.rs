@@ -1,4 +1,4 @@
-//! Comparison of messages with recorded frames. `node/src/raft/peer/wire/golden.rs` uses this file, too.
+//! Comparison of messages with recorded frames. The unit tests of `kvnode` use this file, too.
 
 use std::{collections::BTreeMap, fmt::Debug, fmt::Write as _, time::Duration};
 

@@ -5,9 +5,6 @@
 //! the frame to append to `golden.txt`. The fields of a message have different numbers, so that the test
 //! notices if two fields change places.
 
-#[path = "../../../../api/tests/wire/golden/frames.rs"]
-mod frames;
-
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{NodeStatus, Problem, Role};
@@ -16,13 +13,12 @@ use kv_lsm::{
 };
 use kv_vlog::{Codec, Expect, Expiry, Op, OpValue, RangeCheck, StoredValue};
 
-use frames::{Sample, compare, reply_of, request_of};
-
 use super::{
     Answer, AppendEntries, AppendEntriesReply, Declined, PeerRequest, PeerResponse, RequestVote,
     RequestVoteReply, SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, WireEntry,
     WirePayload, WirePosition, WireVote, pack_op,
 };
+use crate::golden_frames::{Sample, compare, reply_of, request_of};
 use crate::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
 use crate::raft::peer::wire::{ComparisonStep, VersionRange};
 use crate::raft::peer::{CONTROL, ENTRIES, SNAPSHOTS};
@@ -136,6 +132,10 @@ fn entries() -> Vec<Sample> {
         Op::Attributes { op: 300, attributes: "attributes".into() },
         Op::WriteTime { seconds: 2_100_000_000 },
     ];
+    let of_a_move = vec![
+        Op::Owned { key: key() },
+        Op::Kept { op: 300, revision: 70_000, written_at: Some(2_100_000_000) },
+    ];
     let mut samples = vec![
         append("append, nothing known", heartbeat.clone()),
         entry("append, a blank entry", WirePayload::Blank),
@@ -144,6 +144,7 @@ fn entries() -> Vec<Sample> {
         entry("append, checks and a delete", ops(checks)),
         entry("append, a range, an addition and a session", ops(with_session)),
         entry("append, attributes and a write time", ops(with_metadata)),
+        entry("append, an ownership and a kept revision", ops(of_a_move)),
     ];
     samples.extend(values().map(|(length, value)| {
         let put = Op::Put { key: key(), value: OpValue::Full(value) };
