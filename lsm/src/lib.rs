@@ -232,7 +232,9 @@ pub mod merge {
 #[doc(hidden)]
 pub mod restore {
     pub use crate::cold::restore::ColdRestore;
-    pub use crate::repair::{Restored, make_independent, open_copy};
+    pub use crate::repair::{
+        RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy,
+    };
 }
 
 /// A value with its revision and expiry, under the name that the client of a cluster has for it.

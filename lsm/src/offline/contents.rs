@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kv_manifest::{Manifest, ManifestState, names};
 use kv_vfs::Vfs;
-use kv_vlog::{LogTime, SegmentFiles, VlogError};
+use kv_vlog::{Entry, LogTime, SegmentFiles, VlogError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::files::missing_change_sets;
@@ -77,7 +77,7 @@ pub struct UnflushedKey {
 /// Applies the committed entries of a directory in memory, as a starting node does, and looks for a key in them.
 ///
 /// # Errors
-/// Damage; a failed read.
+/// Damage, also if it keeps a committed change of the key from being applied; a failed read.
 pub fn unflushed_key(
     vfs: &Arc<dyn Vfs>,
     dir: &Path,
@@ -86,15 +86,31 @@ pub fn unflushed_key(
 ) -> Result<UnflushedKey, StoreError> {
     let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, Options::default(), state)?;
     let manifest_to_change = None;
-    let (_, pending) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
+    let (recovered, pending) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
     let (view, applied) = (tree.view(), tree.progress().applied.map(|at| at.index));
     let version = if view.is_in_memtable(key, Seq::MAX) { view.find(key, Seq::MAX)? } else { None };
     let (version, VersionExtras { parts, metadata }) =
         version.map(|found| (Some((found.seq, found.value)), found.extras)).unwrap_or_default();
-    let pending = pending.iter().filter(|entry| Some(entry.at.index) > applied);
-    let has_uncommitted_change =
-        pending.flat_map(|entry| entry.payload.ops()).any(|op| op.is_change() && op.key() == key);
+    let changes_key = |entry: &&Entry| entry.payload.ops().iter().any(|op| op.is_change() && op.key() == key);
+    let first_change = pending.iter().filter(|entry| Some(entry.at.index) > applied).find(changes_key);
+    if let Some(change) = first_change.filter(|change| change.at.index < recovered.end.committed_next) {
+        return Err(StoreError::Damaged(format!(
+            "the committed entry {} writes this key, but {}",
+            change.at.index,
+            undecided_reason(applied)
+        )));
+    }
+    let has_uncommitted_change = first_change.is_some();
     Ok(UnflushedKey { version, parts, metadata, time: tree.progress().time, has_uncommitted_change })
+}
+
+/// Returns the reason why recovery has not applied the committed entries after `applied`.
+fn undecided_reason(applied: Option<u64>) -> String {
+    format!(
+        "the replay of the log stops at entry {}, which reads damaged data; a cluster heals that, and otherwise \
+         `kvadmin repair` restores all that is intact",
+        applied.map_or(0, |applied| applied + 1)
+    )
 }
 
 /// Returns the use of a directory that is not open. Past revisions are those that its manifest records as readable.
@@ -141,7 +157,13 @@ impl DirectoryCheck<'_> {
         self.report.sessions_hash = (!sessions.is_empty()).then(|| format!("{:032x}", xxh3_128(&sessions)));
         // Entries in tables are committed, even if no later group of the log records that.
         let pending = pending.iter().filter(|entry| Some(entry.at.index) > applied.map(|at| at.index));
-        self.report.uncommitted = pending.count() as u64;
+        let (undecided, uncommitted): (Vec<_>, Vec<_>) =
+            pending.partition(|entry| entry.at.index < recovered.end.committed_next);
+        if !undecided.is_empty() {
+            let why = undecided_reason(applied.map(|at| at.index));
+            self.report_damage("the log", StoreError::Damaged(why))?;
+        }
+        self.report.uncommitted = uncommitted.len() as u64;
         if self.report.uncommitted > 0 {
             self.report.note(format!(
                 "the last {} entries of the log are not known to be committed: no part of the contents",

@@ -34,6 +34,8 @@ pub(super) struct DamagedTable {
     pub id: u64,
     /// Record of the table in the manifest, if there is one.
     pub meta: Option<TableMeta>,
+    /// The table, if it can be opened.
+    pub reader: Option<Arc<TableReader>>,
 }
 
 /// A segment file that exists.
@@ -203,7 +205,7 @@ impl Inventory {
                     let problem = problem_of(&name, error.into())?;
                     report.add_problem(problem.file, problem.offset, problem.why);
                     let (path, id) = (dir.join(&name), identity.table_id);
-                    self.damaged.push(DamagedTable { path, id, meta: meta.flatten() });
+                    self.damaged.push(DamagedTable { path, id, meta: meta.flatten(), reader: Some(reader) });
                 }
             }
         }
@@ -216,7 +218,7 @@ impl Inventory {
             }
             let problem = problem_of(&name, error.into())?;
             report.add_problem(problem.file, problem.offset, problem.why);
-            self.damaged.push(DamagedTable { path: dir.join(&name), id, meta: meta.flatten() });
+            self.damaged.push(DamagedTable { path: dir.join(&name), id, meta: meta.flatten(), reader: None });
         }
         for (id, meta) in expected.unwrap_or_default() {
             report.add_problem(names::table_name(id), None, "the table is missing");
@@ -390,7 +392,7 @@ pub struct RepairReport {
     /// First and last index of each range of missing log entries. Their keys are unknown. The last index is
     /// `u64::MAX` if the end of the log cannot be read, or if nothing shows that the log ends here.
     pub lost_entries: Vec<(u64, u64)>,
-    /// Keys in the new directory that may have been overwritten or deleted by a lost version.
+    /// Keys that a lost version may have overwritten or deleted, and keys of writes whose outcome depends on lost data.
     pub doubtful_keys: RepairedKeys,
     /// Notes about the old directory that do not describe damage.
     pub notes: Vec<String>,

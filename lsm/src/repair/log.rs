@@ -1,27 +1,26 @@
 //! Reads the log, even if parts of it are missing.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv_vlog::{
-    Entry, HardState, LogTime, Op, OpValue, PartSource, Position, Salvaged, SalvagedValueInfo, with_seqs,
+    Entry, HardState, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, Pointer, Position, Salvaged,
+    SalvagedValueInfo, with_seqs,
 };
 
 use super::base::{ReplayBase, flushed};
+use super::doubts::{Certainty, Doubts, StateBefore};
 use super::found::{FoundSegment, Inventory, RepairReport};
 use super::log_end;
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
-use crate::key::{InternalValue, Seq, ValuePointer};
-use crate::read::values::ScanRange;
+use crate::key::{InternalValue, ValuePointer};
 use crate::store::Ownership;
-use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate, versions};
+use crate::store::entry::{Evaluation, WriteOutcome, evaluate, versions};
 use crate::store::join::joined_keys;
 use crate::store::metadata::EntryMetadata;
-use crate::store::sessions::{Sessions, session_of};
+use crate::store::sessions::{EntryEffect, Sessions};
 use crate::table::TableReader;
 
 /// Highest possible index of an entry.
@@ -33,6 +32,8 @@ pub(super) struct LogSettings {
     pub separate_bytes_min: u64,
     /// True to restore entries that are not known to be committed.
     pub with_uncommitted: bool,
+    /// Index of the last entry of a backup. All entries up to it are committed, and later ones do not matter.
+    pub last_entry: Option<u64>,
 }
 
 /// Result of reading the log.
@@ -49,8 +50,8 @@ pub(super) struct RestoredLog {
     pub had_sessions: bool,
     /// Ownership after the restored entries.
     pub ownership: Option<Arc<Ownership>>,
-    /// Keys of the entries whose conditions or sums depend on lost versions, with the revision of the change.
-    pub undecided: BTreeMap<Bytes, Seq>,
+    /// Keys of the entries whose outcome is not certain.
+    pub doubts: Doubts,
 }
 
 /// Reads the log into the scratch tables.
@@ -77,6 +78,10 @@ pub(super) struct LogReading<'a> {
     is_cut_short: bool,
     /// True if a segment has damage, or if an entry after the base is missing before the end of the log.
     is_broken: bool,
+    /// True from damage to the next known term. The damaged bytes may have replaced the pending entries.
+    is_after_damage: bool,
+    /// Damaged lists of parts in entries after the base.
+    lost_lists: BTreeSet<Pointer>,
     sessions: Sessions,
     // The fields of `RestoredLog`.
     ownership: Option<Arc<Ownership>>,
@@ -84,7 +89,7 @@ pub(super) struct LogReading<'a> {
     complete_from: u64,
     term: u64,
     time: LogTime,
-    undecided: BTreeMap<Bytes, Seq>,
+    doubts: Doubts,
 }
 
 impl<'a> LogReading<'a> {
@@ -109,13 +114,15 @@ impl<'a> LogReading<'a> {
             pending: VecDeque::new(),
             is_cut_short: false,
             is_broken: false,
+            is_after_damage: false,
+            lost_lists: BTreeSet::new(),
             sessions,
             ownership,
             last: flushed,
             complete_from: INDEX_MAX,
             term: flushed.map_or(0, |at| at.term),
             time,
-            undecided: BTreeMap::new(),
+            doubts: Doubts::default(),
         }
     }
 
@@ -172,9 +179,9 @@ impl<'a> LogReading<'a> {
 
     fn into_result(self) -> Result<RestoredLog, StoreError> {
         self.scratch.spill()?;
-        let Self { last, complete_from, term, time, sessions, ownership, undecided, .. } = self;
+        let Self { last, complete_from, term, time, sessions, ownership, doubts, .. } = self;
         let had_sessions = !sessions.encode(time).is_empty();
-        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, undecided })
+        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, doubts })
     }
 
     fn segment(&mut self, found: &FoundSegment, is_newest: bool) -> Result<(), StoreError> {
@@ -189,10 +196,14 @@ impl<'a> LogReading<'a> {
             let why = format!("the file ends at {} and was durable up to {end}", found.file.bytes());
             self.report.add_problem(&name, Some(found.file.bytes()), why);
         }
-        // A sealed segment was durable up to its end. So an invalid group in it is damage, not a torn write.
-        let (durable, separate_bytes_min) = (sealed.is_some(), self.settings.separate_bytes_min);
-        found.file.salvage(end, durable, separate_bytes_min, &mut |salvaged| match salvaged {
-            Salvaged::Entry(entry) => self.entry(entry),
+        // A sealed segment was durable up to its end, and a backup has only whole groups. So an invalid group in them is
+        // damage, not a torn write.
+        let durable = sealed.is_some() || self.settings.last_entry.is_some();
+        found.file.salvage(end, durable, self.settings.separate_bytes_min, &mut |salvaged| match salvaged {
+            Salvaged::Entry(entry) => {
+                self.find_lost_lists(found, &entry);
+                self.entry(entry)
+            }
             Salvaged::Vote(vote) => {
                 self.term = self.term.max(vote.term);
                 Ok(())
@@ -205,6 +216,10 @@ impl<'a> LogReading<'a> {
             Salvaged::Values(_) => Ok(()),
             Salvaged::Damage { from, to, why } => {
                 self.is_broken = true;
+                self.is_after_damage = true;
+                if found.file.contains(from..to, OWNERSHIP_KEY) {
+                    self.doubts.add_damaged_ownership();
+                }
                 self.is_cut_short |= is_newest && !durable && to == end;
                 let why = format!("{why}; up to {to} nothing more can be read");
                 self.report.add_problem(&name, Some(from), why);
@@ -220,6 +235,16 @@ impl<'a> LogReading<'a> {
         })
     }
 
+    fn find_lost_lists(&mut self, found: &FoundSegment, entry: &Entry) {
+        for op in entry.payload.ops().iter().filter(|_| entry.at.index >= self.first_unflushed) {
+            if let Op::Put { value: OpValue::At { pointer, .. }, .. } = op
+                && found.file.is_join_without_list(op)
+            {
+                self.lost_lists.insert(*pointer);
+            }
+        }
+    }
+
     /// Compares the entries that were read with the state of the log at the start of a segment.
     /// `log_state.last` is the last entry before the segment.
     fn start_segment(&mut self, log_state: &HardState) -> Result<(), StoreError> {
@@ -230,6 +255,7 @@ impl<'a> LogReading<'a> {
             if self.next.is_some_and(|next| next > first_unpurged) {
                 self.truncate(first_unpurged);
             }
+            self.end_damage(self.term);
             return self.restore_committed(log_state.committed_next);
         };
         self.term = self.term.max(last.term);
@@ -248,6 +274,7 @@ impl<'a> LogReading<'a> {
                 self.complete_from = last.index + 1;
             }
         }
+        self.end_damage(last.term);
         self.restore_committed(log_state.committed_next)
     }
 
@@ -264,10 +291,22 @@ impl<'a> LogReading<'a> {
             }
             None => self.complete_from = index,
         }
+        self.end_damage(entry.at.term);
         self.next = Some(index + 1);
         self.pending.push_back(entry);
         // If the entry is already known to be committed, this restores it at once.
         self.restore_committed(self.committed_next)
+    }
+
+    /// Makes the pending entries a hole if damaged bytes may have replaced them by as many entries, so that no index
+    /// seems to be missing. `term` is the next known term.
+    fn end_damage(&mut self, term: u64) {
+        if std::mem::take(&mut self.is_after_damage)
+            && may_be_truncated(&self.pending, term)
+            && let Some(last) = self.pending.back().map(|last| last.at.index)
+        {
+            self.add_hole(last, last, term);
+        }
     }
 
     /// Notes that the entries `from` to `to` are missing. `term` is the term of entry `to` if it is known,
@@ -283,7 +322,9 @@ impl<'a> LogReading<'a> {
         self.complete_from = to + 1;
         if to >= self.first_unflushed {
             self.is_broken = true;
-            self.report.lost_entries.push((from.max(self.first_unflushed), to));
+            from = from.max(self.first_unflushed);
+            self.report.lost_entries.push((from, to));
+            self.doubts.add_hole(from..=to);
         }
     }
 
@@ -298,6 +339,9 @@ impl<'a> LogReading<'a> {
     /// Records that all entries before `next` are committed, and restores them.
     fn restore_committed(&mut self, next: u64) -> Result<(), StoreError> {
         self.committed_next = self.committed_next.max(next);
+        if self.is_after_damage {
+            return Ok(());
+        }
         while self.pending.front().is_some_and(|entry| entry.at.index < self.committed_next) {
             if let Some(entry) = self.pending.pop_front() {
                 self.restore(&entry)?;
@@ -317,72 +361,90 @@ impl<'a> LogReading<'a> {
             return self.restore_flushed(entry);
         }
         self.last = Some(entry.at);
-        let (ops, time) = (entry.payload.ops(), self.time);
-        let session = session_of(ops);
-        if session.is_some_and(|(id, number)| self.sessions.find(id, number, time).is_some()) {
-            return Ok(());
+        self.doubts.advance_to(entry.at.index);
+        let Some(of_session) = self.enter_session(entry) else { return Ok(()) };
+        let (certainty, evaluation) = self.decide(entry, of_session)?;
+        let done = evaluation.filter(|evaluation| matches!(evaluation.outcome, WriteOutcome::Done { .. }));
+        self.doubts.record(entry, certainty, done.is_some());
+        let Some(Evaluation { sums, .. }) = done else { return Ok(()) };
+        let metadata = self.metadata_of(entry);
+        self.ownership = Ownership::set_by(entry).or(self.ownership.take());
+        self.scratch.note_joins(entry);
+        for version in versions(entry, &sums) {
+            let (key, seq, value) = version?;
+            self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
         }
-        let before = first_seq_of(entry.at.index).saturating_sub(1);
-        let keys = FoundKeys { scratch: self.scratch, tables: &self.tables, seq_max: before };
-        let evaluation = evaluate(&keys, self.ownership.as_deref(), entry.at.index, ops, time)?;
-        let is_certain = self.lost.is_empty() || self.knows_what_is_read(&keys, ops)?;
-        if let Some((id, number)) = session {
-            self.sessions.record(id, number, time, &evaluation);
-        }
-        let is_done = matches!(evaluation.outcome, WriteOutcome::Done { .. });
-        for (seq, op) in with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change()) {
-            if !is_certain {
-                self.undecided.insert(op.key().clone(), seq);
-            } else if is_done {
-                self.undecided.remove(op.key());
-            }
-        }
-        if is_done {
-            let metadata = self.metadata_of(entry);
-            self.ownership = Ownership::set_by(entry).or(self.ownership.take());
-            for version in versions(entry, &evaluation.sums) {
-                let (key, seq, value) = version?;
-                self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
-            }
-            for (key, seq) in joined_keys(entry) {
-                self.scratch.insert(&key, seq, InternalValue::Tombstone, VersionMetadata::default())?;
-            }
+        for (key, seq) in joined_keys(entry) {
+            self.scratch.insert(&key, seq, InternalValue::Tombstone, VersionMetadata::default())?;
         }
         Ok(())
     }
 
-    fn metadata_of<'e>(&self, entry: &'e Entry) -> EntryMetadata<'e> {
-        EntryMetadata::of(entry, Ownership::shift_of(self.ownership.as_deref(), entry.at.index))
+    /// Records a write in its session. Returns the certainty that the write is new; `None` if it is not.
+    fn enter_session(&mut self, entry: &Entry) -> Option<Certainty> {
+        let Some(Op::Session { id, number, is_repeated }) = entry.payload.ops().last() else {
+            return Some(Certainty::Certain);
+        };
+        let is_dead = match self.sessions.find(id, *number, self.time) {
+            Some(EntryEffect::Dead) => true,
+            Some(_) => return None,
+            None => false,
+        };
+        let certainty = self.doubts.of_session(id, is_dead || *is_repeated, self.lost);
+        match certainty {
+            Certainty::Certain if is_dead => return None,
+            Certainty::Unknown if is_dead => {}
+            // The new store keeps no answers.
+            _ => self.sessions.record(id, *number, self.time, &WriteOutcome::Nothing.into()),
+        }
+        Some(certainty)
     }
 
-    /// Returns true if the keys that these operations read are as they were when the entry was applied.
-    fn knows_what_is_read(&self, keys: &FoundKeys<'_>, ops: &[Op]) -> Result<bool, StoreError> {
-        for op in ops {
-            let (range, newest) = match op {
-                Op::Put { value: OpValue::Parts { list, .. }, .. } if list.source == PartSource::Upload => {
-                    (ScanRange::of_upload(list.upload), 0)
-                }
-                Op::Check { key, .. }
-                | Op::Add { key, .. }
-                | Op::Put { key, value: OpValue::Parts { .. } } => {
-                    let range = ScanRange { from: key.clone(), to: Some([key, &b"\0"[..]].concat().into()) };
-                    (range, keys.newest(key)?.map_or(0, |(seq, _)| seq))
-                }
-                Op::CheckRange(range) => (ScanRange { from: range.start(), to: range.end() }, 0),
-                // Only the manifest knows whether an earlier attempt was flushed.
-                Op::Session { is_repeated: true, .. } if self.lost.is_unbounded() => return Ok(false),
-                Op::Put { .. } | Op::Delete { .. } | Op::Session { .. } => continue,
-                Op::Attributes { .. } | Op::WriteTime { .. } | Op::Owned { .. } | Op::Kept { .. } => continue,
-            };
-            let next =
-                self.undecided.range::<Bytes, _>((Bound::Included(&range.from), Bound::Unbounded)).next();
-            if next.is_some_and(|(key, _)| range.to.as_ref().is_none_or(|end| key < end))
-                || self.lost.may_lack(&range, newest, self.complete_from)
-            {
-                return Ok(false);
+    /// Evaluates an entry. Returns the certainty of the result, and no evaluation if the entry is left out.
+    fn decide(
+        &mut self,
+        entry: &Entry,
+        of_session: Certainty,
+    ) -> Result<(Certainty, Option<Evaluation>), StoreError> {
+        let ops = entry.payload.ops();
+        let seq_max = first_seq_of(entry.at.index).saturating_sub(1);
+        let before = StateBefore {
+            keys: FoundKeys { scratch: self.scratch, tables: &self.tables, seq_max },
+            ownership: self.ownership.as_deref(),
+            lost: self.lost,
+            complete_from: self.complete_from,
+            time: self.time,
+        };
+        let of_ownership = self.doubts.of_ownership(&before, ops);
+        let of_position = self.doubts.of_position(entry.at.index);
+        let mut certainty =
+            self.doubts.of_reads(&before, ops)?.min(of_ownership).min(of_session).min(of_position);
+        for (seq, op) in with_seqs(entry.at.index, ops) {
+            let Op::Put { key, value: OpValue::At { pointer, .. } } = op else { continue };
+            if self.lost_lists.remove(pointer) {
+                self.doubts.add_lost_join(seq);
+                certainty = Certainty::Unknown;
+            } else if key == OWNERSHIP_KEY {
+                // Only damage puts a pointer in place of this record.
+                certainty = Certainty::Unknown;
             }
         }
-        Ok(true)
+        if certainty != Certainty::Certain && self.doubts.is_refused(&before, ops)? {
+            return Ok((Certainty::Certain, None));
+        }
+        if certainty == Certainty::Unknown {
+            return Ok((certainty, None));
+        }
+        match evaluate(&before.keys, before.ownership, entry.at.index, ops, before.time) {
+            Ok(evaluation) => Ok((certainty, Some(evaluation))),
+            // The value of a counter is lost.
+            Err(error) if error.is_damage() => Ok((Certainty::Unknown, None)),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn metadata_of<'e>(&self, entry: &'e Entry) -> EntryMetadata<'e> {
+        EntryMetadata::of(entry, Ownership::shift_of(self.ownership.as_deref(), entry.at.index))
     }
 
     /// Restores the versions of a flushed entry that lost tables may have held.
@@ -412,6 +474,7 @@ impl<'a> LogReading<'a> {
             }
         }
         let metadata = self.metadata_of(entry);
+        self.scratch.note_joins(entry);
         for version in versions(entry, &[]) {
             let (key, seq, value) = version?;
             // A compaction may have dropped a later deletion together with a version that is restored here.
@@ -454,35 +517,56 @@ impl<'a> LogReading<'a> {
 
     /// Reports what is missing at the end of the log, and restores the last entries.
     fn finish(&mut self, inventory: &Inventory) -> Result<(), StoreError> {
+        self.end_damage(self.term);
         let flushed = flushed(inventory);
         let flushed_next = flushed.map_or(0, |at| at.index + 1);
         let next = self.next.unwrap_or(self.first_unflushed);
         let recorded_next = log_end::recorded_last_index(inventory).map_or(0, |last| last + 1);
         let recorded_next = recorded_next.max(inventory.applied_at_least.map_or(0, |last| last + 1));
-        let known_next = recorded_next.max(flushed_next).max(self.committed_next);
+        let backup_next = self.settings.last_entry.map_or(0, |last| last + 1);
+        let known_next = recorded_next.max(flushed_next).max(self.committed_next).max(backup_next);
         if known_next > next {
             self.complete_from = known_next;
         }
+        let holes = self.report.lost_entries.len();
         if known_next > next.max(self.first_unflushed) {
             self.is_broken = true;
             self.report.lost_entries.push((next.max(self.first_unflushed), known_next - 1));
         }
-        let unknown_end = (known_next.max(next), u64::MAX);
-        if self.is_cut_short || log_end::is_open_segment_missing(inventory) {
-            self.report.lost_entries.push(unknown_end);
-        } else if let Some(why) = log_end::reason_for_doubt(inventory, next) {
-            self.report.lost_entries.push(unknown_end);
-            self.report.notes.push(format!("the log may have continued in segments that are lost: {why}"));
+        let is_end_known = self.settings.last_entry.is_some();
+        if !is_end_known {
+            self.report_unknown_end(inventory, next, known_next.max(next));
         }
         if flushed.is_some_and(|at| at.index >= next && may_be_truncated(&self.pending, at.term)) {
             self.pending.clear();
         }
-        self.restore_committed(if self.settings.with_uncommitted { u64::MAX } else { flushed_next })?;
+        self.restore_committed(flushed_next)?;
+        let is_embedded = inventory.partial_state.number > 0 && inventory.partial_state.identity.node_id == 0;
+        // A new leader may have replaced the pending entries in the lost end of the log. Its entries are then lost.
+        if self.settings.with_uncommitted
+            && !is_embedded
+            && let Some(first) = self.pending.front()
+            && let Some((from, _)) = self.report.lost_entries.get_mut(holes)
+        {
+            *from = first.at.index;
+            self.doubts.add_replaceable_tail(first.at.index);
+        }
+        self.restore_committed(if self.settings.with_uncommitted { u64::MAX } else { backup_next })?;
         // When a whole cluster stops, a log often ends with the blank entry of the leader's successor.
-        if self.pending.iter().any(|entry| !entry.payload.ops().is_empty()) {
+        if !is_end_known && self.pending.iter().any(|entry| !entry.payload.ops().is_empty()) {
             self.report.uncommitted = self.pending.len() as u64;
         }
         Ok(())
+    }
+
+    /// Reports the entries from `first_unknown` on if they may exist. `next` follows the last entry that was read.
+    fn report_unknown_end(&mut self, inventory: &Inventory, next: u64, first_unknown: u64) {
+        if self.is_cut_short || log_end::is_open_segment_missing(inventory) {
+            self.report.lost_entries.push((first_unknown, u64::MAX));
+        } else if let Some(why) = log_end::reason_for_doubt(inventory, next) {
+            self.report.lost_entries.push((first_unknown, u64::MAX));
+            self.report.notes.push(format!("the log may have continued in segments that are lost: {why}"));
+        }
     }
 }
 

@@ -1,14 +1,16 @@
 //! Keys that lost tables may have contained, and temporary tables for the versions that repair finds in the
 //! log and in damaged tables.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::names;
-use kv_vfs::Vfs;
-use kv_vlog::{LogTime, seq_of};
+use kv_vfs::{Vfs, planted_bug};
+use kv_vlog::{Entry, LogTime, Op, OpValue, seq_of, with_seqs};
 
+use super::doubts::{Certainty, DECIDES_ANEW};
 use super::found::{DamagedTable, Inventory, LostRange, RepairReport};
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
@@ -16,7 +18,7 @@ use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
 use crate::read::values::ScanRange;
-use crate::store::entry::KeysBefore;
+use crate::store::entry::{COUNTER_BYTES_END, KeysBefore};
 use crate::table::{self, LostKeys, TableError, TableIdentity, TableOptions, TableReader, TableWriter};
 
 /// Returns the lowest sequence number of a log entry: that of its first operation.
@@ -39,6 +41,10 @@ pub(super) struct Lost {
 struct LostPart {
     range: LostRange,
     seqs: std::ops::RangeInclusive<Seq>,
+    /// The damaged table, if it can be opened. Its filter and index show that most keys of the range are not lost.
+    reader: Option<Arc<TableReader>>,
+    /// Certainty of the keys in the range: only assumed if no table is known to be missing.
+    certainty: Certainty,
 }
 
 impl Lost {
@@ -67,7 +73,12 @@ impl Lost {
                     to: bound(lost.to, meta.map(|meta| &meta.largest)),
                     versions: None,
                 };
-                LostPart { range, seqs: seqs.clone() }
+                LostPart {
+                    range,
+                    seqs: seqs.clone(),
+                    reader: table.reader.clone(),
+                    certainty: Certainty::Unknown,
+                }
             }));
         }
         parts.extend(missing.iter().map(|meta| LostPart {
@@ -78,12 +89,19 @@ impl Lost {
                 versions: Some((meta.entries, meta.tombstones)),
             },
             seqs: meta.seq_min..=meta.seq_max,
+            reader: None,
+            certainty: Certainty::Unknown,
         }));
         let Some(state) = state else {
             // Only a manifest can show that no table is missing. Entry 0 has no operations.
             let file = if tables.is_empty() && damaged.is_empty() { "all tables" } else { "unknown tables" };
             let range = LostRange { file: file.into(), from: None, to: None, versions: None };
-            parts.push(LostPart { range, seqs: first_seq_of(1)..=Seq::MAX });
+            parts.push(LostPart {
+                range,
+                seqs: first_seq_of(1)..=Seq::MAX,
+                reader: None,
+                certainty: Certainty::Assumed,
+            });
             return Ok(Self { parts, complete_from: Seq::MAX, is_unbounded: true });
         };
         let complete_from = first_seq_of(state.flushed.map_or(0, |at| at.index + 1));
@@ -125,16 +143,27 @@ impl Lost {
         self.parts.iter().filter(move |part| seq < self.complete_from && part.has_key(key))
     }
 
-    /// Returns true if a version in this range of keys, newer than `seq`, may be lost. The log is complete from entry
+    /// Returns the certainty that no version of a key is lost that is newer than `seq`. The log is complete from entry
     /// `complete_from` on.
-    pub(super) fn may_lack(&self, keys: &ScanRange, seq: Seq, complete_from: u64) -> bool {
-        seq < first_seq_of(complete_from)
-            && self.parts.iter().any(|part| {
-                !part.is_in_log(complete_from)
-                    && *part.seqs.end() > seq
-                    && part.range.to.as_ref().is_none_or(|last| keys.from <= *last)
-                    && part.range.from.as_ref().zip(keys.to.as_ref()).is_none_or(|(first, end)| first < end)
-            })
+    pub(super) fn certainty_of_key(&self, key: &[u8], seq: Seq, complete_from: u64) -> Certainty {
+        let parts = self.parts_after(seq, complete_from).filter(|part| part.has_key(key));
+        parts.map(|part| part.certainty).fold(Certainty::Certain, Certainty::min)
+    }
+
+    /// Returns the certainty that no version in a range of keys is lost. The log is complete from entry `complete_from` on.
+    pub(super) fn certainty_of_range(&self, keys: &ScanRange, complete_from: u64) -> Certainty {
+        let parts = self.parts_after(0, complete_from).filter(|LostPart { range, .. }| {
+            range.to.as_ref().is_none_or(|last| keys.from <= *last)
+                && range.from.as_ref().zip(keys.to.as_ref()).is_none_or(|(first, end)| first < end)
+        });
+        parts.map(|part| part.certainty).fold(Certainty::Certain, Certainty::min)
+    }
+
+    /// Returns the parts that may have had versions after `seq` which the log lacks.
+    fn parts_after(&self, seq: Seq, complete_from: u64) -> impl Iterator<Item = &LostPart> {
+        self.parts.iter().filter(move |part| {
+            seq < first_seq_of(complete_from) && !part.is_in_log(complete_from) && *part.seqs.end() > seq
+        })
     }
 
     /// Removes the parts that the log has restored. The log is complete from entry `index` on.
@@ -156,9 +185,18 @@ impl LostPart {
         *self.seqs.start() >= first_seq_of(complete_from)
     }
 
+    /// Returns true if the table's newest version of this key may be lost.
     fn has_key(&self, key: &[u8]) -> bool {
-        self.range.from.as_ref().is_none_or(|from| **from <= *key)
-            && self.range.to.as_ref().is_none_or(|to| *key <= **to)
+        let LostRange { from, to, .. } = &self.range;
+        if from.as_ref().is_some_and(|from| *key < **from) || to.as_ref().is_some_and(|to| **to < *key) {
+            return false;
+        }
+        match self.reader.as_ref().map(|reader| reader.get(key, Seq::MAX)) {
+            Some(Ok(None)) => false,
+            // The ends of the range are keys of the intact blocks beside the damage.
+            Some(Ok(Some(_))) => from.as_deref() != Some(key) && to.as_deref() != Some(key),
+            Some(Err(_)) | None => true,
+        }
     }
 }
 
@@ -200,12 +238,25 @@ pub(super) struct Scratch {
     pub tables: Vec<Arc<TableReader>>,
     /// Paths of all temporary tables, incomplete ones included. They are deleted on drop.
     files: Vec<PathBuf>,
+    /// Joined values that are as short as a counter. The versions here have no parts that would tell them from one.
+    short_joins: BTreeSet<Seq>,
 }
 
 impl Scratch {
     pub(super) fn new(vfs: &Arc<dyn Vfs>, dir: &Path) -> Self {
         let (memtable, tables, files) = (Arc::default(), Vec::new(), Vec::new());
-        Self { vfs: vfs.clone(), dir: dir.into(), memtable, tables, files }
+        Self { vfs: vfs.clone(), dir: dir.into(), memtable, tables, files, short_joins: BTreeSet::new() }
+    }
+
+    /// Notes which versions of an entry are joined values.
+    pub(super) fn note_joins(&mut self, entry: &Entry) {
+        for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
+            if let Op::Put { value: OpValue::Parts { list, .. }, .. } = op
+                && list.value_bytes() < COUNTER_BYTES_END
+            {
+                self.short_joins.insert(seq);
+            }
+        }
     }
 
     /// Adds a version. The versions may come in any order. If one comes again without metadata, it keeps its metadata.
@@ -286,6 +337,19 @@ impl KeysBefore for FoundKeys<'_> {
         }
         let mut copies = versions.into_iter().flatten().filter(|version| version.seq == seq);
         Ok(copies.find_map(|version| version.extras.metadata.revision()).unwrap_or(seq))
+    }
+
+    fn lacks_parts(&self, key: &[u8]) -> Result<bool, StoreError> {
+        let Some((seq, _)) = self.newest(key)? else { return Ok(true) };
+        for table in self.tables() {
+            if table
+                .find_version(key, seq)?
+                .is_some_and(|found| found.seq == seq && found.extras.parts.is_some())
+            {
+                return Ok(false);
+            }
+        }
+        Ok(!self.scratch.short_joins.contains(&seq) && !planted_bug::is(DECIDES_ANEW))
     }
 
     fn visit(

@@ -10,8 +10,8 @@
 //! - Values in cold files are read from the object store, and copied like all others.
 //! - If the newest known version of a key cannot be read, the key is lost. No older version takes its place.
 //! - Log entries count if they are known to be committed, or if [`RepairOptions::whole_log`] is set.
-//! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful. So are the keys
-//!   of a write whose conditions or sums depend on such a key.
+//! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful.
+//! - A write whose outcome depends on lost data is left out, and its keys are reported as doubtful (`doubts.rs`).
 //!
 //! A report is complete only with a proof, which has two halves:
 //! 1. A state of which nothing is lost, and all log entries after it (`sources.rs`). The state is one that the manifest
@@ -21,11 +21,13 @@
 //! `docs/runbook.md` describes the result for each kind of damage.
 
 mod base;
+mod doubts;
 mod found;
 mod key_spaces;
 mod log;
 mod log_end;
 mod lost;
+mod restore;
 mod sources;
 
 use std::collections::BTreeMap;
@@ -44,7 +46,6 @@ use crate::db::new_identity;
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::fork::Fork;
-use crate::gc::GcOptions;
 use crate::key::{InternalValue, Seq, pointer};
 use crate::key_space::is_of_user;
 use crate::log_clock::ClockOffsets;
@@ -55,10 +56,12 @@ use crate::store::sessions::Sessions;
 use crate::store::{
     Environment, ExportRecord, ExportValue, StateImport, Store, StoreIdentity, visible_after,
 };
+use doubts::DoubtfulChange;
 use found::Inventory;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
 use key_spaces::FoundKeySpaces;
 use log::LogSettings;
+pub use restore::{RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy};
 use sources::VersionSources;
 
 /// Settings of a repair.
@@ -89,11 +92,24 @@ pub fn repair(
     options: RepairOptions,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<RepairReport, StoreError> {
-    let vfs = &environment.vfs;
-    if kv_vfs::is_inside(&**vfs, into, dir) {
+    if kv_vfs::is_inside(&*environment.vfs, into, dir) {
         let why = format!("{} is in the damaged directory, in which nothing is written", into.display());
         return Err(StoreError::Invalid(why));
     }
+    let last_entry = None;
+    copy_intact(environment, dir, into, options, last_entry, progress)
+}
+
+/// [`repair`], also into a subdirectory. `last_entry`: see [`LogSettings::last_entry`].
+fn copy_intact(
+    environment: &Environment,
+    dir: &Path,
+    into: &Path,
+    options: RepairOptions,
+    last_entry: Option<u64>,
+    progress: &dyn Fn(CheckProgress),
+) -> Result<RepairReport, StoreError> {
+    let vfs = &environment.vfs;
     let work = working_directory(vfs, into)?;
     let mut report = RepairReport::default();
     let cold = ColdFiles::offline(vfs, dir, options.store.cold.objects.clone())?;
@@ -108,11 +124,15 @@ pub fn repair(
     let old_node = (inventory.partial_state.number > 0).then_some(inventory.partial_state.identity.node_id);
     let node_id = options.node_id.or(old_node).unwrap_or_default();
     let was_embedded = old_node == Some(0);
-    let whole_log = options.whole_log.unwrap_or(was_embedded);
+    let settings = LogSettings {
+        separate_bytes_min: store_options.separate_bytes_min,
+        with_uncommitted: options.whole_log.unwrap_or(was_embedded),
+        last_entry,
+    };
     let new = StoreIdentity { node_id, ..new_identity(environment) };
     kv_vfs::create_dir(&**vfs, &work)?;
     let created = Store::open(environment, &work, store_options, Some(new)).and_then(|store| {
-        let filled = fill(&store, vfs, &work, inventory, whole_log, &mut report, progress);
+        let filled = fill(&store, vfs, &work, inventory, settings, &mut report, progress);
         // Reads that have failed count as damage. But the values are not lost if only the object store has failed.
         let filled = cold.read_failure.get().map_or(filled, |failure| Err(failure.error.into()));
         // Without these offsets, log time would not count the time since the last entry.
@@ -161,15 +181,13 @@ fn fill(
     vfs: &Arc<dyn Vfs>,
     work: &Path,
     inventory: Inventory,
-    whole_log: bool,
+    settings: LogSettings,
     report: &mut RepairReport,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<(), StoreError> {
-    let separate_bytes_min = store.options().separate_bytes_min;
-    let settings = LogSettings { separate_bytes_min, with_uncommitted: whole_log };
     let mut sources = VersionSources::find(vfs, work, &inventory, settings, report)?;
     let (last, term, time) = (sources.log.last, sources.log.term, sources.log.time);
-    let undecided = std::mem::take(&mut sources.log.undecided);
+    let undecided = sources.log.doubts.take_changes();
     report.files += inventory.tables.len() as u64 + inventory.damaged.len() as u64;
     // If the last entry is only known from tables, its term is unknown. The highest term that was found takes
     // its place.
@@ -275,8 +293,8 @@ struct NewestVersion {
 struct Build<'a> {
     values: &'a SalvageReader,
     sources: &'a VersionSources,
-    /// See [`log::RestoredLog::undecided`]. Those keys that are not reported yet.
-    undecided: BTreeMap<Bytes, Seq>,
+    /// Keys of writes whose outcome is not certain, as far as they are not reported yet.
+    undecided: BTreeMap<Bytes, DoubtfulChange>,
     report: &'a mut RepairReport,
     /// Last entry that the new store includes.
     at: Position,
@@ -360,6 +378,9 @@ impl Build<'_> {
 
     /// Returns the reason why a version may not be the newest one of its key.
     fn doubt(&self, key: &[u8], found: &NewestVersion, key_spaces: &FoundKeySpaces) -> Option<String> {
+        if self.sources.log.doubts.may_be_joined(key, found.seq) {
+            return Some("a write whose list of parts is lost may have used this part".into());
+        }
         let lost = &self.sources.lost;
         if found.in_tables != Some(found.seq) && lost.may_be_garbage(key, found.seq) {
             return Some(
@@ -398,9 +419,8 @@ impl Build<'_> {
         while let Some(next) = self.undecided.first_entry()
             && last.is_none_or(|last| next.key() <= last)
         {
-            let (key, seq) = next.remove_entry();
-            let why = "the conditions or the sum of this write depend on a lost version: the key may be wrong, or missing";
-            self.report.doubtful_keys.add(&key, seq, why);
+            let (key, change) = next.remove_entry();
+            self.report.doubtful_keys.add(&key, change.seq, change.why());
             has_last = last == Some(&key);
         }
         has_last
@@ -463,65 +483,4 @@ impl Build<'_> {
         }
         Err(error)
     }
-}
-
-/// Contents of a directory that was made independent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Restored {
-    /// Last log entry that the contents include.
-    pub applied: Option<Position>,
-    /// Log time of the contents.
-    pub time: LogTime,
-}
-
-/// Makes the copied directory `dir` independent, and assigns it to the node `node_id`. No other process may
-/// use the directory. After an error or a crash, copy the directory again.
-///
-/// # Errors
-/// The directory has no data, is damaged, or cannot be written.
-pub fn make_independent(environment: &Environment, dir: &Path, node_id: u64) -> Result<Restored, StoreError> {
-    let store = open_copy(environment, dir)?;
-    // Record the offsets before the manifest, from which they come, is written anew.
-    // Without any, log time is the wall clock: the flush below would date the last entry to the time of the restore.
-    store.record_clock_offsets(|offsets| Some(offsets.unwrap_or_default())).inspect_err(|_| store.stop())?;
-    let closed = end_log(&store, node_id).and_then(|()| store.close());
-    let restored = Restored { applied: store.applied(), time: store.log_time() };
-    store.stop();
-    closed?;
-    Manifest::open(environment.vfs.clone(), environment.clock.clone(), dir)?.leave_cluster(node_id)?;
-    Fork::mark(&*environment.vfs, dir, restored.applied)?;
-    Ok(restored)
-}
-
-/// Opens a copied data directory with the settings that it records. [`make_independent`] makes the contents complete:
-/// before it, the store does not have the last log entries. Call [`Store::stop`] at the end.
-///
-/// # Errors
-/// The directory has no data, or is damaged.
-pub fn open_copy(environment: &Environment, dir: &Path) -> Result<Arc<Store>, StoreError> {
-    let manifest = Manifest::open(environment.vfs.clone(), environment.clock.clone(), dir)?;
-    let recorded = manifest.state().identity.options.clone();
-    drop(manifest);
-    // GC must not replace copied files.
-    let gc = GcOptions { automatic: false, ..GcOptions::default() };
-    let options = options_for_replacement(&recorded, Options { gc, ..Options::default() })?;
-    Store::open(environment, dir, options, None)
-}
-
-/// Cuts the log after the last applied entry. Then writes the remaining entries to tables, and purges them from
-/// the log, because they may name members of the old cluster.
-fn end_log(store: &Store, node_id: u64) -> Result<(), StoreError> {
-    let Some(at) = store.applied() else { return Ok(()) };
-    let log = store.log();
-    if log.state().last.is_some_and(|last| last.index > at.index) {
-        // These entries are not known to be committed, and are not part of the contents.
-        drop(store.take_uncommitted());
-        log.truncate(at.index + 1, Box::new(|_| {}))?;
-    }
-    // The vote keeps the new node from using a term that existed before.
-    let term = log.vote().map_or(at.term, |vote| vote.term.max(at.term));
-    log.save_vote(Vote { term, node: Some(node_id), committed: false }, Box::new(|_| {}))?;
-    log.wait_durable()?;
-    store.flush()?;
-    store.purge(at)
 }

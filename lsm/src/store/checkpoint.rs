@@ -63,6 +63,8 @@ impl Store {
         }
         let applied = self.applied();
         self.shared.log.make_durable()?;
+        // Damage in the last group of a log looks like a torn write. So a further group proves that this one was durable.
+        self.shared.log.make_durable()?;
         // Until the hold exists, no file may become cold or local.
         let cold = &self.shared.cold;
         let _switch = cold.keep_files_in_place();

@@ -54,10 +54,11 @@ fn assert_nothing_invented(old: &Fixture, new: &Repaired) {
             range.from.as_ref().is_none_or(|from| from <= key) && range.to.as_ref().is_none_or(|to| key <= to)
         })
     };
-    for key in old.contents.keys().filter(|key| !new.contents.contains_key(*key)) {
-        // Lost log entries may have written any key.
+    for (key, version) in old.contents.iter().filter(|(key, _)| !new.contents.contains_key(*key)) {
+        let index = version.revision >> 16;
+        let is_in_lost_entry = report.lost_entries.iter().any(|(from, to)| (*from..=*to).contains(&index));
         assert!(
-            lost.contains(key) || is_in_lost_range(key) || !report.lost_entries.is_empty(),
+            lost.contains(key) || is_in_lost_range(key) || is_in_lost_entry,
             "the loss of {key:?} is not reported"
         );
     }

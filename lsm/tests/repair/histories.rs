@@ -15,6 +15,8 @@ pub const DIR: &str = "/old";
 const KEYS: u64 = 24;
 
 pub type Contents = BTreeMap<Bytes, Bytes>;
+/// Index of the entry that has last changed each key.
+pub type LastWrites = BTreeMap<Bytes, u64>;
 
 /// Kind of a history.
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +76,12 @@ impl Dice {
 impl History {
     /// Runs the history in two processes. Returns the disk, and the acknowledged contents.
     pub fn run(self) -> (MemVfs, Contents) {
+        let (disk, contents, _) = self.run_with_last_writes();
+        (disk, contents)
+    }
+
+    pub fn run_with_last_writes(self) -> (MemVfs, Contents, LastWrites) {
+        let mut last_writes = LastWrites::new();
         let (disk, mut dice, mut contents) = (MemVfs::new(), Dice(self.seed), Contents::new());
         disk.create_dir_all(Path::new(DIR)).unwrap();
         for (rounds, is_closed) in [(0..3, self.seed.is_multiple_of(2)), (3..5, self.is_closed)] {
@@ -87,9 +95,14 @@ impl History {
             }
             for round in rounds {
                 for _ in 0..12 {
+                    let before = contents.clone();
                     match &db {
                         Some(db) => write_embedded(db, &mut dice, &mut contents),
                         None => write_node(store, &mut dice, &mut contents),
+                    }
+                    let keys = before.keys().chain(contents.keys());
+                    for key in keys.filter(|key| before.get(*key) != contents.get(*key)) {
+                        last_writes.insert(key.clone(), store.applied().unwrap().index);
                     }
                 }
                 self.maintain(store, round);
@@ -101,7 +114,7 @@ impl History {
             }
             store.stop();
         }
-        (disk, contents)
+        (disk, contents, last_writes)
     }
 
     fn maintain(self, store: &Store, round: u32) {

@@ -8,5 +8,8 @@ mod first_entries;
 mod fixture;
 mod histories;
 mod log;
+mod restore;
+mod script;
 mod sweep;
+mod undecided;
 mod whole;

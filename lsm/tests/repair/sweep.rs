@@ -57,16 +57,22 @@ fn repair_after(disk: &MemVfs, losses: &[&Loss]) -> (RepairReport, Contents) {
 }
 
 /// Returns the keys that are wrong or missing, and of which the report does not warn.
-fn unreported(report: &RepairReport, found: &Contents, expected: &Contents) -> BTreeSet<Bytes> {
+fn unreported(
+    report: &RepairReport,
+    found: &Contents,
+    expected: &Contents,
+    last_writes: &LastWrites,
+) -> BTreeSet<Bytes> {
     let lists = |keys: &RepairedKeys, key: &Bytes| keys.listed.iter().any(|listed| listed.key == key);
     let is_in_lost_range = |key: &Bytes| {
         report.lost_ranges.iter().any(|range| {
             range.from.as_ref().is_none_or(|from| from <= key) && range.to.as_ref().is_none_or(|to| key <= to)
         })
     };
+    let is_lost_entry =
+        |index: &u64| report.lost_entries.iter().any(|(from, to)| (from..=to).contains(&index));
     let is_reported = |key: &Bytes| {
-        // Lost entries may have written any key.
-        !report.lost_entries.is_empty()
+        last_writes.get(key).is_some_and(is_lost_entry)
             || lists(&report.doubtful_keys, key)
             || !found.contains_key(key) && (lists(&report.lost_keys, key) || is_in_lost_range(key))
     };
@@ -80,7 +86,7 @@ fn files_with(disk: &MemVfs, part_of_name: &str) -> Vec<Loss> {
 }
 
 fn sweep(history: History, pairs_step: usize, tally: &mut Tally) {
-    let (disk, expected) = history.run();
+    let (disk, expected, last_writes) = history.run_with_last_writes();
     let manifest = dump_manifest(&disk, Path::new(DIR)).unwrap();
     let path = Path::new(DIR).join(&manifest.file);
     assert_eq!(manifest.state.purge_floor.is_some(), history.is_purged || history.is_forked);
@@ -108,7 +114,7 @@ fn sweep(history: History, pairs_step: usize, tally: &mut Tally) {
     assert!(whole.is_complete() && contents == expected, "{history:?}: {whole:?}");
     for losses in singles.chain(pairs.into_iter().step_by(pairs_step)) {
         let (report, found) = repair_after(&disk, &losses);
-        let unreported = unreported(&report, &found, &expected);
+        let unreported = unreported(&report, &found, &expected, &last_writes);
         tally.cases += 1;
         match (report.is_complete(), found == expected) {
             _ if !unreported.is_empty() => {

@@ -6,6 +6,7 @@
 
 pub(crate) mod values;
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,9 +19,10 @@ use crate::error::{VlogError, file_name};
 use crate::format::header::{GroupHeader, SegmentHeader};
 use crate::format::record::{self, OpHeader, Parsed, separate_value};
 use crate::format::{
-    Fields, GROUP_HEADER_BYTES, NUMBER_MAX, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, kind, op, payload,
+    Fields, GROUP_HEADER_BYTES, NUMBER_MAX, OP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, kind,
+    op, payload,
 };
-use crate::value::Expiry;
+use crate::value::{Codec, Expiry};
 
 /// Lowest number of a group, for searches that accept all groups.
 const ANY_NUMBER: u32 = 0;
@@ -35,7 +37,8 @@ pub enum Salvaged {
     Vote(Vote),
     /// Entries from this index on are void.
     Truncate(u64),
-    /// Entries below this index are committed.
+    /// Entries below this index are committed. Follows the [`Salvaged::Damage`] of its group, which may have replaced
+    /// such entries.
     Committed(u64),
     /// Value records with valid headers, from a value segment.
     Values(Vec<SalvagedValueInfo>),
@@ -229,8 +232,7 @@ impl SalvageFile {
             }
             // The damage ends where this valid group begins.
             if let Some((from, why, records)) = broken.take() {
-                records.into_iter().try_for_each(&mut *each)?;
-                each(Salvaged::Damage { from, to: at, why })?;
+                report_damaged(records, Salvaged::Damage { from, to: at, why }, each)?;
             }
             let (records, damage) = self.records(&group, at, separate_bytes_min);
             match damage {
@@ -242,12 +244,34 @@ impl SalvageFile {
         }
         match broken {
             Some((from, why, records)) if is_damage(from) => {
-                records.into_iter().try_for_each(&mut *each)?;
-                each(Salvaged::Damage { from, to: end, why })
+                report_damaged(records, Salvaged::Damage { from, to: end, why }, each)
             }
             Some((from, why, _records)) => each(Salvaged::Torn { from, why }),
             None => Ok(()),
         }
+    }
+
+    /// Returns true if the readable bytes of a part of the file contain `text`, which is shorter than a block.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn contains(&self, part: Range<u64>, text: &[u8]) -> bool {
+        part.clone().step_by(BLOCK).any(|at| {
+            let length = (part.end - at).min((BLOCK + text.len()) as u64);
+            let bytes = self.read(at, length as usize).unwrap_or_default();
+            bytes.windows(text.len().max(1)).any(|window| window == text)
+        })
+    }
+
+    /// Returns true for a join of this segment whose list of parts is damaged. In a [`Salvaged::Entry`], it looks like
+    /// a put of a large value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_join_without_list(&self, op: &Op) -> bool {
+        let Op::Put { key, value: OpValue::At { pointer, .. } } = op else { return false };
+        let head = self.read(pointer.offset.into(), OP_HEADER_BYTES as usize + key.len());
+        head.is_ok_and(|head| {
+            OpHeader::decode(&head).is_ok_and(|(header, _)| header.codec == Codec::Parts as u8)
+        })
     }
 
     /// Returns the end of the last block before `end` that has other bytes than zeroes. The writer writes zeroes ahead
@@ -410,6 +434,16 @@ impl SalvageFile {
         }
         Some(values_of_damaged_record(rest, start)).filter(|values| !values.is_empty()).map(Salvaged::Values)
     }
+}
+
+/// Calls `each` with the valid records of a damaged group, then with the damage, then with the group's commit index.
+fn report_damaged<E>(
+    mut records: Vec<Salvaged>,
+    damage: Salvaged,
+    each: &mut dyn FnMut(Salvaged) -> Result<(), E>,
+) -> Result<(), E> {
+    let committed = records.pop_if(|last| matches!(last, Salvaged::Committed(_)));
+    records.into_iter().chain([damage]).chain(committed).try_for_each(each)
 }
 
 /// Restores an entry if only values in it are damaged. The record is at the start of `bytes`, and at offset
