@@ -186,6 +186,16 @@ tests:
           - {labels: '{alertname="KvnodeColdObjects",instance="b",node="2"}', value: 1}
           - {labels: '{alertname="KvnodeColdStorageFails",instance="a",node="1"}', value: 1}
 
+  - name: KvnodeUploads fires after 5 minutes
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_problem{job="kvnode",instance="a",node="1",kind="uploads"}', values: '1x9'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="KvnodeUploads",instance="a",node="1"}', value: 1}]
+
   - name: KvnodeTokensDiffer fires after 15 minutes if another node of the job requires tokens
     interval: 1m
     input_series:

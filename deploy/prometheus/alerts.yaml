@@ -172,6 +172,15 @@ groups:
           summary: "Objects of {{ $labels.instance }} are missing, or a clone of its machine uses them, too."
           runbook_url: docs/runbook.md#kvnodecoldobjects
 
+      # Only the leader reports this problem.
+      - alert: KvnodeUploads
+        expr: kvnode_problem{kind="uploads"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A user has 80 % or more of the unfinished uploads that {{ $labels.instance }} allows."
+          runbook_url: docs/runbook.md#kvnodeuploads
+
       - alert: KvnodeTokensDiffer
         expr: kvnode_tokens_required < on (job) group_left () max by (job) (kvnode_tokens_required)
         for: 15m

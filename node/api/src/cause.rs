@@ -254,6 +254,14 @@ pub mod texts {
         KvError::Failed(format!("a user may have {UPLOADS_MAX} unfinished uploads; {UPLOADS_ADVICE}"))
     }
 
+    /// Returns the error for one multipart upload too many.
+    #[must_use]
+    pub fn too_many_multiparts(max: u32) -> KvError {
+        KvError::Failed(format!(
+            "a user may have {max} unfinished uploads of S3 (`limits.multipart_uploads_max`); {UPLOADS_ADVICE}"
+        ))
+    }
+
     /// Returns the error for a part that exceeds the quota of its user.
     #[must_use]
     pub fn too_many_upload_bytes(bytes: u64, bytes_max: u64) -> KvError {

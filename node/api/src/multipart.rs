@@ -22,6 +22,12 @@ pub const PART_NUMBER_MAX: u16 = 10_000;
 pub const ATTEMPTS_MAX: u8 = 128;
 /// Index of the receipt in an attempt, and so the maximum number of its pieces.
 pub const RECEIPT: u16 = 2_047;
+/// Default of the setting `limits.multipart_uploads_max`.
+#[doc(hidden)]
+pub const MULTIPARTS_MAX_DEFAULT: u32 = 10_000;
+/// Name of the metadata in a receipt that has the length of the part, in decimal digits. It shows that no piece is lost.
+#[doc(hidden)]
+pub const RECEIPT_LENGTH: &str = "part-bytes";
 
 /// Upper half of the number of a multipart upload.
 const MULTIPART_MARK: u64 = 0x4d55_4c54;
@@ -98,7 +104,7 @@ pub struct PartAttempts {
     pub part: u16,
     /// Number of the first attempt that is free.
     pub claimed: u8,
-    /// The attempt that was completed last.
+    /// The attempt that was completed last; `None` also if it has lost a piece.
     pub receipt: Option<PartReceipt>,
 }
 

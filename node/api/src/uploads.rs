@@ -20,7 +20,7 @@ use crate::kv::Revision;
 
 /// Maximum number of parts of a value.
 pub const PARTS_MAX: u32 = 1 << 17;
-/// Maximum number of unfinished uploads of one user.
+/// Maximum number of unfinished uploads of one user. Leased ones count separately, and multipart uploads have a setting.
 pub const UPLOADS_MAX: usize = 1_000;
 /// Maximum number of items in a reply that lists uploads or parts.
 pub const LISTED_MAX: usize = 1_000;

@@ -16,7 +16,7 @@ pub(crate) const PART_BYTES: u64 = 4 << 20;
 /// Length of the chunks in which nodes store and verify a value, in bytes. Downloads are fastest if parts end with a chunk.
 pub(crate) const CHUNK_BYTES: u64 = 256 << 10;
 /// Number of parts from which on they get longer, if the length of the content is known.
-const PARTS_USUAL: u32 = 32_768;
+pub(crate) const PARTS_USUAL: u32 = 32_768;
 /// Maximum number of parts of one value that are being filled or sent.
 pub(crate) const IN_FLIGHT_MAX: usize = 3;
 

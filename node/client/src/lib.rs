@@ -82,6 +82,7 @@ mod once;
 mod open_version;
 mod own_node;
 mod part_sender;
+mod piece_plan;
 mod pieces;
 mod position;
 mod reads;

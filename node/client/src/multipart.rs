@@ -1,6 +1,9 @@
 //! The calls of [multipart uploads](kv_api::multipart).
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::{
+    ops::RangeInclusive,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use futures::{Stream, stream};
@@ -8,27 +11,25 @@ use kv_api::{
     Limit,
     kv::{KvRequest, KvResponse, WriteReply},
     multipart::{
-        ATTEMPTS_MAX, OpenMultipart, PART_NUMBER_MAX, PiecePlace, PieceRun, RECEIPT, ReceiptsPage,
-        multipart_number,
+        ATTEMPTS_MAX, OpenMultipart, PART_NUMBER_MAX, PiecePlace, PieceRun, RECEIPT, RECEIPT_LENGTH,
+        ReceiptsPage, multipart_number,
     },
     once::KeyChange,
-    uploads::{PARTS_MAX, UploadName, UploadTicket},
+    uploads::{UploadName, UploadTicket},
 };
 
 use crate::{
-    Batch, Client, Error, PartReader, PartWindow, Scan, ValuePart,
-    content::{CHUNK_BYTES, PART_BYTES},
+    Attributes, Batch, Client, Error, PartReader, PartWindow, Scan, ValuePart,
+    content::PART_BYTES,
     endpoints::{Endpoint, Size},
     error::mismatch,
     part_sender::{PartFailure, PartSender},
+    piece_plan::{OtherParts, PiecePlan},
     retry::Repeat,
     routing::{PlacedRange, Sought},
     upload::before_join,
     writes::upload_is_gone,
 };
-
-/// Number of pieces that each part may have, however short it is. Then the most parts still fit into one value.
-const SPARE_PIECES: u64 = PARTS_MAX as u64 / PART_NUMBER_MAX as u64;
 
 /// A multipart upload. It has no state of its own, so any client can continue it.
 #[derive(Clone, Debug)]
@@ -43,6 +44,8 @@ pub struct PartAttempt<'a> {
     upload: &'a Multipart,
     /// Place of its receipt.
     receipt: PiecePlace,
+    /// Length of the part, once its pieces are stored.
+    stored_bytes: OnceLock<u64>,
 }
 
 impl Multipart {
@@ -128,7 +131,10 @@ impl Multipart {
             if let WriteReply::Done { .. } =
                 self.client.router.write(&write, None, self.client.until()).await.map_err(before_join)?.reply
             {
-                return Ok((PartAttempt { upload: self, receipt }, page.attributes));
+                return Ok((
+                    PartAttempt { upload: self, receipt, stored_bytes: OnceLock::new() },
+                    page.attributes,
+                ));
             }
         }
         Err(Error::Invalid(format!(
@@ -163,9 +169,8 @@ impl PartAttempt<'_> {
         window: &PartWindow,
     ) -> Result<(), Error> {
         let Multipart { client, ticket } = self.upload;
-        let piece_bytes =
-            PART_BYTES.min(client.limits_for(&ticket.name.key).await?.value_bytes_max.max(1).into());
-        let max = piece_bytes * u64::from(RECEIPT);
+        let value_bytes_max = u64::from(client.limits_for(&ticket.name.key).await?.value_bytes_max.max(1));
+        let max = PART_BYTES.min(value_bytes_max) * u64::from(RECEIPT);
         if length > max {
             return Err(Error::TooLarge { limit: Limit::Value, max, actual: length });
         }
@@ -176,68 +181,60 @@ impl PartAttempt<'_> {
             first..self.receipt.number(),
             Some(window.clone()),
         );
-        match sender.send_all(pieces(reader, length, piece_bytes), &[]).await {
-            Ok(_) => Ok(()),
+        match sender.send_all(self.pieces(reader, PiecePlan::new(length, value_bytes_max)), &[]).await {
+            Ok(_) => {
+                self.stored_bytes.get_or_init(|| length);
+                Ok(())
+            }
             Err(PartFailure::Gone) => Err(upload_is_gone()),
             Err(PartFailure::Other(error)) => Err(before_join(error)),
         }
     }
 
-    /// Makes this attempt the part. The attributes of the receipt must not be empty.
+    /// Makes this attempt the part. The receipt gets these attributes, and the length of the part.
     ///
     /// # Errors
-    /// See [`Client::put_stream`].
+    /// [`Error::Invalid`] unless the pieces are [stored](Self::store). Otherwise see [`Client::put_stream`].
     pub async fn complete(self, attributes: Bytes) -> Result<(), Error> {
+        let Some(length) = self.stored_bytes.get() else {
+            return Err(Error::Invalid("a part must be stored before it is completed".into()));
+        };
+        let attributes = Attributes::decode(&attributes).map_err(Error::Invalid)?;
+        let attributes = attributes.with_metadata(RECEIPT_LENGTH, length.to_string());
         let (ticket, number) = (self.upload.ticket.clone(), self.receipt.number());
         let receipt = Batch::new().with(KeyChange::PutPart { ticket, number, value: Bytes::new() });
-        self.upload.client.commit(receipt.described(attributes)).await.map(drop)
-    }
-}
-
-/// Returns the pieces of a part, at least one. A piece may be short only while the rest does not need its number.
-fn pieces(
-    reader: impl PartReader,
-    length: u64,
-    piece_bytes: u64,
-) -> impl Stream<Item = Result<ValuePart, Error>> {
-    let numbers = length.div_ceil(piece_bytes).max(SPARE_PIECES);
-    stream::try_unfold((Some(reader), 0, length), move |(reader, count, left): (_, u64, u64)| async move {
-        let Some(mut reader) = reader else { return Ok(None) };
-        let is_spare = numbers.saturating_sub(count + 1) * piece_bytes >= left;
-        let least = if is_spare { CHUNK_BYTES.min(piece_bytes) } else { piece_bytes };
-        let piece = reader.read_part(least as usize..=piece_bytes as usize).await?;
-        let rest =
-            ((!piece.is_last).then_some(reader), count + 1, left.saturating_sub(piece.bytes.len() as u64));
-        Ok((count == 0 || !piece.bytes.is_empty()).then_some((piece, rest)))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::TryStreamExt as _;
-
-    use super::*;
-
-    /// Returns the shortest pieces that it may.
-    struct Slow(usize);
-
-    impl PartReader for Slow {
-        async fn read_part(&mut self, bytes: RangeInclusive<usize>) -> Result<ValuePart, Error> {
-            let length = self.0.min(*bytes.start());
-            self.0 -= length;
-            Ok(ValuePart { bytes: vec![0; length].into(), is_last: length == 0, reservation: Box::new(()) })
-        }
+        self.upload.client.commit(receipt.described(attributes.encode())).await.map(drop)
     }
 
-    /// Catches: 10,000 parts from slow clients that have too many pieces for one value, which only their join would notice.
-    #[tokio::test]
-    async fn short_pieces_use_only_spare_numbers() {
-        for (length, expected) in
-            [(0, 1), (1, 1), (1 << 20, 4), (8 << 20, 13), (52 << 20, 13), ((52 << 20) + 1, 14)]
-        {
-            let lengths = pieces(Slow(length), length as u64, PART_BYTES).map_ok(|piece| piece.bytes.len());
-            let lengths: Vec<usize> = lengths.try_collect().await.unwrap();
-            assert_eq!((lengths.len(), lengths.iter().sum()), (expected, length));
+    /// Returns the pieces of the part, at least one.
+    fn pieces(
+        &self,
+        reader: impl PartReader,
+        plan: PiecePlan,
+    ) -> impl Stream<Item = Result<ValuePart, Error>> {
+        stream::try_unfold((Some(reader), plan), move |(reader, mut plan)| async move {
+            let Some(mut reader) = reader else { return Ok(None) };
+            if plan.needs_numbers() {
+                plan.share_numbers(Box::pin(self.other_parts()).await?);
+            }
+            let piece = reader.read_part(plan.next()).await?;
+            let is_needed = plan.is_at_start() || !piece.bytes.is_empty();
+            plan.add(piece.bytes.len());
+            let rest = ((!piece.is_last).then_some(reader), plan);
+            Ok(is_needed.then_some((piece, rest)))
+        })
+    }
+
+    async fn other_parts(&self) -> Result<OtherParts, Error> {
+        let mut others = OtherParts::default();
+        let mut next = Some(1);
+        while let Some(first) = next {
+            let page = self.upload.receipts(first..=PART_NUMBER_MAX).await?;
+            for found in page.parts.iter().filter(|found| found.part != self.receipt.part) {
+                others.add(found.receipt.as_ref().map(|receipt| receipt.pieces.count));
+            }
+            next = page.next;
         }
+        Ok(others)
     }
 }

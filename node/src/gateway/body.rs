@@ -9,6 +9,7 @@
 //! | memory is scarce | has one part at a time, of at most [`SCARCE_PART_BYTES`] |
 //! | memory is scarce, and a part takes more than [`FILL_TIME`] | ends the part with its last whole chunk |
 //! | no memory for [`PART_WAIT_MAX`] | ends the part, whose buffer is full |
+//! | the value has too few numbers left for parts of one chunk | waits for the memory of its shortest part, and must keep a minimum speed |
 //!
 //! The content of an S3 request is hashed on other threads, one part at a time. Meanwhile, this part is stored, and the next
 //! one arrives. The read that reports the end waits for the hashes, and verifies them.
@@ -217,8 +218,11 @@ impl RequestBody {
                 most = most.min(SCARCE_PART_BYTES.max(least));
             }
         }
-        let (bytes, permit) =
-            if least < most { self.read_chunks(most).await? } else { self.read_whole(most).await? };
+        let (bytes, permit) = if least < most && least <= CHUNK_BYTES {
+            self.read_chunks(most).await?
+        } else {
+            self.read_either(least, most).await?
+        };
         let is_last = self.unsent_bytes == Some(0) && !self.has_more().await?;
         let reservation = (permit, parts.read_owned().await);
         if self.hashing.is_none() {
@@ -281,6 +285,15 @@ impl RequestBody {
             self.fill(&mut buffer, capacity);
         }
         Ok((self.finish(buffer), permit))
+    }
+
+    /// Returns `most` bytes if the client is fast and memory is plentiful, and otherwise `least`. Returns fewer at the end.
+    async fn read_either(&mut self, least: usize, most: usize) -> Result<(Bytes, Permit), BodyError> {
+        let bytes = if self.receiver().is_fast && !self.memory.is_scarce() { most } else { least };
+        let begun = Instant::now();
+        let read = self.read_whole(bytes).await?;
+        self.receiver().is_fast = begun.elapsed() <= FILL_TIME;
+        Ok(read)
     }
 
     /// Returns `bytes`, or fewer whole chunks, or the end. Never fails for lack of memory.

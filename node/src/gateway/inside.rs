@@ -1,23 +1,25 @@
 //! The clients of the gateway. They call the handlers of their own node directly, and reach other nodes over the network.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kv_api::transport::{BoxIo, Dialer, Welcome};
-use kv_api::users::{Token, TokenHash};
+use kv_api::users::Token;
 use kv_client::{Client, OwnNode, RequestHandler};
 use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
 use tokio_util::sync::CancellationToken;
 
 use super::reply::HttpError;
 use super::request::malformed_token;
-use crate::service::{InsideService, Shared};
+use crate::config::Settings;
+use crate::service::{InsideService, Shared, USERS_MAX};
 
-/// Maximum number of tokens whose clients are kept.
-const CLIENTS_MAX: usize = 64;
+/// Number of clients that are kept beside those of the users: without a token, and with tokens that no user has.
+const SPARE_CLIENTS: usize = 64;
 
 /// Connections of the gateway to the nodes.
 #[derive(Clone)]
@@ -62,37 +64,47 @@ impl Dialer for Inside {
     }
 }
 
-/// A client for each token that was used lately.
+/// A client for each token that was used lately. A client keeps its connections to the other nodes.
 pub(super) struct Clients {
     inside: Inside,
-    /// The last used one comes first.
-    by_token: Mutex<VecDeque<(Option<TokenHash>, Client)>>,
+    clients_max: usize,
+    kept: Mutex<KeptClients>,
+}
+
+#[derive(Default)]
+struct KeptClients {
+    /// Each client with the number of its last request. The key is a hash, so the time of a search reveals no token.
+    by_token: BTreeMap<Option<Vec<u8>>, (u64, Client)>,
+    requests: u64,
 }
 
 impl Clients {
-    pub(super) fn new(inside: Inside) -> Self {
-        Self { inside, by_token: Mutex::default() }
+    pub(super) fn new(settings: &Settings, inside: Inside) -> Self {
+        // With fewer connections, a node lacks the file descriptors for all users, and a leader would not keep them.
+        let has_connections = settings.limits.connections_max as usize >= USERS_MAX;
+        let clients_max = if has_connections { USERS_MAX + SPARE_CLIENTS } else { SPARE_CLIENTS };
+        Self { inside, clients_max, kept: Mutex::default() }
     }
 
     pub(super) fn with_token(&self, token: Option<&str>) -> Result<Client, HttpError> {
-        let hash = token
-            .map(|text| text.parse::<Token>().map(|token| token.hash()))
-            .transpose()
-            .map_err(|_| malformed_token())?;
-        let mut clients = self.by_token.lock();
-        let known = clients.iter().position(|(known, _)| *known == hash).and_then(|at| clients.remove(at));
-        let client = match known {
-            Some((_, client)) => client,
-            None => {
-                let builder = Client::builder()
-                    .endpoints([&self.inside.address])
-                    .dialer(self.inside.clone())
-                    .within(self.inside.clone());
-                token.into_iter().fold(builder, kv_client::Builder::token).build()?.reading_nearby()
-            }
-        };
-        clients.push_front((hash, client.clone()));
-        clients.truncate(CLIENTS_MAX);
+        let parsed = token.map(str::parse::<Token>).transpose().map_err(|_| malformed_token())?;
+        let hash = parsed.map(|token| digest(&SHA256, token.reveal().as_bytes()).as_ref().to_vec());
+        let KeptClients { by_token, requests } = &mut *self.kept.lock();
+        *requests += 1;
+        if let Some((used, client)) = by_token.get_mut(&hash) {
+            *used = *requests;
+            return Ok(client.clone());
+        }
+        let builder = Client::builder()
+            .endpoints([&self.inside.address])
+            .dialer(self.inside.clone())
+            .within(self.inside.clone());
+        let client = token.into_iter().fold(builder, kv_client::Builder::token).build()?.reading_nearby();
+        if by_token.len() >= self.clients_max {
+            let oldest = by_token.values().map(|(used, _)| *used).min();
+            by_token.retain(|_, (used, _)| Some(*used) != oldest);
+        }
+        by_token.insert(hash, (*requests, client.clone()));
         Ok(client)
     }
 

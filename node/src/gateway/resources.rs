@@ -25,7 +25,7 @@ impl GatewayResources {
         let bytes = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
         Self {
             writer: BodyWriter::new(settings, inside.shared.clone()),
-            clients: Clients::new(inside),
+            clients: Clients::new(settings, inside),
             rules: BrowserRules::new(settings),
             bodies: BodyMemory::new(ByteBudget::new(bytes / 2)),
             replies: ByteBudget::new(bytes),

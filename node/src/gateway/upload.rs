@@ -115,7 +115,7 @@ impl BodyWriter {
                 StoreBodyError::AboveLimit { length, max }
             }
             // With a limit, an upload may be larger than the disk, because its files can move to object storage.
-            UploadSpace { bytes_max: None, free_bytes: free } if exceeds(free) => {
+            UploadSpace { bytes_max: None, free_bytes: free, .. } if exceeds(free) => {
                 StoreBodyError::NoSpace { length, free }
             }
             _ => return Ok(()),

@@ -95,6 +95,11 @@ impl GroupState {
         self.record.claim.number
     }
 
+    /// Returns true while the group takes part in a move.
+    pub(crate) fn is_moving(&self) -> bool {
+        self.record().moving.is_some()
+    }
+
     /// Returns the owner of a key, as far as this group knows.
     pub(crate) fn owner_of(&self, key: &[u8]) -> GroupId {
         let next = self.placement.partition_point(|(span, _)| *span.from <= *key);

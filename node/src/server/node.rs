@@ -167,6 +167,7 @@ impl RunningNode {
         let uploads = service::UploadLimits {
             ttl: std::time::Duration::from_millis(settings.limits.upload_ttl_ms),
             bytes_max: Some(settings.limits.upload_bytes_max).filter(|bytes| *bytes > 0),
+            multiparts_max: settings.limits.multipart_uploads_max,
         };
         let shared =
             Shared::with_uploads(raft, store, settings.limits.wire(), disk, settings.require_tokens, uploads);
@@ -187,7 +188,7 @@ impl RunningNode {
             tokio::spawn(shared.clone().housekeeping()),
             tokio::spawn(scrubbing),
             tokio::spawn(shared.clone().wake_watchers()),
-            tokio::spawn(service::end_abandoned_uploads(shared.clone())),
+            tokio::spawn(service::maintain_uploads(shared.clone())),
             tasks::spawn_vital("the moves of ranges", &world.on_fatal, shared.ranges.clone().run()),
         ];
         Ok(Self { shared, connections, stop, serving, background, files, dir: Arc::new(dir) })

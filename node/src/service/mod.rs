@@ -35,14 +35,14 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use access::{s3_user, warn_without_users};
+pub(crate) use access::{USERS_MAX, s3_user, warn_without_users};
 pub use admin::AdminService;
 pub(crate) use downloads::download_metrics;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;
 pub use shared::Shared;
 pub use uploads::UploadLimits;
-pub(crate) use uploads::{UploadSpace, end_abandoned_uploads};
+pub(crate) use uploads::{UploadSpace, maintain_uploads};
 pub(crate) use writing::check_write;
 
 use self::access::Guard;

@@ -12,7 +12,6 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::ranges::KeySpan;
-use kv_api::uploads::UPLOADS_MAX;
 use kv_client::{Batch, Browse, Cause, Error, Expect, Multipart, Scan, UserRole, prefix_end};
 
 use super::api::KNOWN_NAME_BYTES_MAX;
@@ -25,9 +24,12 @@ use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
+use crate::service::UploadSpace;
 
 /// Maximum number of buckets in a page.
 const LISTED_MAX: u64 = 10_000;
+/// Maximum number of uploads of a deleted bucket that are ended at a time.
+const ENDS_AT_ONCE: usize = 32;
 /// Time without an answer about a marker after which all groups are asked for a key of its bucket.
 const MARKER_PATIENCE: Duration = Duration::from_millis(200);
 
@@ -170,7 +172,8 @@ impl S3Call {
             changes: vec![KeyChange::Delete { key: marker.clone() }],
         };
         // Before the delete, so that no upload of a new bucket with this name is among them.
-        let uploads = Multipart::list(&self.client, Scan::prefix(self.request.key())).take(UPLOADS_MAX);
+        let uploads_max = UploadSpace::of(&self.api.shared).multiparts_max as usize;
+        let uploads = Multipart::list(&self.client, Scan::prefix(self.request.key())).take(uploads_max);
         let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
         let deleted = match self.client.commit(Batch::from_write(write)).await {
             // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
@@ -184,8 +187,10 @@ impl S3Call {
         self.api.buckets.remove(bucket);
         match deleted {
             Ok(_) => {
-                if let Err(error) =
-                    stream::iter(uploads).map(Ok).try_for_each(|name| self.client.end_upload(name)).await
+                if let Err(error) = stream::iter(uploads)
+                    .map(Ok)
+                    .try_for_each_concurrent(ENDS_AT_ONCE, |name| self.client.end_upload(name))
+                    .await
                 {
                     tracing::warn!(%error, "uploads of a deleted bucket remain until they expire");
                 }

@@ -26,8 +26,11 @@ use crate::gateway::get::{FirstRead, as_body};
 use crate::gateway::request::AskedRange;
 use crate::metrics::requests::Call;
 
-/// Time after which the answer to a copy begins, and between the spaces that show the client that the copy goes on.
+/// Time after which the answer to a copy begins.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// Time between the spaces that show the client that the copy goes on. Short, because only a failed write shows that the
+/// client has left. That ends the copy, which could otherwise replace a later write.
+const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The version that is copied.
 struct CopySource {
@@ -57,7 +60,7 @@ async fn answer_in_time(
         })
     });
     let rest = stream::unfold(Some(ending), |mut ending| async move {
-        Some(match timeout(SILENCE_MAX, ending.as_mut()?).await {
+        Some(match timeout(SPACE_INTERVAL, ending.as_mut()?).await {
             Ok(document) => (document.finish().split_off(DECLARATION.len()), None),
             Err(_) => (" ".to_owned(), ending),
         })
@@ -224,9 +227,9 @@ mod tests {
     use crate::metrics::Metrics;
     use crate::metrics::requests::Requests;
 
-    async fn answer(seconds: u64, copied: Result<XmlWriter, S3Error>) -> Result<String, &'static str> {
+    async fn answer(ms: u64, copied: Result<XmlWriter, S3Error>) -> Result<String, &'static str> {
         let copying = async move {
-            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            tokio::time::sleep(Duration::from_millis(ms)).await;
             copied
         };
         let response = answer_in_time(copying, "7".into(), &mut None).await.map_err(|error| error.code())?;
@@ -234,15 +237,16 @@ mod tests {
         Ok(String::from_utf8(body.into()).unwrap().strip_prefix(DECLARATION).unwrap().into())
     }
 
-    /// Catches: a long copy whose client gives up, or takes its failure for a success.
+    /// Catches: a long copy whose client gives up, or takes its failure for a success; a departure that the node notices
+    /// only after many seconds.
     #[tokio::test(start_paused = true)]
     async fn long_copy_sends_spaces_and_then_its_result() {
         let (done, failed) =
             (|| Ok(XmlWriter::without_namespace("Done")), || Err(S3Code::SlowDown.because("why")));
-        assert_eq!(answer(9, failed()).await, Err("SlowDown"));
-        assert_eq!(answer(35, done()).await.unwrap(), "  <Done></Done>");
+        assert_eq!(answer(9_000, failed()).await, Err("SlowDown"));
+        assert_eq!(answer(10_250, done()).await.unwrap(), "  <Done></Done>");
         let error = "<Error><Code>SlowDown</Code><Message>why</Message><RequestId>7</RequestId></Error>";
-        assert_eq!(answer(15, failed()).await.unwrap(), error);
+        assert_eq!(answer(10_050, failed()).await.unwrap(), error);
     }
 
     #[tokio::test(start_paused = true)]

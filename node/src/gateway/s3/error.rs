@@ -73,6 +73,16 @@ impl S3Error {
         Self { header: Some((REVISION, revision.to_string())), ..self }
     }
 
+    /// Adapts the error of a put or a copy. Its client knows no upload, and repeats the request only after a 5xx.
+    pub(super) fn of_put(self) -> Self {
+        if !self.is(S3Code::NoSuchUpload) {
+            return self;
+        }
+        S3Code::ServiceUnavailable.because(
+            "the content was discarded, because this node has stalled, or an operator has ended the upload: send it again",
+        )
+    }
+
     pub(super) fn not_implemented(what: impl Display) -> Self {
         S3Code::NotImplemented.because(format!("kvnode does not support {what}: see docs/s3.md"))
     }

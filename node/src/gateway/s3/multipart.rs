@@ -123,7 +123,12 @@ fn choose(
     mut received: BTreeMap<u16, ReceivedPart>,
 ) -> Result<Vec<ReceivedPart>, S3Error> {
     let take = |named: &NamedPart| {
-        let why = || format!("part {} was not uploaded, or has another ETag or checksum", named.number);
+        let why = || {
+            format!(
+                "part {} was not uploaded, is incomplete after a repair, or has another ETag or checksum",
+                named.number
+            )
+        };
         received
             .remove(&named.number)
             .filter(|part| named.is(part))
@@ -140,9 +145,8 @@ fn choose(
         return Err(S3Code::EntityTooSmall.because(why));
     }
     if parts.iter().map(|part| u32::from(part.receipt.pieces.count)).sum::<u32>() > PARTS_MAX {
-        return Err(
-            S3Code::EntityTooLarge.because(format!("an object may have {PARTS_MAX} pieces of up to 4 MiB"))
-        );
+        return Err(S3Code::EntityTooLarge
+            .because(format!("an object may have {PARTS_MAX} pieces, which hold about 500 GiB")));
     }
     Ok(parts)
 }

@@ -121,7 +121,8 @@ impl S3Call {
         if !conditions.is_empty() && body.length.is_none_or(|bytes| bytes > SHORT_BYTES_MAX) {
             conditions.look_up(client, &key).await?;
         }
-        let content = self.api.resources.writer.upload(client, key.clone(), body).await?;
+        let content = self.api.resources.writer.upload(client, key.clone(), body).await;
+        let content = content.map_err(|error| S3Error::from(error).of_put())?;
         let digests = digests_of(body);
         let writing = async {
             let digests = digests?;
@@ -134,7 +135,7 @@ impl S3Call {
         };
         let written = writing.await;
         content.end(client, written.is_ok()).await;
-        written
+        written.map_err(S3Error::of_put)
     }
 
     pub(super) async fn delete_object(&self) -> Result<Response, S3Error> {

@@ -33,7 +33,7 @@ use super::writing::write;
 use crate::raft::features::ATTRIBUTES;
 
 /// Maximum number of users.
-const USERS_MAX: usize = 1000;
+pub(crate) const USERS_MAX: usize = 1000;
 
 /// How to add the first user to a cluster whose nodes require tokens. All nodes are restarted, because the
 /// client sends the new user to the leader, which may be any of them.
