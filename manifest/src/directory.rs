@@ -49,13 +49,11 @@ pub fn cross_check(vfs: &dyn Vfs, dir: &Path, state: &ManifestState) -> Result<C
     let mut check = CrossCheck::default();
     let mut lengths = BTreeMap::new();
     for entry in vfs.list(dir)? {
-        let parsed = if entry.is_dir { None } else { names::parse(&entry.name) };
-        let is_named = match parsed {
-            None if entry.name == names::FORK => continue,
-            None => {
-                check.unknown.push(entry.name);
-                continue;
-            }
+        if names::is_foreign(&entry) {
+            check.unknown.push(entry.name);
+            continue;
+        }
+        let is_named = match names::parse(&entry.name) {
             Some(FileName::Recycled(number)) => {
                 check.recycled.push((number, entry.len));
                 continue;
@@ -66,7 +64,8 @@ pub fn cross_check(vfs: &dyn Vfs, dir: &Path, state: &ManifestState) -> Result<C
             }
             Some(FileName::Stub(file)) => state.cold.object_of(file).is_some(),
             Some(FileName::Manifest(number)) => number == current_manifest,
-            Some(
+            None
+            | Some(
                 FileName::Current
                 | FileName::Lock
                 | FileName::Place

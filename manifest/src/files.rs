@@ -125,7 +125,7 @@ pub fn replace_file(vfs: &dyn Vfs, dir: &Path, name: &str, contents: &[u8]) -> i
 /// A crash in [`crate::Manifest::create`] leaves at most the first manifest, with one change-set, and a
 /// `CURRENT.tmp`. Nothing was acknowledged then, so a directory with only these files is empty. Any of these
 /// proves that there was a `CURRENT`: a second change-set in the first manifest, another manifest, a table,
-/// or a segment file.
+/// a segment file, or the mark of a copy.
 pub(crate) fn missing_current_error(vfs: &dyn Vfs, dir: &Path) -> io::Result<ManifestError> {
     let entries = match vfs.list(dir) {
         Ok(entries) => entries,
@@ -140,6 +140,7 @@ pub(crate) fn missing_current_error(vfs: &dyn Vfs, dir: &Path) -> io::Result<Man
                 find_later_change_set(&*file, format::FIRST_FRAME_AT, file.len()?, first_change_set)?
                     .is_some()
             }
+            None => entry.name == names::FORK,
             other => other.and_then(FileName::number).is_some(),
         };
         if proves_data {

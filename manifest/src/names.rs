@@ -3,6 +3,8 @@
 //! Tables, segments and manifests take their numbers from one counter, which never decreases. So a file
 //! number in a log line or a directory identifies exactly one file.
 
+use kv_vfs::DirEntry;
+
 /// The file that names the manifest in use.
 pub const CURRENT: &str = "CURRENT";
 /// The file that a process keeps locked while it uses the directory.
@@ -16,7 +18,7 @@ pub const PLACE: &str = DIRECTORY_IDENTITY;
 pub const CLOCK: &str = "CLOCK";
 /// The file with the newest changes of a store that was closed, for watchers.
 pub const CHANGES: &str = "CHANGES";
-/// The file that marks a copy whose revisions must skip ahead at its first start. [`parse`] does not know it.
+/// The file that marks a copy whose revisions must skip ahead at its first start. It has no [`FileName`].
 #[doc(hidden)]
 pub const FORK: &str = "FORK";
 /// The file that reserves disk space for writes on a full disk.
@@ -159,8 +161,22 @@ pub fn former_spare_name(number: u64) -> String {
     temporary_name(&obsolete_name(u64::MAX - number))
 }
 
-/// Returns the meaning of a name, or `None` if this program never uses the name. Other spellings of a number,
-/// such as `12.sst`, also give `None`: otherwise two names could mean the same file.
+/// Returns true if a store may have a file with this name.
+#[doc(hidden)]
+#[must_use]
+pub fn is_own(name: &str) -> bool {
+    name == FORK || parse(name).is_some()
+}
+
+/// Returns true if this entry of a data directory belongs to another program. A store has no subdirectories.
+#[doc(hidden)]
+#[must_use]
+pub fn is_foreign(entry: &DirEntry) -> bool {
+    entry.is_dir || !is_own(&entry.name)
+}
+
+/// Returns the meaning of a name, or `None` for `FORK` and for names that this program never uses. Other spellings of a
+/// number, such as `12.sst`, also give `None`: otherwise two names could mean the same file.
 #[must_use]
 pub fn parse(name: &str) -> Option<FileName> {
     if let Some(inner) = name.strip_suffix(TEMPORARY_SUFFIX) {

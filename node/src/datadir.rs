@@ -250,11 +250,14 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
     })?;
     let mut listing = DirectoryListing::default();
     for entry in entries {
-        let file = if entry.is_dir { None } else { names::parse(&entry.name) };
-        listing.has_ours |= !matches!(file, Some(FileName::Lock) | None);
-        match file {
-            None if names::IN_EMPTY_VOLUMES.contains(&&*entry.name) => {}
-            None => listing.foreign.push(entry.name),
+        if names::is_foreign(&entry) {
+            if !names::IN_EMPTY_VOLUMES.contains(&&*entry.name) {
+                listing.foreign.push(entry.name);
+            }
+            continue;
+        }
+        listing.has_ours |= entry.name != names::LOCK;
+        match names::parse(&entry.name) {
             Some(
                 FileName::Lock
                 | FileName::Place
@@ -267,8 +270,8 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
             // A crash during the first start leaves the first manifest without CURRENT. kv-manifest reports
             // damage if this manifest contains data.
             Some(FileName::Manifest(0 | 1)) => {}
-            // Tables, segments and later manifests are only created after CURRENT.
-            Some(_) => {
+            // Tables, segments and later manifests are only created after CURRENT. FORK marks a copy of such files.
+            _ => {
                 listing.first_data_file.get_or_insert(entry.name);
             }
         }

@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod decoders;
+mod file_names;
 mod layers;
 mod models;
 mod planted;

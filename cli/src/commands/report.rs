@@ -1,6 +1,8 @@
 //! `report`: writes the status page for a stopped data directory, with a state for each change-set of its manifest.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use kv_api::admin::Problem;
@@ -8,7 +10,7 @@ use kv_api::overview::{DiskOverview, SegmentOverview, page_with};
 use kv_api::stats::Level;
 use kv_lsm::offline::{check, disk_map};
 use kv_lsm::{DiskMap, FileParts};
-use kv_manifest::{ChangeSet, Edit, ManifestState};
+use kv_manifest::{ChangeSet, Edit, ManifestState, names};
 use kv_vfs::{RealVfs, Vfs};
 use serde::Serialize;
 use serde_json::json;
@@ -18,10 +20,12 @@ use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure, lock_to_read, require_outside};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit};
 use crate::views::{self, count};
-use crate::{args, local};
+use crate::{args, keys, local};
 
 /// Maximum number of states in a report.
 const STATES_MAX: usize = 1_000;
+/// Maximum number of foreign files that a report names.
+const FOREIGN_MAX: usize = 100;
 
 /// The directory after a change-set.
 #[derive(Serialize)]
@@ -72,17 +76,30 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
         Problem { node: Some(identity.node_id), kind: "damaged".into(), message, command: None }
     };
     let problems: Vec<Problem> = checked.problems.iter().map(problem).collect();
+    let foreign = foreign_names(&*vfs, dir)?;
     let data = json!({
         "node_id": identity.node_id, "cluster_id": views::hex(&identity.cluster_id), "problems": problems,
-        "history": history,
+        "history": history, "foreign_files": foreign,
     });
     file.write(page_with(&data.to_string()).as_bytes(), 0).map_err(of_file)?;
     file.sync().and_then(|()| file.commit()).map_err(of_file)?;
     let (states, problems) = (history.len() as u64, problems.len() as u64);
-    let text =
+    let mut text =
         format!("wrote {}: {}, {}", args.out.display(), count(states, "state"), count(problems, "problem"));
-    context.out.result(&json!({ "file": args.out, "states": states, "problems": problems }), &text)?;
+    for name in &foreign {
+        text.push_str(&format!("\nnote: {}: not a file of kvnode", keys::format(name.as_bytes())));
+    }
+    let result = json!({ "file": args.out, "states": states, "problems": problems, "foreign": foreign });
+    context.out.result(&result, &text)?;
     Ok(if problems == 0 { Exit::Ok } else { Exit::Corruption })
+}
+
+/// Returns the names of the largest foreign files, at most [`FOREIGN_MAX`], in alphabetical order.
+fn foreign_names(vfs: &dyn Vfs, dir: &Path) -> Result<BTreeSet<String>, Failure> {
+    let mut foreign = vfs.list(dir)?;
+    foreign.retain(names::is_foreign);
+    foreign.sort_by_key(|entry| Reverse(entry.disk_bytes));
+    Ok(foreign.into_iter().take(FOREIGN_MAX).map(|entry| entry.name).collect())
 }
 
 /// Returns the states after these change-sets. `last`: the directory as it is.

@@ -65,7 +65,7 @@ fn parts(disk: &DiskOverview, out: &mut Output) -> Result<(), Failure> {
             ("followers", _) => "if it stays large: kvadmin cluster health".into(),
             ("new", _) => "kvadmin flush shows what it is".into(),
             ("cold cache", _) => "lower cold.cache_bytes".into(),
-            ("foreign", _) => "move them out of the data directory".into(),
+            ("foreign", _) => "move them away: kvadmin manifest check names them".into(),
             ("garbage", _) => "kvadmin compact, then kvadmin vlog gc run".into(),
             _ => String::new(),
         };

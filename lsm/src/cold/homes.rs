@@ -236,7 +236,7 @@ impl ColdState {
     pub(crate) fn hold_for_checkpoint(&self, state: &ManifestState, dir: &Path) -> Result<(), ObjectError> {
         self.write_checkpoint_hold(state, dir).inspect_err(|_| {
             let listed = self.files.vfs.list(dir).unwrap_or_default().into_iter();
-            let of_store = listed.filter(|entry| names::parse(&entry.name).is_some());
+            let of_store = listed.filter(|entry| names::is_own(&entry.name));
             of_store.for_each(|entry| self.files.discard(&dir.join(entry.name)));
         })
     }

@@ -371,8 +371,7 @@ fn check_no_foreign_files(environment: &Environment, dir: &Path) -> Result<(), S
     if vfs.exists(&dir.join(names::CURRENT))? {
         return Ok(());
     }
-    let is_foreign =
-        |name: &&str| names::parse(name).is_none() && !name.starts_with('.') && *name != "lost+found";
+    let is_foreign = |name: &&str| !names::is_own(name) && !name.starts_with('.') && *name != "lost+found";
     let entries = vfs.list(dir)?;
     match entries.iter().map(|entry| &*entry.name).find(is_foreign) {
         None => Ok(()),

@@ -58,7 +58,7 @@ impl Store {
             self.shared.cold.probe(Patience::Client)?;
         }
         kv_vfs::create_dir(vfs, dir)?;
-        if vfs.list(dir)?.iter().any(|entry| names::parse(&entry.name).is_some()) {
+        if vfs.list(dir)?.iter().any(|entry| names::is_own(&entry.name)) {
             return Err(StoreError::Invalid(format!("{} is not empty", dir.display())));
         }
         let applied = self.applied();

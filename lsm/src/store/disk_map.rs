@@ -193,8 +193,10 @@ impl DiskMap {
             file_usage_with(state, parts).into_iter().map(|usage| (usage.file, usage)).collect();
         let is_cold = |file| state.cold.object_of(file).is_some();
         let mut map = Self::default();
-        for DirEntry { name, disk_bytes, .. } in listed {
+        for entry in listed {
+            let DirEntry { name, disk_bytes, .. } = entry;
             let (part, taken) = match names::parse(name) {
+                _ if names::is_foreign(entry) => (DiskPart::Foreign, 0),
                 Some(FileName::Segment(file)) => match named.get(&file).filter(|_| !is_cold(file)) {
                     Some(usage) => {
                         (DiskPart::Reserved, map.add_file(state, usage, *disk_bytes, census, &open_end))
@@ -211,8 +213,7 @@ impl DiskMap {
                 }
                 Some(FileName::Warm(_)) => (DiskPart::ColdCache, 0),
                 Some(FileName::Table(_)) => (DiskPart::Tables, 0),
-                Some(_) => (DiskPart::Reserved, 0),
-                None => (DiskPart::Foreign, 0),
+                _ => (DiskPart::Reserved, 0),
             };
             map.parts.add(part, disk_bytes - taken);
         }
