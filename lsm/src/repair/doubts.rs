@@ -29,9 +29,6 @@ use crate::store::Ownership;
 use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate};
 use crate::store::join::joined_keys;
 
-/// Name of the planted bug that ignores holes and lost values.
-pub(super) const DECIDES_ANEW: &str = "repair decides entries after a hole anew";
-
 /// Degree to which a repair knows an input of an entry. An entry has the lowest degree of its inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Certainty {
@@ -95,7 +92,7 @@ pub(super) struct Doubts {
 impl Doubts {
     /// Notes that these entries are missing.
     pub(super) fn add_hole(&mut self, entries: RangeInclusive<u64>) {
-        if !planted_bug::is(DECIDES_ANEW) {
+        if !planted_bug::is("repair decides entries after a hole anew") {
             self.holes.push_back(entries);
         }
     }

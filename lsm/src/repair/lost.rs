@@ -10,7 +10,7 @@ use kv_manifest::names;
 use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Entry, LogTime, Op, OpValue, seq_of, with_seqs};
 
-use super::doubts::{Certainty, DECIDES_ANEW};
+use super::doubts::Certainty;
 use super::found::{DamagedTable, Inventory, LostRange, RepairReport};
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
@@ -349,7 +349,8 @@ impl KeysBefore for FoundKeys<'_> {
                 return Ok(false);
             }
         }
-        Ok(!self.scratch.short_joins.contains(&seq) && !planted_bug::is(DECIDES_ANEW))
+        Ok(!self.scratch.short_joins.contains(&seq)
+            && !planted_bug::is("repair decides entries after a hole anew"))
     }
 
     fn visit(

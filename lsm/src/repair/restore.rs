@@ -24,8 +24,6 @@ use crate::store::{Environment, Store};
 
 /// Subdirectory for the result of a repair. It is inside the copy, so that both are on the same file system.
 const REPAIRED: &str = "repaired";
-/// Name of the planted bug that ends the log at the first entry that cannot be applied.
-const DROPS_UNDECIDED: &str = "restore drops entries that it cannot decide";
 
 /// Settings of a restore.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +61,9 @@ pub fn restore_copy(
     dir: &Path,
     options: RestoreOptions,
 ) -> Result<RestoreOutcome, StoreError> {
-    match planted_bug::unless(DROPS_UNDECIDED, || replay_in_memory(environment, dir, &options)) {
+    match planted_bug::unless("restore drops entries that it cannot decide", || {
+        replay_in_memory(environment, dir, &options)
+    }) {
         Ok(()) => {
             let restored = make_independent(environment, dir, options.node_id)?;
             Ok(RestoreOutcome { restored, repair: None })
@@ -153,7 +153,8 @@ pub struct Restored {
 /// The directory has no data, is damaged, or cannot be written.
 pub fn make_independent(environment: &Environment, dir: &Path, node_id: u64) -> Result<Restored, StoreError> {
     let store = open_copy(environment, dir)?;
-    planted_bug::unless(DROPS_UNDECIDED, || require_applied(&store, None)).inspect_err(|_| store.stop())?;
+    planted_bug::unless("restore drops entries that it cannot decide", || require_applied(&store, None))
+        .inspect_err(|_| store.stop())?;
     // Record the offsets before the manifest, from which they come, is written anew.
     // Without any, log time is the wall clock: the flush below would date the last entry to the time of the restore.
     store.record_clock_offsets(|offsets| Some(offsets.unwrap_or_default())).inspect_err(|_| store.stop())?;
