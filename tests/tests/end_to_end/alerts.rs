@@ -10,6 +10,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use kv_client::{Bytes, Multipart};
 use kv_tests::{
     Cluster, Distance, IDS, Launch, Node, PassedBytes, Process, ProcessResult, files, kvadmin,
     kvadmin_command, next_node,
@@ -316,6 +317,26 @@ fn paused_gc(node: &Node) -> Case {
     Case { alert: "KvnodeGcPaused", nodes: vec![ALONE], minutes: 60, seen: vec![before, now] }
 }
 
+/// A user has four of five multipart uploads.
+fn uploads(dir: &Path) -> Vec<Case> {
+    let node = Launch::new(&dir.join("uploads")).setting("limits.multipart_uploads_max", 5).start();
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = node.client();
+        for _ in 0..4 {
+            Multipart::begin(&client, "key".into(), Bytes::new()).await.unwrap();
+        }
+    });
+    let now =
+        read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_problem{kind=\"uploads\"") == 1.0);
+    let health = node.kvadmin(["cluster", "health"]);
+    let text = String::from_utf8_lossy(&health.stdout);
+    assert!(health.code != Some(0) && text.contains("4 of at most 5 open multipart uploads"), "{text}");
+    node.kvadmin(["uploads", "--abort"]).expect_code(0);
+    read_until(|| Samples::of(&node), Samples::are_healthy);
+    vec![Case { alert: "KvnodeUploads", nodes: vec![ALONE], minutes: 5, seen: vec![before, now] }]
+}
+
 /// The machine of a node was off for 40 days, or its clock is wrong.
 fn clock(dir: &Path) -> Vec<Case> {
     let launch = || Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("clock"));
@@ -510,8 +531,8 @@ fn restarts(dir: &Path) -> Vec<Case> {
 fn each_alert_fires_when_its_reason_occurs() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
-    let groups: [fn(&Path) -> Vec<Case>; 7] =
-        [disk, clock, cluster, other_data, certificate, object_storage, restarts];
+    let groups: [fn(&Path) -> Vec<Case>; 8] =
+        [disk, clock, cluster, other_data, certificate, object_storage, restarts, uploads];
     let cases: Vec<Case> = std::thread::scope(|scope| {
         let running = groups.map(|group| scope.spawn(move || group(root)));
         running.into_iter().flat_map(|group| group.join().unwrap()).collect()

@@ -56,13 +56,8 @@ impl S3Client {
         Self { access_key: access_key.into(), secret: secret.into(), ..self.clone() }
     }
 
-    /// `request`: method, a space, and the encoded path and query. The names of `headers` are in lower case.
-    pub async fn try_send(
-        &self,
-        request: &str,
-        headers: &[(&str, &str)],
-        body: impl Into<Bytes>,
-    ) -> reqwest::Result<S3Answer> {
+    /// Returns these headers together with those of the signature.
+    pub fn signed_headers(&self, request: &str, headers: &[(&str, &str)]) -> Vec<(String, String)> {
         let (method, target) = request.split_once(' ').unwrap();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(['-', ':'], "");
@@ -93,13 +88,26 @@ impl S3Client {
             "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
             self.access_key
         );
+        signed.push(("authorization", &authorization));
+        signed.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
+    }
+
+    /// `request`: method, a space, and the encoded path and query. The names of `headers` are in lower case.
+    pub async fn try_send(
+        &self,
+        request: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> reqwest::Result<S3Answer> {
+        let signed = self.signed_headers(request, headers);
+        let (method, target) = request.split_once(' ').unwrap();
         let (url, body) = (format!("http://{}{target}", self.node), body.into());
         let request =
             self.http.request(Method::from_bytes(method.as_bytes()).unwrap(), url).timeout(self.deadline);
-        let request = request.header("authorization", authorization).header("content-length", body.len());
+        let request = request.header("content-length", body.len());
         let response = signed
             .iter()
-            .fold(request, |request, (name, value)| request.header(*name, *value))
+            .fold(request, |request, (name, value)| request.header(name, value))
             .body(body)
             .send()
             .await?;

@@ -2,6 +2,7 @@
 
 pub mod client;
 mod multipart;
+mod upload_faults;
 
 use std::collections::BTreeSet;
 use std::path::Path;

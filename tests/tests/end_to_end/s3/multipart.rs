@@ -11,12 +11,12 @@ use crate::bit_rot::noise;
 const PART_BYTES: usize = 5 << 20;
 
 /// Begins an upload, and returns its path with the id.
-async fn begin(s3: &S3Client, path: &str) -> String {
+pub(super) async fn begin(s3: &S3Client, path: &str) -> String {
     let created = s3.send(&format!("POST {path}?uploads"), &[("x-amz-meta-by", "test")], "").await.ok();
     format!("{path}?uploadId={}", created.fields("UploadId")[0])
 }
 
-async fn complete(s3: &S3Client, upload: &str, parts: &[(u16, &str)]) -> S3Answer {
+pub(super) async fn complete(s3: &S3Client, upload: &str, parts: &[(u16, &str)]) -> S3Answer {
     complete_if(s3, upload, parts, &[]).await
 }
 
