@@ -375,7 +375,8 @@ impl RaftNode {
     }
 
     /// Returns the number of changes of keys that are reserved for the system, since the start of the node.
-    /// Once this number has increased, a cache of such keys is outdated.
+    /// Once this number has increased, a cache of such keys is outdated. Each change counts twice: the number is odd while
+    /// one is being applied.
     #[must_use]
     pub fn system_changes(&self) -> u64 {
         self.0.progress.system_changes.load(Ordering::Acquire)

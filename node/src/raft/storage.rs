@@ -412,6 +412,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     && !op.key().starts_with(kv_vlog::PART_PREFIX)
             };
             let has_system_key = entry.payload.ops().iter().any(is_system_change);
+            if has_system_key {
+                // The count is odd while the change may be visible, but is not counted yet.
+                self.system_changes.fetch_add(1, Ordering::Release);
+            }
             let applied = match self.store.try_apply_whole(&entry) {
                 Ok(Some(applied)) => applied,
                 // Applying this entry has to wait for a flush or read from disk, so it must not block the
@@ -450,6 +454,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (at, store) = (position(at), self.store.clone());
         let (membership_at, blob) = encode_stored_membership(&meta.last_membership)?;
         let membership = membership_at.map(|at| (at, blob));
+        // The count is odd until the installation has ended.
+        self.system_changes.fetch_add(1, Ordering::Release);
         let installing = crate::tasks::run_blocking(move || store.install(*received, at, time, membership));
         installing.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         // The snapshot may contain other system keys than the old state.

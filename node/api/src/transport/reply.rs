@@ -183,16 +183,22 @@ impl ReplyMemory {
         }
     }
 
+    /// Withdraws the value of [`ReplyMemory::send_streamed`], because the request gets another reply.
+    #[doc(hidden)]
+    pub fn withdraw_streamed(&self) {
+        drop(self.take_later());
+    }
+
     pub(super) fn take_later(&self) -> Option<StreamedValue> {
         self.0.as_ref()?.reserved().later.take()
     }
 
     /// Returns the permit that a reply of this length holds until it is sent. Waits for memory if the handler
-    /// reserved none.
+    /// reserved too little.
     pub(super) async fn finish(&self, bytes: u64) -> Permit {
         let Some(inner) = &self.0 else { return Permit::default() };
-        let reserved = inner.reserved().permit.take();
-        match reserved {
+        let Reserved { permit, bytes: reserved_bytes, .. } = std::mem::take(&mut *inner.reserved());
+        match permit.filter(|_| bytes <= reserved_bytes) {
             Some(mut permit) => {
                 permit.shrink(bytes);
                 permit

@@ -1,4 +1,8 @@
 //! Checks the right of each request of a connection, and logs those that need the role admin.
+//!
+//! This node may lag, and may learn of a removed user only at the read barrier of a request. So the right of a read is
+//! checked before its handler, and again after it if a system key has changed meanwhile. A write is checked by the leader,
+//! once that has applied the entries of earlier leaders.
 
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
@@ -6,16 +10,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kv_api::KvError;
 use kv_api::cause::texts;
-use kv_api::transport::{Connection, ConnectionSlot};
+use kv_api::transport::{Connection, ConnectionSlot, ReplyMemory};
 use kv_api::users::{Token, TokenHash, User, UserRole};
 use parking_lot::Mutex;
 use tarpc::ServerError;
 use tokio_util::sync::CancellationToken;
 
 use super::rights::{Method, check};
-use super::{FIRST_USER, Users, current_users, has_no_users, stopping};
+use super::{FIRST_USER, Users, current_users, has_no_users, is_settled, stopping};
 use crate::metrics::requests::Reply as _;
 use crate::service::call::ClientCall;
+use crate::service::downloads::DownloadName;
 use crate::service::shared::Shared;
 
 /// Maximum length of a request in a line of the audit log, in bytes.
@@ -110,7 +115,12 @@ impl Guard {
         request: R,
         handle: impl FnOnce(ClientCall, R) -> F,
     ) -> Answer<R> {
-        let authorized = match self.user().await {
+        let changes = self.shared.raft.system_changes();
+        let refusal = request.refusal();
+        let download = request.download();
+        let only_reads = request.only_reads();
+        let is_write = request.role() == UserRole::Write && !only_reads;
+        let authorized = match self.user_of(is_write).await {
             Ok(Some(user)) => check(&user, request.role(), &request.keys()).map(|()| Some(user)),
             no_user_or_error => no_user_or_error,
         };
@@ -118,33 +128,72 @@ impl Guard {
             Ok(user) => user,
             Err(error) => {
                 self.log_refusal(request.name(), &error);
-                // A user who has lost the right could not close it. Only its client knows the number of a download.
-                if let Some(name) = request.download().filter(|_| error.denied_reason().is_some()) {
-                    self.shared.downloads.close(&name);
-                }
-                return Ok(request.refusal()(error));
+                self.close_if_denied(download, &error);
+                return Ok(refusal(error));
             }
         };
-        let call =
-            ClientCall::from(self.shared.clone()).by(user.clone(), self.has_map.load(Ordering::Relaxed));
-        if request.role() < UserRole::Admin || NOT_LOGGED.contains(&request.name()) {
-            return handle(call, request).await;
-        }
-        let mut line = AuditLine {
-            user: user.map_or_else(|| "-".into(), |user| user.name.clone()),
+        let is_logged = request.role() == UserRole::Admin && !NOT_LOGGED.contains(&request.name());
+        let mut line = is_logged.then(|| AuditLine {
+            user: user.as_ref().map_or_else(|| "-".into(), |user| user.name.clone()),
             address: self.address.clone(),
             request: shortened(&request),
             result: "not known: the caller did not wait".into(),
             is_repetition: false,
-        };
-        let response = handle(call, request).await;
-        let error = response.as_ref().ok().and_then(R::error);
-        line.is_repetition = self.repetitions.record(&line.request, error);
-        line.result = match &response {
-            Ok(response) => error.map_or_else(|| response.success().into(), ToString::to_string),
-            Err(error) => error.detail.clone(),
-        };
+        });
+        let call =
+            ClientCall::from(self.shared.clone()).by(user.clone(), self.has_map.load(Ordering::Relaxed));
+        let mut response = handle(call, request).await;
+        if only_reads
+            && (self.shared.raft.system_changes() != changes || !is_settled(changes))
+            && let Err(error) = Box::pin(self.confirm(user)).await
+        {
+            ReplyMemory::current().withdraw_streamed();
+            self.log_refusal("a read in progress", &error);
+            self.close_if_denied(download, &error);
+            response = Ok(refusal(error));
+        }
+        if let Some(line) = &mut line {
+            let error = response.as_ref().ok().and_then(R::error);
+            line.is_repetition = self.repetitions.record(&line.request, error);
+            line.result = match &response {
+                Ok(response) => error.map_or_else(|| response.success().into(), ToString::to_string),
+                Err(error) => error.detail.clone(),
+            };
+        }
         response
+    }
+
+    /// Ends the download of a user who has lost the right to close it. Only its client knows the number of a download.
+    fn close_if_denied(&self, download: Option<DownloadName>, error: &KvError) {
+        if let Some(name) = download.filter(|_| error.denied_reason().is_some()) {
+            self.shared.downloads.close(&name);
+        }
+    }
+
+    /// Returns the user of a request. Before a write, a new leader applies the entries that may have removed this user.
+    async fn user_of(&self, is_write: bool) -> Result<Option<Arc<User>>, KvError> {
+        let core = self.shared.raft.core();
+        if is_write
+            && self.token.is_some()
+            && let Some(term) = core.leading_term()
+        {
+            core.wait_term_applied(term).await?;
+        }
+        self.user().await
+    }
+
+    /// Fails unless the token still belongs to this user, with the same rights. Needs no barrier: the handler has read
+    /// nothing newer than the users that this node knows now.
+    async fn confirm(&self, user: Option<Arc<User>>) -> Result<(), KvError> {
+        let Some(token) = &self.token else { return Ok(()) };
+        match self.find(token, current_users(&self.shared).await?) {
+            None => Err(texts::unknown_token()),
+            now if now == user => Ok(()),
+            // The next attempt is checked against the new rights.
+            Some(_) => {
+                Err(KvError::Unavailable("the rights of the user have changed; it is safe to retry".into()))
+            }
+        }
     }
 
     /// Returns the user of the connection; `None` if the client has no token, and needs none.

@@ -23,7 +23,7 @@ use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::USER_PREFIX;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::time::{sleep, timeout};
 
 pub(super) use guard::Guard;
 
@@ -44,8 +44,10 @@ const FIRST_USER: &str = "restart all nodes without `require_tokens`, create an 
 /// Time between two attempts to learn whether there are users.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time for which an unknown access key waits for a leader, and between two attempts.
-const LEADER_WAIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_millis(100));
+/// Maximum time for the look-up of an access key. An unknown one waits for a leader.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
+/// Time between two attempts to reach the leader for such a look-up.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// User as the store contains it, without the name, which is in the key. Each variant is a version of the
 /// format.
@@ -133,7 +135,7 @@ pub(crate) async fn warn_without_users(shared: &Arc<Shared>) {
     }
     // Until a read barrier succeeds, this node may not have received the users yet.
     while shared.raft.read_barrier().await.is_err() {
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
     }
     if has_no_users(shared).await {
         tracing::warn!(
@@ -147,11 +149,18 @@ async fn has_no_users(shared: &Arc<Shared>) -> bool {
     current_users(shared).await.is_ok_and(|known| known.users.is_empty())
 }
 
+/// Returns false for a count of system changes that was read during one. The store may then show newer users than any
+/// that were read before.
+fn is_settled(changes: u64) -> bool {
+    changes.is_multiple_of(2)
+}
+
 /// Returns the users that this node knows. Reads them again only after a change.
 async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, KvError> {
     let access = &shared.access;
     let changes = shared.raft.system_changes();
-    let cached = || access.users.lock().clone().filter(|users| users.changes >= changes);
+    let cached =
+        || access.users.lock().clone().filter(|users| users.changes >= changes && is_settled(changes));
     if let Some(users) = cached() {
         return Ok(users);
     }
@@ -175,18 +184,22 @@ pub(crate) async fn s3_user(
     shared: &Arc<Shared>,
     name: &str,
 ) -> Result<Option<(Arc<User>, SecretKey)>, KvError> {
-    if let Some(found) = current_users(shared).await?.with_secret.get(name) {
-        return Ok(Some(found.clone()));
-    }
-    // The user may be so new that this node does not know it yet. No client repeats this step during an election.
-    let until = Instant::now() + LEADER_WAIT.0;
-    while let Err(error) = shared.raft.read_barrier().await {
-        if Instant::now() >= until {
-            return Err(error);
+    let mut last_error = None;
+    let lookup = async {
+        if let Some(found) = current_users(shared).await?.with_secret.get(name) {
+            return Ok(Some(found.clone()));
         }
-        tokio::time::sleep(LEADER_WAIT.1).await;
-    }
-    Ok(current_users(shared).await?.with_secret.get(name).cloned())
+        // The user may be so new that this node does not know it yet. No client repeats this step during an election.
+        while let Err(error) = shared.raft.read_barrier().await {
+            last_error = Some(error);
+            sleep(LOOKUP_INTERVAL).await;
+        }
+        Ok(current_users(shared).await?.with_secret.get(name).cloned())
+    };
+    let found = timeout(LOOKUP_TIME_MAX, lookup).await;
+    found.map_err(|_| {
+        last_error.unwrap_or_else(|| KvError::Unavailable("the users were not read in time".into()))
+    })?
 }
 
 /// Adds a user whose token is stored, so that nodes can verify its signatures.

@@ -33,7 +33,7 @@ pub(crate) enum Keys<'a> {
 }
 
 /// A request of a service.
-pub(crate) trait Method: RequestName + std::fmt::Debug + Continues {
+pub(crate) trait Method: RequestName + std::fmt::Debug + Continues + Effect {
     type Response: Reply;
 
     /// Method, role and keys, as the documentation shows them.
@@ -49,6 +49,32 @@ pub(crate) trait Method: RequestName + std::fmt::Debug + Continues {
 
     /// Returns the error that the response contains, if any.
     fn error(response: &Self::Response) -> Option<&KvError>;
+}
+
+/// Effect of a request, which decides when its right is checked.
+pub(crate) trait Effect {
+    /// Returns true if the request changes nothing, so that a refusal may still replace its reply.
+    fn only_reads(&self) -> bool;
+}
+
+impl Effect for KvRequest {
+    fn only_reads(&self) -> bool {
+        // `FindWrite` stands for a write that may have happened.
+        !matches!(
+            self,
+            Self::Write { .. }
+                | Self::WriteOnce { .. }
+                | Self::WriteEach { .. }
+                | Self::FindWrite { .. }
+                | Self::EndUpload { .. }
+        )
+    }
+}
+
+impl Effect for AdminRequest {
+    fn only_reads(&self) -> bool {
+        self.role() == UserRole::Read || matches!(self, Self::Users { .. })
+    }
 }
 
 /// Implements `Method` for the requests of a service. Each row has the name of a method, the fields from

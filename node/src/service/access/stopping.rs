@@ -30,7 +30,7 @@ pub(crate) trait Continues {
     /// Returns the error for a request that continues a scan or a backup.
     fn end(&self) -> Option<KvError>;
 
-    /// Returns the download that a request continues or ends.
+    /// Returns the download that a request begins, continues or ends.
     fn download(&self) -> Option<DownloadName> {
         None
     }
@@ -56,6 +56,9 @@ impl Continues for KvRequest {
         match self {
             Self::Piece { key, download, .. } | Self::Close { key, download } => {
                 Some((key.clone(), *download))
+            }
+            Self::Open { request } | Self::Read { request } => {
+                Some((request.get.key.clone(), request.download))
             }
             _ => None,
         }
