@@ -25,7 +25,7 @@ pub(super) async fn page(call: &ClientCall, request: ListRequest) -> Result<List
     call.admit(|| vec![if call.has_map { KeySpan::of_key(&span.from) } else { span.clone() }]).await?;
     // The last entry and the next position may each have a key of the maximum length.
     call.memory.reserve(PAGE_BYTES + 3 * u64::from(KEY_BYTES_MAX) + FRAME_BYTES_EXTRA).await;
-    call.read(Threads::Blocking, move |shared, _| fill(shared, &request, &span)).await
+    call.read(Threads::Page, move |shared, _| fill(shared, &request, &span)).await
 }
 
 fn fill(shared: &Shared, request: &ListRequest, span: &KeySpan) -> Result<ListedPage, StoreError> {

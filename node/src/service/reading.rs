@@ -60,7 +60,10 @@ pub(super) async fn get(call: &ClientCall, request: GetRequest) -> Result<Option
     if let Some(found) = try_in_memory(call, &request, &call.attempt(), &short) {
         return Ok(found);
     }
-    within_memory(call, move |shared, attempt| read_value(shared, &request, attempt, &Bounds::NONE)).await
+    within_memory(call, Threads::Blocking, move |shared, attempt| {
+        read_value(shared, &request, attempt, &Bounds::NONE)
+    })
+    .await
 }
 
 /// Reads values that are short and in memory, on this thread.
@@ -107,7 +110,7 @@ pub(super) async fn read_many(
         }
         Ok(Read::Done(answers))
     };
-    within_memory(call, read).await
+    within_memory(call, Threads::Blocking, read).await
 }
 
 /// Returns the result of [`read_value`], or `None` if it would have to wait or failed.
@@ -127,12 +130,13 @@ fn try_in_memory(
 /// Runs a read. If it reports too little memory, waits for the memory and runs it again.
 pub(super) async fn within_memory<T: Send + 'static>(
     call: &ClientCall,
+    threads: Threads,
     read: impl Fn(&Shared, &Attempt) -> Result<Read<T>, StoreError> + Send + Sync + 'static,
 ) -> Result<T, KvError> {
     let read = Arc::new(read);
     loop {
         let read = read.clone();
-        match call.read(Threads::Blocking, move |shared, attempt| read(shared, attempt)).await? {
+        match call.read(threads, move |shared, attempt| read(shared, attempt)).await? {
             Read::Done(found) => return Ok(found),
             Read::Long(found, item, part) => {
                 return Box::pin(send_after_reply(call, item, part)).await.map(|()| found);

@@ -12,7 +12,7 @@ use kv_api::ranges::KeySpan;
 use kv_api::transport::ReplyMemory;
 use kv_lsm::{ColdReadAhead, ScanItem, ScanOrder, ScanRange, ScanStep, Snapshot, Store, StoreError};
 
-use super::call::{Attempt, ClientCall};
+use super::call::{Attempt, ClientCall, Threads};
 use super::errors::to_wire;
 use super::hidden_keys::hidden;
 use super::leases::{LeaseLimits, Leases};
@@ -146,7 +146,7 @@ pub(super) async fn scan(
         Page { request: &request, order, value_bytes_max, attempt, items: Vec::new(), bytes: 0 }
             .fill(shared, &scanned.snapshot)
     };
-    let (items, next) = within_memory(call, read).await?;
+    let (items, next) = within_memory(call, Threads::Page, read).await?;
     call.requests.count_reads(1);
     if let (None, Some(scan_number)) = (&next, scan_number) {
         call.scans.close(scan_number);

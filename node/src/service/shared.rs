@@ -15,7 +15,7 @@ use kv_vfs::{Clock, planted_bug};
 
 use super::access::Access;
 use super::backups::OpenBackups;
-use super::call::{ColdReads, LongWork};
+use super::call::{ColdReads, LongWork, PageTurns};
 use super::cold::ColdMonitor;
 use super::downloads::OpenDownloads;
 use super::housekeeping::Housekeeping;
@@ -56,6 +56,7 @@ pub struct Shared {
     pub(super) scrubs: Scrubs,
     pub(super) cold: ColdMonitor,
     pub(super) long_reads: LongWork,
+    pub(super) page_turns: PageTurns,
     pub(super) cold_reads: ColdReads,
     pub(super) part_compression: LongWork,
     pub(super) reservations: KeyReservations,
@@ -107,6 +108,7 @@ impl Shared {
             scrubs: Scrubs::default(),
             cold: ColdMonitor::default(),
             long_reads: LongWork::default(),
+            page_turns: PageTurns::default(),
             cold_reads: ColdReads::default(),
             part_compression: LongWork::default(),
             reservations: KeyReservations::default(),

@@ -72,6 +72,8 @@ struct Shares {
     beyond: Arc<Semaphore>,
     /// Number of accounts so far.
     accounts: AtomicU64,
+    /// Number of callers that wait for bytes.
+    waiters: AtomicU64,
     began: Instant,
 }
 
@@ -148,6 +150,7 @@ impl ByteBudget {
             bulk: share(bytes - small - middle),
             beyond: Arc::new(Semaphore::new(1)),
             accounts: AtomicU64::new(0),
+            waiters: AtomicU64::new(0),
             began: Instant::now(),
         }))
     }
@@ -185,6 +188,22 @@ impl ByteBudget {
     }
 }
 
+/// Counts a wait for bytes until it is dropped.
+struct CountedWait<'a>(&'a ByteBudget);
+
+impl<'a> CountedWait<'a> {
+    fn begin(budget: &'a ByteBudget) -> Self {
+        budget.0.waiters.fetch_add(1, Ordering::Relaxed);
+        Self(budget)
+    }
+}
+
+impl Drop for CountedWait<'_> {
+    fn drop(&mut self) {
+        self.0.0.waiters.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Size {
     fn of(bytes: u32) -> Self {
         if bytes <= SMALL_BYTES {
@@ -207,6 +226,7 @@ impl Account {
         }
         let size = Size::of(bytes);
         let share = self.budget.share(size);
+        let _waiting = CountedWait::begin(&self.budget);
         let mut granted = share.queue(self, size, bytes);
         loop {
             match timeout(CHECK_INTERVAL, &mut granted).await {
@@ -246,11 +266,19 @@ impl Account {
     pub async fn take_more(&self, permit: &mut Permit, to: u64) {
         let mut turn = pin!(Arc::clone(&self.budget.0.beyond).acquire_owned());
         while !permit.grow_bulk(to) {
+            let _waiting = CountedWait::begin(&self.budget);
             match timeout(CHECK_INTERVAL, &mut turn).await {
                 Ok(beyond) => permit.beyond = beyond.ok(),
                 Err(_) => self.budget.0.bulk.end_slow(self.budget.now()),
             }
         }
+    }
+
+    /// Returns true while any account waits for bytes of the budget.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_contended(&self) -> bool {
+        self.budget.0.waiters.load(Ordering::Relaxed) > 0
     }
 
     /// Returns a watch that shows the end of the connection: the last clone of its account is dropped then.

@@ -325,6 +325,12 @@ impl Stream for ServerTransport<'_> {
             self.sink.push(message::notice(Notice::EndsSoon));
         }
         let frame = ready!(frame);
+        if frame.is_none() && self.unannounced_stop.is_some() {
+            // After a mere end of the requests, tarpc would let their handlers wait on, and take effect later.
+            let left =
+                io::Error::new(io::ErrorKind::ConnectionAborted, "the client has closed the connection");
+            return Poll::Ready(Some(Err(left)));
+        }
         if let Some(Err(error)) = &frame
             && let Some(HalfReceived(part)) = HalfReceived::within(error)
         {

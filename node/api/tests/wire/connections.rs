@@ -221,6 +221,22 @@ async fn a_stop_answers_requests_in_progress_and_returns() {
     node.task.await.unwrap();
 }
 
+/// Catches: a write that still waits when its client has ended, and takes effect later.
+#[tokio::test(start_paused = true)]
+async fn a_closed_connection_cancels_its_requests() {
+    let echo = Echo::default();
+    let node = Node::plain(echo.clone());
+    let unused = Arc::strong_count(&echo.release);
+    let mut io = node.pipe();
+    greet(&mut io, Service::KV).await.unwrap();
+    io.write_all(&request_frame(1, &KvRequest::Get { request: get("wait") }).head).await.unwrap();
+    echo.arrived.notified().await;
+    drop(io);
+    // The paused clock advances only when all tasks are idle.
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!(Arc::strong_count(&echo.release), unused, "the handler still has its service");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_stop_cancels_a_request_that_never_ends() {
     let echo = Echo::default();

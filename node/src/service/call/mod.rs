@@ -2,6 +2,7 @@
 
 mod cold_reads;
 mod long_work;
+mod page_turns;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use kv_lsm::{Store, StoreError};
 
 pub(super) use cold_reads::{ColdReads, unless_cold};
 pub(super) use long_work::{LongWork, yield_processor};
+pub(super) use page_turns::PageTurns;
 
 use super::errors::{read_result, to_wire};
 use super::shared::Shared;
@@ -42,6 +44,8 @@ pub struct ClientCall {
 pub(super) enum Threads {
     /// The pool for blocking work.
     Blocking,
+    /// The same for a page of keys. Without reserved memory, it waits for its turn.
+    Page,
     /// The few threads for work that takes milliseconds of processor time.
     LongWork,
 }
@@ -164,7 +168,8 @@ impl ClientCall {
             let (shared, attempt, local) = (self.shared.clone(), self.attempt(), read.clone());
             let local = move || unless_cold(local(&shared, &attempt));
             let found = match threads {
-                Threads::Blocking => read_result(run_blocking(local).await),
+                Threads::Page if !self.memory.sends() => self.page_turns.run(local).await,
+                Threads::Blocking | Threads::Page => read_result(run_blocking(local).await),
                 Threads::LongWork => self.long_reads.run(local).await,
             };
             let found = match found.transpose() {
@@ -173,7 +178,7 @@ impl ClientCall {
             };
             let Err(KvError::Corrupt(why)) = found else { return found };
             match healing {
-                Healing::Done if rounds < REPAIR_ROUNDS_MAX => healing = Box::pin(self.raft.heal()).await,
+                Healing::Done if rounds < REPAIR_ROUNDS_MAX => healing = Box::pin(self.heal()).await,
                 // The client asks another node.
                 Healing::Delayed => {
                     return Err(KvError::Unavailable(format!("a repair waits for a scan: {why}")));
@@ -182,6 +187,16 @@ impl ClientCall {
             }
             rounds += 1;
         }
+    }
+
+    /// Waits for copies from other members. Meanwhile, other replies may use the memory of this one.
+    async fn heal(&self) -> Healing {
+        let reserved = self.memory.release();
+        let healing = self.raft.heal().await;
+        if reserved > 0 {
+            self.memory.reserve(reserved).await;
+        }
+        healing
     }
 
     async fn read_cold<T: Send + 'static>(

@@ -255,12 +255,13 @@ async fn propose(
         }
         admit(&call, &write).await?;
     }
-    // Run to the end even if the caller stops waiting: a write must not be abandoned halfway.
+    if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
+        context.now = call.raft.log_time().await?;
+    }
+    // The write begins here: up to now, it ends with its caller. Run to the end even if the caller stops waiting: a write
+    // must not be abandoned halfway.
     run_to_end(async move {
         let (_counted, compression) = (counted, call.store.options().compression);
-        if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
-            context.now = call.raft.log_time().await?;
-        }
         if write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES) {
             context.written_at = u32::try_from(call.store.unix_ms() / 1000).ok();
         }
