@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::Router;
 use axum::extract::State;
@@ -161,7 +161,14 @@ fn builder() -> http1::Builder {
     builder.max_buf_size(HEADER_BYTES_MAX);
     // Also answer clients that close their sending side after the request.
     builder.half_close(true);
+    // hyper's cached date does not follow a clock that is set back.
+    builder.auto_date_header(false);
     builder
+}
+
+/// Adds the header `Date`.
+fn dated(response: impl IntoResponse) -> Response {
+    ([(header::DATE, httpdate::fmt_http_date(SystemTime::now()))], response).into_response()
 }
 
 /// Returns the router for all paths.
@@ -272,14 +279,14 @@ impl hyper::service::Service<hyper::Request<Incoming>> for RouterService {
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
         self.slot.note_answer();
         if let Some(refusal) = self.refusal(&request) {
-            return Box::pin(async { Ok(([(header::CONNECTION, "close")], refusal).into_response()) });
+            return Box::pin(async { Ok(dated(([(header::CONNECTION, "close")], refusal))) });
         }
         // While `busy` exists, the connection does not count as idle, so no new connection can replace it.
         let busy = self.slot.begin_activity();
         let answer = self.router.clone().call(request);
         Box::pin(async move {
             let _busy = busy;
-            answer.await
+            answer.await.map(dated)
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Sends the parts of an upload, several at a time, and renews its lease.
 
 use std::{
+    collections::BTreeMap,
     ops::Range,
     sync::{
         Arc,
@@ -14,8 +15,10 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use kv_api::{
     kv::WriteReply,
     once::KeyChange,
+    ranges::GroupId,
     uploads::{LEASE_PART, PartSummary, UploadTicket, is_leased},
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, sleep, timeout_at},
@@ -24,6 +27,7 @@ use tokio::{
 use crate::{
     Batch, Client, Error,
     content::{IN_FLIGHT_MAX, ValuePart},
+    routing::Sought,
     shared::in_background,
 };
 
@@ -31,10 +35,10 @@ use crate::{
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Limit for the parts that several uploads send at a time. A short write waits behind all bytes that are on their way
-/// to the log, so further parts wait here.
+/// to the log, so further parts wait here. Each group has its own limit, so one that is down delays no other.
 #[derive(Clone, Debug)]
 pub struct PartWindow {
-    free: Arc<Semaphore>,
+    free: Arc<Mutex<BTreeMap<GroupId, Arc<Semaphore>>>>,
     bytes: u32,
 }
 
@@ -43,11 +47,22 @@ impl PartWindow {
     #[must_use]
     pub fn new(bytes: u32) -> Self {
         let bytes = bytes.clamp(1, 1 << 28);
-        Self { free: Arc::new(Semaphore::new(bytes as usize)), bytes }
+        Self { free: Arc::default(), bytes }
     }
 
-    async fn enter(self, part_bytes: usize, until: Instant) -> Result<OwnedSemaphorePermit, Error> {
-        let entering = self.free.acquire_many_owned(part_bytes.min(self.bytes as usize) as u32);
+    async fn enter(
+        self,
+        group: GroupId,
+        part_bytes: usize,
+        until: Instant,
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let free = self
+            .free
+            .lock()
+            .entry(group)
+            .or_insert_with(|| Semaphore::new(self.bytes as usize).into())
+            .clone();
+        let entering = free.acquire_many_owned(part_bytes.min(self.bytes as usize) as u32);
         timeout_at(until, entering).await.ok().and_then(Result::ok).ok_or_else(|| Error::Deadline {
             may_have_happened: false,
             last: "the parts of other uploads are still being stored".into(),
@@ -148,8 +163,9 @@ impl PartSender {
         }
         let sending = async move {
             let (_reservation, until) = (reservation, self.client.until_for(bytes.len() as u64));
+            let group = self.client.router.owner(Sought::Key(&self.ticket.name.key)).id();
             let _turn = match self.window.clone() {
-                Some(window) => Some(window.enter(bytes.len(), until).await?),
+                Some(window) => Some(window.enter(group, bytes.len(), until).await?),
                 None => None,
             };
             let sent = self.send(number, bytes).await;
@@ -194,4 +210,19 @@ impl PartSender {
 
 fn is_same(known: &PartSummary, value: &[u8]) -> bool {
     known.bytes as usize == value.len() && known.hash == xxhash_rust::xxh3::xxh3_128(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: parts for a group that is down, which keep the uploads of all other groups waiting.
+    #[tokio::test(start_paused = true)]
+    async fn full_window_delays_only_the_parts_of_its_group() {
+        let window = PartWindow::new(10);
+        let enter = |group| window.clone().enter(group, 10, Instant::now() + Duration::from_secs(1));
+        let _stuck = enter(1).await.unwrap();
+        assert!(enter(1).await.is_err());
+        assert!(enter(2).await.is_ok());
+    }
 }

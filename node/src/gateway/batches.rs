@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::body::RequestBody;
+use super::group_check::GroupCheck;
 use super::json::{ListItem, Nested, ObjectList, WholeNumber};
 use super::reply::{HttpError, json, shortened, written};
 use super::request::{condition, header, ttl};
@@ -77,6 +78,7 @@ pub(super) async fn commit(
     client: &Client,
     headers: &HeaderMap,
     body: &mut RequestBody,
+    groups: &GroupCheck,
 ) -> Result<Response, HttpError> {
     // A form of another site cannot send this type.
     let content_type = header(headers, CONTENT_TYPE).and_then(|text| text.split(';').next());
@@ -105,8 +107,12 @@ pub(super) async fn commit(
                 .await
                 .map_err(|error| Error::Failed(error.to_string()))?
         }
-    };
-    Ok(match batch?.commit(client).await? {
+    }?;
+    if let Some(key) = batch.ops.first().map(KeyChange::key).or(batch.checks.first().map(|check| &check.key))
+    {
+        groups.with_body(client, key, text.len()).await?;
+    }
+    Ok(match batch.commit(client).await? {
         (revision, sums) if sums.is_empty() => written(revision),
         (revision, sums) => json(
             &json!({ "revision": revision.to_string(), "sums": sums.iter().map(i64::to_string).collect::<Vec<_>>() }),

@@ -13,31 +13,30 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_api::transport::budget::Account;
 use kv_client::{Browse, BrowseEntry, Change, Client, Error, Item, Scan, StorePosition, Watch, prefix_end};
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::pacing::holding;
+use super::answer_memory::AnswerMemory;
 use super::reply::{HttpError, item, json_body, named, set};
 use super::request::{ListPage, header};
 
 /// Length of a list from which on further keys are left for the next page.
 pub(super) const LIST_BYTES: usize = 2 << 20;
-/// Memory for a list, and for the page of the scan from which it is made.
-const LIST_MEMORY_BYTES: u32 = 4 << 20;
 /// Length from which on no further event is added to a piece of the stream.
 const EVENTS_BYTES: usize = 16 << 10;
 /// Time without a change after which the position is sent. This also shows that the connection works.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum time for a position that needs no leader. The request has already waited for one.
+const NEARBY_TIME_MAX: Duration = Duration::from_secs(2);
 const EVENTS: &str = "text/event-stream";
 
 pub(super) async fn list(
     client: &Client,
     prefix: Bytes,
-    page: ListPage,
-    memory: &Account,
+    page: &ListPage,
+    memory: &AnswerMemory,
 ) -> Result<Response, HttpError> {
     if let Some(delimiter) = page.delimiter.clone() {
         return browse(client, prefix, delimiter, page, memory).await;
@@ -52,7 +51,6 @@ pub(super) async fn list(
     let scan = Scan::range::<Bytes>((from, to.map_or(Bound::Unbounded, Bound::Excluded)))
         .keys_only()
         .limit(page.limit + 1);
-    let permit = memory.take(LIST_MEMORY_BYTES).await;
     let mut items = pin!(client.list(if page.is_reverse { scan.reverse() } else { scan }));
     let (mut text, mut count, mut last, mut next) = (String::new(), 0, Bytes::new(), None);
     while let Some(Item { key, revision, value_bytes, expires_at, .. }) = items.try_next().await? {
@@ -65,8 +63,9 @@ pub(super) async fn list(
         let _ =
             write!(text, "{separator}{}", Value::from(item(&key, revision, Some((value_bytes, expires_at)))));
         (count, last) = (count + 1, key);
+        memory.cover(text.len())?;
     }
-    Ok(json_body(holding(format!("{{\"items\":[{text}],\"next\":{}}}\n", Value::from(next)), permit).into()))
+    Ok(json_body(memory.finish(format!("{{\"items\":[{text}],\"next\":{}}}\n", Value::from(next)))?.into()))
 }
 
 /// Lists folders, and keys with their write times and content types.
@@ -74,14 +73,13 @@ async fn browse(
     client: &Client,
     prefix: Bytes,
     delimiter: Bytes,
-    page: ListPage,
-    memory: &Account,
+    page: &ListPage,
+    memory: &AnswerMemory,
 ) -> Result<Response, HttpError> {
     if page.is_reverse {
         return Err(HttpError::invalid("a list with a delimiter cannot be in reverse"));
     }
     let browse = Browse::prefix(prefix.clone()).delimiter(delimiter).limit(page.limit + 1);
-    let permit = memory.take(LIST_MEMORY_BYTES).await;
     let mut entries = client.browse(page.after.clone().into_iter().fold(browse, Browse::after));
     let (mut items, mut folders, mut count, mut last, mut next) =
         (String::new(), String::new(), 0, Bytes::new(), None);
@@ -101,9 +99,10 @@ async fn browse(
         };
         let _ = write!(text, "{}{}", if text.is_empty() { "" } else { "," }, Value::from(fields));
         (count, last) = (count + 1, name);
+        memory.cover(items.len() + folders.len())?;
     }
     let text = format!("{{\"items\":[{items}],\"folders\":[{folders}],\"next\":{}}}\n", Value::from(next));
-    Ok(json_body(holding(text, permit).into()))
+    Ok(json_body(memory.finish(text)?.into()))
 }
 
 /// Sends events until `stop` is cancelled, or until an error. The next request then continues, or gets that error.
@@ -136,7 +135,7 @@ pub(super) async fn watch(
             let position = match after {
                 Some(position) => position,
                 // The page takes 200 for the start of its watch. From this earlier position on, it misses no change.
-                None => client.nearby_position(range).await?,
+                None => client.with_deadline(NEARBY_TIME_MAX).nearby_position(range).await?,
             };
             return Ok(with_events(
                 format!(": the cluster does not answer; ask again\nid: {position}\n\n").into(),

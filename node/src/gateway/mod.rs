@@ -3,13 +3,16 @@
 //! The gateway is an ordinary client of the cluster, with the token of each request. So any node accepts writes, and nothing
 //! here can bypass the check of rights.
 
+mod answer_memory;
 mod batches;
 mod body;
 mod browser;
 mod checksum;
 mod chunks;
 mod coding;
+mod departure;
 mod get;
+mod group_check;
 mod inside;
 mod json;
 mod lists;
@@ -22,13 +25,12 @@ mod signature;
 mod upload;
 mod values;
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::CONNECTION;
+use axum::http::header::{CONNECTION, DATE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request};
 use axum::response::Response;
@@ -41,11 +43,13 @@ use kv_api::transport::budget::{Account, SMALL_BYTES};
 use kv_api::transport::{Connection, ConnectionSlot};
 use kv_client::Ttl;
 
+use self::answer_memory::AnswerMemory;
 use self::body::RequestBody;
 pub(crate) use self::browser::BrowserRules;
+use self::departure::{AttendedIo, BodyArrival, ObservedBody};
 pub(crate) use self::inside::Inside;
 use self::pacing::PacedIo;
-use self::reply::HttpError;
+use self::reply::{HttpError, http_date, set};
 use self::request::{Action, Resource};
 use self::resources::GatewayResources;
 #[cfg(fuzzing)]
@@ -86,7 +90,8 @@ impl Gateway {
     /// Answers the requests of one connection until it ends.
     pub(crate) async fn answer(self: Arc<Self>, Connection { io, stop, slot, peer, .. }: Connection) {
         let replies = self.resources.replies.account();
-        let io = TokioIo::new(PacedIo::new(io, replies.clone(), slot.clone()));
+        let attended = AttendedIo::new(io);
+        let io = TokioIo::new(PacedIo::new(Box::new(attended.clone()), replies.clone(), slot.clone()));
         let caller = Caller {
             s3: S3Connection::new(self.s3.clone(), peer.clone(), replies.clone()),
             gateway: self,
@@ -95,9 +100,15 @@ impl Gateway {
         };
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
-        // So a request runs to its end, even if the other side has left: an interrupted upload must delete its parts.
+        // hyper would drop a request at the first sign of a close. `AttendedIo` decides that.
         builder.half_close(true);
-        let service = service_fn(|request| async { Ok::<_, Infallible>(caller.respond(request).await) });
+        // hyper's cached date does not follow a clock that is set back.
+        builder.auto_date_header(false);
+        let service = service_fn(|request: Request<Incoming>| {
+            let arrival = BodyArrival::default();
+            let request = request.map(|body| arrival.observe(body));
+            attended.attend(arrival, caller.respond(request))
+        });
         let mut connection = pin!(builder.serve_connection(io, service));
         let ended = match stop.run_until_cancelled(connection.as_mut()).await {
             Some(ended) => ended,
@@ -113,7 +124,7 @@ impl Gateway {
 }
 
 impl Caller {
-    async fn respond(&self, request: Request<Incoming>) -> Response {
+    async fn respond(&self, request: Request<ObservedBody>) -> Response {
         let busy = self.slot.begin_activity();
         let (head, body) = request.into_parts();
         let mut body = RequestBody::new(&head.headers, body, self.gateway.resources.bodies.clone());
@@ -131,6 +142,8 @@ impl Caller {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         body.skip_rest();
+        // SDKs correct their clocks by this header, so it shows the time that checks signatures.
+        set(&mut response, DATE, http_date(self.gateway.s3.now()));
         browser::add_headers(origin, response.headers_mut());
         // Events only wait, so their connection may be replaced by a new one.
         if response.body().size_hint().exact().is_some() || lists::has_events(&response) {
@@ -140,7 +153,7 @@ impl Caller {
     }
 
     async fn route(&self, head: &Parts, body: &mut RequestBody) -> Result<Response, HttpError> {
-        let GatewayResources { clients, rules, .. } = &*self.gateway.resources;
+        let GatewayResources { clients, rules, groups, .. } = &*self.gateway.resources;
         request::check_host(head.version, &head.headers)?;
         let token = request::token(&head.headers)?;
         rules.check(&head.headers, token.is_some(), || clients.member_addresses())?;
@@ -165,15 +178,18 @@ impl Caller {
                 Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
             }
             Action::Put { ttl } => {
-                values::put(&client, key, ttl, headers, body, &self.gateway.resources.writer).await
+                values::put(&client, key, ttl, headers, body, &self.gateway.resources).await
             }
             Action::Touch { ttl } => values::touch(&client, key, ttl, headers, body.length).await,
             Action::Delete => values::delete(&client, key, headers).await,
-            Action::List(page) => lists::list(&client, key, page, &self.replies).await,
+            Action::List(page) => {
+                let memory = AnswerMemory::new(self.replies.clone());
+                memory.build(|| lists::list(&client, key.clone(), &page, &memory)).await
+            }
             Action::Watch { after } => {
                 lists::watch(&client, key, after, headers, self.slot.end_token().clone()).await
             }
-            Action::Batch => batches::commit(&client, headers, body).await,
+            Action::Batch => batches::commit(&client, headers, body, groups).await,
         }
     }
 }

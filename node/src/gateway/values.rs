@@ -10,7 +10,8 @@ use super::body::{BodyError, RequestBody};
 use super::coding::CodingError;
 use super::reply::{HttpError, etag, set, written};
 use super::request::condition;
-use super::upload::{BodyWriter, StoreBodyError};
+use super::resources::GatewayResources;
+use super::upload::StoreBodyError;
 
 pub(super) async fn put(
     client: &Client,
@@ -18,7 +19,7 @@ pub(super) async fn put(
     ttl: Option<Ttl>,
     headers: &HeaderMap,
     body: &mut RequestBody,
-    writer: &BodyWriter,
+    resources: &GatewayResources,
 ) -> Result<Response, HttpError> {
     let expect = condition(headers)?;
     // Otherwise a client that sends its body nevertheless would store an empty value.
@@ -28,7 +29,8 @@ pub(super) async fn put(
             "a PUT needs a Content-Length or a chunked body",
         ));
     }
-    let revision = writer.store(client, key, expect, ttl.unwrap_or(Ttl::Never), body).await?;
+    resources.groups.before_body(client, &key, body.length).await?;
+    let revision = resources.writer.store(client, key, expect, ttl.unwrap_or(Ttl::Never), body).await?;
     let mut response = written(revision);
     set(&mut response, ETAG, etag(revision));
     Ok(response)

@@ -61,6 +61,7 @@ mod transactions;
 mod transit;
 mod uploads;
 mod users;
+mod waits;
 mod watch;
 mod weather;
 mod written_once;

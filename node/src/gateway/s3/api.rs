@@ -112,7 +112,7 @@ impl S3Api {
     }
 
     /// Returns the time in seconds since 1970.
-    pub(super) fn now(&self) -> u64 {
+    pub(in crate::gateway) fn now(&self) -> u64 {
         self.shared.store.unix_ms() / 1000
     }
 }

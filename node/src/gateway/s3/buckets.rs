@@ -207,7 +207,7 @@ impl S3Call {
             (self.request.page_limit("max-buckets", LISTED_MAX)?.max(1), self.request.parameter("prefix"));
         let after =
             self.request.parameter("continuation-token").map(decode_token).transpose()?.unwrap_or_default();
-        let (memory, wanted_start) = (self.document_memory().await, wanted.unwrap_or_default().as_bytes());
+        let wanted_start = wanted.unwrap_or_default().as_bytes();
         let own =
             self.user.as_ref().map(|user| user.prefixes.clone()).filter(|prefixes| !prefixes.is_empty());
         // The first markers, each with its write time. A name with a `/` comes from a prefix within the bucket.
@@ -247,6 +247,7 @@ impl S3Call {
                     found.insert(marker, entry.written_at.unwrap_or(0));
                     count += 1;
                 }
+                self.answer.cover(found.len() * KNOWN_NAME_BYTES_MAX)?;
             }
             while found.len() > limit + 1 {
                 found.pop_last();
@@ -263,7 +264,7 @@ impl S3Call {
         });
         xml.optional("ContinuationToken", (found.len() > limit).then(|| encode_token(&last)))
             .optional("Prefix", wanted);
-        Ok(xml.into_long_response(memory))
+        xml.into_long_response(&self.answer)
     }
 
     pub(super) async fn get_setting(&self, setting: FixedSetting) -> Result<Response, S3Error> {

@@ -4,17 +4,13 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use kv_api::transport::Permit;
-use kv_api::transport::budget::Account;
 use kv_client::{Client, User, UserRole};
 
 use super::api::S3Api;
 use super::error::{S3Code, S3Error};
 use super::request::S3Request;
+use crate::gateway::answer_memory::AnswerMemory;
 use crate::gateway::signature::ChunkSigner;
-
-/// Memory for an XML answer that grows with the number of keys or parts.
-const DOCUMENT_MEMORY_BYTES: u32 = 4 << 20;
 
 /// One request whose signature is verified. Each handler module adds its operations.
 pub(super) struct S3Call {
@@ -25,7 +21,7 @@ pub(super) struct S3Call {
     pub request: S3Request,
     /// Verifies the chunks of the body.
     pub signer: Option<ChunkSigner>,
-    pub replies: Account,
+    pub answer: AnswerMemory,
     pub id: String,
 }
 
@@ -48,10 +44,6 @@ impl S3Call {
             ))),
             _ => Ok(()),
         }
-    }
-
-    pub(super) async fn document_memory(&self) -> Permit {
-        self.replies.take(DOCUMENT_MEMORY_BYTES).await
     }
 }
 

@@ -76,7 +76,6 @@ impl S3Call {
         let has_owner = form != ListForm::V2 || request.parameter("fetch-owner") == Some("true");
         let is_versions = form == ListForm::Versions;
         let mut xml = XmlWriter::new(if is_versions { "ListVersionsResult" } else { "ListBucketResult" });
-        let memory = self.document_memory().await;
         // `after` also skips the marker of the bucket. One more entry shows whether there is another page.
         let browse = Browse::prefix(request.key_of(list.prefix))
             .delimiter(list.delimiter)
@@ -92,6 +91,7 @@ impl S3Call {
                 is_truncated = true;
                 break;
             }
+            self.answer.cover(xml.len() + folder_bytes)?;
             name.clone_into(&mut last);
             count += 1;
             if entry.is_folder {
@@ -138,7 +138,7 @@ impl S3Call {
                 xml.optional("NextVersionIdMarker", next.map(|_| "null"))
             }
         };
-        Ok(xml.into_long_response(memory))
+        xml.into_long_response(&self.answer)
     }
 
     pub(super) async fn list_multipart_uploads(&self) -> Result<Response, S3Error> {
@@ -147,9 +147,9 @@ impl S3Call {
         let [key_marker, id_marker] =
             ["key-marker", "upload-id-marker"].map(|name| request.parameter(name).unwrap_or_default());
         self.require_bucket(&request.bucket).await?;
-        let memory = self.document_memory().await;
         // The first entries by name and id, with the times of their beginnings. A folder has no id.
         let mut first = BTreeMap::new();
+        let mut name_bytes = 0;
         let mut uploads = pin!(Multipart::list(&self.client, Scan::prefix(request.key_of(list.prefix))));
         while let Some(found) = uploads.try_next().await? {
             let name = self.object_name(&found.upload.name.key).filter(|name| name.len() <= OBJECT_BYTES_MAX);
@@ -162,11 +162,17 @@ impl S3Call {
                 None => (name.to_owned(), upload_id(found.upload.name.number, found.token)),
             };
             if *name > *key_marker || name == key_marker && !id_marker.is_empty() && *id > *id_marker {
-                first.insert((name, id), found.begun_at);
-                if first.len() > limit + 1 {
-                    first.pop_last();
+                let bytes = name.len();
+                if first.insert((name, id), found.begun_at).is_none() {
+                    name_bytes += bytes;
+                }
+                if first.len() > limit + 1
+                    && let Some(((name, _), _)) = first.pop_last()
+                {
+                    name_bytes -= name.len();
                 }
             }
+            self.answer.cover(name_bytes)?;
         }
         let (mut xml, mut folders, mut last, mut count) =
             (XmlWriter::new("ListMultipartUploadsResult"), Vec::new(), None, 0);
@@ -190,6 +196,6 @@ impl S3Call {
         xml.optional("NextKeyMarker", last.map(|(name, _)| list.shown(name)));
         xml.optional("NextUploadIdMarker", last.map(|(_, id)| id))
             .field("IsTruncated", limit > 0 && first.len() > count);
-        Ok(xml.into_long_response(memory))
+        xml.into_long_response(&self.answer)
     }
 }

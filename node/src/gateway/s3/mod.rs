@@ -3,7 +3,7 @@
 //! ```text
 //! api            find the user of the access key, and verify the signature
 //! request        choose the operation; refuse each parameter and header that it would not honour
-//! handlers       buckets, lists, read, write, copy, multipart: calls of a client with the token of the user
+//! handlers       buckets, lists, read, write, delete_objects, copy, multipart: calls of a client with the token of the user
 //! ```
 //! Object `K` of bucket `B` is the key `B/K`.
 
@@ -12,6 +12,7 @@ mod buckets;
 mod call;
 mod conditions;
 mod copy;
+mod delete_objects;
 mod error;
 #[cfg(fuzzing)]
 pub mod fuzzing;
@@ -37,6 +38,7 @@ use self::api::is_link_of_user;
 use self::call::S3Call;
 use self::error::{S3Code, S3Error, outcome};
 use self::request::{S3Operation, S3Request};
+use super::answer_memory::AnswerMemory;
 use super::body::RequestBody;
 use super::browser::RESOURCE_POLICY;
 use super::reply::{set, shortened};
@@ -79,11 +81,10 @@ impl S3Connection {
             let signature = signature.as_ref().map_err(S3Error::clone)?;
             let (user, client, signer) = api.authenticate(&head, signature, &self.last_key).await?;
             let may_be_embedded = is_link_of_user(&head, signature);
-            let (api, replies, id) = (api.clone(), self.replies.clone(), id.clone());
+            let answer = AnswerMemory::new(self.replies.clone());
             let request = request?.with_headers(head.headers)?;
-            let mut response = self
-                .run(S3Call { api, client, user, request, signer, replies, id }, body, &mut timer)
-                .await?;
+            let call = S3Call { api: api.clone(), client, user, request, signer, answer, id: id.clone() };
+            let mut response = self.run(call, body, &mut timer).await?;
             if may_be_embedded {
                 set(&mut response, RESOURCE_POLICY, "cross-origin");
             }
@@ -106,15 +107,6 @@ impl S3Connection {
         response
     }
 
-    /// Logs the answer to a request that creates or deletes a bucket.
-    fn logged(&self, call: &S3Call, answer: Result<Response, S3Error>) -> Result<Response, S3Error> {
-        let (user, address) = (call.user.as_ref().map_or("-", |user| &user.name), &self.peer);
-        let request = format!("S3.{} {:?}", call.request.name, shortened(&call.request.bucket));
-        let result = answer.as_ref().map_or_else(ToString::to_string, |_| "done".into());
-        tracing::info!(target: "kvnode::audit", user, address, request, result, "bucket request");
-        answer
-    }
-
     async fn run(
         &self,
         mut call: S3Call,
@@ -125,18 +117,15 @@ impl S3Connection {
         // In boxes, except for the most frequent operation: the future of each request is as large as the largest one.
         match call.request.operation {
             GetObject => call.get_object().await,
-            GetObjectAttributes => Box::pin(call.get_object_attributes()).await,
+            GetObjectAttributes => Box::pin(call.answer.build(|| call.get_object_attributes())).await,
             PutObject => Box::pin(call.put_object(body)).await,
             CopyObject => Box::pin(call.copy_object(timer)).await,
             DeleteObject => Box::pin(call.delete_object()).await,
             DeleteObjects => Box::pin(call.delete_objects(body)).await,
-            ListObjects(form) => Box::pin(call.list_objects(form)).await,
-            ListBuckets => Box::pin(call.list_buckets()).await,
-            CreateBucket => {
-                let answer = Box::pin(call.create_bucket(body)).await;
-                self.logged(&call, answer)
-            }
-            DeleteBucket => self.logged(&call, Box::pin(call.delete_bucket()).await),
+            ListObjects(form) => Box::pin(call.answer.build(|| call.list_objects(form))).await,
+            ListBuckets => Box::pin(call.answer.build(|| call.list_buckets())).await,
+            CreateBucket => BucketAudit::new(&call, &self.peer).of(Box::pin(call.create_bucket(body))).await,
+            DeleteBucket => BucketAudit::new(&call, &self.peer).of(Box::pin(call.delete_bucket())).await,
             HeadBucket => Box::pin(call.head_bucket()).await,
             GetSetting(setting) => Box::pin(call.get_setting(setting)).await,
             CreateMultipartUpload => Box::pin(call.create_multipart_upload()).await,
@@ -144,8 +133,43 @@ impl S3Connection {
             UploadPartCopy => Box::pin(call.upload_part_copy(timer)).await,
             CompleteMultipartUpload => Box::pin(call.complete_multipart_upload(body)).await,
             AbortMultipartUpload => Box::pin(call.abort_multipart_upload()).await,
-            ListParts => Box::pin(call.list_parts()).await,
-            ListMultipartUploads => Box::pin(call.list_multipart_uploads()).await,
+            ListParts => Box::pin(call.answer.build(|| call.list_parts())).await,
+            ListMultipartUploads => Box::pin(call.answer.build(|| call.list_multipart_uploads())).await,
         }
+    }
+}
+
+/// Line in the log for a request that creates or deletes a bucket. Written when it is dropped, also if the client leaves.
+struct BucketAudit {
+    user: String,
+    address: String,
+    request: String,
+    result: String,
+}
+
+impl BucketAudit {
+    fn new(call: &S3Call, address: &str) -> Self {
+        Self {
+            user: call.user.as_ref().map_or("-", |user| &user.name).into(),
+            address: address.into(),
+            request: format!("S3.{} {:?}", call.request.name, shortened(&call.request.bucket)),
+            result: "not known: the caller did not wait".into(),
+        }
+    }
+
+    async fn of(
+        mut self,
+        handler: impl Future<Output = Result<Response, S3Error>>,
+    ) -> Result<Response, S3Error> {
+        let answer = handler.await;
+        self.result = answer.as_ref().map_or_else(ToString::to_string, |_| "done".into());
+        answer
+    }
+}
+
+impl Drop for BucketAudit {
+    fn drop(&mut self) {
+        let Self { user, address, request, result } = &*self;
+        tracing::info!(target: "kvnode::audit", user, address, request, result, "bucket request");
     }
 }

@@ -249,8 +249,8 @@ impl S3Call {
     ) -> Result<Response, S3Error> {
         let upload = self.upload()?;
         self.require_bucket(&self.request.bucket).await?;
+        self.api.resources.groups.before_body(&self.client, &self.request.key(), body.length).await?;
         let named = named_parts(&self.read_document(body, BodyRole::Completion).await?)?;
-        let _memory = self.document_memory().await;
         let digests = match self.join(&upload, &named).await {
             Err(error) if error.is(S3Code::NoSuchUpload) || error.is(S3Code::PreconditionFailed) => {
                 // Another attempt may have succeeded, and so have ended the upload or broken the condition.
@@ -281,9 +281,11 @@ impl S3Call {
         let (mut received, mut next, mut record) = (BTreeMap::new(), Some(1), bytes::Bytes::new());
         while let Some(first) = next {
             let page = upload.receipts(first..=PART_NUMBER_MAX).await?;
+            // Only the named ones, so that the memory of the body covers them, too.
             let parts = page
                 .parts
                 .into_iter()
+                .filter(|found| named.binary_search_by_key(&found.part, |named| named.number).is_ok())
                 .filter_map(|found| Some((found.part, ReceivedPart::new(found.receipt?)?)));
             received.extend(parts);
             (next, record) = (page.next, page.attributes);
@@ -368,7 +370,7 @@ impl S3Call {
             request.page_limit("max-parts", LISTED_MAX)?,
             request.number("part-number-marker")?.unwrap_or(0),
         );
-        let (memory, mut xml) = (self.document_memory().await, XmlWriter::new("ListPartsResult"));
+        let mut xml = XmlWriter::new("ListPartsResult");
         let mut next = Some(marker.min(PART_NUMBER_MAX.into()) as u16 + 1);
         let (mut count, mut last, mut plan, mut is_truncated) = (0, marker, None, false);
         while !is_truncated && let Some(first) = next {
@@ -384,6 +386,7 @@ impl S3Call {
                     break;
                 }
                 (count, last) = (count + 1, number.into());
+                self.answer.cover(xml.len())?;
                 xml.element("Part", |xml| {
                     xml.field("PartNumber", number).time("LastModified", part.receipt.written_at);
                     xml.field("ETag", format!("\"{}\"", part.digests.etag()))
@@ -402,6 +405,6 @@ impl S3Call {
             .owner("Initiator");
         xml.optional("ChecksumAlgorithm", plan.map(|plan| plan.algorithm.name()));
         xml.optional("ChecksumType", plan.map(ChecksumPlan::kind));
-        Ok(xml.into_long_response(memory))
+        xml.into_long_response(&self.answer)
     }
 }

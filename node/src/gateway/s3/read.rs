@@ -111,7 +111,6 @@ impl S3Call {
         }
         let limit = request.page_limit("x-amz-max-parts", LISTED_MAX)?;
         let marker = request.number("x-amz-part-number-marker")?.unwrap_or(0);
-        let memory = self.document_memory().await;
         let Some(stored) = self.client.stored_info(request.key()).await? else {
             return Err(self.missing_object(&request.bucket).await);
         };
@@ -145,7 +144,7 @@ impl S3Call {
                 xml.field("NextPartNumberMarker", last).field("IsTruncated", last < table.count().into());
             });
         }
-        let mut response = xml.into_long_response(memory);
+        let mut response = xml.into_long_response(&self.answer)?;
         set(
             &mut response,
             axum::http::header::LAST_MODIFIED,

@@ -6,10 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
-use kv_api::transport::Permit;
 use quick_xml::escape::partial_escape;
 
-use crate::gateway::pacing::holding;
+use super::error::S3Error;
+use crate::gateway::answer_memory::AnswerMemory;
 use crate::gateway::reply::set;
 
 pub(super) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
@@ -39,6 +39,13 @@ impl fmt::Write for Escaping<'_> {
     }
 }
 
+/// Returns an upper bound for the length of a text in a document.
+pub(super) fn escaped_bytes_max(text: &str) -> usize {
+    text.bytes()
+        .map(|byte| if matches!(byte, ..b' ' | b'&' | b'<' | b'>') { "&#x1F;".len() } else { 1 })
+        .sum()
+}
+
 impl XmlWriter {
     pub(super) fn new(root: &'static str) -> Self {
         Self { root, text: format!("{DECLARATION}<{root}{NAMESPACE}>") }
@@ -50,6 +57,11 @@ impl XmlWriter {
 
     pub(super) fn len(&self) -> usize {
         self.text.len()
+    }
+
+    /// Allocates space for so many further bytes, so that the document does not grow beyond them.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.text.reserve_exact(bytes);
     }
 
     /// Adds an element with a text.
@@ -91,8 +103,8 @@ impl XmlWriter {
     }
 
     /// Returns the answer with a document whose memory is reserved until it is sent.
-    pub(super) fn into_long_response(self, memory: Permit) -> Response {
-        response_with(holding(self.finish(), memory).into())
+    pub(super) fn into_long_response(self, memory: &AnswerMemory) -> Result<Response, S3Error> {
+        Ok(response_with(memory.finish(self.finish())?.into()))
     }
 }
 

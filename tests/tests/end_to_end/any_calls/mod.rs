@@ -13,7 +13,7 @@
 mod arguments;
 mod calls;
 mod cases;
-mod connection;
+pub mod connection;
 mod tally;
 
 use std::collections::VecDeque;

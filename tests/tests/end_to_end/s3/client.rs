@@ -48,6 +48,11 @@ impl S3Client {
         Self { http: http.build().unwrap(), node: node.into(), access_key, secret, deadline }
     }
 
+    /// Returns the client below, for requests without a signature.
+    pub fn http(&self) -> &reqwest::Client {
+        &self.http
+    }
+
     pub fn at(&self, node: &str, deadline: Duration) -> Self {
         Self { node: node.into(), deadline, ..self.clone() }
     }
