@@ -1,7 +1,7 @@
 //! Each route of HTTP and S3 while a group is down, or has no majority.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
@@ -148,6 +148,24 @@ fn all_routes_of_the_gateway_are_listed() {
     let listed = |routes: &[Route]| routes.iter().map(|route| route.0.to_owned()).collect::<BTreeSet<_>>();
     assert_eq!(listed(&HTTP_ROUTES), names_in("request.rs", "enum Action {", "    "));
     assert_eq!(listed(&S3_ROUTES), names_in("s3/request.rs", "static ROUTES", "        "));
+}
+
+/// Catches: a handler with a lock, a channel or a budget of its own. Its waits need a deadline, and a row in `docs/design.md`.
+#[test]
+fn handlers_wait_only_for_their_client_and_their_answer_memory() {
+    let allowed =
+        ["answer_memory.rs", "body.rs", "group_check.rs", "mod.rs", "pacing.rs", "resources.rs", "s3/mod.rs"];
+    let gateway = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src/gateway");
+    let may_wait = |path: &PathBuf| {
+        let text = String::from_utf8(files::read(path)).unwrap();
+        ["tokio::sync", "futures::channel", "transport::budget", "ByteBudget"]
+            .iter()
+            .any(|name| text.contains(name))
+    };
+    let sources =
+        files::sources(&gateway).into_iter().filter(|path| !path.to_string_lossy().ends_with("tests.rs"));
+    let found: BTreeSet<_> = sources.filter(may_wait).collect();
+    assert_eq!(found, allowed.iter().map(|file| gateway.join(file)).collect());
 }
 
 /// Starts groups with so many nodes, and little memory. Each prefix goes to its group.
