@@ -176,13 +176,12 @@ async fn many_users_keep_their_connections_to_the_leader() {
     let (client, s3) =
         (cluster.client().with_deadline(WAIT_MAX), S3Client::new(&cluster.addresses[&next_node(leader)]));
     s3.ask("PUT /shop").await.ok();
-    let mut users = Vec::new();
-    for number in 0..USERS {
-        users.push(add_writer(&client, &s3, &format!("user{number}")).await);
-    }
+    let names: Vec<_> = (0..USERS).map(|number| format!("user{number}")).collect();
+    let users = join_all(names.iter().map(|name| add_writer(&client, &s3, name))).await;
     let connections_after_puts = async || {
-        for user in &users {
-            user.send("PUT /shop/key", &[], "value").await.ok();
+        let puts = stream::iter(&users).map(|user| user.send("PUT /shop/key", &[], "value"));
+        for answer in puts.buffered(10).collect::<Vec<_>>().await {
+            answer.ok();
         }
         let page = cluster.nodes[&leader].http_get("/metrics").1;
         let accepted = |line: &str| {
