@@ -374,6 +374,15 @@ impl Vlog {
         Ok(ValueReader { segment, file, shared, window: Bytes::new(), window_at: 0 })
     }
 
+    /// Returns the header of the record that a pointer names, wherever GC has moved it. Ignores the length in the pointer.
+    #[doc(hidden)]
+    pub fn record_header(&self, pointer: Pointer) -> Result<ValueRecordHeader, VlogError> {
+        let (file, at) = self.shared.files.locate(pointer)?;
+        let segment = file.identity().segment;
+        let shared = self.shared.clone();
+        ValueReader { segment, file, shared, window: Bytes::new(), window_at: 0 }.head(at.offset)
+    }
+
     /// Returns a number for a new value segment. The number is never used again. If the manifest never names
     /// the segment, there is a gap in the numbers.
     #[must_use]

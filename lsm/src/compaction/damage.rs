@@ -1,17 +1,15 @@
 //! Damage of tables, as a repair sees it: what is lost, what is intact, and what another replica has.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv_vfs::Latch;
-use kv_vlog::Expiry;
+use kv_vlog::{LogTime, Position as LogPosition};
 
 use super::input::{KeyRange, RangeSet};
+use super::restored::RestoredVersions;
 use crate::cursor::{Cursor, Gap, Position};
 use crate::extras::VersionExtras;
-use crate::key::{InternalValue, Seq, ValuePointer, compare};
-use crate::memtable::Memtable;
+use crate::key::{InternalValue, Seq, compare};
 use crate::store::view::Table;
 use crate::table::{Filter, GapCursor, TableError};
 
@@ -27,15 +25,12 @@ pub struct TableDamage {
 #[derive(Debug)]
 pub struct TableRepair {
     pub(super) damage: TableDamage,
-    /// Lost versions.
-    pub(super) versions: Arc<Memtable>,
+    pub(super) restored: RestoredVersions,
     /// Keys that were written later, but of which an open snapshot may see a lost version. Other replicas no longer have
     /// it, so a gap remains there.
     pub(super) still_lost: Vec<Vec<u8>>,
-    /// Pointers of these versions. They keep the values.
-    pub(super) lost_pointers: Vec<ValuePointer>,
-    /// Lost versions whose values are still to be fetched, with their expiries.
-    pub(super) without_value: BTreeMap<(Bytes, Seq), Expiry>,
+    /// Entry that must be flushed before the table is written anew; `None` if the table has lost no version.
+    pub(super) after_flush_of: Option<LogPosition>,
 }
 
 /// A repair that waits for a compaction worker, or runs. Its caller waits until this is dropped.
@@ -76,6 +71,13 @@ impl TableDamage {
         self.gaps.iter().any(|gap| covers(gap) && gap.1.may_hold(key))
     }
 
+    /// Returns true if a lost version may expire after `time`, and not after `now`.
+    pub(super) fn may_expire_between(&self, time: LogTime, now: LogTime) -> bool {
+        let properties = self.table.reader.properties();
+        // A table that was written with gaps never had the expiries of their versions.
+        time < now && (properties.gaps > 0 || properties.expiries.between(time, now))
+    }
+
     /// Finds the gaps of a table. Reads all of it.
     pub(super) fn of(table: &Arc<Table>) -> Result<Self, TableError> {
         let mut cursor = GapCursor::new(table.reader.clone());
@@ -105,7 +107,9 @@ impl TableRepair {
         // A stored gap begins directly after the version before it. The filter keeps the keys in between readable.
         let gap = |key: &Vec<u8>| Gap { until: (key.clone(), 0), oldest, newest, keys: Filter::of_key(key) };
         let still_lost = KeyGaps { gaps: self.still_lost.iter().map(gap).collect(), next: 0 };
-        vec![Box::new(intact), Box::new(self.versions.cursor()), Box::new(still_lost)]
+        // The gaps come first, as the source with the newest versions. Otherwise a snapshot would find an older intact
+        // version of their keys.
+        vec![Box::new(still_lost), Box::new(intact), Box::new(self.restored.cursor())]
     }
 }
 

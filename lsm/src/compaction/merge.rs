@@ -1,5 +1,6 @@
 //! Merges tables, and drops the versions that no reader needs.
 
+use std::cmp::Reverse;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -97,6 +98,9 @@ impl Subcompaction {
         for table in &job.inputs {
             missing_refs.extend(table.missing_refs()?);
         }
+        // Several inputs may have the same ones. Without this step, each merge would multiply them.
+        missing_refs.sort_unstable_by_key(|lost| (lost.segment, lost.offset, Reverse(lost.length)));
+        missing_refs.dedup_by_key(|lost| (lost.segment, lost.offset));
         let sources = job.inputs.iter().map(|table| Box::new(GapCursor::new(table.clone())) as Source);
         Self::from_sources(
             sources.collect(),
@@ -122,7 +126,7 @@ impl Subcompaction {
         next_identity: NextTableIdentity,
         rewrite_pointer: RewritePointer,
     ) -> Result<Self, TableError> {
-        let missing_refs = repair.lost_pointers.clone();
+        let missing_refs = Vec::new();
         Self::from_sources(
             repair.sources(),
             missing_refs,
@@ -162,6 +166,7 @@ impl Subcompaction {
             last_seq: 0,
             gaps: Vec::new(),
             missing_refs,
+            has_missing_refs: false,
             open: None,
             outputs: OutputWriter::no_outputs(vfs, dir),
         };

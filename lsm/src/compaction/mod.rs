@@ -15,6 +15,7 @@ mod merge;
 mod outputs;
 mod pick;
 pub(crate) mod repair;
+mod restored;
 pub(crate) mod worker;
 
 #[cfg(test)]

@@ -113,8 +113,10 @@ pub(super) struct OutputWriter {
     pub last_seq: Seq,
     /// Gaps that no output records yet.
     pub gaps: Vec<MissingKeys>,
-    /// Pointers of lost versions that no output records yet.
+    /// Pointers of lost versions. Their keys are unknown, so each output with a gap records them all: it may be repaired last.
     pub missing_refs: Vec<ValuePointer>,
+    /// True if the current output records `missing_refs`.
+    pub has_missing_refs: bool,
     /// Writer of the current output.
     pub open: Option<TableWriter>,
     /// Complete outputs.
@@ -213,10 +215,11 @@ impl OutputWriter {
         let keys = self.gaps.first().and_then(|part| part.gap.keys.clone());
         let keys = keys.filter(|keys| self.gaps.iter().all(|part| part.gap.keys.as_ref() == Some(keys)));
         let gap = Gap { until, oldest, newest, keys };
-        let missing_refs = std::mem::take(&mut self.missing_refs);
-        let writer = self.writer()?;
-        writer.add_gap(&from.0, &gap)?;
-        missing_refs.iter().for_each(|pointer| writer.add_missing_ref(pointer));
+        self.writer()?.add_gap(&from.0, &gap)?;
+        if let Some(writer) = self.open.as_mut().filter(|_| !self.has_missing_refs) {
+            self.missing_refs.iter().for_each(|pointer| writer.add_missing_ref(pointer));
+            self.has_missing_refs = true;
+        }
         Ok(())
     }
 
@@ -242,6 +245,7 @@ impl OutputWriter {
             none => {
                 // Grandparents that end before the first key of the new table do not overlap it.
                 self.grandparents.reached = 0;
+                self.has_missing_refs = false;
                 let identity = (self.next_identity)();
                 let mut writer = TableWriter::create(&self.vfs, &self.dir, &identity, &self.options)?;
                 writer.set_cause(&self.cause);

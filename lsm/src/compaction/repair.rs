@@ -4,33 +4,35 @@
 //! lost_versions    names the ranges of keys of which a table has lost versions
 //! list_versions    another replica lists its newest version of each key in these ranges
 //! plan_repair      what is in this list, and cannot be read here, was lost
-//! repair_table     a compaction writes the table anew, with the lost versions in place of the damage
+//! repair_table     a flush; then a compaction writes the table anew, with the lost versions in place of the damage
 //! ```
 //!
 //! The repaired table has the newest lost version of each key, or a tombstone for a key that was deleted since its
-//! newest readable version. Older versions are not restored:
+//! newest readable version. Overwritten and expired versions are not restored, so nothing may read them later:
+//! - The replay of an unflushed entry would read them, and decide differently. So the entries are flushed first.
 //! - Past revisions are given up.
 //! - If a key was written since the oldest snapshot, a small gap remains for it. A later repair removes the gap.
+//! - If a lost version may have expired since the oldest snapshot, the open snapshots keep the damaged table.
 //! - A snapshot that is older than the newest version of the table delays the repair.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_vfs::Latch;
-use kv_vlog::{Expiry, PartList, UploadId, ValueReader};
+use kv_manifest::TableMeta;
+use kv_vfs::{Latch, planted_bug};
+use kv_vlog::{Expiry, PartList};
 
 use super::damage::{RequestedRepair, TableDamage, TableRepair};
 use super::input::KeyRange;
+use super::restored::RestoredVersions;
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
-use crate::extras::{VersionExtras, VersionMetadata};
-use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
-use crate::memtable::Memtable;
-use crate::parts::{PartPointers, shared_key};
+use crate::extras::VersionMetadata;
+use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::read::values::ScanRange;
 use crate::store::view::TreeView;
-use crate::store::{ExportRecord, ExportValue, Store, visible_after};
+use crate::store::{ExportRecord, Store, visible_after};
 use crate::table::{CacheUse, GapCursor};
 
 /// Newest versions of the keys in a range, as another replica has them. Deleted and expired keys are missing.
@@ -63,8 +65,15 @@ pub struct ListedVersion {
     pub metadata: VersionMetadata,
 }
 
-/// Keys of a range, with the newest version of each that can be read here: its number, and whether the key exists.
-type Readable = BTreeMap<Bytes, (Seq, bool)>;
+/// Versions of one key that can be read here.
+struct ReadableKey {
+    /// Sequence number of the newest one.
+    newest: Seq,
+    /// True if the newest one is neither deleted nor expired.
+    exists: bool,
+    /// Sequence number of the oldest one that hides all versions of the damaged table.
+    hides_table_from: Option<Seq>,
+}
 
 impl Store {
     /// Finds the lost versions of the damaged tables. Repair the tables in this order: those with newer versions come
@@ -120,125 +129,93 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Cancelled`] if this store has not applied all listed entries yet, or a snapshot is too old: try
-    /// again later. Damage in a table with newer versions, which must be repaired first; a failed read.
+    /// again later. Damage in a table with newer versions, which must be repaired first; a failed read, also of a cold file.
     pub fn plan_repair(&self, damage: TableDamage, lists: &[VersionList]) -> Result<TableRepair, StoreError> {
-        let (seq_min, seq_max) = (damage.table.meta.seq_min, damage.table.meta.seq_max);
+        let shared = &self.shared;
+        let table = &damage.table;
+        if damage.gaps.is_empty() {
+            let restored = RestoredVersions::find(shared, table, Vec::new(), &[])?;
+            return Ok(TableRepair { damage, restored, still_lost: Vec::new(), after_flush_of: None });
+        }
+        let TableMeta { seq_min, seq_max, .. } = table.meta;
         let at = lists.iter().map(|list| list.at).max().unwrap_or_default();
         let applied = self.applied().map_or(0, |applied| applied.index);
         if applied < at || lists.iter().any(|list| visible_after(list.at) < seq_max) {
             return Err(StoreError::Cancelled("the replicas have not applied the same entries yet".into()));
         }
-        if !damage.gaps.is_empty() {
-            self.shared.tree.give_up_history();
-        }
-        let oldest_snapshot = self.shared.tree.horizon().oldest().unwrap_or(Seq::MAX);
-        if oldest_snapshot < seq_max {
-            return Err(StoreError::Cancelled("a snapshot is older than versions of a damaged table".into()));
-        }
-        let (view, read_point) = self.shared.tree.current_read();
-        let mut still_lost = Vec::new();
+        let oldest_snapshot = || match shared.tree.oldest_snapshot().map_or(Seq::MAX, |oldest| oldest.seq) {
+            oldest if oldest >= seq_max => Ok(oldest),
+            _ => Err(StoreError::Cancelled("a snapshot is older than versions of a damaged table".into())),
+        };
+        // Before the past revisions are given up for nothing, and again when no older snapshot can begin any more.
+        oldest_snapshot()?;
+        let (view, read_point) =
+            shared.tree.give_up_history(|oldest, newest| damage.may_expire_between(oldest.time, newest.time));
+        let oldest_snapshot = oldest_snapshot()?;
+        let after_flush_of = self.applied().filter(|_| !planted_bug::is("healing does not flush first"));
+
         let mut listed: BTreeMap<&Bytes, &ListedVersion> =
             lists.iter().flat_map(|list| &list.versions).map(|version| (&version.key, version)).collect();
-        let versions = Arc::new(Memtable::default());
+        let mut deleted = Vec::new();
+        let mut still_lost = Vec::new();
         for range in damage.key_ranges() {
-            let readable = newest_readable(&view, &damage, &range, read_point)?;
-            for (key, (seq, exists)) in &readable {
-                // Nothing newer was lost.
-                let is_known = listed.get(key).is_some_and(|listed| listed.seq <= *seq);
-                if is_known || *seq >= seq_max {
-                    listed.remove(key);
-                } else if *exists && !listed.contains_key(key) {
-                    versions.insert(key, seq_max, InternalValue::Tombstone);
-                }
-                if *seq > oldest_snapshot && damage.may_hold(key) {
+            for (key, readable) in readable_keys(&view, &damage, &range, read_point)? {
+                let is_hidden = readable.hides_table_from.is_some_and(|from| from <= oldest_snapshot);
+                if readable.newest > oldest_snapshot && !is_hidden && damage.may_hold(&key) {
                     still_lost.push(key.to_vec());
+                }
+                // Nothing newer was lost.
+                let is_known = listed.get(&key).is_some_and(|listed| listed.seq <= readable.newest);
+                if is_known || readable.newest >= seq_max {
+                    listed.remove(&key);
+                } else if readable.exists && !listed.contains_key(&key) {
+                    deleted.push(key);
                 }
             }
         }
         // The others were lost in older tables.
-        listed.retain(|_, version| (seq_min..=seq_max).contains(&version.seq));
-        let restores_nothing = listed.is_empty() && versions.is_empty();
+        listed.retain(|key, version| (seq_min..=seq_max).contains(&version.seq) && damage.may_hold(key));
+        let restores_nothing = listed.is_empty() && deleted.is_empty();
         // An earlier repair has left these gaps, and another one would leave them again.
-        let is_repaired = damage.table.reader.properties().gaps > 0
+        let is_repaired = table.reader.properties().gaps > 0
             && damage.gaps.iter().all(|(_, gap)| still_lost.binary_search(&gap.until.0).is_ok());
-        if !still_lost.is_empty() && restores_nothing && is_repaired {
+        if restores_nothing && is_repaired {
             return Err(StoreError::Cancelled("a snapshot may still see lost versions of a table".into()));
         }
-        let has_long = !still_lost.is_empty() || listed.values().any(|version| version.value.is_none());
-        let pointers = if has_long { self.lost_pointers(&damage)? } else { BTreeMap::new() };
-        let is_still_lost = |key: &Bytes| still_lost.binary_search_by(|lost| (**lost).cmp(&**key)).is_ok();
-        let lost_pointers = pointers.iter().filter(|((key, _), _)| is_still_lost(key));
-        let lost_pointers = lost_pointers.map(|(_, pointer)| *pointer).collect();
-        let mut without_value = BTreeMap::new();
-        for ListedVersion { key, seq, value_bytes, expires, value, parts, metadata } in listed.into_values() {
-            let extras = VersionExtras::from(metadata.clone());
-            let pointer =
-                || Some(ValuePointer { value_bytes: *value_bytes, ..*pointers.get(&(key.clone(), *seq))? });
-            if let Some(list) = parts {
-                let found = list.keys().filter_map(|(key, name)| pointers.get(&(shared_key(&key), name.seq)));
-                let parts = PartPointers::new(list.clone(), found.map(crate::key::pointer).collect());
-                let (pointer, parts) = pointer().zip(parts).ok_or_else(lost_parts)?;
-                versions.set_extras(*seq, VersionExtras { parts: Some(parts), ..extras });
-                versions.insert(key, *seq, InternalValue::Pointer(pointer, *expires));
-                continue;
-            }
-            versions.set_extras(*seq, extras);
-            if let Some(value) = value {
-                versions.insert(key, *seq, InternalValue::Inline(value.clone(), *expires));
-            } else if let Some(pointer) = pointer() {
-                versions.insert(key, *seq, InternalValue::Pointer(pointer, *expires));
-            } else if UploadId::of_key(key).is_some() {
-                // A join needs its parts in segments.
-                return Err(lost_parts());
-            } else {
-                without_value.insert((key.clone(), *seq), *expires);
-            }
-        }
-        Ok(TableRepair { damage, versions, still_lost, lost_pointers, without_value })
+        let restored =
+            RestoredVersions::find(shared, table, listed.into_values().cloned().collect(), &deleted)?;
+        Ok(TableRepair { damage, restored, still_lost, after_flush_of })
     }
 
-    /// Returns the lost pointers of a table, by the keys and versions that the segments have beside the values.
-    fn lost_pointers(
-        &self,
-        damage: &TableDamage,
-    ) -> Result<BTreeMap<(Bytes, Seq), ValuePointer>, StoreError> {
-        let shared = &self.shared;
-        let mut readers: BTreeMap<u64, Option<ValueReader>> = BTreeMap::new();
-        let mut found = BTreeMap::new();
-        for pointer in damage.table.reader.missing_refs()? {
-            // Segment that owns the file with the value.
-            let owner = shared.manifest.with_state(|state| {
-                state
-                    .segments
-                    .get(&pointer.segment)
-                    .and_then(|segment| state.owner_of(segment.file))
-                    .map(|owner| owner.segment)
-            });
-            let Some(owner) = owner else { continue };
-            let reader = readers.entry(owner).or_insert_with(|| shared.log.value_reader(owner).ok());
-            let Some(reader) = reader else { continue };
-            // A value that cannot be read is fetched.
-            let Ok(Some(offset)) = reader.offset_of(pointer.segment, pointer.offset) else { continue };
-            let Ok(head) = reader.head(offset) else { continue };
-            found.insert((head.key, head.seq), ValuePointer { length: head.length, ..pointer });
-        }
-        Ok(found)
-    }
-
-    /// Writes the table anew. Waits for a compaction worker.
+    /// Flushes, and writes the table anew. Waits for a compaction worker.
     ///
     /// # Errors
-    /// [`StoreError::Cancelled`] if another compaction has changed the table: try again.
+    /// [`StoreError::Cancelled`] if another compaction has changed the table, or the disk is full: try again.
     /// [`StoreError::Invalid`] if values are [missing](TableRepair::without_value).
-    pub fn repair_table(&self, repair: TableRepair) -> Result<(), StoreError> {
-        if !repair.without_value.is_empty() {
-            return Err(StoreError::Invalid("values of lost versions are missing".into()));
-        }
+    pub fn repair_table(&self, mut repair: TableRepair) -> Result<(), StoreError> {
+        repair.restored.complete()?;
         let table = repair.damage.table.clone();
+        let needs_flush = repair.after_flush_of > self.flushed();
         let latch = Arc::new(Latch::default());
-        let requested = Arc::new(RequestedRepair { repair, latch: latch.clone() });
-        self.shared.compactions.lock().repairs.push(requested);
-        self.check_running()?;
+        // Requested before the flush, so that the repair comes before the compactions that this flush causes.
+        self.shared
+            .compactions
+            .lock()
+            .repairs
+            .push(Arc::new(RequestedRepair { repair, latch: latch.clone() }));
+        let flushed = if needs_flush { self.flush() } else { Ok(()) };
+        if let Err(error) = flushed.and_then(|()| self.check_running()) {
+            let is_this = |requested: &mut Arc<RequestedRepair>| Arc::ptr_eq(&requested.latch, &latch);
+            let withdrawn: Vec<_> = self.shared.compactions.lock().repairs.extract_if(.., is_this).collect();
+            // After the lock is released, because this may delete files.
+            drop(withdrawn);
+            return Err(match error {
+                StoreError::NoRoom { .. } => {
+                    StoreError::Cancelled(format!("a repair waits for a flush: {error}"))
+                }
+                other => other,
+            });
+        }
         self.shared.wake_compactors();
         self.executor.wait(&latch);
         self.check_running()?;
@@ -249,54 +226,34 @@ impl Store {
     }
 }
 
-fn lost_parts() -> StoreError {
-    StoreError::Damaged(
-        "parts of a value are lost with their table: see `kvadmin cluster rebuild-node`".into(),
-    )
-}
-
 /// Approximate size of a listed version besides its key and value, in bytes.
 const LISTED_BYTES: usize = 40;
 
 impl TableRepair {
-    /// Returns the keys and revisions of which the values must still be [added](Self::add_value).
+    /// Returns the keys and revisions of which the values must still be [added](Self::add_value). For a part, these are the key of
+    /// its joined value and the revision of the part, as [`StateExport::version`](crate::StateExport::version) takes them.
     #[must_use]
     pub fn without_value(&self) -> Vec<(Bytes, Seq)> {
-        self.without_value.keys().cloned().collect()
+        self.restored.missing()
     }
 
-    /// Adds a value that another replica has sent.
+    /// Adds a value that another replica has sent. Writes a large value to the disk.
     ///
     /// # Errors
-    /// [`StoreError::Received`] if it is damaged, or not missing.
+    /// [`StoreError::Received`] if it is damaged, or not missing. After a failed write, the repair can only be dropped.
     pub fn add_value(&mut self, record: ExportRecord) -> Result<(), StoreError> {
-        let ExportRecord { key, seq, value } = record;
-        let value = match value {
-            ExportValue::Inline(value, _) | ExportValue::InlineWith(value, ..) => value,
-            ExportValue::Stored(stored)
-            | ExportValue::StoredWith(stored, _)
-            | ExportValue::Part(_, stored) => {
-                stored.verify(&key).map_err(StoreError::Received)?;
-                stored.decode().map_err(StoreError::Received)?
-            }
-        };
-        let version = (key, seq);
-        let Some(expires) = self.without_value.remove(&version) else {
-            return Err(StoreError::Received("a value that was not lost".into()));
-        };
-        self.versions.insert(&version.0, seq, InternalValue::Inline(value, expires));
-        Ok(())
+        self.restored.add(record)
     }
 }
 
-/// Returns the newest version of each key in the range that can be read. Fails if a table with newer versions than the
+/// Returns the keys in the range that can be read at `read_point`. Fails if a table with newer versions than the
 /// damaged one is damaged there, too: its lost versions must not come below older ones.
-fn newest_readable(
+fn readable_keys(
     view: &TreeView,
     damage: &TableDamage,
     range: &KeyRange,
     read_point: ReadPoint,
-) -> Result<Readable, StoreError> {
+) -> Result<BTreeMap<Bytes, ReadableKey>, StoreError> {
     let mut sources: Vec<Box<dyn Cursor + Send>> = vec![Box::new(view.active.cursor())];
     sources.extend(
         view.frozen.iter().map(|frozen| Box::new(frozen.memtable.cursor()) as Box<dyn Cursor + Send>),
@@ -316,13 +273,21 @@ fn newest_readable(
     }
     let mut merge = MergeCursor::new(sources);
     merge.seek(&range.smallest, Seq::MAX)?;
-    let mut readable = Readable::new();
+    let mut keys = BTreeMap::new();
     while merge.valid() && merge.key() <= &*range.largest {
-        if merge.gap().is_none() && !readable.contains_key(merge.key()) {
-            let exists = read_point.is_live(&merge.slot());
-            readable.insert(Bytes::copy_from_slice(merge.key()), (merge.seq(), exists));
+        let seq = merge.seq();
+        // The active memtable still grows.
+        if merge.gap().is_none() && seq <= read_point.seq {
+            let readable = keys.entry(Bytes::copy_from_slice(merge.key())).or_insert_with(|| ReadableKey {
+                newest: seq,
+                exists: read_point.is_live(&merge.slot()),
+                hides_table_from: None,
+            });
+            if seq >= damage.table.meta.seq_max {
+                readable.hides_table_from = Some(seq);
+            }
         }
         merge.next()?;
     }
-    Ok(readable)
+    Ok(keys)
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kv_manifest::{Edit, TableMeta};
 use kv_vfs::{Latch, Step, Worker, planted_bug};
-use kv_vlog::LogTime;
+use kv_vlog::{LogTime, Position};
 
 use super::damage::RequestedRepair;
 use super::input::{KeyRange, ManualCompaction, PickOptions, PickerInput, RangeSet, Reservation, TableState};
@@ -244,7 +244,8 @@ impl StoreInner {
             // A single tombstone may hide enough for puts to resume.
             options.garbage_percent = 0;
         }
-        let repair = next_repair(view, &mut compactions.repairs, &reservations);
+        let flushed = *self.tree.flushed.lock();
+        let repair = next_repair(view, flushed, &mut compactions.repairs, &reservations);
         let plan = match &repair {
             Some(requested) => Some(repair_plan(requested, &compactions.cursors)),
             None => plan_compaction(&picker_input, &options),
@@ -324,9 +325,10 @@ impl StoreInner {
     }
 }
 
-/// Takes the next repair whose table is free. Drops those whose tables were replaced meanwhile.
+/// Takes the next repair whose table is free, and whose entries are flushed. Drops those whose tables were replaced meanwhile.
 fn next_repair(
     view: &TreeView,
+    flushed: Option<Position>,
     repairs: &mut Vec<Arc<RequestedRepair>>,
     running: &[Reservation],
 ) -> Option<Arc<RequestedRepair>> {
@@ -338,7 +340,8 @@ fn next_repair(
         let reservation = repair_reservation(repair);
         !running.iter().any(|other| other.conflicts_with(&reservation))
     };
-    let next = repairs.iter().position(is_free)?;
+    let next =
+        repairs.iter().position(|repair| repair.repair.after_flush_of <= flushed && is_free(repair))?;
     Some(repairs.remove(next))
 }
 
@@ -447,7 +450,7 @@ impl StoreInner {
     fn record(&self, job: &Arc<CompactionJob>, outputs: Vec<OutputTables>) -> Result<(), StoreError> {
         let (tree, level) = (&self.tree, job.plan.reservation.to as u8);
         let parts = outputs.len() as u64;
-        // Sync order: outputs (synced already), their names, change-set. Only then are the inputs deleted.
+        // Sync order: outputs and the segments of a repair (synced already), their names, change-set. Only then are the inputs deleted.
         planted_bug::unless("name of a compacted table not synced", || tree.vfs.sync_dir(&tree.dir))?;
         let summaries = || outputs.iter().flat_map(OutputTables::tables);
         let metas: Vec<_> = summaries().map(|summary| summary.to_meta(level)).collect();
@@ -471,7 +474,9 @@ impl StoreInner {
                     job.inputs.iter().for_each(|table| drop(tree.vfs.remove(table.reader.path())));
                 }
                 let removals = job.inputs.iter().map(|table| Edit::RemoveTable { id: table.meta.id });
-                let edits = removals.chain(metas.into_iter().map(Edit::AddTable));
+                let segments =
+                    job.repair.iter().flat_map(|requested| requested.repair.restored.keep_segments());
+                let edits = removals.chain(segments).chain(metas.into_iter().map(Edit::AddTable));
                 let edits = edits.chain(tree.compaction_edit()).collect();
                 self.manifest.commit(&job.cause(), edits)?;
                 self.replace_inputs(job, tables);

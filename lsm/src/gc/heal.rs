@@ -16,8 +16,9 @@ use crate::error::StoreError;
 use crate::key::{InternalValue, ValuePointer};
 use crate::parts::PartPointers;
 use crate::read::values::{ScanItem, ScanRange};
+use crate::read::versions::{KeptVersion, VersionUse};
 use crate::store::view::Table;
-use crate::store::{ExportRecord, ExportValue, Store};
+use crate::store::{ExportRecord, Store};
 
 /// Maximum bytes of live values in a lost object that is written anew. Their copies are in memory meanwhile.
 const LOST_OBJECT_BYTES_MAX: u64 = 192 << 20;
@@ -48,13 +49,10 @@ impl Store {
     /// [`StoreError::Received`] if it is another version, or damaged itself.
     pub fn add_copy(&self, damaged: &DamagedValue, copy: ExportRecord) -> Result<(), StoreError> {
         let wrong = |why: &str| StoreError::Received(format!("the copy of a damaged value: {why}"));
-        let ExportRecord { key, seq, value: ExportValue::Stored(value) } = copy else {
-            return Err(wrong("it is too short for a segment"));
-        };
-        if (&key, seq) != (&damaged.key, damaged.revision) {
+        if (&copy.key, copy.seq) != (&damaged.key, damaged.revision) {
             return Err(wrong("it is another version"));
         }
-        value.verify(&key).map_err(|why| wrong(&why))?;
+        let value = damaged.replacement(copy.value, self.options().compression).map_err(|why| wrong(&why))?;
         self.shared.gc_state.repairs.add(damaged, value);
         Ok(())
     }
@@ -150,7 +148,8 @@ impl Store {
         if self.awaits_copy(&segments)? {
             return Err(error);
         }
-        // All newest versions can be read, or have copies. Overwritten ones are damaged, which a compaction drops.
+        // All newest versions can be read, or have copies. Overwritten ones are damaged. A compaction drops them,
+        // unless they are past revisions: these need copies, too.
         let state = &self.shared.gc_state;
         if !state.repairs.may_compact_for(file, self.shared.clock.monotonic()) {
             return Err(error);
@@ -167,26 +166,38 @@ impl Store {
         collect()
     }
 
-    /// Reads the newest values in these segments, so that [`Store::lost_values`] lists those that cannot be read.
+    /// Reads the values in these segments that clients can ask for, so that [`Store::lost_values`] lists those that cannot
+    /// be read.
     fn list_lost_values(&self, segments: &BTreeSet<u64>) -> Result<(), StoreError> {
-        for item in self.export().scan(ScanRange::default())? {
-            let item = item?;
-            let verify = |name, at: &ValuePointer| {
-                let is_wanted = segments.contains(&at.segment);
-                match is_wanted.then(|| self.values.verify_record(name, at, &(0..at.value_bytes))) {
-                    Some(Err(error)) if !is_lost(&error) => Err(error),
-                    _ => Ok(()),
-                }
+        let verify = |name: ValueName<'_>, at: &ValuePointer| {
+            let is_wanted = segments.contains(&at.segment);
+            match is_wanted.then(|| self.values.verify_record(name, at, &(0..at.value_bytes))) {
+                Some(Err(error)) if !is_lost(&error) => Err(error),
+                _ => Ok(()),
+            }
+        };
+        let verify_version = |version: &KeptVersion<'_>| {
+            if let InternalValue::Pointer(at, _) = &version.value {
+                verify(ValueName::of(version.key, version.revision), at)?;
+            }
+            for part in version.parts.into_iter().flat_map(PartPointers::iter) {
+                verify(ValueName { key: &part.key, revision: part.seq, owner: version.key }, &part.pointer)?;
+            }
+            Ok(())
+        };
+        let mut verified = Ok(());
+        self.visit_versions(ScanRange::default(), |version| {
+            let is_needed = match version.usage {
+                VersionUse::Live => true,
+                VersionUse::Past => self.shared.gc_state.repairs.has_space_for_past_revisions(),
+                VersionUse::Dead => false,
             };
-            if let InternalValue::Pointer(at, _) = &item.slot {
-                verify(ValueName::of(&item.key, item.revision), at)?;
+            if is_needed {
+                verified = verify_version(version);
             }
-            let parts: Vec<_> = item.parts().into_iter().flat_map(PartPointers::iter).collect();
-            for part in &parts {
-                verify(ValueName { key: &part.key, revision: part.seq, owner: &item.key }, &part.pointer)?;
-            }
-        }
-        Ok(())
+            verified.is_ok()
+        })?;
+        verified
     }
 
     /// Returns the last log entry in damaged files, as far as it is in tables. Once the log is purged up to this entry,

@@ -12,11 +12,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_vfs::is_bad_sector;
-use kv_vlog::{StoredValue, Vlog};
+use kv_vlog::format::OP_HEADER_BYTES;
+use kv_vlog::{Compression, StoredValue, Vlog};
 use parking_lot::Mutex;
 
 use crate::error::StoreError;
 use crate::key::{Seq, ValuePointer, pointer};
+use crate::store::ExportValue;
 
 /// Maximum number of listed values. Later reads find the others again.
 const DAMAGED_MAX: usize = 1_000;
@@ -39,6 +41,8 @@ pub struct DamagedValue {
     /// Key by which another replica [finds](crate::StateExport::version) the value: for a part, that of its joined value.
     pub owner: Bytes,
     location: Location,
+    /// Length of the record in bytes, as the pointers to it have it.
+    record_bytes: u32,
     /// The error of the read.
     why: String,
 }
@@ -86,6 +90,38 @@ impl DamagedValue {
     pub(super) fn segment(&self) -> u64 {
         self.location.0
     }
+
+    /// Returns the stored form of a copy that can replace the record. Pointers have the length of the record, so the copy
+    /// must be compressed as the original was. A node has either `compression` of its own, the default, or none.
+    pub(super) fn replacement(
+        &self,
+        copy: ExportValue,
+        compression: Compression,
+    ) -> Result<StoredValue, String> {
+        let fits = |stored: &StoredValue| {
+            OP_HEADER_BYTES as usize + self.key.len() + stored.stored_bytes() == self.record_bytes as usize
+        };
+        let (value, expires) = match copy {
+            // The other replica has a higher threshold of separation.
+            ExportValue::Inline(value, expires) | ExportValue::InlineWith(value, expires, _) => {
+                (value, expires)
+            }
+            ExportValue::Stored(stored)
+            | ExportValue::StoredWith(stored, _)
+            | ExportValue::Part(_, stored) => {
+                stored.verify(&self.key)?;
+                if fits(&stored) {
+                    return Ok(stored);
+                }
+                (stored.decode()?, stored.expires)
+            }
+        };
+        let encode = |compression| StoredValue::expiring(&self.key, value.clone(), &compression, expires);
+        let candidates = [compression, Compression::default(), Compression { level: None, ..compression }];
+        let other_length =
+            "it is compressed in another way; write the key again, or see `kvadmin cluster rebuild-node`";
+        candidates.into_iter().map(encode).find(fits).ok_or_else(|| other_length.into())
+    }
 }
 
 /// Returns true if the stored bytes are damaged, or the disk cannot read them.
@@ -106,11 +142,21 @@ impl Repairs {
         error: &StoreError,
     ) {
         let mut state = self.0.lock();
-        if state.damaged.len() < DAMAGED_MAX {
+        let location = location(at);
+        // After a join, other replicas find a part only by its joined value. So this owner replaces the key of the part.
+        let is_listed = state.damaged.contains_key(&location);
+        if is_listed && owner != key || !is_listed && state.damaged.len() < DAMAGED_MAX {
             let [key, owner] = [key, owner].map(Bytes::copy_from_slice);
-            let (location, why) = (location(at), error.to_string());
-            state.damaged.entry(location).or_insert(DamagedValue { key, revision, owner, location, why });
+            let why = error.to_string();
+            let damaged = DamagedValue { key, revision, owner, location, record_bytes: at.length, why };
+            state.damaged.insert(location, damaged);
         }
+    }
+
+    /// Returns true if values of past revisions may be listed. Perhaps no replica has them, so they leave half of the list to
+    /// the newest values.
+    pub(super) fn has_space_for_past_revisions(&self) -> bool {
+        self.0.lock().damaged.len() < DAMAGED_MAX / 2
     }
 
     /// Returns the values without a copy.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use kv_vfs::{Latch, Step, Worker};
 use kv_vlog::{Entry, LogTime, Op, PART_PREFIX, PartList};
 
-use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes};
+use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes};
+use super::join::find_despite_damage;
 use super::sessions::{EntryEffect, session_of};
 use super::stalls::{CompactionBacklog, StallStats, in_micros, pressure, write_delay, write_delay_for_gc};
 use super::tree::Applier;
@@ -33,8 +34,15 @@ impl Store {
     }
 
     /// [`Store::apply`] with the whole result, which entries with sessions or sums need. `known`: how another replica has
-    /// evaluated the entry, if this store [cannot](Store::can_evaluate).
+    /// evaluated the entry, if this store [cannot](Store::can_evaluate). A join then looks for its parts, and may wait for
+    /// the object store. If that fails, the entry is not applied, and the store keeps running.
     pub fn apply_as(&self, entry: &Entry, known: Option<Evaluation>) -> Result<EntryEffect, StoreError> {
+        let with_parts = |evaluation: Evaluation| {
+            let is_done = matches!(evaluation.outcome, WriteOutcome::Done { .. });
+            let parts = if is_done { find_despite_damage(&self.shared, entry)? } else { Vec::new() };
+            Ok::<_, StoreError>(KnownResult { evaluation, parts })
+        };
+        let known = known.map(with_parts).transpose()?;
         let mut applier = self.shared.applier.lock();
         self.shared.check()?;
         let bytes = log_bytes(entry);
@@ -83,7 +91,7 @@ impl Store {
         entry: &Entry,
         bytes: u64,
         record_checksum: Option<u32>,
-        known: Option<Evaluation>,
+        known: Option<KnownResult>,
     ) -> Result<EntryEffect, StoreError> {
         let padding_bytes = applier.take_padding(&self.shared.log);
         self.shared.gc_state.usage_tracker.count_written(bytes + padding_bytes);

@@ -19,6 +19,9 @@ use crate::table::CacheUse;
 /// Cost of a key besides its bytes and those of its value, so that a range of short keys has a bound, too.
 const KEY_COST_BYTES: u64 = 100;
 
+/// Number of versions of a key, from the newest one on, in which another replica can ask for a part.
+const OWNER_VERSIONS_MAX: usize = 1_000;
+
 /// Hash of the keys in a range, with their revisions, expiries, values, write times and attributes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeHash {
@@ -174,7 +177,7 @@ impl StateExport {
     }
 
     /// Returns the version of a key with this revision, also if it is overwritten. `None` if a compaction has dropped it.
-    /// If a part of the key's newest value has this revision, returns that part, with the key in its record. The record
+    /// If a part of a value of the key has this revision, returns that part, with the key in its record. The record
     /// has no metadata: it replaces a value record.
     ///
     /// # Errors
@@ -185,12 +188,21 @@ impl StateExport {
         if let Some(found) = self.view.find(key, revision)?.filter(is_wanted) {
             return self.record(&ScanItem::new(key.clone(), found, &self.view.pin)).map(Some);
         }
-        let parts = self.view.find(key, Seq::MAX)?.and_then(|newest| newest.extras.parts);
-        let Some(part) = parts.and_then(|parts| parts.iter().find(|part| part.seq == revision)) else {
-            return Ok(None);
-        };
-        let value = ExportValue::Stored(self.read_part(key, &part)?);
-        Ok(Some(ExportRecord { key: shared_key(&part.key), seq: revision, value }))
+        let mut newest = Seq::MAX;
+        for _ in 0..OWNER_VERSIONS_MAX {
+            // A join is newer than its parts.
+            let Some(owner) = self.view.find(key, newest)?.filter(|owner| owner.seq > revision) else {
+                break;
+            };
+            if let Some(part) =
+                owner.extras.parts.and_then(|parts| parts.iter().find(|part| part.seq == revision))
+            {
+                let value = ExportValue::Stored(self.read_part(key, &part)?);
+                return Ok(Some(ExportRecord { key: shared_key(&part.key), seq: revision, value }));
+            }
+            newest = owner.seq - 1;
+        }
+        Ok(None)
     }
 
     /// Hashes the contents of a range. Ends early, before the first key that follows about `bytes_max` bytes. Of a

@@ -9,7 +9,7 @@ use kv_vlog::{
     Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, PartList, PartSource, RangeCheck, with_seqs,
 };
 
-use super::join::{insert_parts, keys_of_parts};
+use super::join::{JoinedParts, insert_parts, keys_of_parts};
 use super::metadata::EntryMetadata;
 use super::ownership::Ownership;
 use super::view::TreeView;
@@ -50,6 +50,13 @@ pub struct Evaluation {
     pub outcome: WriteOutcome,
     /// Result of each [`Op::Add`], in order; empty if the entry is refused.
     pub sums: Vec<Sum>,
+}
+
+/// Result of an entry that another replica has evaluated, and the locations of its parts in this store.
+#[derive(Debug)]
+pub(crate) struct KnownResult {
+    pub evaluation: Evaluation,
+    pub parts: JoinedParts,
 }
 
 /// New version of a counter.
@@ -297,8 +304,14 @@ pub(super) fn has_all_parts(
     Ok(missing.peek().is_none())
 }
 
-/// Adds the [`versions`] of the entry to the active memtable.
-pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum], shift: u64) -> Result<(), StoreError> {
+/// Adds the [`versions`] of the entry to the active memtable. `parts`: those of its joins, if they are found already.
+pub(super) fn insert(
+    view: &TreeView,
+    entry: &Entry,
+    sums: &[Sum],
+    shift: u64,
+    parts: Option<JoinedParts>,
+) -> Result<(), StoreError> {
     if shift > 0 {
         view.active.set_shift(entry.at.index, shift);
     }
@@ -312,7 +325,7 @@ pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum], shift: u64) -
         )
     };
     if entry.payload.ops().iter().any(has_extras) {
-        insert_extras(view, entry, shift)?;
+        insert_extras(view, entry, shift, parts)?;
     }
     let (memtable, mut sums) = (&view.active, sums.iter());
     for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
@@ -332,7 +345,12 @@ pub(super) fn insert(view: &TreeView, entry: &Entry, sums: &[Sum], shift: u64) -
 }
 
 /// Adds the extras of the entry's versions to the active memtable. The versions must follow.
-fn insert_extras(view: &TreeView, entry: &Entry, shift: u64) -> Result<(), StoreError> {
+fn insert_extras(
+    view: &TreeView,
+    entry: &Entry,
+    shift: u64,
+    parts: Option<JoinedParts>,
+) -> Result<(), StoreError> {
     let metadata = EntryMetadata::of(entry, shift);
     if let Some(seconds) = metadata.written_at {
         view.active.set_write_time(entry.at.index, seconds);
@@ -341,7 +359,11 @@ fn insert_extras(view: &TreeView, entry: &Entry, shift: u64) -> Result<(), Store
     for seq in metadata.single_puts().filter(|seq| !is_join(*seq)) {
         view.active.set_extras(seq, metadata.of_version(seq).into());
     }
-    if entry.payload.ops().iter().any(Op::is_join) { insert_parts(view, entry, &metadata) } else { Ok(()) }
+    if entry.payload.ops().iter().any(Op::is_join) {
+        insert_parts(view, entry, &metadata, parts)
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns the approximate bytes of the entry in the log, with its large values: recovery would read them,

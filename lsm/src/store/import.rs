@@ -6,14 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{Edit, names};
 use kv_vfs::planted_bug;
-use kv_vlog::{
-    LogTime, PartList, Pointer, Position, SegmentCatalog, SegmentDescriptor, SegmentIdentity, SegmentKind,
-    SegmentSummary, StoredValue, ValueSegmentWriter,
-};
+use kv_vlog::{LogTime, PartList, Pointer, Position, SegmentDescriptor, StoredValue};
 
 use super::manifest::{checksum_edit, flushed_edit, to_manifest};
 use super::ownership::Ownership;
 use super::read_points::visible_after;
+use super::received_values::{ReceivedValues, remove_unrecorded};
 use super::replication::{ExportRecord, ExportValue};
 use super::sessions::Sessions;
 use super::tree::Applier;
@@ -42,9 +40,8 @@ pub struct StateImport {
     last_key: Bytes,
     seq_max: Seq,
     bytes: u64,
-    values: Option<OpenSegment>,
+    values: ReceivedValues,
     table: Option<TableWriter>,
-    segments: Vec<Segment>,
     /// Segments that have moved to the object store.
     cold_files: Vec<TransferredFile>,
     tables: Vec<TableSummary>,
@@ -53,7 +50,7 @@ pub struct StateImport {
     log_checksum: Option<u64>,
     pub(crate) sessions: Sessions,
     pub(crate) ownership: Option<Arc<Ownership>>,
-    /// Files that are deleted on drop: all files so far. Empty once the manifest may name them.
+    /// Tables that are deleted on drop: all so far. Empty once the manifest may name them.
     files: Vec<PathBuf>,
     failed: bool,
 }
@@ -67,20 +64,6 @@ struct Joining {
     pointers: Vec<Pointer>,
 }
 
-/// The segment that is being written.
-struct OpenSegment {
-    writer: ValueSegmentWriter,
-    /// Size at which it is full.
-    bytes_max: u64,
-}
-
-/// A segment that is complete.
-struct Segment {
-    identity: SegmentIdentity,
-    path: PathBuf,
-    summary: SegmentSummary,
-}
-
 impl Store {
     /// Begins to receive a state from a peer. Reads and writes of this store are not affected before
     /// [`Store::install`].
@@ -91,9 +74,8 @@ impl Store {
             last_key: Bytes::new(),
             seq_max: 0,
             bytes: 0,
-            values: None,
+            values: ReceivedValues::new(&self.shared),
             table: None,
-            segments: Vec::new(),
             cold_files: Vec::new(),
             tables: Vec::new(),
             joining: None,
@@ -236,39 +218,15 @@ impl StateImport {
     }
 
     fn put_value(&mut self, key: &[u8], seq: Seq, value: &StoredValue) -> Result<Pointer, StoreError> {
-        let length = (key.len() + value.stored_bytes()) as u64;
-        if self.values.as_ref().is_some_and(|open| open.writer.bytes() + length > open.bytes_max) {
-            self.end_values()?;
-            self.move_if_disk_is_full()?;
+        if let Some(complete) = self.values.end_full_segment(key, value)? {
+            self.move_if_disk_is_full(&complete)?;
         }
-        Ok(self.open_values()?.writer.add(key, seq, value)?)
+        self.values.add(key, seq, value)
     }
 
-    fn open_values(&mut self) -> Result<&mut OpenSegment, StoreError> {
-        match &mut self.values {
-            Some(values) => Ok(values),
-            none => {
-                let next = self.shared.manifest.next_file();
-                // Listed before the file is created, so that an incomplete file is deleted, too.
-                self.files.push(next.path.clone());
-                let writer = self.shared.log.create_value_segment(next.file, next.path)?;
-                Ok(none.insert(OpenSegment { writer, bytes_max: next.bytes }))
-            }
-        }
-    }
-
-    fn end_values(&mut self) -> Result<(), StoreError> {
-        let Some(OpenSegment { writer, .. }) = self.values.take() else { return Ok(()) };
-        let (identity, path) = (*writer.identity(), writer.path().to_path_buf());
-        let summary = writer.finish()?;
-        self.segments.push(Segment { identity, path, summary });
-        Ok(())
-    }
-
-    /// Moves the last complete segment to the object store if the disk is nearly full.
-    fn move_if_disk_is_full(&mut self) -> Result<(), StoreError> {
+    /// Moves a complete segment to the object store if the disk is nearly full.
+    fn move_if_disk_is_full(&mut self, segment: &SegmentDescriptor) -> Result<(), StoreError> {
         let StoreInner { cold, manifest, tree, .. } = &*self.shared;
-        let Some(Segment { identity, path, summary }) = self.segments.last() else { return Ok(()) };
         if !cold.is_on() {
             return Ok(());
         }
@@ -276,9 +234,7 @@ impl StateImport {
         if space.available >= tree.options.nearly_full_bytes(manifest.live_bytes(), space) {
             return Ok(());
         }
-        let (kind, sealed) = (SegmentKind::Values, Some(summary.clone()));
-        let segment = SegmentDescriptor { kind, identity: *identity, path: path.clone(), sealed };
-        let transferred = TransferredFile::of(cold, manifest, &segment);
+        let transferred = TransferredFile::of(cold, manifest, segment);
         let transferred = transferred.inspect_err(|error| self.shared.poison_if_not_durable(error))?;
         // The manifest does not name the file yet, so it does not need the local copy.
         transferred.publish(cold);
@@ -332,18 +288,16 @@ impl StateImport {
     /// Makes all files durable, contents before names, and makes the new segments readable. Returns the
     /// opened tables.
     pub(crate) fn complete(&mut self) -> Result<Vec<Arc<Table>>, StoreError> {
-        let completed = self.end_values().and_then(|()| self.end_table());
+        let completed = self.values.end_segment().and_then(|()| self.end_table());
         completed.inspect_err(|error| self.poison_if_fatal(error))?;
-        let StoreInner { tree, log, .. } = &*self.shared;
+        let tree = &self.shared.tree;
         // Values and tables are synced. Sync their names, too, before the manifest names them: a power loss
         // could remove the names otherwise.
         tree.vfs
             .sync_dir(&tree.dir)
             .map_err(StoreError::from)
             .inspect_err(|error| self.shared.poison(error))?;
-        for Segment { identity, path, summary } in &self.segments {
-            log.publish_value_segment(*identity, path.clone(), summary.end)?;
-        }
+        self.values.publish()?;
         self.tables.iter().map(|table| tree.open_table(table.to_meta(DEEPEST_LEVEL))).collect()
     }
 
@@ -351,11 +305,7 @@ impl StateImport {
     /// if the commit fails, it is unknown whether the manifest names them.
     fn into_edits(mut self) -> Vec<Edit> {
         self.files.clear();
-        let segments = std::mem::take(&mut self.segments).into_iter().map(|segment| {
-            let SegmentIdentity { segment: id, file, generation, epoch, .. } = segment.identity;
-            let SegmentSummary { end, values, value_bytes, .. } = segment.summary;
-            Edit::AddValueSegment { segment: id, file, generation, epoch, end, values, value_bytes }
-        });
+        let segments = self.values.keep().into_iter();
         let tables = self.tables.iter().map(|table| Edit::AddTable(table.to_meta(DEEPEST_LEVEL)));
         segments.chain(tables).collect()
     }
@@ -371,19 +321,9 @@ impl StateImport {
 
 impl Drop for StateImport {
     fn drop(&mut self) {
-        for segment in &self.segments {
-            self.shared.log.forget_segment(segment.identity.segment);
-        }
-        // Close the files before they are deleted.
-        (self.values, self.table) = (None, None);
-        for path in &self.files {
-            match self.shared.tree.vfs.remove(path) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    tracing::warn!(%error, "could not delete a file of a cancelled snapshot");
-                }
-                _ => {}
-            }
-        }
+        // Close the file before it is deleted.
+        self.table = None;
+        remove_unrecorded(&*self.shared.tree.vfs, &self.files);
     }
 }
 

@@ -108,6 +108,11 @@ impl SnapshotTracker {
         self.history.floor = self.history.floor.map(|floor| floor.max(newest));
     }
 
+    /// Returns the oldest read point that a snapshot pins.
+    pub(crate) fn oldest_open(&self) -> Option<ReadPoint> {
+        self.open.keys().next().copied()
+    }
+
     /// Returns the number of different read points that are pinned.
     pub(crate) fn pinned_count(&self) -> usize {
         self.open.len()

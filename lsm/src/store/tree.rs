@@ -13,7 +13,7 @@ use kv_vlog::{Entry, LogTime, Payload, Position, Vlog};
 use parking_lot::{Mutex, RwLock};
 
 use super::change_list::ChangeList;
-use super::entry::{Evaluation, ViewAt, WriteOutcome, evaluate, insert};
+use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, insert};
 use super::log_checksum::{self, KeptChecksums};
 use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manifest};
 use super::ownership::Ownership;
@@ -341,9 +341,27 @@ impl LsmTree {
         self.read_points.lock().keep_history(is_kept);
     }
 
-    /// Gives up the past revisions of now. Later ones are kept as the options say.
-    pub(crate) fn give_up_history(&self) {
-        self.read_points.lock().give_up_history();
+    /// Returns the oldest open snapshot.
+    pub(crate) fn oldest_snapshot(&self) -> Option<ReadPoint> {
+        self.read_points.lock().oldest_open()
+    }
+
+    /// Prepares the loss of old versions: gives up the past revisions of now, and returns the newest state. Later revisions
+    /// are kept as the options say. `must_detach` gets the oldest open snapshot and the newest read point. If it returns
+    /// true, the open snapshots keep the present tables.
+    pub(crate) fn give_up_history(
+        &self,
+        must_detach: impl FnOnce(ReadPoint, ReadPoint) -> bool,
+    ) -> (Arc<TreeView>, ReadPoint) {
+        // Under this lock, a snapshot either is open now, or sees the returned state or a later one.
+        let mut read_points = self.read_points.lock();
+        let view = self.view();
+        let newest = read_points.newest();
+        read_points.give_up_history();
+        if read_points.oldest_open().is_some_and(|oldest| must_detach(oldest, newest)) {
+            read_points.detach_snapshots(view.clone());
+        }
+        (view, newest)
     }
 
     /// Returns the oldest revision whose state can be read; `None`: only the newest state can be read.
@@ -473,7 +491,7 @@ impl LsmTree {
         log_bytes: u64,
         record_checksum: Option<u32>,
         padding_bytes: u64,
-        known: Option<Evaluation>,
+        known: Option<KnownResult>,
     ) -> Result<EntryEffect, StoreError> {
         // Log time as of this entry.
         let time = {
@@ -533,7 +551,7 @@ impl LsmTree {
         &self,
         entry: &Entry,
         time: LogTime,
-        known: Option<Evaluation>,
+        known: Option<KnownResult>,
     ) -> Result<EntryEffect, StoreError> {
         let ops = entry.payload.ops();
         let session = session_of(ops);
@@ -542,12 +560,12 @@ impl LsmTree {
         }
         let (view, ownership) = (self.view(), self.ownership.read().clone());
         let ownership = ownership.as_deref();
-        let evaluation = match known {
-            Some(known) => known,
-            None => evaluate(&ViewAt(&view, Seq::MAX), ownership, entry.at.index, ops, time)?,
+        let (evaluation, parts) = match known {
+            Some(known) => (known.evaluation, Some(known.parts)),
+            None => (evaluate(&ViewAt(&view, Seq::MAX), ownership, entry.at.index, ops, time)?, None),
         };
         if let WriteOutcome::Done { .. } = evaluation.outcome {
-            insert(&view, entry, &evaluation.sums, Ownership::shift_of(ownership, entry.at.index))?;
+            insert(&view, entry, &evaluation.sums, Ownership::shift_of(ownership, entry.at.index), parts)?;
             if let Some(next) = Ownership::set_by(entry) {
                 *self.ownership.write() = Some(next);
                 self.sessions.lock().mark_changed();

@@ -5,6 +5,7 @@
 mod crash;
 mod damaged;
 mod extremes;
+mod healing;
 mod idle;
 mod jobs;
 mod model;
