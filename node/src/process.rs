@@ -37,12 +37,20 @@ impl From<Code> for ExitCode {
     }
 }
 
-/// Ends the process with exit code 1 and prints the reason `why`. May be called from any thread.
+/// Beginning of the reason for an exit because of damage. Reasons reach [`exit_on_fatal_error`] only as text.
+const CANNOT_HEAL: &str = "the data directory is damaged, and no other node can mend it";
+
+/// Ends the process and prints the reason `why`. The exit code is 6 for damage that cannot be healed, and otherwise 1. May be
+/// called from any thread.
 ///
 /// It would be unsafe to continue: after a failed write or sync, the content of the disk is unknown; after a
 /// panic, the state in memory may be wrong. The next start reads what the disk really contains.
 pub fn exit_on_fatal_error(why: &str) {
     log::flush();
+    if why.starts_with(CANNOT_HEAL) {
+        write_last_message(&format!("kvnode: {why}.\n"));
+        std::process::exit(i32::from(Code::Damaged as u8));
+    }
     write_last_message(&format!("kvnode: {why}. Fix the cause, then start the node again.\n"));
     std::process::exit(i32::from(Code::Refused as u8));
 }
@@ -51,6 +59,15 @@ pub fn exit_on_fatal_error(why: &str) {
 pub(crate) fn cannot_write(why: &str) -> String {
     format!("cannot write: {why}; no write was acknowledged after this error")
 }
+
+/// Returns the reason for the end of the process if a committed entry cannot be applied because of this damage.
+pub(crate) fn cannot_heal(damage: &str) -> String {
+    format!("{CANNOT_HEAL}: {damage}; {AFTER_DAMAGE}")
+}
+
+/// Advice for a node that cannot run with its data directory.
+pub(crate) const AFTER_DAMAGE: &str = "if other nodes have the data, empty the directory and run `kvadmin cluster \
+     replace-node`; otherwise run `kvadmin repair`. docs/runbook.md has the steps";
 
 /// Reason why the program ends early: an exit code for scripts, and a message that says what happened and
 /// what to do.

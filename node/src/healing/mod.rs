@@ -19,7 +19,9 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_lsm::compaction::KeyRange;
-use kv_lsm::{DamagedValue, Evaluation, ExportRecord, Store, StoreError, TableDamage, VersionList};
+use kv_lsm::{
+    DamagedValue, Evaluation, ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList,
+};
 use kv_vlog::DamagedEntry;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -50,12 +52,12 @@ const ASK_INTERVAL: Duration = Duration::from_millis(200);
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of attempts of one round to repair a table, which compactions may replace meanwhile.
 const TABLE_ATTEMPTS: usize = 3;
-/// Maximum length of the keys and short values that a table has lost, in bytes.
+/// Maximum memory for the keys, short values and lists of parts that a table has lost, in bytes.
 const LOST_BYTES_MAX: usize = 256 << 20;
 
 /// Reason why a repair has failed.
 enum Unrepaired {
-    /// The store has changed meanwhile, or a scan reads an older state.
+    /// The store has changed meanwhile, a scan reads an older state, or the disk has no space for a flush.
     Delayed(String),
     Failed(String),
 }
@@ -272,12 +274,7 @@ impl Round<'_> {
         for mut range in damage.key_ranges() {
             loop {
                 let list = self.list_versions(&range).await.ok_or("no other member has the lost versions")?;
-                let bytes = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-                let list_bytes = list
-                    .versions
-                    .iter()
-                    .map(|version| version.key.len() + bytes(&version.value) + version.metadata.bytes())
-                    .sum();
+                let list_bytes = list.versions.iter().map(listed_bytes).sum();
                 bytes_left = bytes_left
                     .checked_sub(list_bytes)
                     .ok_or("too much of it is lost: see `kvadmin cluster rebuild-node`")?;
@@ -297,7 +294,7 @@ impl Round<'_> {
         let mut repair = self.repairer.in_store(move |store| store.plan_repair(damage, &lists)).await?;
         for (key, revision) in repair.without_value() {
             let copy = self.fetch_value(&key, revision).await.ok_or("no other member has a lost value")?;
-            repair.add_value(copy).map_err(|error| error.to_string())?;
+            repair = self.repairer.in_store(move |_| repair.add_value(copy).map(|()| repair)).await?;
         }
         self.repairer.in_store(move |store| store.repair_table(repair)).await
     }
@@ -325,6 +322,15 @@ impl Round<'_> {
         };
         self.ask(ask).await
     }
+}
+
+/// Returns the approximate memory that a lost version needs until its table is repaired, in bytes.
+fn listed_bytes(version: &ListedVersion) -> usize {
+    /// Names and location of one part.
+    const PART_BYTES: usize = 400;
+    let value = version.value.as_ref().map_or(0, Bytes::len);
+    let parts = version.parts.as_ref().map_or(0, |list| list.parts.len());
+    version.key.len() + value + version.metadata.bytes() + parts * PART_BYTES
 }
 
 /// Numbers of repairs since the start of the node.
@@ -432,9 +438,9 @@ pub(crate) async fn repair_in_background(repairer: Arc<Repairer>, contents: Arc<
 pub(crate) async fn decide_checks(core: Arc<Core>, mut undecided: mpsc::Receiver<Undecided>) {
     while let Some((index, answer)) = undecided.recv().await {
         // Without an answer, the node stops: it must not guess.
-        if let Some(evaluation) = decide(&core, index).await {
-            _ = answer.send(evaluation);
-        }
+        _ = answer.send(decide(&core, index).await);
+        // A restart before the repair would ask again, and the members remember only their last outcomes.
+        core.peers().healer.request_round();
     }
     // The state machine has ended.
     std::future::pending().await

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kv_lsm::{StateExport, Store, StoreError, cold};
@@ -16,7 +16,7 @@ const LOG: &str = "kvnode::raft::repairs";
 /// Maximum number of queued requests. Further callers wait for a place.
 pub(super) const REQUESTS_MAX: usize = 1_024;
 /// Time between two attempts to read from object storage that fails.
-const OUTAGE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const OUTAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time in which another member must send a damaged entry that is not applied yet. After it, the node stops.
 const ENTRY_DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two attempts to get such an entry.
@@ -30,7 +30,7 @@ const EXPORT_ROUNDS_MAX: usize = 1_000;
 pub enum Healing {
     /// The round has ended. Damage remains where a repair has failed, or no other member has sent the data.
     Done,
-    /// The repair of a table waits until a scan has ended. Other members can answer meanwhile.
+    /// The repair of a table waits for the end of a scan, or for disk space. Other members can answer meanwhile.
     Delayed,
     /// There is no other member to ask.
     Alone,
@@ -43,13 +43,31 @@ pub(crate) type RoundRequest = oneshot::Sender<Healing>;
 #[derive(Clone, Debug)]
 pub(crate) struct Healer {
     requests: mpsc::Sender<RoundRequest>,
+    /// Damage because of which Raft stops. openraft passes on only the text of an error.
+    fatal_damage: Arc<OnceLock<String>>,
 }
 
 impl Healer {
     /// Returns the access, and the requests that it makes. Without the receiver, nothing is repaired.
     pub(crate) fn new() -> (Self, mpsc::Receiver<RoundRequest>) {
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
-        (Self { requests }, received)
+        (Self { requests, fatal_damage: Arc::default() }, received)
+    }
+
+    /// Notes that this node cannot go on because of damage. Returns the error that stops Raft.
+    pub(crate) fn give_up(&self, damage: impl ToString) -> io::Error {
+        io::Error::other(self.fatal_damage.get_or_init(|| damage.to_string()).clone())
+    }
+
+    /// Returns the damage of [`Healer::give_up`].
+    pub(crate) fn fatal_damage(&self) -> Option<&str> {
+        self.fatal_damage.get().map(String::as_str)
+    }
+
+    /// Requests a round of repairs, and does not wait for it.
+    pub(super) fn request_round(&self) {
+        // If the queue is full, a round follows anyway.
+        _ = self.requests.try_send(oneshot::channel().0);
     }
 
     /// Waits for a round of repairs, which covers all damage that reads have met before this call.

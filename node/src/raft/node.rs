@@ -113,9 +113,9 @@ impl RaftNode {
             transfers: SnapshotTransfers::default(),
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
         };
-        let log = LogStore::new(store.clone(), healer);
+        let log = LogStore::new(store.clone(), healer.clone());
         let pending_purge = log.pending_purge.clone();
-        let (state_machine, undecided) = StateMachine::new(store.clone());
+        let (state_machine, undecided) = StateMachine::new(store.clone(), healer.clone());
         let outcomes = state_machine.outcomes.clone();
         let (recovery_done, recovered) = watch::channel(false);
         let system_changes = state_machine.system_changes.clone();
@@ -250,7 +250,13 @@ impl RaftNode {
         ];
         node.0.workers.lock().extend(workers.map(|worker| worker.abort_handle()));
         let store = Arc::downgrade(core.store());
-        tokio::spawn(watch_raft(raft.clone(), store, node.0.progress.elections.clone(), on_fatal.clone()));
+        tokio::spawn(watch_raft(
+            raft.clone(),
+            store,
+            healer,
+            node.0.progress.elections.clone(),
+            on_fatal.clone(),
+        ));
         tokio::spawn(async move {
             match wait_for_recovery(&raft).await {
                 Ok(()) => drop(recovery_done.send(true)),

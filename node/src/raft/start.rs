@@ -21,6 +21,7 @@ use super::health::heartbeat_timeout_ms;
 use super::storage::StateMachine;
 use super::types::{TypeConfig, decode_membership, sole_voter, to_vlog_vote};
 use crate::disk::DiskGuard;
+use crate::healing::requests::Healer;
 use crate::tasks;
 
 /// Parameters for joining a running cluster.
@@ -187,6 +188,7 @@ impl LogTail {
 pub(super) async fn watch_raft(
     raft: Raft<TypeConfig, StateMachine>,
     store: Weak<Store>,
+    healer: Healer,
     elections: Arc<AtomicU64>,
     on_fatal: OnFatal,
 ) {
@@ -216,6 +218,7 @@ pub(super) async fn watch_raft(
     let state = metrics.borrow_watched().running_state.clone();
     match state {
         Ok(()) | Err(Fatal::Stopped) => {}
+        Err(_) if let Some(damage) = healer.fatal_damage() => on_fatal(&crate::process::cannot_heal(damage)),
         // The store reports its own failure, too. Either thread may be the first, so both say the same.
         Err(failure) => match store.upgrade().and_then(|store| store.failure()) {
             Some(why) => on_fatal(&crate::process::cannot_write(&why)),

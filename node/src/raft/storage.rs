@@ -27,7 +27,7 @@ use super::types::{
     RaftEntry, RaftLogId, RaftVote, StoredRaftMembership, TypeConfig, decode_stored_membership,
     encode_stored_membership, from_vlog_entry, from_vlog_vote, log_id, position, to_vlog_entry, to_vlog_vote,
 };
-use crate::healing::requests::Healer;
+use crate::healing::requests::{Healer, OUTAGE_INTERVAL};
 
 /// Maximum size of the entries in one request to a follower. A single larger entry is sent alone.
 const REPLICATION_BYTES_MAX: u64 = 4 << 20;
@@ -135,7 +135,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + openraft::OptionalSend,
     {
         let (bytes_max, with_values) = (u64::MAX, false);
-        self.read(self.without_purged(&range), bytes_max, with_values).await
+        match self.read(self.without_purged(&range), bytes_max, with_values).await {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(self.healer.give_up(error)),
+            read => read,
+        }
     }
 
     /// Returns entries with their values, limited in bytes. openraft sends these entries to followers.
@@ -155,6 +158,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 tracing::warn!(%error, "a follower needs a damaged entry of the log");
                 Ok(Vec::new())
             }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(self.healer.give_up(error)),
             read => read,
         }
     }
@@ -325,8 +329,8 @@ impl Outcomes {
     }
 }
 
-/// Asks how the other members have evaluated the log entry with this index. The sender is dropped if no member knows.
-pub(crate) type Undecided = (u64, oneshot::Sender<Evaluation>);
+/// Asks how the other members have evaluated the log entry with this index. The answer is `None` if no member knows.
+pub(crate) type Undecided = (u64, oneshot::Sender<Option<Evaluation>>);
 
 /// State machine for openraft.
 #[derive(Clone, Debug)]
@@ -334,6 +338,7 @@ pub(crate) struct StateMachine {
     store: Arc<Store>,
     pub(super) outcomes: Outcomes,
     undecided: mpsc::Sender<Undecided>,
+    healer: Healer,
     /// Number of changes of keys that are reserved for the system. Once it has increased, a cache of such keys is outdated.
     pub(super) system_changes: Arc<AtomicU64>,
     /// Notified after entries were applied, or a snapshot was installed.
@@ -342,11 +347,11 @@ pub(crate) struct StateMachine {
 
 impl StateMachine {
     /// Returns the state machine, and its questions to other members.
-    pub(super) fn new(store: Arc<Store>) -> (Self, mpsc::Receiver<Undecided>) {
+    pub(super) fn new(store: Arc<Store>, healer: Healer) -> (Self, mpsc::Receiver<Undecided>) {
         // Entries are applied one after the other, so there is at most one question.
         let (undecided, questions) = mpsc::channel(1);
         let (outcomes, system_changes, applied) = Default::default();
-        (Self { store, outcomes, undecided, system_changes, applied }, questions)
+        (Self { store, outcomes, undecided, healer, system_changes, applied }, questions)
     }
 
     /// Applies an entry on a thread that may wait. If a check names a damaged key, waits until another member says whether
@@ -362,12 +367,34 @@ impl StateMachine {
             Err(damage) => damage,
         };
         tracing::warn!(%damage, index = entry.at.index, "another node must say whether a condition holds");
-        let (answer, answered) = oneshot::channel();
-        let asked = self.undecided.send((entry.at.index, answer)).await.is_ok();
-        let Some(known) = answered.await.ok().filter(|_| asked) else { return Err(io::Error::other(damage)) };
-        let store = self.store.clone();
-        let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, Some(known)));
-        applying.await.map_err(io::Error::other)?.map_err(io::Error::other)
+        loop {
+            let (answer, answered) = oneshot::channel();
+            _ = self.undecided.send((entry.at.index, answer)).await;
+            let known = match answered.await {
+                Ok(Some(known)) => known,
+                Ok(None) => {
+                    let index = entry.at.index;
+                    return Err(self
+                        .healer
+                        .give_up(format!("no node remembers the result of entry {index}: {damage}")));
+                }
+                // The node is stopping.
+                Err(_) => return Err(io::Error::other(damage)),
+            };
+            let store = self.store.clone();
+            let entry = entry.clone();
+            let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, Some(known)));
+            match applying.await.map_err(io::Error::other)? {
+                Err(error) if error.object_error().is_some() => {
+                    tracing::warn!(%error, "a write waits for the object storage, which has its lost parts");
+                    tokio::time::sleep(OUTAGE_INTERVAL).await;
+                }
+                Err(error) if error.is_damage() => {
+                    return Err(self.healer.give_up(format!("{error}: {damage}")));
+                }
+                applied => return applied.map_err(io::Error::other),
+            }
+        }
     }
 
     /// Returns a snapshot of the current state in constant time: nothing is written or copied.

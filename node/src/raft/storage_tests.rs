@@ -107,7 +107,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, StoppedOnDrop> for Builder
         Ok((
             StoppedOnDrop(store.clone()),
             LogStore::new(store.clone(), Healer::new().0),
-            StateMachine::new(store).0,
+            StateMachine::new(store, Healer::new().0).0,
         ))
     }
 }

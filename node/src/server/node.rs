@@ -479,8 +479,8 @@ pub(super) fn to_failure(error: &StoreError) -> ExitError {
         || matches!(error, StoreError::Vlog(VlogError::Unsupported { .. }));
     if error.is_damage() {
         ExitError::damaged(format!(
-            "the data directory is damaged, nothing was changed: {error}; docs/runbook.md says how to replace or \
-             repair it"
+            "the data directory is damaged, nothing was changed: {error}; {}",
+            process::AFTER_DAMAGE
         ))
     } else if is_from_newer_version {
         ExitError::refused(error)

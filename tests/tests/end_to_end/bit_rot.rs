@@ -245,6 +245,57 @@ async fn leader_with_damage_sends_entries_and_snapshots() {
     cluster.terminate_as_equals().await;
 }
 
+/// Catches: a follower that stops at a touch, because the pointers of the parts are in a damaged block. Also a node that
+/// cannot heal, and exits as if its disk had failed, without the command that helps.
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_applies_a_touch_despite_damage_or_says_how_to_replace_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = without_caches(dir.path()).setting("engine.compression", false).start();
+    let client = cluster.client();
+    let value = noise(1, 5 << 20);
+    let file = dir.path().join("value");
+    files::write(&file, &value);
+    let leader = cluster.leader().await;
+    let ill = next_node(leader);
+    block_in_place(|| {
+        cluster.nodes[&leader].kvadmin(["put", "long value", "--file", file.to_str().unwrap()])
+    })
+    .expect_code(0);
+    client.put("counter", "1000").await.unwrap();
+    wait_applied(&cluster).await;
+    block_in_place(|| cluster.nodes[&ill].kvadmin(["compact"])).expect_code(0);
+    let data_dir = cluster.data_dir(ill);
+    let damage_key = |key: &[u8]| {
+        let flip = |name: String| {
+            let table = data_dir.join(name);
+            let offset = files::read(&table).windows(key.len()).position(|bytes| bytes == key)?;
+            files::flip_bit(&table, offset as u64);
+            Some(())
+        };
+        let tables = files::names(&data_dir).into_iter().filter(|name| name.ends_with(".sst"));
+        assert!(tables.filter_map(flip).count() > 0);
+    };
+    damage_key(b"long value");
+    client.touch("long value", Duration::from_secs(3_600)).await.unwrap().unwrap();
+    let copy = dir.path().join("copy");
+    wait_applied(&cluster).await;
+    block_in_place(|| cluster.nodes[&ill].kvadmin(["--timeout", "60", "scrub", "run"])).expect_code(0);
+    assert!(repairs(&cluster.nodes[&ill], "table") > 0);
+    let get = ["get", "long value", "--out", copy.to_str().unwrap()];
+    block_in_place(|| cluster.nodes[&ill].kvadmin(get)).expect_code(0);
+    assert!(files::read(&copy) == value);
+
+    // After their restart, the others do not remember the result of this addition.
+    block_in_place(|| cluster.terminate_one(ill));
+    client.add("counter", 1).await.unwrap();
+    damage_key(b"counter");
+    block_in_place(|| {
+        cluster.terminate();
+        cluster.launch_all(IDS.filter(|id| *id != ill));
+        cluster.spawn(ill).wait().fails_with_code(6, &["no node remembers", "kvadmin cluster replace-node"]);
+    });
+}
+
 /// Catches: reads that wait for a frozen member, although another one has the value; a comparison that is
 /// repeated for ever, because its error comes late.
 #[tokio::test(flavor = "multi_thread")]

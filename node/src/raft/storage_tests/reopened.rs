@@ -107,7 +107,7 @@ impl ReopenedNode {
     }
 
     fn machine(&self) -> StateMachine {
-        StateMachine::new(self.store()).0
+        StateMachine::new(self.store(), Healer::new().0).0
     }
 
     /// Runs `call`. The log's writer only works while `call` waits.
