@@ -14,7 +14,9 @@
 //! 2. A catalogue is written only after all of its parts.
 //! 3. A prune deletes no part that a catalogue names, or that a running backup may use: see [`lease`].
 
+pub mod contents;
 pub mod lease;
+pub mod losses;
 pub mod retention;
 pub mod sources;
 pub mod target;

@@ -14,12 +14,13 @@ use tokio::time::{Instant, sleep_until};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::args::{Backup, Keep};
+use crate::backup::contents::{ContentChecks, PartDownloads};
 use crate::backup::lease::Lease;
 use crate::backup::retention::{self, KeepRules, clock_warnings, is_ahead, new_name, start_time};
 use crate::backup::sources::BackupSource;
 use crate::backup::target::Target;
 use crate::backup::{
-    self, BACKUPS, Catalogue, CataloguePart, GroupBackup, MissingPart, StoredFile, StoredParts, checksum,
+    self, BACKUPS, Catalogue, CataloguePart, GroupBackup, MissingPart, StoredFile, StoredParts,
 };
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -254,7 +255,7 @@ async fn delete_old(target: &Target, retention: KeepRules, lease: &Lease) -> Res
     Ok(pruned)
 }
 
-/// Number of parts that are copied or verified at the same time. Each needs memory for one part.
+/// Number of parts that are copied, or files that are verified, at the same time. Each needs memory for one or two parts.
 const PARALLEL: usize = 4;
 /// Maximum number of times that the target is listed, and the missing parts are copied.
 const ROUNDS: usize = 3;
@@ -455,7 +456,7 @@ impl RateLimit {
     }
 }
 
-/// Reads backups, and compares all checksums. `at`: verify only this backup.
+/// Reads backups, and compares all checksums: those of the objects, and those inside the files. `at`: verify only this backup.
 async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> Result<Exit, Failure> {
     let backups = match at {
         Some(backup) => vec![backup],
@@ -468,11 +469,19 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     // Backups share parts, but each part is read only once. Maps the name of its object to the name of its file
     // and the part.
     let mut parts: BTreeMap<String, (String, CataloguePart)> = BTreeMap::new();
+    let progress = ProgressLine::start(context.progress(), "verify", Unit::Bytes, TOTAL_FOLLOWS);
+    let downloads = PartDownloads::new(target.clone(), progress);
+    let mut contents = ContentChecks::default();
+    let mut copied_damages = Vec::new();
     for backup in &backups {
         match target.catalogue(backup).await {
             Ok(found) => {
                 for file in found.all_files() {
                     parts.extend(file.parts().map(|part| (part.object.clone(), (file.name.clone(), part))));
+                }
+                let groups = found.groups.iter().map(|group| &group.catalogue);
+                for cluster in groups.chain(found.groups.is_empty().then_some(&found)) {
+                    copied_damages.extend(contents.add(backup, cluster, &downloads).await?);
                 }
             }
             Err(failure) if failure.exit == Exit::Corruption => {
@@ -483,14 +492,14 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
         }
     }
     let bytes: u64 = parts.values().map(|(_, part)| part.bytes).sum();
-    {
-        let progress = ProgressLine::start(context.progress(), "verify", Unit::Bytes, Some(bytes));
-        let checks = parts.values().map(|(file, part)| damage(target, file, part, &progress));
-        let mut checks = futures::stream::iter(checks).buffer_unordered(PARALLEL);
-        while let Some(found) = checks.next().await {
-            damages.extend(found?);
-        }
-    }
+    downloads.expect_bytes(bytes);
+    copied_damages.extend(all_damages(contents.into_files().map(|file| file.run(&downloads))).await?);
+    damages.extend(all_damages(parts.values().map(|(file, part)| damage(&downloads, file, part))).await?);
+    // This ends the progress line.
+    drop(downloads);
+    let has_damaged_objects = damages.len() > damaged_catalogues;
+    let has_copied_damage = !copied_damages.is_empty();
+    damages.append(&mut copied_damages);
     damages.sort_unstable();
     let (number, objects) = (backups.len() as u64, parts.len() as u64);
     let json = json!({ "backups": number, "objects": objects, "bytes": bytes, "damages": damages });
@@ -507,7 +516,13 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
              `backup create` for a new one",
         );
     }
-    if damages.len() > damaged_catalogues {
+    if has_copied_damage {
+        message(
+            "backups have copied damage from their node: run `kvadmin scrub run`, and then `backup create`; `restore` \
+             still gives all intact data of such a backup",
+        );
+    }
+    if has_damaged_objects {
         message(
             "files of backups are damaged: delete the listed objects in `files`, and run `backup create`, which copies \
              them again if the node still has these files",
@@ -516,18 +531,20 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     Ok(Exit::Corruption)
 }
 
-/// Reads a part of a file. Returns what is wrong with it; `None` if it is intact.
+/// Runs checks, several at a time. Returns what they have found.
+async fn all_damages(
+    checks: impl Iterator<Item = impl Future<Output = Result<Option<String>, Failure>>>,
+) -> Result<Vec<String>, Failure> {
+    let found = futures::stream::iter(checks).buffer_unordered(PARALLEL);
+    found.try_filter_map(async |damage| Ok(damage)).try_collect().await
+}
+
+/// Returns what is wrong with the object of a part of a file; `None` if it is intact.
 async fn damage(
-    target: &Target,
+    downloads: &PartDownloads,
     file: &str,
     part: &CataloguePart,
-    progress: &ProgressLine,
 ) -> Result<Option<String>, Failure> {
-    let why = match target.get(&part.object).await? {
-        None => Some("the object is missing"),
-        Some(bytes) if checksum(&bytes) != part.checksum => Some("the checksum does not match"),
-        Some(_) => None,
-    };
-    progress.advance(part.bytes);
+    let why = downloads.damage(part).await?;
     Ok(why.map(|why| format!("{file}, offset {}: {why} ({})", part.offset, part.object)))
 }

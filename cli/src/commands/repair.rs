@@ -59,7 +59,8 @@ pub fn create_repaired(
     Ok(Exit::Corruption)
 }
 
-fn report_json(report: &RepairReport) -> Value {
+/// Returns a report as a JSON object.
+pub fn report_json(report: &RepairReport) -> Value {
     let problem = |problem: &kv_lsm::offline::Problem| json!({ "file": problem.file, "offset": problem.offset, "why": problem.why });
     // `u64::MAX` stands for the unknown end of the log: null in JSON.
     let entries =
@@ -98,7 +99,8 @@ fn range_json(range: &LostRange) -> Value {
     })
 }
 
-fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<String> {
+/// Returns a report as text. `message_if_complete` is the last line if no data is lost.
+pub fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<String> {
     let mut lines: Vec<String> =
         report.problems.iter().map(|problem| format!("damaged: {problem}")).collect();
     lines.extend(report.notes.iter().map(|note| format!("note: {note}")));

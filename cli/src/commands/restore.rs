@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::ranges::{FIRST_GROUP, GroupId};
 use kv_lsm::cold::ColdOptions;
-use kv_lsm::restore::{ColdRestore, Restored, make_independent};
-use kv_lsm::{ClockOffsets, Environment, StoreError};
+use kv_lsm::restore::{ColdRestore, RestoreOptions, RestoreOutcome, restore_copy};
+use kv_lsm::{ClockOffsets, Environment, Options, StoreError};
 use kv_manifest::Manifest;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{DirLock, IoMode, LockError, RealVfs, Vfs as _};
 use serde_json::json;
 
+use super::repair::{report_json, report_lines};
 use crate::args::Restore;
 use crate::backup::retention::CLOCK_ERROR_SECONDS;
 use crate::backup::target::Target;
@@ -21,7 +22,7 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
 use crate::offline::{environment, failure, new_directory};
-use crate::progress::{ProgressLine, Unit};
+use crate::progress::{ProgressLine, Unit, message};
 
 /// Number of files that are copied at the same time. Each needs memory for one part.
 const PARALLEL: usize = 4;
@@ -33,7 +34,7 @@ const IN_MOUNT_POINT: &str = "restore.tmp";
 ///
 /// # Errors
 /// The data directory has files, is a link, or is inside another one; there is no backup, or `--at` is required
-/// to choose one; the backup is damaged; or a file cannot be read or written.
+/// to choose one; an object of the backup is damaged; or a file cannot be read or written.
 pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> {
     let target = Target::open(&args.target.url)?;
     let dir = new_directory(&args.data_dir.unwrap_or_default())?;
@@ -65,9 +66,15 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     // still locked.
     let unfinished = UnfinishedDirectory::new(work.clone());
     let node = args.node_id.unwrap_or(catalogue.node_id);
-    let home = cold.home;
+    // A repair reads the objects of the copy, so its result gets another folder.
+    let store = Options { cold: cold_storage::for_new_directory(args.cold.as_ref())?, ..Options::default() };
+    let home_of_copy = cold.home;
+    let home_of_repaired = store.cold.home;
+    let options = RestoreOptions { node_id: node, store, ..RestoreOptions::default() };
     let advised = |failure: Failure| failure.on_full_disk(advice);
-    let restored = fill(&target, catalogue, &work, node, cold, context).await.map_err(advised)?;
+    let RestoreOutcome { restored, repair, .. } =
+        fill(&target, catalogue, &work, options, cold, context).await.map_err(advised)?;
+    let home = if repair.is_some() { home_of_repaired } else { home_of_copy };
     let cold_files = cold_storage::record_home(&work, home).map_err(advised)?;
     // All data is durable, so the directory gets its final name.
     if work.starts_with(&dir) {
@@ -103,8 +110,19 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         fields.insert("groups".into(), whole.groups.iter().map(|part| part.group).collect());
         lines.extend(steps_to_attach(&whole, group));
     }
+    if let Some((report, fields)) = repair.as_ref().zip(json.as_object_mut()) {
+        fields.insert("repair".into(), report_json(report));
+        lines.push("The backup has damage that it has copied from its node, and was repaired:".into());
+        lines.extend(report_lines(report, "nothing is lost"));
+    }
     context.out.result(&json, &lines.join("\n"))?;
-    Ok(Exit::Ok)
+    if repair.is_none_or(|report| report.is_complete()) {
+        return Ok(Exit::Ok);
+    }
+    message(
+        "all intact data is restored, but some may be missing or outdated (listed above): try another backup with --at",
+    );
+    Ok(Exit::Corruption)
 }
 
 fn steps_to_attach(whole: &Catalogue, group: GroupId) -> [String; 3] {
@@ -238,19 +256,19 @@ fn in_use(work: &Path, holder: &str) -> Failure {
     Failure::error(why).of(work.display())
 }
 
-/// Copies all files to `dir`, and makes them the data of node `node_id` in a new cluster. If `cold` has object storage,
-/// files that do not fit move there.
+/// Copies all files to `dir`, and makes them the data of a node in a new cluster, up to the position in the catalogue.
+/// If `cold` has object storage, files that do not fit move there.
 ///
 /// # Errors
-/// The backup is damaged, or a file cannot be read or written.
+/// An object of the backup is damaged, or a file cannot be read or written.
 pub async fn fill(
     target: &Target,
     catalogue: &Catalogue,
     dir: &Path,
-    node_id: u64,
+    options: RestoreOptions,
     cold: ColdOptions,
     context: &Context,
-) -> Result<Restored, Failure> {
+) -> Result<RestoreOutcome, Failure> {
     let progress = ProgressLine::start(context.progress(), "restore", Unit::Bytes, Some(catalogue.bytes()));
     let (movable, others): (Vec<_>, Vec<_>) =
         catalogue.files.iter().partition(|file| cold.objects.is_some() && is_segment(file));
@@ -267,7 +285,10 @@ pub async fn fill(
     }
     drop(progress);
     RealVfs.sync_dir(dir)?;
-    make_independent(&environment(), dir, node_id).map_err(failure)
+    let options = RestoreOptions { last_entry: catalogue.applied, ..options };
+    restore_copy(&environment(), dir, options).map_err(|error| {
+        failure(error).on_full_disk("a damaged backup needs space for a second copy of its keys")
+    })
 }
 
 /// Records how far the wall clock was ahead of log time, so that the time since the backup counts for keys that expire.

@@ -12,6 +12,7 @@ use kv_api::ranges::{KeySpan, SpanSet};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use kv_client::{Attributes, Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
+use kv_lsm::restore::RestoreOptions;
 use kv_lsm::{Found, IterOptions, LogTime, Ownership, ScanRange, Snapshot, StoreError};
 use kv_vfs::RealVfs;
 use serde_json::json;
@@ -21,6 +22,7 @@ use super::node::failure_of_new_call;
 use super::restore::{check_space, chosen, fill, group_in};
 use crate::args::Restore;
 use crate::backup::Catalogue;
+use crate::backup::losses::BackupLosses;
 use crate::backup::target::Target;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -55,6 +57,8 @@ struct Summary {
     expired: u64,
     /// The backup has lost their values.
     damaged: u64,
+    /// True if the backup has lost writes whose keys are unknown.
+    has_gaps: bool,
     /// Length of all values that were written, in bytes.
     bytes: u64,
 }
@@ -100,7 +104,7 @@ async fn restore_cluster(
     target: &Target,
     catalogue: &Catalogue,
     owned: Option<&SpanSet>,
-    summary: Summary,
+    mut summary: Summary,
     context: &Context,
 ) -> Result<Summary, Failure> {
     let dir = args.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
@@ -110,10 +114,24 @@ async fn restore_cluster(
         .map_err(|failure| failure.and(": name another directory with --temp-dir"))?;
     kv_vfs::create_dir(&RealVfs, &dir)?;
     let unfinished = UnfinishedDirectory::new(dir.clone());
-    fill(target, catalogue, &dir, catalogue.node_id, Default::default(), context).await?;
+    let listed_keys = Some(ScanRange::prefix(prefix));
+    let options = RestoreOptions { node_id: catalogue.node_id, listed_keys, ..RestoreOptions::default() };
+    let outcome = fill(target, catalogue, &dir, options, Default::default(), context).await?;
     let store = kv_lsm::restore::open_copy(&environment(), &dir).map_err(failure)?;
+    let owned = owned.cloned().unwrap_or_else(|| keys_of_cluster(Ownership::of(&store).as_deref(), prefix));
+    let wanted = owned.within(&KeySpan::prefix(prefix)).collect();
+    let losses = outcome.repair.map(|report| BackupLosses::of(&report, &wanted)).unwrap_or_default();
+    for key in losses.keys() {
+        message(&format!("{}: the value is lost, or may be outdated, in the backup", keys::format(key)));
+    }
+    for gap in losses.gaps() {
+        message(&format!("the backup is damaged: {gap}"));
+    }
+    summary.damaged += losses.keys().len() as u64;
+    summary.has_gaps |= !losses.gaps().is_empty();
     let copier = Arc::new(Copier {
-        owned: owned.cloned().unwrap_or_else(|| keys_of_cluster(Ownership::of(&store).as_deref(), prefix)),
+        owned,
+        losses,
         client: context.patient_client()?,
         contents: store.snapshot(),
         clock_ahead: store.clock_offsets().unwrap_or_default().wall_offset_ms / 1000,
@@ -150,7 +168,7 @@ fn print(
     summary: Summary,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let Summary { written, replaced, unchanged, different, expired, damaged, bytes } = summary;
+    let Summary { written, replaced, unchanged, different, expired, damaged, has_gaps, bytes } = summary;
     let name = &catalogue.backup;
     if summary == Summary::default() {
         let why = format!("backup {name} has no key with the prefix '{}'", keys::format(prefix));
@@ -172,9 +190,12 @@ fn print(
         let kept = count(different, "key");
         message(&format!("{kept} kept: to replace them by the values of the backup, add --overwrite"));
     }
-    if damaged > 0 {
+    if damaged > 0 || has_gaps {
         let lost = count(damaged, "key");
-        message(&format!("{lost} not restored, because backup {name} is damaged: try another one with --at"));
+        let more = if has_gaps { ", and perhaps more," } else { "" };
+        message(&format!(
+            "{lost}{more} not restored, because backup {name} is damaged: try another one with --at"
+        ));
         return Ok(Exit::Corruption);
     }
     Ok(if different == 0 { Exit::Ok } else { Exit::Error })
@@ -230,6 +251,7 @@ struct Copier {
     contents: Snapshot,
     /// Other keys are outdated or incomplete copies of a move.
     owned: SpanSet,
+    losses: BackupLosses,
     /// Time by which the clock was ahead of log time when the backup was created, in seconds.
     clock_ahead: i64,
     overwrite: bool,
@@ -239,7 +261,7 @@ struct Copier {
 
 impl Copier {
     /// Returns the keys of the backup with this prefix, and the lengths of their values. Omits parts of long values,
-    /// and keys of the system. Dropping the stream ends the search.
+    /// keys of the system, and doubtful keys. Dropping the stream ends the search.
     fn keys(self: &Arc<Self>, prefix: Bytes) -> impl Stream<Item = Result<(Bytes, u64), Failure>> + use<> {
         let (sender, mut receiver) = mpsc::channel(KEYS_AHEAD);
         let copier = self.clone();
@@ -253,7 +275,10 @@ impl Copier {
                     Err(error) => Err(failure(error)),
                 };
                 if found.as_ref().is_ok_and(|(key, _)| {
-                    key.starts_with(RESERVED_PREFIX) || !copier.owned.contains(key) || copier.is_part(key)
+                    key.starts_with(RESERVED_PREFIX)
+                        || !copier.owned.contains(key)
+                        || copier.losses.withholds(key)
+                        || copier.is_part(key)
                 }) {
                     continue;
                 }

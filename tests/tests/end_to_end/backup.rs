@@ -181,7 +181,8 @@ async fn a_prefix_returns_to_the_running_cluster_with_its_long_values() {
     assert_eq!(restore(), [0, 3, 0]);
 }
 
-/// Catches: one damaged value that keeps the keys after it from being restored; a dry run that restores a directory.
+/// Catches: one damaged value that keeps the keys after it from being restored, or that a verification misses; a dry
+/// run that restores a directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_returns_without_its_damaged_values() {
     let dir = tempfile::tempdir().unwrap();
@@ -200,6 +201,8 @@ async fn a_prefix_returns_without_its_damaged_values() {
     create(&node, &backups);
     client.delete_prefix("a/").await.unwrap();
     let backups = backups.to_str().unwrap();
+    let verified = kvadmin(NO_NODE, ["-o", "json", "backup", "verify", backups]).json_with_code(6);
+    assert!(verified["damages"][0].as_str().unwrap().contains("copied from the node"), "{verified}");
     let restored = node.kvadmin(["-o", "json", "restore", backups, "--prefix", "a/"]);
     assert!(restored.stderr.contains("a/1: the value is damaged"), "{}", restored.stderr);
     assert_eq!(restored.json_with_code(6)["damaged"], 1);
@@ -252,5 +255,58 @@ async fn long_values_are_restored_and_exported_whole_or_not_at_all() {
     for (node, name, code) in [(&source, "of_source", 6), (&target, "of_target", 0)] {
         node.kvadmin(["export", &path(name), "--prefix", "a/"]).expect_code(code);
         assert!(files::tree(&dir.path().join(name)).into_iter().eq(intact.clone()), "{name}");
+    }
+}
+
+/// Catches: a restore that panics or stops at an addition whose counter is in a damaged block; a prefix that overwrites a key
+/// with a doubtful value; a verification that calls such a backup good; a recovery that counts from 0; a `find` that
+/// calls an acknowledged write uncommitted.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_after_one_that_read_a_damaged_block_are_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let node = Node::start(&dir.path().join("first"));
+    node.client().put("a/counter", "1000").await.unwrap();
+    node.terminate().expect_code(0);
+    // A repaired directory has the counter only in its one table, and not in its log.
+    kvadmin(NO_NODE, ["repair", &path("first"), "--into", &path("data")]).expect_code(0);
+    let data = dir.path().join("data");
+    let table = files::names(&data).into_iter().find(|name| name.ends_with(".sst")).unwrap();
+    let node = Node::start(&data);
+    let client = node.client();
+    // An idle node would flush.
+    let busy = client.clone();
+    let busy = tokio::spawn(async move { while busy.put("busy", "").await.is_ok() {} });
+    assert_eq!(client.add("a/counter", 1).await, Ok(1001));
+    client.put("a/later", "new").await.unwrap();
+    files::flip_bit(&data.join(&table), 5);
+    node.kvadmin(["backup", "create", "--init", &path("backups")]).expect_code(0);
+    client.put("a/later", "newer").await.unwrap();
+    node.kill();
+    busy.abort();
+
+    let verified = kvadmin(NO_NODE, ["-o", "json", "backup", "verify", &path("backups")]).json_with_code(6);
+    assert!(verified["damages"][0].as_str().unwrap().starts_with(&table), "{verified}");
+    kvadmin(NO_NODE, ["find", "a/later", "--data-dir", &path("data")])
+        .fails_with_code(6, &["committed entry"]);
+    let restore = ["-o", "json", "restore", &path("backups"), "--data-dir", &path("restored")];
+    let restored = kvadmin(NO_NODE, restore).json_with_code(6);
+    assert!(!dir.path().join("restored/repaired").exists());
+    let recover =
+        ["-o", "json", "recover", "apply", "--data-dir", &path("data"), "--into", &path("recovered")];
+    let recovered = kvadmin(NO_NODE, recover).json_with_code(6);
+    for (report, name, later) in
+        [(&restored["repair"], "restored", "new"), (&recovered, "recovered", "newer")]
+    {
+        assert_eq!(report["doubtful_keys"]["count"], 1, "{report}");
+        let node = Node::start(&dir.path().join(name));
+        let client = node.client();
+        assert!(client.get("a/counter").await.unwrap().is_none(), "{name}");
+        assert_eq!(client.get("a/later").await.unwrap().unwrap().bytes, later);
+        client.put("a/later", "changed").await.unwrap();
+        let keys = node.kvadmin(["-o", "json", "restore", &path("backups"), "--prefix", "a/", "--overwrite"]);
+        assert!(keys.stderr.contains("a/counter: the value is lost"), "{}", keys.stderr);
+        let summary = keys.json_with_code(6);
+        assert_eq!([&summary["written"], &summary["replaced"], &summary["damaged"]], [0, 1, 1]);
     }
 }
