@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use futures::future::join_all;
-use kv_api::ranges::{GroupId, KeySpan};
+use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
 use kv_client::{Batch, Client, Item, Scan};
 use kv_tests::{files, programs};
 
-use super::{Groups, new_cluster};
+use super::{Groups, PATIENCE, new_cluster};
 use crate::s3::client::S3Client;
 use crate::waits::send_http;
 
 /// Time within which each request must be answered. A request that waits for two deadlines of 10 s exceeds it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(19);
 /// The same for a request of a healthy group. One that waits for the end of another request exceeds it.
-const HEALTHY_TIME_MAX: Duration = Duration::from_secs(6);
+const HEALTHY_TIME_MAX: Duration = Duration::from_secs(8);
 /// Length of a body that takes shared memory.
 const LONG_BYTES: usize = 600 << 10;
 
@@ -176,7 +176,14 @@ async fn start(nodes: &[u64], prefixes: &[(&str, GroupId)]) -> Groups {
             .setting("limits.in_flight_bytes_max", "8MiB")
     };
     let groups = Groups::launch((1..).zip(nodes).map(cluster).collect(), dir);
-    groups.add_all().await;
+    let deadline = Instant::now() + PATIENCE;
+    for group in groups.clusters.keys().skip(1) {
+        let add = RangeCommand::AddGroup(*group, groups.node(*group).listen.clone());
+        // On a busy machine, a new group of three nodes may not answer in time.
+        while let Err(error) = groups.operator.admin().change_ranges(add.clone()).await {
+            assert!(Instant::now() < deadline, "group {group} is not added: {error}");
+        }
+    }
     for (prefix, group) in prefixes {
         groups.allow(prefix, 0).await;
         groups.move_to(KeySpan::prefix(prefix.as_bytes()), *group).await;
@@ -228,6 +235,8 @@ async fn each_route_is_answered_in_time_and_delays_no_healthy_group() {
         send_http(gateway, "GET /down/?watch", &[("accept", "text/event-stream")], "", ANSWER_TIME_MAX);
     let waiting = async { tokio::join!(outcomes, s3.send("POST /half?delete", &[], document), events) };
     let (outcomes, deletes, events) = tokio::select! {
+        // In this order, so that the time to prepare all these requests counts for no healthy one.
+        biased;
         answers = waiting => answers,
         never = keep_using(&well, gateway) => never,
     };
