@@ -10,7 +10,7 @@ use super::restored::RestoredVersions;
 use crate::cursor::{Cursor, Gap, Position};
 use crate::extras::VersionExtras;
 use crate::key::{InternalValue, Seq, compare};
-use crate::store::view::Table;
+use crate::store::view::{Table, TreeView};
 use crate::table::{Filter, GapCursor, TableError};
 
 /// A damaged table, and the ranges of keys of which it has lost versions.
@@ -71,11 +71,23 @@ impl TableDamage {
         self.gaps.iter().any(|gap| covers(gap) && gap.1.may_hold(key))
     }
 
-    /// Returns true if a lost version may expire after `time`, and not after `now`.
-    pub(super) fn may_expire_between(&self, time: LogTime, now: LogTime) -> bool {
-        let properties = self.table.reader.properties();
-        // A table that was written with gaps never had the expiries of their versions.
-        time < now && (properties.gaps > 0 || properties.expiries.between(time, now))
+    /// Returns true if a lost version may expire after `time`, and not after `now`; or a version in `view` that a lost one
+    /// may hide. A repair restores no expired version, and writes no tombstone above one.
+    pub(super) fn may_expire_between(&self, view: &TreeView, time: LogTime, now: LogTime) -> bool {
+        let may_expire = |table: &Arc<Table>| {
+            let properties = table.reader.properties();
+            // A table that was written with gaps never had the expiries of their versions.
+            properties.gaps > 0 || properties.expiries.between(time, now)
+        };
+        time < now && (may_expire(&self.table) || self.neighbours(view).any(may_expire))
+    }
+
+    /// Returns the other tables of `view` that may have versions of the same keys.
+    pub(super) fn neighbours<'a>(&'a self, view: &'a TreeView) -> impl Iterator<Item = &'a Arc<Table>> {
+        let keys = KeyRange::of(&self.table.meta);
+        view.tables
+            .iter()
+            .filter(move |table| table.meta.id != self.table() && keys.overlaps_table(&table.meta))
     }
 
     /// Finds the gaps of a table. Reads all of it.

@@ -12,7 +12,7 @@
 //! - The replay of an unflushed entry would read them, and decide differently. So the entries are flushed first.
 //! - Past revisions are given up.
 //! - If a key was written since the oldest snapshot, a small gap remains for it. A later repair removes the gap.
-//! - If a lost version may have expired since the oldest snapshot, the open snapshots keep the damaged table.
+//! - If a lost or hidden version may have expired since the oldest snapshot, the open snapshots keep the damaged table.
 //! - A snapshot that is older than the newest version of the table delays the repair.
 
 use std::collections::BTreeMap;
@@ -149,8 +149,17 @@ impl Store {
         };
         // Before the past revisions are given up for nothing, and again when no older snapshot can begin any more.
         oldest_snapshot()?;
-        let (view, read_point) =
-            shared.tree.give_up_history(|oldest, newest| damage.may_expire_between(oldest.time, newest.time));
+        let running = shared.compactions.lock().reservations();
+        let before = shared.tree.view();
+        // Such a compaction may have read a block before it was damaged. The keys in that block would get no tombstones.
+        let is_merged = |id: u64| running.iter().any(|job| job.tables.contains(&id));
+        if damage.neighbours(&before).any(|other| other.reader.damage().is_some() && is_merged(other.meta.id))
+        {
+            return Err(StoreError::Cancelled("a compaction reads another damaged table".into()));
+        }
+        let (view, read_point) = shared
+            .tree
+            .give_up_history(|oldest, newest| damage.may_expire_between(&before, oldest.time, newest.time));
         let oldest_snapshot = oldest_snapshot()?;
         let after_flush_of = self.applied().filter(|_| !planted_bug::is("healing does not flush first"));
 

@@ -153,6 +153,10 @@ impl TableCaches {
         }
     }
 
+    pub(super) fn remove(&self, file: u64, offset: u64) {
+        self.blocks.remove(&(file, offset));
+    }
+
     pub(super) fn count_data_block(&self) {
         READ_BY_THREAD.with(|count| count.set(count.get() + 1));
         self.data_blocks_read.fetch_add(1, Ordering::Relaxed);

@@ -348,6 +348,10 @@ impl TableReader {
         }
         let file = self.file.get()?;
         read_stored(&*file, &self.path, self.footer.identity.table_id, handle).map_err(|error| {
+            // A repair writes no tombstones for the keys of a lost block. So a cached copy would revive deleted keys.
+            if let Some(caches) = self.file.caches() {
+                caches.remove(self.footer.identity.table_id, handle.offset);
+            }
             self.record_damage(self.sectors.to_reported_error(&self.path, handle.offset, error))
         })
     }

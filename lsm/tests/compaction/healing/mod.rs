@@ -235,6 +235,46 @@ fn snapshot_never_reads_the_version_before_a_lost_one() {
     }
 }
 
+/// Catches: a snapshot that reads a deleted key, whose tombstone is lost, because the value has expired since.
+#[test]
+fn snapshot_never_reads_an_expired_version_below_a_lost_tombstone() {
+    let mut pair = Pair::new(options());
+    pair.write(put_until("key", "deleted version", Expiry::at(150)));
+    pair.store.flush().unwrap();
+    pair.write(Op::Delete { key: "key".into() });
+    pair.store.flush().unwrap();
+    let snapshot = pair.store.snapshot();
+    pair.time = 200;
+    pair.write(put("other", "value"));
+    pair.disk.corrupt(&pair.files("sst").remove(1), 10, 1).unwrap();
+    pair.store.verify_tables();
+    pair.heal_table().unwrap();
+    let found = snapshot.get("key", None);
+    assert!(found.as_ref().is_err_and(StoreError::is_damage), "{found:?}");
+    drop(snapshot);
+    pair.assert_healed();
+}
+
+/// Catches: a deleted key that comes back from the block cache, if both its tombstone and its value are damaged on the disk.
+#[test]
+fn cached_copy_of_a_lost_block_revives_no_key() {
+    let pair = Pair::new(Options { block_cache_bytes: 1 << 20, ..options() });
+    pair.write(put("key", "deleted version"));
+    pair.store.flush().unwrap();
+    pair.store.get(b"key", None).unwrap().unwrap();
+    pair.write(Op::Delete { key: "key".into() });
+    pair.store.flush().unwrap();
+    for table in pair.files("sst") {
+        pair.disk.corrupt(&table, 10, 1).unwrap();
+    }
+    pair.store.verify_tables();
+    pair.heal_table().unwrap();
+    let found = pair.store.get(b"key", None);
+    assert!(!matches!(found, Ok(Some(_))), "{found:?}");
+    pair.heal_table().unwrap();
+    pair.assert_healed();
+}
+
 /// Catches: a gap that stays as long as clients write its key and scans overlap.
 #[test]
 fn healing_ends_while_a_lost_key_is_written_under_snapshots() {
