@@ -94,12 +94,38 @@ impl LogStore {
     ) -> io::Result<Vec<RaftEntry>> {
         let entries = match self.log().cached_entries(range.clone(), bytes_max, with_values) {
             Some(entries) => entries,
+            None if !with_values && self.is_one_applied_entry(&range) => {
+                self.read_for_its_id(range.start).await?
+            }
             None => {
                 let reading = self.healer.read_entries(&self.store, range, bytes_max, with_values);
                 reading.await?.map_err(log_error)?
             }
         };
         entries.into_iter().map(from_vlog_entry).collect()
+    }
+
+    fn is_one_applied_entry(&self, range: &std::ops::Range<u64>) -> bool {
+        range.end == range.start + 1
+            && self.store.applied().is_some_and(|applied| range.start <= applied.index)
+    }
+
+    /// Reads an applied entry, of which openraft needs only term and index: it reads the oldest entry at its start. No other
+    /// member can send a copy before the start has ended, so a blank entry stands for a damaged one.
+    async fn read_for_its_id(&self, index: u64) -> io::Result<Vec<Entry>> {
+        let log = self.log().clone();
+        let (bytes_max, with_values) = (u64::MAX, false);
+        let reading =
+            crate::tasks::run_blocking(move || log.entries(index..index + 1, bytes_max, with_values));
+        match reading.await.map_err(io::Error::other)? {
+            Err(error) if error.is_lost() => {
+                self.store.note_log_damage(&error);
+                // For a range of one entry, `term_starts` returns the position of this entry.
+                let positions = self.log().term_starts(index, index);
+                Ok(positions.into_iter().map(|at| Entry { at, time: 0, payload: Payload::Blank }).collect())
+            }
+            read => read.map_err(log_error),
+        }
     }
 
     /// Returns the range without purged entries.
