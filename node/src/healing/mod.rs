@@ -450,8 +450,14 @@ pub(crate) async fn decide_checks(core: Arc<Core>, mut undecided: mpsc::Receiver
 async fn decide(core: &Core, index: u64) -> Option<Evaluation> {
     loop {
         let mut unaware = 0;
-        for id in core.others() {
-            match core.peers().control(id).call(ANSWER_DEADLINE, peer_call!(outcome(index))).await {
+        // All at once: a member that is damaged, too, waits for the same entry. If each entry took that long, this node would
+        // never catch up, which the repair of its table needs.
+        let ask = |id: u64| async move {
+            (id, core.peers().control(id).call(ANSWER_DEADLINE, peer_call!(outcome(index))).await)
+        };
+        let mut answers: FuturesUnordered<_> = core.others().map(ask).collect();
+        while let Some((id, answer)) = answers.next().await {
+            match answer {
                 Ok(Some(encoded)) => return Evaluation::decode(&encoded).ok(),
                 Ok(None) => unaware += 1,
                 Err(error) => tracing::debug!(target: LOG, %error, id, index, "no outcome of an entry"),
