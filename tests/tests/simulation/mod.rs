@@ -13,6 +13,7 @@ mod history;
 #[path = "../../src/bin/simulate/values.rs"]
 mod values;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::{Command, Output};
 use std::sync::LazyLock;
@@ -118,6 +119,31 @@ fn flipped_bits_are_repaired_under_load() {
         seeds().take(count).map(has_damage).filter(|found| *found).count() > 0,
         "no scrub has found damage"
     );
+}
+
+/// Catches: a repair that drops a version which the replay of an addition, a condition or a touch reads; a node that exits
+/// because a join reads a damaged block; damage that stays because of cold files, or because nodes differ in their settings.
+#[test]
+fn damage_under_entries_that_read_keys_is_healed() {
+    let results = run_all(seeds(), &["--damage"]);
+    let failures: Vec<&str> =
+        results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    let mut totals: BTreeMap<&str, u64> = BTreeMap::new();
+    for counts in results.iter().filter_map(|(_, result)| result.as_ref().ok()?.lines().next()) {
+        for (event, count) in counts.split(' ').filter_map(|count| count.split_once('=')) {
+            *totals.entry(event).or_default() += count.parse::<u64>().unwrap();
+        }
+    }
+    println!("{} seeds without a violation: {totals:?}", results.len());
+    let flips = ["table_flips", "value_flips", "log_flips", "object_flips", "leader_flips", "follower_flips"];
+    let healings =
+        ["table_healings", "value_healings", "segment_healings", "kills_after_healing", "replacements"];
+    let calls = ["additions", "refusals", "touches", "joins", "reads", "entries_that_met_damage"];
+    let others = ["cold_moves", "open_scans", "past_sightings"];
+    for event in [&flips[..], &healings, &calls, &others].concat() {
+        assert!(totals.get(event).is_some_and(|count| *count > 0), "no seed has {event}: {totals:?}");
+    }
 }
 
 /// Catches: a value that is lost, or an object that stays for ever, after faults of the object store, crashes, snapshots

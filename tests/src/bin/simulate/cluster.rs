@@ -17,6 +17,7 @@ use kv_vfs::Vfs;
 use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
 use kvnode::datadir;
+use kvnode::process::Code;
 use kvnode::raft::features::FEATURES;
 use kvnode::server::{NodeEnvironment, RunningNode};
 use parking_lot::Mutex;
@@ -41,6 +42,9 @@ const SIZES: RangeInclusive<usize> = 3..=4;
 
 /// Dismissed nodes and their messages.
 type Dismissed = Arc<Mutex<BTreeMap<Host, String>>>;
+
+/// Last messages of nodes that have exited because of damage.
+type DamageExits = Arc<Mutex<BTreeMap<Host, String>>>;
 
 /// Machines, nodes and their network.
 pub struct Cluster {
@@ -72,6 +76,9 @@ pub struct Cluster {
     pub resume_term: bool,
     /// False if the nodes do not use the object store of the scenario.
     pub has_objects: bool,
+    /// True if the scenario judges the exits of nodes with working disks: see [`Cluster::take_exit`].
+    pub expects_damage: bool,
+    exits: DamageExits,
 }
 
 struct Machine {
@@ -124,6 +131,8 @@ impl Cluster {
             lease_reads: seed.is_multiple_of(2),
             resume_term: false,
             has_objects: true,
+            expects_damage: false,
+            exits: DamageExits::default(),
         }
     }
 
@@ -219,6 +228,11 @@ impl Cluster {
         self.dismissed.lock().clone()
     }
 
+    /// Returns the last message of a node that has exited since the last call, although its disk works.
+    pub fn take_exit(&self, id: Host) -> Option<String> {
+        self.exits.lock().remove(&id)
+    }
+
     /// Returns true if a node runs.
     pub fn runs(&self, id: Host) -> bool {
         self.running.lock().contains_key(&id)
@@ -273,13 +287,14 @@ impl Cluster {
         let mut settings = settings(id, &own, members_flag);
         settings.raft.lease_reads = self.lease_reads;
         let objects = objects().filter(|_| self.has_objects);
+        let exits = self.expects_damage.then(|| self.exits.clone());
         let machine = self.machine(id);
         let vfs = machine.disk.vfs();
         let executor = Arc::new(TaskExecutor::new(rng.clone(), machine.step_time.clone()));
         let dialer = net.start_machine(id);
         let world = NodeEnvironment {
             environment: Environment { vfs: vfs.clone(), clock: Arc::new(machine.clock.clone()), executor },
-            on_fatal: on_fatal(id, dialer.clone(), machine.disk.clone(), rng.clone()),
+            on_fatal: on_fatal(id, dialer.clone(), machine.disk.clone(), rng.clone(), exits),
             dialer: Arc::new(dialer),
             resume_term,
             features: FEATURES,
@@ -311,6 +326,10 @@ impl Cluster {
             // A copied directory needs the object store for its first start.
             Err(failure) if failure.to_string().contains("object store: ") => {
                 note!("node {id} exits: {failure}")
+            }
+            Err(failure) if self.expects_damage && failure.code == Code::Damaged => {
+                note!("node {id} exits: {failure}");
+                self.exits.lock().insert(id, failure.message);
             }
             Err(failure) => panic!("node {id} does not start: {failure}"),
         }
@@ -506,12 +525,13 @@ impl Cluster {
 ///
 /// The node keeps its network for up to 20 ms before that. So if it has acknowledged a write that is not
 /// durable, the client still receives the acknowledgement, and the check of the answers finds the mistake.
-fn on_fatal(id: Host, dialer: NetDialer, disk: Disk, rng: Rng) -> OnFatal {
+fn on_fatal(id: Host, dialer: NetDialer, disk: Disk, rng: Rng, exits: Option<DamageExits>) -> OnFatal {
     #[expect(clippy::panic, reason = "the simulation fails if a node stops because of a good disk")]
     Arc::new(move |why: &str| {
         note!("node {id} cannot write: {why}");
         if !disk.is_bad() {
-            panic!("node {id} gave up on a disk that works: {why}");
+            let Some(exits) = &exits else { panic!("node {id} gave up on a disk that works: {why}") };
+            exits.lock().entry(id).or_insert_with(|| why.to_owned());
         }
         let (dialer, delay) = (dialer.clone(), rng.millis(0..20));
         tokio::spawn(async move {

@@ -1,7 +1,8 @@
 //! Disk that outlives the processes that use it, and its faults.
 
 use std::io;
-use std::path::PathBuf;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv_vfs::fault::{Fault, Rule, Times};
@@ -92,6 +93,15 @@ impl Disk {
         let is_chosen =
             |path: &&PathBuf| kinds.iter().any(|kind| path.to_string_lossy().contains(kind)) && rng.one_in(2);
         self.disk.files().iter().filter(is_chosen).filter_map(flip).count()
+    }
+
+    /// Flips a bit in one of these bytes of a file. Leaves out zeroes, which are mostly padding. Returns false if the file
+    /// has no such byte.
+    pub fn flip_bit(&self, path: &Path, bytes: &Range<u64>, rng: &Rng) -> bool {
+        let content = self.disk.read_file(path).unwrap_or_default();
+        let is_used = |offset: &u64| content.get(*offset as usize).is_some_and(|byte| *byte != 0);
+        let used: Vec<u64> = bytes.clone().filter(is_used).collect();
+        rng.pick(&used).is_some_and(|offset| self.disk.corrupt(path, offset, 1 << rng.range(0..8)).is_ok())
     }
 
     /// Cancels faults that have not happened yet, and frees disk space.

@@ -15,9 +15,12 @@
 //! - `--outcomes`: see [`outcomes`];
 //! - `--watch`: see [`watchers`];
 //! - `--flip-bits`: see [`bit_rot`];
+//! - `--damage`: see [`damage`];
 //! - `--cold`: see [`cold`];
 //! - `--ranges`: see [`ranges`];
 //! - `--two-sites`: see [`sites`].
+//!
+//! With `--own-settings`, the nodes differ in their settings, as they always do with `--damage`.
 //!
 //! Modules in reading order: [`machine`] (real time), [`clocks`] (what the machines take for it), [`net`], [`disk`],
 //! [`exec`] (engine workers), [`pool`], [`settings`], [`check`] and [`checksums`] (invariants), [`cluster`], [`workload`]
@@ -30,6 +33,7 @@ mod checksums;
 mod clocks;
 mod cluster;
 mod cold;
+mod damage;
 mod disk;
 mod exec;
 mod faults;
@@ -81,13 +85,17 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers | --upload | --outcomes | --watch | --flip-bits | --cold | --ranges] [--show]"
+             --lose-answers | --upload | --outcomes | --watch | --flip-bits | --damage | --cold | --ranges] \
+             [--own-settings] [--show]"
         );
         return ExitCode::from(2);
     };
     let given = |flag: &str| args.iter().any(|arg| arg == flag);
     if given("--show") {
         trace::show();
+    }
+    if given("--own-settings") {
+        settings::vary_by_node(seed);
     }
     trace::start_log();
     machine::seed(seed);
@@ -135,6 +143,8 @@ fn main() -> ExitCode {
         runtime.block_on(watchers::follow(seed));
     } else if given("--flip-bits") {
         println!("damaged={}", runtime.block_on(bit_rot::flip_bits(seed)));
+    } else if given("--damage") {
+        println!("{}", runtime.block_on(damage::flip_bits_under_entries(seed)));
     } else if given("--cold") {
         runtime.block_on(cold::use_object_store(seed));
     } else if given("--ranges") {

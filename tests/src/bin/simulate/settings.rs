@@ -8,6 +8,8 @@ use kv_vfs::{MemObjects, Objects};
 use kvnode::config::{Args, Settings, load};
 
 use crate::net::Host;
+use crate::rng::Rng;
+use crate::trace::note;
 
 /// Data directory of a node on its disk.
 pub const DATA_DIR: &str = "/data";
@@ -31,6 +33,46 @@ pub static OBJECTS: OnceLock<MemObjects> = OnceLock::new();
 /// Returns the object store of the scenario.
 pub fn objects() -> Option<Arc<dyn Objects>> {
     OBJECTS.get().map(|objects| Arc::new(objects.clone()) as _)
+}
+
+/// Seed of the settings in which nodes differ, if they do.
+static OWN_SETTINGS_SEED: OnceLock<u64> = OnceLock::new();
+
+/// Settings in which nodes may differ, each with its choices.
+const CHOICES: [(&str, &[&str]); 17] = [
+    ("KVNODE_ENGINE_SEPARATE_VALUES_FROM_BYTES", &["1", "200", "1KiB", "3000", "64KiB"]),
+    ("KVNODE_ENGINE_KEEP_VERSIONS", &["0", "0", "0", "10", "60"]),
+    ("KVNODE_ENGINE_KEEP_AGE_MS", &["0", "0", "0", "3000"]),
+    ("KVNODE_ENGINE_COMPRESSION", &["true", "false"]),
+    ("KVNODE_ENGINE_MEMTABLE_FLUSH_BYTES", &["8KiB", "32KiB", "1MiB"]),
+    ("KVNODE_ENGINE_LOG_FLUSH_BYTES", &["128KiB", "512KiB", "4MiB"]),
+    ("KVNODE_ENGINE_SEGMENT_BYTES_MIN", &["64KiB", "128KiB"]),
+    ("KVNODE_ENGINE_SEGMENT_BYTES_MAX", &["128KiB", "256KiB"]),
+    ("KVNODE_ENGINE_RECYCLED_BYTES_MAX", &["0", "1MiB"]),
+    ("KVNODE_ENGINE_TAIL_CACHE_BYTES", &["0", "64KiB", "1MiB"]),
+    ("KVNODE_ENGINE_BLOCK_CACHE_BYTES", &["0", "0", "1MiB"]),
+    ("KVNODE_ENGINE_VALUE_CACHE_BYTES", &["0", "0", "1MiB"]),
+    ("KVNODE_ENGINE_BASE_BYTES", &["32KiB", "256MiB"]),
+    ("KVNODE_ENGINE_GC_AGE_MS", &["0", "10000"]),
+    ("KVNODE_RAFT_RETAINED_LOG_BYTES", &["64KiB", "256KiB", "1MiB"]),
+    // With 100, no file moves.
+    ("KVNODE_COLD_DISK_PERCENT", &["0", "100"]),
+    ("KVNODE_COLD_CACHE_BYTES", &["64KiB", "512KiB"]),
+];
+
+/// Gives each node settings of its own, which stay the same over its restarts. Some nodes then move files to the object store.
+pub fn vary_by_node(seed: u64) {
+    OWN_SETTINGS_SEED.get_or_init(|| seed);
+    OBJECTS.get_or_init(MemObjects::new);
+}
+
+fn own_settings(id: Host) -> Vec<(&'static str, &'static str)> {
+    let Some(seed) = OWN_SETTINGS_SEED.get() else { return Vec::new() };
+    let rng = Rng::new(*seed, &format!("settings{id}"));
+    let chosen = CHOICES.into_iter().filter_map(|(name, choices)| Some((name, rng.pick(choices)?)));
+    let own = chosen.chain([("KVNODE_COLD_AGE_MS", "0"), ("KVNODE_COLD_VALUE_BYTES_MIN", "0")]).collect();
+    note!("node {id} has the settings {own:?}");
+    own
 }
 
 /// First address of a node.
@@ -78,8 +120,11 @@ pub fn settings(id: Host, address: &str, members_flag: MembersFlag) -> Settings 
         ("KVNODE_RAFT_RETAINED_LOG_BYTES", "128KiB"),
     ];
     let args = Args::parse(flags.map(std::ffi::OsString::from)).expect("flags of kvnode");
-    let environment = environment.iter().chain(OF_SCENARIO.get().copied().unwrap_or_default());
-    let loaded = load(&args, environment.map(|(name, value)| (name.into(), value.into()))).expect("settings");
+    let mut environment = BTreeMap::from(environment);
+    environment.extend(own_settings(id));
+    environment.extend(OF_SCENARIO.get().copied().unwrap_or_default().iter().copied());
+    let loaded = load(&args, environment.into_iter().map(|(name, value)| (name.into(), value.into())))
+        .expect("settings");
     loaded.validate().expect("settings that go together");
     assert_eq!(loaded.settings.data_dir, PathBuf::from(DATA_DIR));
     loaded.settings

@@ -1,6 +1,7 @@
 //! Trace of all events: always a hash, on request also the text.
 
 use std::fmt::Arguments;
+use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
@@ -13,6 +14,8 @@ use crate::machine;
 
 static SHOWN: AtomicBool = AtomicBool::new(false);
 static TRACE: Mutex<Option<Trace>> = Mutex::new(None);
+/// All that the nodes have logged.
+static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 #[derive(Default)]
 struct Trace {
@@ -27,10 +30,32 @@ pub fn show() {
 
 /// Collects what the nodes log, also if nothing is shown: without it, the requests of tarpc have other lengths.
 pub fn start_log() {
-    let level = if SHOWN.load(Ordering::Relaxed) { "kvnode=info" } else { "off" };
+    let level = if SHOWN.load(Ordering::Relaxed) { "kvnode=info" } else { "kvnode=warn" };
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogWriter);
     log.with_timer(SimulatedTime).with_ansi(false).init();
+}
+
+/// Returns how often the nodes have logged this text. Only warnings and errors count in each run.
+pub fn count_in_log(text: &str) -> u64 {
+    String::from_utf8_lossy(&LOG.lock()).matches(text).count() as u64
+}
+
+/// Keeps the log of the nodes, and shows it on request.
+struct LogWriter;
+
+impl Write for LogWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        LOG.lock().extend_from_slice(bytes);
+        if SHOWN.load(Ordering::Relaxed) || std::env::var_os(EnvFilter::DEFAULT_ENV).is_some() {
+            io::stderr().write_all(bytes)?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Time of a line in the log of a node.
