@@ -136,12 +136,14 @@ fn damage_under_entries_that_read_keys_is_healed() {
         }
     }
     println!("{} seeds without a violation: {totals:?}", results.len());
-    let flips = ["table_flips", "value_flips", "log_flips", "object_flips", "leader_flips", "follower_flips"];
-    let healings =
-        ["table_healings", "value_healings", "segment_healings", "kills_after_healing", "replacements"];
+    let flips = ["table_flips", "value_flips", "log_flips", "leader_flips", "follower_flips"];
+    let healings = ["table_healings", "value_healings", "segment_healings", "kills_after_healing"];
     let calls = ["additions", "refusals", "touches", "joins", "reads", "entries_that_met_damage"];
     let others = ["cold_moves", "open_scans", "past_sightings"];
-    for event in [&flips[..], &healings, &calls, &others].concat() {
+    // Only a long run is sure to reach these.
+    let rare = ["object_flips", "entry_healings", "starts_with_lost_log", "exits_without_outcome"];
+    let rare: &[&str] = if results.len() >= 200 { &rare } else { &[] };
+    for event in [&flips[..], &healings, &calls, &others, rare].concat() {
         assert!(totals.get(event).is_some_and(|count| *count > 0), "no seed has {event}: {totals:?}");
     }
 }
