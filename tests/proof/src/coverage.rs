@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub struct Coverage {
     seen: Mutex<BTreeMap<String, u64>>,
+    failures: Mutex<Vec<String>>,
 }
 
 impl Coverage {
@@ -22,6 +23,17 @@ impl Coverage {
     /// Counts several events of this kind.
     pub fn add(&self, what: impl Into<String>, times: u64) {
         *self.seen.lock().entry(what.into()).or_default() += times;
+    }
+
+    /// Records the description of a failure after which the run continues.
+    pub fn note_failure(&self, description: String) {
+        self.failures.lock().push(description);
+    }
+
+    /// Returns the descriptions of the failures.
+    #[must_use]
+    pub fn failures(&self) -> Vec<String> {
+        self.failures.lock().clone()
     }
 
     /// Counts a crash point: by the stage of the workload, and by operation, kind of file and worker.

@@ -32,6 +32,11 @@ impl Dice {
         self.below(times) == 0
     }
 
+    /// Returns one of the items, of which there must be at least one.
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize].clone()
+    }
+
     /// Returns a value. Half of the values are compressible.
     pub fn value(&mut self) -> Bytes {
         let length = LENGTHS[self.below(LENGTHS.len() as u64) as usize];

@@ -4,7 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use kv_lsm::{ScanRange, Store, StoreError, TableDamage, VerifiableFile, offline};
+use kv_lsm::{ScanRange, Store, StoreError, offline};
 use kv_manifest::names;
 use kv_vfs::fault::Rule;
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
@@ -15,6 +15,7 @@ use crate::coverage::Coverage;
 use crate::crash::{Subject, survivals};
 use crate::dice::{Dice, INCOMPRESSIBLE, key};
 use crate::errors::faults;
+use crate::node::damage::StoreHealer;
 use crate::node::{Contents, Node, contents, entry, explain, stored, with_metadata};
 use crate::world::{TestProcess, dir, shared};
 
@@ -91,41 +92,17 @@ impl Damaged {
 
     /// Does what a scrub of a node does.
     fn repair(&self, store: &Store) -> Result<(), StoreError> {
-        for file in store.files().into_iter().filter(|file| *file != VerifiableFile::Manifest) {
-            if let Err(error) = store.verify_file(file)
-                && !error.is_damage()
-            {
-                return Err(error);
-            }
-        }
+        let healer = StoreHealer { store, replica: &self.replica };
+        healer.scrub()?;
         for _ in 0..ROUNDS {
-            for damage in store.lost_versions()? {
-                match self.repair_table(store, damage) {
-                    Err(StoreError::Cancelled(_)) => {}
-                    repaired => repaired?,
-                }
-            }
-            for lost in store.lost_values() {
-                if let Some(copy) = self.replica.export().version(&lost.key, lost.revision)? {
-                    store.add_copy(&lost, copy)?;
-                }
-            }
+            healer.repair_tables(&|| Ok(()))?;
+            healer.fetch_values()?;
             if let Some(index) = store.damaged_log_end()? {
                 store.purge(Position { term: 1, index })?;
             }
             store.repair_files()?;
         }
         store.damages().pop().map_or(Ok(()), |damage| Err(StoreError::Damaged(damage)))
-    }
-
-    fn repair_table(&self, store: &Store, damage: TableDamage) -> Result<(), StoreError> {
-        let list = |range| self.replica.list_versions(&range, usize::MAX).unwrap();
-        let lists: Vec<_> = damage.key_ranges().into_iter().map(list).collect();
-        let mut repair = store.plan_repair(damage, &lists)?;
-        for (key, revision) in repair.without_value() {
-            repair.add_value(self.replica.export().version(&key, revision)?.unwrap())?;
-        }
-        store.repair_table(repair)
     }
 
     /// Checks that the next process completes the repair, and leaves no damage.

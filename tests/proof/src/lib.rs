@@ -2,6 +2,7 @@
 //!
 //! - [`crash`]: power loss at every mutating file operation, and again during recovery;
 //! - [`corruption`]: damaged files: flipped bits, truncation, swapped sectors and files;
+//! - [`node::damage`]: flipped bits together with all features of a node, its healing, restore and repair;
 //! - [`errors`]: a failing file operation at every call site in the engine;
 //! - [`cold`]: cold files, and faults of their object store;
 //! - [`scenarios`]: faults that broke other systems, one test each.

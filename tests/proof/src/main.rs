@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use kv_proof::full::{Full, Progress};
+use kv_proof::node::damage::{self, DamagedNode};
 use kv_proof::{corruption, errors};
 
 /// Durability tests of the engine.
@@ -35,6 +36,18 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         every: u64,
     },
+    /// Flips bits while a node works, and opens the disk after crashes by a start, a restore and a repair.
+    Damage {
+        /// Number of scripts.
+        #[arg(long, default_value_t = 500)]
+        seeds: u64,
+        /// Seed of the first script.
+        #[arg(long, default_value_t = 1)]
+        first_seed: u64,
+        /// Prints the settings, each step, and the numbers of all events.
+        #[arg(long)]
+        trace: bool,
+    },
     /// Fails file operations at every call site in the engine.
     Errors {
         /// Number of operations to fail at each call site, spread over a run.
@@ -54,6 +67,16 @@ fn main() -> anyhow::Result<ExitCode> {
             println!("{tally}");
             tally.failures.iter().for_each(|failure| println!("{failure}"));
             tally.failures.is_empty()
+        }
+        Command::Damage { seeds, first_seed, trace } => {
+            let seeds: Vec<u64> = (first_seed..).take(seeds as usize).collect();
+            let tally = damage::sweep(DamagedNode { is_traced: trace, stops_early: false }, &seeds);
+            tally.coverage.failures().iter().for_each(|failure| println!("{failure}"));
+            if trace {
+                eprint!("{}", tally.coverage.table());
+            }
+            println!("{tally}");
+            tally.coverage.failures().is_empty()
         }
         Command::Errors { per_place } => {
             let tally = errors::sweep(per_place);

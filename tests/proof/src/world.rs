@@ -96,6 +96,11 @@ impl<K> TestProcess<K> {
         next
     }
 
+    /// Returns true if the process has started after a crash.
+    pub fn is_successor(&self) -> bool {
+        self.is_successor.load(Ordering::SeqCst)
+    }
+
     /// Returns the object store. From the first call on, [`TestProcess::options`] move all complete files there.
     pub fn objects(&self) -> MemObjects {
         self.objects.get_or_init(MemObjects::new).clone()
@@ -126,7 +131,7 @@ impl<K> TestProcess<K> {
         fatal.store(0, Ordering::SeqCst);
         let mut options =
             Options { on_fatal: Arc::new(move |_| _ = fatal.fetch_add(1, Ordering::SeqCst)), ..options() };
-        if self.is_successor.load(Ordering::SeqCst) && self.objects.get().is_none() {
+        if self.is_successor() && self.objects.get().is_none() {
             // With the old limits, recovery would leave all flushes to the flusher.
             (options.memtables_waiting_max, options.memtable_entries_max) = (1, 6);
         }

@@ -5,6 +5,7 @@ use super::Finder::{self, LongProof, Lsm, Proof, Scenario, Simulation};
 const NODE_CRASHES: &str = "sweeps::crash::no_crash_of_a_node_loses_an_acknowledged_write";
 const EMBEDDED_CRASHES: &str = "sweeps::crash::no_crash_of_an_embedded_database_loses_an_acknowledged_write";
 const CORRUPTION: &str = "sweeps::corruption::damaged_files_cause_errors_and_never_wrong_values";
+const DAMAGE: &str = "sweeps::damage::damage_never_becomes_a_wrong_answer";
 const ERRORS: &str = "sweeps::errors::failing_file_operations_lose_no_acknowledged_write";
 const PARTS_LIVE: &str = "engine::long_values::parts_live_exactly_as_long_as_their_value";
 
@@ -74,6 +75,12 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("copy deletes objects of its original", &[Scenario(35)]),
     ("manifest read before the listing", &[Scenario(36)]),
     ("GC thread waits for the store", &[Scenario(37)]),
+
+    // Healing, restore and repair.
+    ("healing does not flush first", &[Proof(DAMAGE)]),
+    ("healing does not read cold files", &[Proof(DAMAGE)]),
+    ("repair decides entries after a hole anew", &[Proof(DAMAGE)]),
+    ("restore drops entries that it cannot decide", &[Proof(DAMAGE)]),
 
     // Raft, and log time.
     ("votes and truncations answered before they are durable",

@@ -110,6 +110,7 @@ impl<S: Subject> Enumeration<S> {
     fn run_workload(self: &Arc<Self>) {
         let _doing = PanicContext(format!("{} workload of seed {}", S::NAME, self.seed));
         let (disk, process) = (MemVfs::new(), TestProcess::new(S::Known::default()));
+        self.subject.prepare(self.seed, &disk, &process, &self.coverage);
         let (this, watched) = (self.clone(), process.clone());
         disk.before_each(move |pending| this.crash_before(pending, &watched));
         let ended = self.subject.run(self.seed, &shared(&disk), &process);
@@ -118,7 +119,7 @@ impl<S: Subject> Enumeration<S> {
         ended.unwrap_or_else(|error| panic!("seed {}: failed without a crash: {error}", self.seed));
         // Crashes after the last operation.
         let seed = disk.operations() + 1;
-        for survival in survivals(seed) {
+        for survival in survivals(seed).into_iter().take(S::CRASH_MODELS) {
             self.check(&disk.crash_clone(&survival), &process, Some(seed));
         }
     }
@@ -148,7 +149,7 @@ impl<S: Subject> Enumeration<S> {
             // skipped. The number of the operation is also the seed.
             let mut survivals = survivals(n);
             survivals.rotate_left(n as usize % 8);
-            for survival in survivals {
+            for survival in survivals.into_iter().take(S::CRASH_MODELS) {
                 let _doing = PanicContext(format!("{survival:?}"));
                 let crashed_disk = pending.crash_clone(&survival);
                 let image = Image::of(&crashed_disk);
@@ -186,6 +187,7 @@ impl<S: Subject> Enumeration<S> {
 
     /// Opens the disk after a crash, and compares the data with the model.
     fn open(&self, crashed_disk: &MemVfs, process: &Arc<TestProcess<S::Known>>) -> S::Opened {
+        self.subject.examine(crashed_disk, process);
         let opened = self.subject.open(&shared(crashed_disk), process);
         let opened = opened.unwrap_or_else(|error| panic!("does not open: {error}"));
         self.subject.compare(&opened, process, &self.coverage);

@@ -20,10 +20,18 @@ pub trait Subject: Copy + Send + Sync + 'static {
     const NAME: &'static str;
     /// Kinds of events that the workloads must reach: see [`Coverage::note_point`] and [`Known::under_way`].
     const REQUIRED: &'static [&'static str];
+    /// Number of crash models that are tested at each crash, of the eight. They take turns.
+    const CRASH_MODELS: usize = 8;
     /// See [`Known`].
     type Known: Known;
     /// Open data of the program.
     type Opened;
+
+    /// Prepares the process before the workload of this seed runs on `disk`.
+    fn prepare(self, _seed: u64, _disk: &MemVfs, _: &TestProcess<Self::Known>, _: &Arc<Coverage>) {}
+
+    /// Checks copies of the disk after a crash with other tools, before the program opens it.
+    fn examine(self, _disk: &MemVfs, _: &TestProcess<Self::Known>) {}
 
     /// Runs the workload of this seed on an empty disk.
     ///

@@ -1,5 +1,7 @@
 //! Invariants of a node's data after a crash.
 
+use std::sync::Arc;
+
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::Entry;
 
@@ -15,16 +17,21 @@ use crate::world::TestProcess;
 ///
 /// # Panics
 /// If the model does not allow the contents.
-pub fn compare(store: &Store, process: &TestProcess<Model>, coverage: &Coverage) -> Result<(), StoreError> {
+pub fn compare(
+    store: &Arc<Store>,
+    process: &TestProcess<Model>,
+    coverage: &Coverage,
+) -> Result<(), StoreError> {
     // Each number below is the index after the last entry of its kind: purged, stored, flushed, applied.
     let state = store.log().state();
     let first_readable = state.purged.map_or(0, |at| at.index + 1);
     let end = state.last.map_or(0, |at| at.index + 1);
-    let found = entries(store, first_readable, end)?;
+    let may_be_damaged = !process.known().damage.is_empty();
+    let found = entries(store, first_readable, end, may_be_damaged)?;
     let mut known = process.known();
     let vote = store.log().vote();
     if !known.accept(&found, first_readable, end, vote) {
-        let terms: Vec<_> = found.iter().map(|entry| entry.at.term).collect();
+        let terms: Vec<_> = found.iter().flatten().map(|entry| entry.at.term).collect();
         let allowed = known.explain();
         panic!(
             "the log has vote {vote:?} and {end} entries, those from {first_readable} on with terms {terms:?}; \
@@ -47,9 +54,14 @@ pub fn compare(store: &Store, process: &TestProcess<Model>, coverage: &Coverage)
         "applied below {applied}: {known:?}"
     );
     known.committed = known.committed.max(applied);
+    let trial = known.trial.clone();
     drop(known);
-    let (found, expected) = (contents(store)?, log.contents(applied));
-    assert!(found == expected, "{}", explain(&found, &expected));
+    if let Some(trial) = trial {
+        trial.check_reads("after a start", store, None, may_be_damaged);
+    } else {
+        let (found, expected) = (contents(store)?, log.contents(applied));
+        assert!(found == expected, "{}", explain(&found, &expected));
+    }
     assert_eq!(store.membership(), log.membership(applied));
     assert_eq!(store.export().sessions(), log.sessions(applied), "ownership and sessions");
     if log.owned(applied).shift() > 0 {
@@ -69,14 +81,22 @@ pub fn compare(store: &Store, process: &TestProcess<Model>, coverage: &Coverage)
     Ok(())
 }
 
-/// Reads the entries of the log, with their values.
-fn entries(store: &Store, from: u64, end: u64) -> Result<Vec<Entry>, StoreError> {
+/// Reads the entries of the log, with their values. A damaged entry is `None` if the log may have damage.
+fn entries(
+    store: &Store,
+    from: u64,
+    end: u64,
+    may_be_damaged: bool,
+) -> Result<Vec<Option<Entry>>, StoreError> {
     // The log returns at least one entry, however small `bytes_max` is.
     let (bytes_max, with_values) = (1, true);
     let read = |index: u64| {
-        let mut found = store.log().entries(index..index + 1, bytes_max, with_values)?;
+        let mut found = match store.log().entries(index..index + 1, bytes_max, with_values) {
+            Err(error) if error.is_lost() && may_be_damaged => return Ok(None),
+            found => found?,
+        };
         assert_eq!(found.len(), 1, "entry {index}");
-        Ok(found.remove(0))
+        Ok(found.pop())
     };
     (from..end).map(read).collect()
 }

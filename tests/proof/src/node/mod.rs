@@ -2,6 +2,7 @@
 //! leader, purge, snapshots.
 
 mod check;
+pub mod damage;
 mod model;
 mod ownership;
 mod replica;
@@ -16,6 +17,7 @@ use kv_vfs::{DirLock, LockError, MemVfs, Vfs};
 
 use crate::coverage::Coverage;
 use crate::crash::Subject;
+use crate::dice::Dice;
 use crate::world::{TestProcess, dir, shared};
 pub use check::contents;
 pub(crate) use check::explain;
@@ -121,7 +123,7 @@ impl Subject for Node {
     type Opened = Opened;
 
     fn run(self, seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<(), StoreError> {
-        run::run(seed, vfs, process)
+        run::run(script::script(&mut Dice(seed)), vfs, process)
     }
 
     fn open(self, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<Opened, StoreError> {
@@ -130,7 +132,9 @@ impl Subject for Node {
             LockError::Held { holder } => StoreError::Invalid(format!("held by {holder}")),
             LockError::Io(error) => error.into(),
         })?;
-        let store = Store::open(&process.environment(vfs), dir(), process.options(), Some(IDENTITY))?;
+        let trial = process.known().trial.clone();
+        let options = trial.map_or_else(|| process.options(), |trial| trial.settings.options(process));
+        let store = Store::open(&process.environment(vfs), dir(), options, Some(IDENTITY))?;
         Ok(Opened { store, _lock: lock })
     }
 

@@ -11,6 +11,7 @@ use kv_vlog::{
     Vote,
 };
 
+use super::damage::{KnownDamage, Trial};
 use super::ownership::OwnedKeys;
 pub use super::replica::Contents;
 use super::replica::Replica;
@@ -71,6 +72,11 @@ pub struct Model {
     pub flushed: u64,
     /// The term of the last leader.
     pub term: u64,
+    /// The log has durably recorded that the entries below this index are committed.
+    pub recorded: u64,
+    /// Surroundings of a script with damage; `None` in other scripts.
+    pub(super) trial: Option<Arc<Trial>>,
+    pub(super) damage: KnownDamage,
 }
 
 impl Known for Model {
@@ -163,7 +169,7 @@ impl Log {
     }
 
     /// Returns the state after the entries below this index.
-    fn replica(&self, next: u64) -> Rc<Replica> {
+    pub(super) fn replica(&self, next: u64) -> Rc<Replica> {
         self.replicas(next).pop().unwrap_or_default()
     }
 
@@ -229,6 +235,11 @@ impl Model {
         }
     }
 
+    /// Returns true if all requests are acknowledged, so that a crash can leave only one log.
+    pub fn is_settled(&self) -> bool {
+        self.pending.is_empty()
+    }
+
     /// Returns true if the last request is an installation that is not acknowledged.
     pub fn is_installing(&self) -> bool {
         matches!(self.pending.last(), Some(Request::Install(_)))
@@ -254,11 +265,19 @@ impl Model {
 
     /// Returns true if a crash may leave this log. From then on, the model allows only this log.
     ///
-    /// `found` has the entries from index `first_readable` to `end`. The earlier ones are purged.
-    pub fn accept(&mut self, found: &[Entry], first_readable: u64, end: u64, vote: Option<Vote>) -> bool {
+    /// `found` has the entries from index `first_readable` to `end`. The earlier ones are purged. A damaged entry is `None`.
+    pub fn accept(
+        &mut self,
+        found: &[Option<Entry>],
+        first_readable: u64,
+        end: u64,
+        vote: Option<Vote>,
+    ) -> bool {
         let may_be = |log: &Log| {
             let entries = log.entries.iter().skip(first_readable as usize).map(Arc::as_ref);
-            log.vote == vote && log.entries.len() as u64 == end && entries.eq(found)
+            let are_equal =
+                entries.zip(found).all(|(entry, found)| found.as_ref().is_none_or(|found| found == entry));
+            log.vote == vote && log.entries.len() as u64 == end && are_equal
         };
         let Some(log) = (0..=self.pending.len()).rev().map(|k| self.after(k)).find(may_be) else {
             return false;

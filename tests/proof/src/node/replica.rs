@@ -19,6 +19,8 @@ pub struct Replica {
     /// Number of the operation that has refused the last entry.
     pub refused_by: Option<usize>,
     pub owned: OwnedKeys,
+    /// Index of the last entry that has written or deleted each key.
+    pub writers: BTreeMap<Bytes, u64>,
     time: LogTime,
     /// Number of the last write, and the encoded time and answer, by session.
     sessions: BTreeMap<Bytes, (u64, Vec<u8>)>,
@@ -66,7 +68,7 @@ impl Replica {
     }
 
     /// Returns the revision of a key for clients.
-    fn revision(&self, key: &[u8]) -> Option<u64> {
+    pub fn revision(&self, key: &[u8]) -> Option<u64> {
         self.contents.get(key).map(|(seq, .., metadata)| metadata.revision().unwrap_or(*seq))
     }
 
@@ -135,6 +137,9 @@ impl Replica {
             }
             first.get_or_insert(revision.to_le_bytes());
         }
+        let removed = self.contents.keys().filter(|key| !contents.contains_key(*key));
+        let changed = entry.payload.ops().iter().filter(|op| op.is_change()).map(Op::key);
+        self.writers.extend(removed.chain(changed).map(|key| (key.clone(), entry.at.index)));
         self.contents = contents;
         self.owned.apply(entry);
         Ok(match first {

@@ -4,27 +4,41 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_lsm::{ExportRecord, ExportValue, HeldValue, Store, StoreError};
+use kv_lsm::{ExportRecord, ExportValue, HeldValue, ScanRange, Store, StoreError};
 use kv_manifest::Manifest;
 use kv_vfs::{ManualClock, Vfs};
 use kv_vlog::{
-    Callback, Entry, Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position, UploadId, Vote,
+    Callback, Entry, Expect, Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position,
+    UploadId, Vote,
 };
 
 use super::check::{compare, contents, explain};
-use super::model::{Contents, MISSING_PART, Model, Request, entry};
-use super::script::{Step, payload, script, stored, with_metadata};
+use super::damage::{DamagedStore, Trial, is_lost};
+use super::model::{Contents, FIRST_TIME, MISSING_PART, Model, Request, entry};
+use super::script::{Step, payload, stored, with_metadata};
 use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::dice::Dice;
 use crate::world::{TestProcess, dir, options};
 
-/// Runs all steps of a seed on an empty disk, or those up to the first error.
-pub fn run(seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<(), StoreError> {
+/// Runs all steps on an empty disk, or those up to the first error.
+pub fn run(
+    steps: Vec<Step>,
+    vfs: &Arc<dyn Vfs>,
+    process: &Arc<TestProcess<Model>>,
+) -> Result<(), StoreError> {
     let mut opened = Node.open(vfs, process)?;
     let mut held = Vec::new();
-    for step in script(&mut Dice(seed)) {
+    let mut pinned = None;
+    let trial = process.known().trial.clone();
+    for step in steps {
+        if let Some(trial) = &trial {
+            trial.begin_step(&step, &opened.store);
+        }
+        if matches!(step, Step::Close | Step::Stop | Step::Rewrite) {
+            pinned = None;
+        }
         opened = match step {
             Step::Close => {
                 close(opened, process)?;
@@ -42,15 +56,26 @@ pub fn run(seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> 
                 Manifest::open(vfs.clone(), Arc::new(ManualClock::default()), dir())?.rewrite()?;
                 reopen(vfs, process)?
             }
+            Step::Pin => {
+                pinned = Some(opened.store.snapshot());
+                opened
+            }
             step => {
                 let driver = Driver { store: &opened.store, process };
                 let done = match step {
                     Step::Hold => driver.hold().map(|values| held = values),
                     Step::Release => driver.release(std::mem::take(&mut held)),
+                    Step::Read => {
+                        driver.damaged().read(pinned.as_ref());
+                        Ok(())
+                    }
+                    Step::Heal(is_busy) => driver.damaged().heal(is_busy, pinned.take()),
                     step => driver.step(step),
                 };
                 if let Err(error) = done {
-                    driver.after_failure();
+                    if trial.is_none() {
+                        driver.after_failure();
+                    }
                     opened.store.stop();
                     return Err(error);
                 }
@@ -76,10 +101,15 @@ fn close(opened: Opened, process: &TestProcess<Model>) -> Result<(), StoreError>
 }
 
 /// Opens the store again without a power loss. All entries must be there, acknowledged or not.
-fn reopen(vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<Opened, StoreError> {
+pub fn reopen(vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<Opened, StoreError> {
     process.set_stage("open");
     let expected = process.known().log();
-    let opened = Node.open(vfs, process)?;
+    let opened = loop {
+        match Node.open(vfs, process) {
+            Err(error) if Trial::undo_flips_behind(&error, process) => {}
+            opened => break opened?,
+        }
+    };
     compare(&opened.store, process, &Coverage::default())?;
     assert!(process.known().log() == expected, "entries or the vote are missing after a close");
     Ok(opened)
@@ -150,13 +180,15 @@ pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
     records
 }
 
-struct Driver<'a> {
-    store: &'a Store,
-    process: &'a Arc<TestProcess<Model>>,
+/// Open store and its process, on which steps run.
+#[derive(Clone, Copy)]
+pub(super) struct Driver<'a> {
+    pub store: &'a Arc<Store>,
+    pub process: &'a Arc<TestProcess<Model>>,
 }
 
 impl Driver<'_> {
-    fn step(&self, step: Step) -> Result<(), StoreError> {
+    pub fn step(&self, step: Step) -> Result<(), StoreError> {
         let log = self.store.log();
         match step {
             Step::Append(payloads) => {
@@ -169,8 +201,13 @@ impl Driver<'_> {
             }
             Step::Touch(key) => {
                 self.process.set_stage("append");
-                let item = self.store.find(&key)?.expect("the join is applied");
-                let list = item.parts().expect("the value is joined").list().clone();
+                // The leader reads the key, and has no damage.
+                let trial = self.trial();
+                let leader = trial.as_ref().map_or(self.store, |trial| trial.twin.store());
+                let Some(item) = leader.find(&key)?.filter(|item| item.parts().is_some()) else {
+                    return Ok(());
+                };
+                let list = item.parts().expect("checked above").list().clone();
                 self.append_join(key, &PartList { source: PartSource::Version(item.revision), ..list })?;
             }
             Step::Own(foreign, floor) => {
@@ -215,11 +252,63 @@ impl Driver<'_> {
                 self.install(payloads)?;
             }
             Step::Advance(time) => self.process.advance(time),
-            Step::Close | Step::Stop | Step::Rewrite | Step::Hold | Step::Release => {
+            Step::IfUnchanged(key, holds, ops) => {
+                self.process.set_stage("append");
+                let revision = self.process.known().log().replica(u64::MAX).revision(&key);
+                let expect = match (revision, holds) {
+                    (Some(revision), true) => Expect::Seq(revision),
+                    (None, true) | (Some(_), false) => Expect::Absent,
+                    (None, false) => Expect::Seq(1),
+                };
+                self.append(Payload::Ops([Op::Check { key, expect }].into_iter().chain(ops).collect()))?;
+            }
+            Step::Lock(key, seconds) => {
+                self.process.set_stage("append");
+                let now = FIRST_TIME + self.process.known().log().entries.len() as u32;
+                let value = OpValue::Full(stored(&key, "holder".into(), Expiry::at(now + seconds)));
+                let is_free = Op::Check { key: key.clone(), expect: Expect::Absent };
+                self.append(Payload::Ops(vec![is_free, Op::Put { key, value }]))?;
+            }
+            Step::Record => {
+                self.process.set_stage("append");
+                log.make_durable()?;
+                self.process.known().recorded = self.store.applied().map_or(0, |at| at.index + 1);
+            }
+            Step::EndSegment => log.end_segment()?,
+            Step::Compact => {
+                self.process.set_stage("compaction");
+                self.store.compact_range(&ScanRange::default())?;
+            }
+            Step::Collect => {
+                self.process.set_stage("GC");
+                match self.store.gc_run() {
+                    Err(error) if is_lost(&error) && !self.process.known().damage.is_empty() => {}
+                    collected => drop(collected?),
+                }
+            }
+            Step::Flip(target, seed) => self.damaged().flip(&target, seed)?,
+            Step::Backup => self.damaged().back_up()?,
+            Step::Close
+            | Step::Stop
+            | Step::Rewrite
+            | Step::Hold
+            | Step::Release
+            | Step::Pin
+            | Step::Read
+            | Step::Heal(_) => {
                 unreachable!("`run` handles these steps")
             }
         }
         Ok(())
+    }
+
+    fn trial(&self) -> Option<Arc<Trial>> {
+        self.process.known().trial.clone()
+    }
+
+    /// Returns the store for the steps that only a script with damage has.
+    pub fn damaged(&self) -> DamagedStore<'_> {
+        DamagedStore::new(*self, self.trial().expect("the script has damage"))
     }
 
     /// Holds all values. Returns each with its bytes.
@@ -271,7 +360,7 @@ impl Driver<'_> {
     }
 
     /// Adds a request to the model. Returns the callback that marks it as acknowledged.
-    fn record(&self, request: Request) -> Callback {
+    pub fn record(&self, request: Request) -> Callback {
         let number = self.process.known().add(request);
         let process = self.process.clone();
         Box::new(move |result| {
@@ -286,9 +375,12 @@ impl Driver<'_> {
             let known = self.process.known();
             (known.term, known.log().entries.len() as u64)
         };
-        let entry = entry(Position { term, index }, payload);
-        let acknowledge = self.record(Request::Append(Arc::new(entry.clone())));
-        Ok(self.store.log().append(vec![entry], acknowledge)?)
+        self.append_entry(Arc::new(entry(Position { term, index }, payload)))
+    }
+
+    pub fn append_entry(&self, entry: Arc<Entry>) -> Result<(), StoreError> {
+        let acknowledge = self.record(Request::Append(entry.clone()));
+        Ok(self.store.log().append(vec![Arc::unwrap_or_clone(entry)], acknowledge)?)
     }
 
     fn join(&self, key: Bytes, upload: UploadId, parts: Vec<u32>) -> Result<(), StoreError> {
@@ -319,6 +411,9 @@ impl Driver<'_> {
             known.committed = known.committed.saturating_add(more).min(log.entries.len() as u64);
             known.committed
         };
+        if self.trial().is_some() {
+            return self.damaged().apply(&log, next);
+        }
         self.store.log().set_committed(next);
         let applied = self.store.applied().map_or(0, |at| at.index + 1);
         // `entries` returns at least one entry, however small `bytes_max` is.
@@ -363,7 +458,10 @@ impl Driver<'_> {
             log.entries.push(Arc::new(entry(Position { term, index }, payload)));
         }
         let next = log.entries.len() as u64;
-        let records = records_of(&log.contents(next));
+        let records = match self.trial() {
+            Some(_) => self.damaged().snapshot_of_twin(&log),
+            None => records_of(&log.contents(next)),
+        };
         // An interrupted transfer must leave nothing.
         let mut half = self.store.begin_import()?;
         records.iter().take(records.len() / 2).try_for_each(|record| half.add(record.clone()))?;
@@ -390,7 +488,7 @@ impl Driver<'_> {
         Ok(())
     }
 
-    fn purge(&self, keep: u64) -> Result<(), StoreError> {
+    pub fn purge(&self, keep: u64) -> Result<(), StoreError> {
         let log = self.process.known().log();
         let flushed = self.store.flushed().map_or(0, |at| at.index + 1);
         let next = flushed.saturating_sub(keep);

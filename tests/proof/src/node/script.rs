@@ -8,6 +8,7 @@ use kv_vlog::{
     Compression, Expect, Expiry, LogTime, Op, OpValue, Payload, RangeCheck, StoredValue, UploadId,
 };
 
+use super::damage::FlipTarget;
 use super::model::FIRST_TIME;
 use crate::dice::{Dice, INCOMPRESSIBLE, key};
 
@@ -18,7 +19,7 @@ pub enum Step {
     Append(Vec<Payload>),
     /// Appends an entry that makes the parts of the upload with these numbers the value of the key.
     Join(Bytes, UploadId, Vec<u32>),
-    /// Appends an entry that gives the parts of the key's joined value to a new version. The join must be applied.
+    /// Appends an entry that gives the parts of the key's joined value to a new version, if the join is applied.
     Touch(Bytes),
     /// Appends an entry that makes all keys writable but the one with this number, and raises revisions above a floor.
     Own(u8, u64),
@@ -51,6 +52,30 @@ pub enum Step {
     Stop,
     /// Closes the store cleanly, rewrites the manifest as an operator's tool does, and opens the store again.
     Rewrite,
+    /// Appends an entry with these operations, after the condition that the key is unchanged; or, with `false`, that it
+    /// has another revision.
+    IfUnchanged(Bytes, bool, Vec<Op>),
+    /// Appends an entry that takes the lock with this key for so many seconds, if it is free.
+    Lock(Bytes, LogTime),
+    /// Makes all requests durable, and the index of the last committed entry.
+    Record,
+    /// Completes the open segment.
+    EndSegment,
+    /// Compacts all tables.
+    Compact,
+    /// Collects the files that have garbage.
+    Collect,
+    /// Flips a bit on the disk. The number selects it. This step and the following ones need a script with damage.
+    Flip(FlipTarget, u64),
+    /// Opens a snapshot, which stays open until a healing or a restart.
+    Pin,
+    /// Reads all keys: the newest versions, those of the oldest past revision, and those of the open snapshot.
+    Read,
+    /// Heals all damage with the help of the twin, and commits all entries. With `true`, it commits some between the
+    /// stages of the healing.
+    Heal(bool),
+    /// Takes a backup, and opens it like the disk after a crash.
+    Backup,
 }
 
 /// Number of keys.
@@ -69,7 +94,7 @@ pub fn payload(dice: &mut Dice) -> Payload {
 }
 
 /// Gives some entries a session, and some of these an addition or a condition on a range.
-fn with_session(mut ops: Vec<Op>, dice: &Dice) -> Payload {
+pub fn with_session(mut ops: Vec<Op>, dice: &Dice) -> Payload {
     let dice = &mut Dice(!dice.0);
     match dice.below(8) {
         0..4 => return Payload::Ops(with_metadata(ops, dice)),
@@ -167,16 +192,21 @@ fn truncation_that_only_a_header_records(dice: &mut Dice) -> [Step; 10] {
 }
 
 /// Installs a snapshot while entries of the old leader are not committed, and appends entries after it.
-fn install(dice: &mut Dice) -> [Step; 5] {
+pub fn install(dice: &mut Dice) -> [Step; 5] {
     let mut append = |count| Step::Append((0..count).map(|_| payload(dice)).collect());
     let (before, after) = (append(2), append(2));
     let installed = (0..5).map(|_| payload(dice)).collect();
     [before, Step::Install(installed), after, Step::Commit(1), Step::Flush]
 }
 
-/// Stores three parts, with the steps `between` before the last one. Tries to join one part too many, and then joins them.
+/// [`upload_to`] for a random upload and key.
 fn upload(dice: &mut Dice, between: Vec<Step>) -> Vec<Step> {
     let (id, joined) = (UploadId([dice.below(256) as u8; _]), key(dice.below(KEYS)));
+    upload_to(joined, id, dice, between)
+}
+
+/// Stores three parts, with the steps `between` before the last one. Tries to join one part too many, and then joins them.
+pub fn upload_to(joined: Bytes, id: UploadId, dice: &mut Dice, between: Vec<Step>) -> Vec<Step> {
     let mut part = |number, length| {
         let key = Bytes::copy_from_slice(&id.part_key(number));
         let value = stored(&key, dice.bytes(length, INCOMPRESSIBLE), Expiry::at(FIRST_TIME + 3_000));
@@ -194,7 +224,7 @@ fn upload(dice: &mut Dice, between: Vec<Step>) -> Vec<Step> {
 }
 
 /// Stores parts with gaps between their numbers, and joins some of them, among them an empty one. Then touches the value.
-fn numbered_upload(dice: &Dice) -> [Step; 10] {
+pub fn numbered_upload(dice: &Dice) -> [Step; 10] {
     let dice = &mut Dice(!dice.0);
     let (id, joined) = (UploadId([dice.below(256) as u8; _]), key(dice.below(KEYS)));
     let numbers: Vec<u32> = (0..4).map(|n| (n << 18) + 1 + dice.below(2_000) as u32).collect();
@@ -217,7 +247,7 @@ fn numbered_upload(dice: &Dice) -> [Step; 10] {
 }
 
 /// Moves a key into the store, and another one out of it. Clients write the first key before and after its arrival.
-fn hand_over(dice: &Dice) -> [Step; 10] {
+pub fn hand_over(dice: &Dice) -> [Step; 10] {
     const KEPT: u64 = 5_000 << 16;
     let dice = &mut Dice(dice.0.rotate_left(16));
     let number = 1 + dice.below(KEYS - 3);
@@ -249,11 +279,11 @@ fn hand_over(dice: &Dice) -> [Step; 10] {
 }
 
 /// Appends an entry with which the running checksum of the log begins.
-fn begin_checksum() -> Step {
+pub fn begin_checksum() -> Step {
     Step::Append(vec![Payload::Ops(vec![put(CHECKSUM_KEY.into(), Bytes::new())])])
 }
 
-fn step(dice: &mut Dice) -> Step {
+pub fn step(dice: &mut Dice) -> Step {
     match dice.below(17) {
         0..6 => Step::Append((0..1 + dice.below(3)).map(|_| payload(dice)).collect()),
         6..9 => Step::Sync,

@@ -2,5 +2,6 @@
 
 mod corruption;
 mod crash;
+mod damage;
 mod errors;
 mod healing;

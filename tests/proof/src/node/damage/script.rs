@@ -1,0 +1,312 @@
+//! Script with damage. It has an episode for each kind of entry that reads keys:
+//!
+//! ```text
+//! write a key -> maintenance -> entries that read it -> flip a bit -> entries that read it -> maintenance -> heal, or not
+//! ```
+//! Steps of the node's ordinary script lie between all of these.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_vlog::{Expect, OWNERSHIP_KEY, Op, Payload, RangeCheck, UploadId};
+
+use super::flip::FlipTarget;
+use crate::dice::{Dice, INCOMPRESSIBLE, key};
+use crate::node::model::FIRST_TIME;
+use crate::node::script::{
+    KEYS, Step, begin_checksum, hand_over, install, numbered_upload, payload, put, step, upload_to,
+    with_metadata, with_session,
+};
+
+/// Time after which complete files are cold, if the store has an object store.
+const COLD_AFTER: Duration = Duration::from_secs(2);
+
+/// Kind of entry that reads keys.
+#[derive(Clone, Copy, Debug)]
+enum ReadingEntry {
+    Addition,
+    Condition,
+    RangeCondition,
+    Lock,
+    Touch,
+    Join,
+    Session,
+    Ownership,
+    /// A condition on a key that was deleted or overwritten, while an older table has its value.
+    AfterOverwrite,
+}
+
+/// Steps around one key.
+struct Episode {
+    /// Key that the entries read.
+    key: Bytes,
+    /// Steps that write the key.
+    write: Vec<Step>,
+    /// Steps that read it, for the time before the damage and after it.
+    reads: [Vec<Step>; 2],
+}
+
+fn append(ops: Vec<Op>) -> Step {
+    Step::Append(vec![Payload::Ops(ops)])
+}
+
+/// Returns a put of a value that some settings separate, and others do not.
+fn random_put(key: &Bytes, dice: &mut Dice) -> Op {
+    let length = dice.pick(&[20, 100, 700, 1_500, 5_000, 5_000, 9_000]);
+    put(key.clone(), dice.bytes(length, INCOMPRESSIBLE))
+}
+
+impl Episode {
+    /// `number`: a number that no other episode of the script has. The ordinary steps do not write its key.
+    fn new(kind: ReadingEntry, number: u8, dice: &mut Dice) -> Self {
+        let own = key(KEYS + u64::from(number));
+        let other = Bytes::from([&own[..], b"/other"].concat());
+        let upload = UploadId([number; _]);
+        let mut episode = Self { key: own.clone(), write: Vec::new(), reads: Default::default() };
+        let add = |summand| Op::Add { key: own.clone(), summand };
+        let plain_write = append(with_metadata(vec![random_put(&own, dice)], dice));
+        match kind {
+            ReadingEntry::Addition => {
+                episode.write = vec![append(vec![add(1_000)])];
+                episode.reads = [1, 2].map(|summand| vec![append(with_metadata(vec![add(summand)], dice))]);
+            }
+            ReadingEntry::Condition => {
+                episode.write = vec![plain_write];
+                episode.reads = std::array::from_fn(|_| {
+                    let mut write = |holds| {
+                        let key = dice.pick(&[&own, &other]);
+                        let op = if dice.once_in(4) {
+                            Op::Delete { key: key.clone() }
+                        } else {
+                            random_put(key, dice)
+                        };
+                        Step::IfUnchanged(own.clone(), holds, vec![op])
+                    };
+                    vec![write(true), write(false)]
+                });
+            }
+            ReadingEntry::RangeCondition => {
+                episode.write = vec![plain_write];
+                episode.reads = std::array::from_fn(|_| {
+                    let range = RangeCheck::new(&own, Some(&other), u64::MAX, dice.below(2) as u32).unwrap();
+                    let changed = dice.pick(&[&own, &other]);
+                    vec![Step::Append(vec![with_session(
+                        vec![Op::CheckRange(range), random_put(changed, dice)],
+                        dice,
+                    )])]
+                });
+            }
+            ReadingEntry::Lock => {
+                episode.write = vec![Step::Lock(own.clone(), 2 + dice.below(12) as u32)];
+                episode.reads = std::array::from_fn(|_| {
+                    let guarded = Step::IfUnchanged(own.clone(), true, vec![random_put(&other, dice)]);
+                    vec![guarded, Step::Lock(own.clone(), 1 + dice.below(9) as u32)]
+                });
+            }
+            ReadingEntry::Touch => {
+                episode.write = upload_to(own.clone(), upload, dice, Vec::new());
+                episode.reads = std::array::from_fn(|_| vec![Step::Touch(own.clone())]);
+            }
+            ReadingEntry::Join => {
+                let mut steps = upload_to(own.clone(), upload, dice, Vec::new());
+                let joins = steps.split_off(2);
+                episode.key = Bytes::copy_from_slice(&upload.part_key(dice.below(2) as u32));
+                episode.write = steps;
+                episode.reads[dice.below(2) as usize] = joins;
+            }
+            ReadingEntry::Session => {
+                let id = Bytes::from([&FIRST_TIME.to_le_bytes()[..], &[!number; 10]].concat());
+                let write = if dice.once_in(2) { add(7) } else { random_put(&own, dice) };
+                let attempt = |is_repeated| {
+                    append(vec![write.clone(), Op::Session { id: id.clone(), number: 1, is_repeated }])
+                };
+                episode.write = vec![attempt(false)];
+                let is_absent = Op::Check { key: own.clone(), expect: Expect::Absent };
+                episode.reads = [
+                    vec![attempt(true)],
+                    vec![attempt(true), append(vec![is_absent, random_put(&other, dice)])],
+                ];
+            }
+            ReadingEntry::AfterOverwrite => {
+                let first = dice.pick(&[plain_write, Step::Lock(own.clone(), 8)]);
+                let second =
+                    if dice.once_in(3) { random_put(&own, dice) } else { Op::Delete { key: own.clone() } };
+                episode.write = vec![first, Step::Commit(u64::MAX)];
+                episode.write.extend(maintenance(dice));
+                episode.write.extend([append(vec![second]), Step::Commit(u64::MAX), Step::Flush]);
+                episode.reads = std::array::from_fn(|_| {
+                    let time_passes = Step::Append(vec![Payload::Ops(Vec::new()); 3]);
+                    vec![Step::IfUnchanged(own.clone(), true, vec![random_put(&other, dice)]), time_passes]
+                });
+            }
+            ReadingEntry::Ownership => {
+                let foreign = dice.below(KEYS);
+                episode.key = OWNERSHIP_KEY.into();
+                episode.write = vec![Step::Own(foreign as u8, 0)];
+                episode.reads = std::array::from_fn(|_| {
+                    let refused = append(vec![random_put(&key(foreign), dice), random_put(&other, dice)]);
+                    vec![refused, Step::Page(vec![random_put(&own, dice)])]
+                });
+            }
+        }
+        episode
+    }
+
+    fn steps(self, dice: &mut Dice) -> Vec<Step> {
+        let Self { key, write, reads: [before, after] } = self;
+        let commit = Step::Commit(u64::MAX);
+        let mut steps = write;
+        steps.push(commit.clone());
+        let target = match dice.below(10) {
+            0..4 => FlipTarget::Version(key.clone()),
+            4..7 => FlipTarget::Entry(key.clone()),
+            7..9 => FlipTarget::Value(key.clone()),
+            _ => any_target(dice),
+        };
+        if !matches!(target, FlipTarget::Entry(_)) {
+            steps.extend(if dice.once_in(4) { vec![Step::Flush] } else { maintenance(dice) });
+            steps.extend(ordinary(dice));
+        }
+        steps.extend(dice.once_in(3).then_some(Step::Pin));
+        steps.extend(before);
+        steps.extend((!dice.once_in(4)).then_some(commit.clone()));
+        steps.extend(dice.once_in(8).then_some(Step::Stop));
+        // Fills the caches.
+        steps.extend(dice.once_in(4).then_some(Step::Read));
+        steps.push(Step::Flip(target, dice.below(1 << 31)));
+        while dice.once_in(2) {
+            let targets = [
+                any_target(dice),
+                any_target(dice),
+                FlipTarget::OldestVersion(key.clone()),
+                FlipTarget::Value(key.clone()),
+            ];
+            steps.push(Step::Flip(dice.pick(&targets), dice.below(1 << 31)));
+        }
+        steps.extend(dice.once_in(3).then_some(Step::Read));
+        let (early, late) = if dice.once_in(3) { (Vec::new(), after) } else { (after, Vec::new()) };
+        steps.extend(early);
+        steps.extend([commit, Step::Record]);
+        steps.extend(dice.once_in(2).then_some(Step::Backup));
+        if dice.once_in(3) {
+            steps.extend(ordinary(dice));
+            steps.extend(maintenance(dice));
+        }
+        steps.extend(dice.once_in(6).then_some(Step::Stop));
+        steps.extend(late);
+        if !dice.once_in(4) {
+            steps.extend([Step::Heal(dice.once_in(2)), Step::Record]);
+        }
+        steps.push(dice.pick(&[
+            Step::Stop,
+            Step::Stop,
+            Step::Backup,
+            Step::Read,
+            Step::Close,
+            Step::Collect,
+        ]));
+        steps
+    }
+}
+
+fn any_target(dice: &mut Dice) -> FlipTarget {
+    let key = key(dice.below(KEYS + 8));
+    match dice.below(7) {
+        0..2 => FlipTarget::AnyTable,
+        2 => FlipTarget::AnySegment,
+        3 => FlipTarget::Version(key),
+        _ => FlipTarget::Value(key),
+    }
+}
+
+/// Returns a few steps of the ordinary script.
+fn ordinary(dice: &mut Dice) -> Vec<Step> {
+    (0..dice.below(5)).map(|_| step(dice)).collect()
+}
+
+/// Flushes. May also compact, purge the log, collect garbage, and leave time for files to become cold.
+fn maintenance(dice: &mut Dice) -> Vec<Step> {
+    let mut steps = vec![Step::Flush];
+    steps.extend(dice.once_in(3).then_some(Step::Compact));
+    if !dice.once_in(3) {
+        steps.extend(complete_segments());
+        steps.extend(dice.once_in(2).then_some(Step::Collect));
+        steps.extend((!dice.once_in(3)).then_some(Step::Advance(COLD_AFTER)));
+    }
+    steps
+}
+
+/// Flushes and purges all entries, so that GC and the object store may take their segments.
+fn complete_segments() -> [Step; 6] {
+    [
+        Step::EndSegment,
+        Step::Append(vec![Payload::Blank]),
+        Step::Sync,
+        Step::Commit(u64::MAX),
+        Step::Flush,
+        Step::Purge(0),
+    ]
+}
+
+/// Damages only the pointers of a joined value that no read has brought into a cache. Then touches it, and heals it.
+fn lost_pointers_to_cold_parts(dice: &mut Dice) -> Vec<Step> {
+    let joined = Bytes::from("cold");
+    let mut steps = upload_to(joined.clone(), UploadId([u8::MAX; _]), dice, Vec::new());
+    steps.extend(complete_segments());
+    steps.extend([
+        Step::Advance(COLD_AFTER),
+        Step::Flip(FlipTarget::Version(joined.clone()), dice.below(1 << 31)),
+    ]);
+    steps.extend([Step::Touch(joined), Step::Commit(u64::MAX), Step::Heal(false)]);
+    steps
+}
+
+/// Returns the script.
+pub fn script(dice: &mut Dice) -> Vec<Step> {
+    use ReadingEntry::{
+        Addition, AfterOverwrite, Condition, Join, Lock, Ownership, RangeCondition, Session, Touch,
+    };
+    let mut kinds =
+        vec![Addition, Condition, RangeCondition, Lock, Touch, Join, Session, Ownership, AfterOverwrite];
+    // As in a cluster, the first entry has a term, and no operations.
+    let mut steps =
+        vec![Step::NewLeader(0), Step::Append(vec![Payload::Blank]), Step::Commit(1), Step::Record];
+    steps.extend([begin_checksum(), Step::Append((0..8).map(|_| payload(dice)).collect())]);
+    steps.extend(lost_pointers_to_cold_parts(&mut Dice(!dice.0)));
+    let [installs_at, hands_over_at, uploads_at] = std::array::from_fn(|_| dice.below(12) as u8);
+    for number in 0..kinds.len() as u8 {
+        if number == installs_at {
+            steps.extend(install(dice));
+        }
+        if number == hands_over_at {
+            steps.extend(hand_over(dice));
+        }
+        if number == uploads_at {
+            steps.extend(numbered_upload(dice));
+        }
+        let kind = kinds.swap_remove(dice.below(kinds.len() as u64) as usize);
+        steps.extend(Episode::new(kind, number, dice).steps(dice));
+        steps.extend(ordinary(dice));
+    }
+    steps.extend([Step::Heal(false), Step::Stop]);
+    mark_repeated_writes(&mut steps);
+    steps
+}
+
+/// Marks each write that its session may refuse as a repeated one, as clients do.
+fn mark_repeated_writes(steps: &mut [Step]) {
+    let mut next_numbers = BTreeMap::new();
+    for step in steps {
+        let (Step::Append(payloads) | Step::Install(payloads)) = step else { continue };
+        for payload in payloads {
+            if let Payload::Ops(ops) = payload
+                && let Some(Op::Session { id, number, is_repeated }) = ops.last_mut()
+            {
+                let next = next_numbers.entry(id.clone()).or_insert(0);
+                *is_repeated = *number < *next;
+                *next = (*number + 1).max(*next);
+            }
+        }
+    }
+}

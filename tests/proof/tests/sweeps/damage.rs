@@ -1,0 +1,15 @@
+//! Flipped bits together with all features of a node. `cargo run -p kv-proof -- damage` runs more seeds.
+
+use kv_proof::crash::Subject;
+use kv_proof::node::damage::{DamagedNode, sweep};
+
+/// Catches: a healing that drops a version which the replay reads, or leaves out cold files; a repair that decides
+/// entries anew after a hole in the log; a restore that drops entries which read damaged keys.
+#[test]
+fn damage_never_becomes_a_wrong_answer() {
+    let seeds: Vec<u64> = (1..=12).collect();
+    let tally = sweep(DamagedNode { is_traced: false, stops_early: true }, &seeds);
+    eprintln!("{tally}");
+    assert_eq!(tally.coverage.failures(), [""; 0]);
+    tally.coverage.require(DamagedNode::REQUIRED);
+}
