@@ -78,6 +78,9 @@ impl Vlog {
     ) -> Result<Arc<Self>, VlogError> {
         let (segments, cut, cut_segment) =
             (recovered.segments.clone(), cut_segments(&recovered), recovered.sealed.clone());
+        // A later scan would end at damage, and no entry of the segment could then be replaced by a copy.
+        let offsets = |segment| (segment, Arc::new(recovered.index.offsets(segment).to_vec()));
+        let scanned = Mutex::new(cut_segment.as_ref().map(|last| offsets(last.segment)));
         let shared = shared_state(&vfs, options, recovered)?;
         let (file, new_segment) = (catalog.next_file(), shared.inner.lock().open.segment);
         shared.set_segment_bytes_max(file.segment_bytes_max());
@@ -98,7 +101,7 @@ impl Vlog {
         let writer = executor.spawn("vlog-writer", turns.worker());
         let syncer = executor.spawn("vlog-syncer", Box::new(Syncer(syncs.clone())));
         syncs.attach(SyncWorkers { writer: writer.clone(), syncer });
-        let (scanned, lost) = (Mutex::default(), Mutex::default());
+        let lost = Mutex::default();
         Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned, lost }))
     }
 

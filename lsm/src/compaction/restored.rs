@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::Edit;
-use kv_vlog::{Codec, Pointer, UploadId};
+use kv_vlog::{Codec, Pointer, StoredValue, UploadId};
 use parking_lot::Mutex;
 
 use super::repair::ListedVersion;
 use crate::cursor::Cursor;
 use crate::error::StoreError;
 use crate::extras::VersionExtras;
-use crate::key::{InternalValue, Seq, value_pointer};
+use crate::key::{InternalValue, RESERVED_PREFIX, Seq, value_pointer};
 use crate::memtable::Memtable;
 use crate::parts::PartPointers;
 use crate::store::lost_records::{RecordName, find_lost_records, records_of};
@@ -60,7 +60,20 @@ impl RestoredVersions {
             }
         }
         wanted.extend(missing.keys().cloned());
-        let locations = find_lost_records(shared, table, &wanted)?;
+        let mut locations = find_lost_records(shared, table, &wanted)?;
+        let mut received = ReceivedValues::new(shared);
+        // The system reads some of its keys from tables only, so these stay as the other replica has them.
+        for version in listed.iter().filter(|version| !version.key.starts_with(RESERVED_PREFIX)) {
+            let name = (version.key.clone(), version.seq);
+            if let Some(value) = &version.value
+                && wanted.contains(&name)
+                && !locations.contains_key(&name)
+            {
+                let compression = &shared.tree.options.compression;
+                let stored = StoredValue::expiring(&version.key, value.clone(), compression, version.expires);
+                locations.insert(name, received.add(&version.key, version.seq, &stored)?);
+            }
+        }
         missing.retain(|name, _| !locations.contains_key(name));
         let memtable = Arc::new(Memtable::default());
         for key in deleted {
@@ -71,7 +84,7 @@ impl RestoredVersions {
             listed: listed.into_iter().map(|version| (version.key.clone(), version)).collect(),
             locations,
             missing,
-            received: Mutex::new(ReceivedValues::new(shared)),
+            received: Mutex::new(received),
             separate_bytes_min,
         })
     }
