@@ -99,6 +99,13 @@ impl KnownDamage {
         (1..self.flips.len()).contains(&in_tables)
     }
 
+    /// Returns true if a pointer may be damaged together with its record, or with the references of its table.
+    pub fn may_hide_records(&self) -> bool {
+        let files: BTreeSet<_> = self.flips.iter().map(|flip| &flip.file).collect();
+        let tables_only = self.flips.iter().all(|flip| flip.kind == FlipKind::Table);
+        self.is_in_tables_and_segments() || tables_only && files.len() < self.flips.len()
+    }
+
     /// Returns true if a start or a backup may fail with this error.
     pub fn explains(&self, error: &StoreError) -> bool {
         !self.clone().take_flips_behind(error).is_empty()

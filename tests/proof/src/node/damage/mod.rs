@@ -13,7 +13,7 @@
 //! 4. Nothing panics.
 //!
 //! Limits of the engine, which the figures count
-//! - A join stops the store if both the pointer to a part and the header of its record are damaged.
+//! - A join stops the store if the pointer to a part is damaged, and also its record or the references of its table.
 //! - A damaged past revision that the twin has dropped keeps its file damaged until it expires.
 
 mod flip;

@@ -71,7 +71,7 @@ impl<'a> DamagedStore<'a> {
             let effect = self.store.apply_as(&entry, known).inspect_err(|error| {
                 let damage = &mut self.driver.process.known().damage;
                 damage.needs_new_directory =
-                    is_damaged_join && error.is_damage() && damage.is_in_tables_and_segments();
+                    is_damaged_join && error.is_damage() && damage.may_hide_records();
             })?;
             if effect != expected {
                 self.trial.fail(
