@@ -61,6 +61,9 @@ pub struct Vlog {
     turns: Arc<WriterTurns>,
     /// Segments without a footer: recovery ended them after an unclean stop.
     pub(crate) cut: BTreeSet<u64>,
+    /// Number and entry offsets of the segment that this start has cut. Its last entries may not be applied yet. A scan
+    /// would end at damage, so that no copy could replace them.
+    pub(crate) last_cut: Option<(u64, Arc<Vec<u32>>)>,
     /// Number and entry offsets of the cut segment that was scanned last.
     pub(crate) scanned: Mutex<Option<(u64, Arc<Vec<u32>>)>>,
     pub(crate) lost: Mutex<LostEntries>,
@@ -78,9 +81,8 @@ impl Vlog {
     ) -> Result<Arc<Self>, VlogError> {
         let (segments, cut, cut_segment) =
             (recovered.segments.clone(), cut_segments(&recovered), recovered.sealed.clone());
-        // A later scan would end at damage, and no entry of the segment could then be replaced by a copy.
         let offsets = |segment| (segment, Arc::new(recovered.index.offsets(segment).to_vec()));
-        let scanned = Mutex::new(cut_segment.as_ref().map(|last| offsets(last.segment)));
+        let last_cut = cut_segment.as_ref().map(|last| offsets(last.segment));
         let shared = shared_state(&vfs, options, recovered)?;
         let (file, new_segment) = (catalog.next_file(), shared.inner.lock().open.segment);
         shared.set_segment_bytes_max(file.segment_bytes_max());
@@ -101,8 +103,8 @@ impl Vlog {
         let writer = executor.spawn("vlog-writer", turns.worker());
         let syncer = executor.spawn("vlog-syncer", Box::new(Syncer(syncs.clone())));
         syncs.attach(SyncWorkers { writer: writer.clone(), syncer });
-        let lost = Mutex::default();
-        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned, lost }))
+        let (scanned, lost) = (Mutex::default(), Mutex::default());
+        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, last_cut, scanned, lost }))
     }
 
     /// Returns the recovered log for reads, as if it had been stopped. Writes nothing.
@@ -119,7 +121,7 @@ impl Vlog {
         let (syncs, turns) = (Syncs::new(shared.clone(), clock), WriterTurns::ended());
         let writer = executor.spawn("vlog-writer", turns.worker());
         let (scanned, lost) = (Mutex::default(), Mutex::default());
-        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, scanned, lost }))
+        Ok(Arc::new(Self { shared, vfs, executor, writer, syncs, turns, cut, last_cut: None, scanned, lost }))
     }
 
     /// Appends entries with their values. Their indexes must continue those of the log. The entries can be

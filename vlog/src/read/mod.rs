@@ -158,8 +158,8 @@ impl Vlog {
     /// kept in memory.
     fn scan_offsets(&self, segment: u64, file: &SegmentFile, end: u64) -> Result<Arc<Vec<u32>>, VlogError> {
         let mut scanned = self.scanned.lock();
-        if let Some((scanned_segment, offsets)) = &*scanned
-            && *scanned_segment == segment
+        if let Some((_, offsets)) =
+            self.last_cut.iter().chain(scanned.iter()).find(|(known, _)| *known == segment)
         {
             return Ok(offsets.clone());
         }
