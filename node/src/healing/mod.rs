@@ -27,7 +27,7 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::contents::{Contents, PIN_MAX};
-use self::requests::{Healing, REQUESTS_MAX, RoundRequest};
+use self::requests::{Healing, REQUESTS_MAX, RoundRequest, RoundRequests};
 use crate::members::state::Members;
 use crate::raft::peer::wire::{VersionRange, WireEntry};
 use crate::raft::peer::{CallError, PeerConnection, peer_call};
@@ -126,9 +126,8 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    async fn run(&mut self, failures: &mut Failures) -> Healing {
-        let is_alone = self.members.is_empty();
-        // Entries come first: the repair of a table waits until they are applied.
+    async fn fetch_entries(&mut self) -> Healing {
+        let healing = if self.members.is_empty() { Healing::Alone } else { Healing::Done };
         for entry in self.repairer.core.store().log().take_lost_entries() {
             match self.fetch_entry(&entry).await {
                 Ok(()) => _ = self.repairer.counts.entries.fetch_add(1, Relaxed),
@@ -137,6 +136,11 @@ impl Round<'_> {
                 }
             }
         }
+        healing
+    }
+
+    async fn repair_state(&mut self, failures: &mut Failures) -> Healing {
+        let is_alone = self.members.is_empty();
         self.fetch_values(&mut failures.values).await;
         let is_delayed = self.repair_tables(&mut failures.tables).await;
         match (is_alone, is_delayed) {
@@ -369,23 +373,38 @@ impl Repairer {
             .map(|(name, count)| (name, count.load(Relaxed)))
     }
 
-    /// Runs a round of repairs for all waiting requests, and at intervals. Runs until aborted.
-    pub(crate) async fn run(self: Arc<Self>, mut requests: mpsc::Receiver<RoundRequest>) {
-        let mut failures = Failures::default();
-        loop {
-            let mut waiting = Vec::new();
-            // The channel stays open, because this node has a sender.
-            _ = timeout(REPAIR_INTERVAL, requests.recv_many(&mut waiting, REQUESTS_MAX)).await;
-            let mut members: Vec<_> =
-                self.core.others().map(|id| (id, self.core.peers().separate(id))).collect();
-            members.sort_by_key(|(id, _)| self.members.durable_next(*id).is_none());
-            let attempt_interval =
-                if waiting.is_empty() { BACKGROUND_ATTEMPT_INTERVAL } else { ATTEMPT_INTERVAL };
-            let healing = Round { repairer: &self, members, attempt_interval }.run(&mut failures).await;
-            for request in waiting {
-                _ = request.send(healing);
+    /// Runs rounds of repairs for the waiting requests, and at intervals. Runs until aborted.
+    pub(crate) async fn run(self: Arc<Self>, requests: RoundRequests) {
+        let RoundRequests { mut of_state, mut of_entries } = requests;
+        let repairing_state = async {
+            let mut failures = Failures::default();
+            loop {
+                let (mut round, waiting) = self.next_round(&mut of_state).await;
+                answer(waiting, round.repair_state(&mut failures).await);
             }
-        }
+        };
+        let fetching_entries = async {
+            loop {
+                let (mut round, waiting) = self.next_round(&mut of_entries).await;
+                answer(waiting, round.fetch_entries().await);
+            }
+        };
+        let ((), ()) = futures::future::join(repairing_state, fetching_entries).await;
+    }
+
+    /// Waits for requests, or for the interval. Returns the round, and the requests that it answers.
+    async fn next_round(
+        &self,
+        requests: &mut mpsc::Receiver<RoundRequest>,
+    ) -> (Round<'_>, Vec<RoundRequest>) {
+        let mut waiting = Vec::new();
+        // The channel stays open, because this node has a sender.
+        _ = timeout(REPAIR_INTERVAL, requests.recv_many(&mut waiting, REQUESTS_MAX)).await;
+        let mut members: Vec<_> = self.core.others().map(|id| (id, self.core.peers().separate(id))).collect();
+        members.sort_by_key(|(id, _)| self.members.durable_next(*id).is_none());
+        let attempt_interval =
+            if waiting.is_empty() { BACKGROUND_ATTEMPT_INTERVAL } else { ATTEMPT_INTERVAL };
+        (Round { repairer: self, members, attempt_interval }, waiting)
     }
 
     /// Repairs all damage that is known, as far as that is possible now.
@@ -421,6 +440,12 @@ impl Repairer {
             Err(StoreError::Cancelled(why)) => Err(Unrepaired::Delayed(why)),
             done => done.map_err(|error| error.to_string().into()),
         }
+    }
+}
+
+fn answer(waiting: Vec<RoundRequest>, healing: Healing) {
+    for request in waiting {
+        _ = request.send(healing);
     }
 }
 

@@ -9,6 +9,7 @@ use kv_lsm::{StateExport, Store, StoreError, cold};
 use kv_vfs::Patience;
 use kv_vlog::{Entry, VlogError};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
@@ -39,19 +40,32 @@ pub enum Healing {
 /// Request for a round of repairs that begins after it.
 pub(crate) type RoundRequest = oneshot::Sender<Healing>;
 
+/// Requests of a [`Healer`].
+pub(crate) struct RoundRequests {
+    /// For damaged values and tables.
+    pub(super) of_state: mpsc::Receiver<RoundRequest>,
+    /// For damaged log entries. They must not wait for the repair of a table, which waits until entries are applied.
+    pub(super) of_entries: mpsc::Receiver<RoundRequest>,
+}
+
 /// Access to the repairs of a node. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Healer {
     requests: mpsc::Sender<RoundRequest>,
+    entry_requests: mpsc::Sender<RoundRequest>,
     /// Damage because of which Raft stops. openraft passes on only the text of an error.
     fatal_damage: Arc<OnceLock<String>>,
 }
 
 impl Healer {
     /// Returns the access, and the requests that it makes. Without the receiver, nothing is repaired.
-    pub(crate) fn new() -> (Self, mpsc::Receiver<RoundRequest>) {
-        let (requests, received) = mpsc::channel(REQUESTS_MAX);
-        (Self { requests, fatal_damage: Arc::default() }, received)
+    pub(crate) fn new() -> (Self, RoundRequests) {
+        let (requests, of_state) = mpsc::channel(REQUESTS_MAX);
+        let (entry_requests, of_entries) = mpsc::channel(REQUESTS_MAX);
+        (
+            Self { requests, entry_requests, fatal_damage: Arc::default() },
+            RoundRequests { of_state, of_entries },
+        )
     }
 
     /// Notes that this node cannot go on because of damage. Returns the error that stops Raft.
@@ -70,12 +84,14 @@ impl Healer {
         _ = self.requests.try_send(oneshot::channel().0);
     }
 
-    /// Waits for a round of repairs, which covers all damage that reads have met before this call.
+    /// Waits for a round of repairs, which covers all damaged values and tables that reads have met before this call.
     pub(super) async fn round(&self) -> Healing {
-        let (request, done) = oneshot::channel();
-        // If the request is dropped, the node is stopping.
-        _ = self.requests.send(request).await;
-        done.await.unwrap_or(Healing::Alone)
+        wait_for_round(&self.requests).await
+    }
+
+    /// Waits for a round that fetches the damaged log entries which reads have met before this call.
+    async fn round_of_entries(&self) -> Result<Healing, Elapsed> {
+        timeout(ENTRY_DEADLINE, wait_for_round(&self.entry_requests)).await
     }
 
     /// Runs `read` on a separate thread, which may wait for object storage. Repeats it after a round of repairs as
@@ -123,7 +139,7 @@ impl Healer {
             read.map(|read| read.inspect_err(|error| store.note_log_damage(error))).map_err(io::Error::other)
         };
         match read(range.clone()).await? {
-            Err(error) if error.is_lost() => _ = timeout(ENTRY_DEADLINE, self.round()).await,
+            Err(error) if error.is_lost() => _ = self.round_of_entries().await,
             read => return Ok(read),
         }
         // One by one, because the memory for copies may not be enough for all damaged entries of the range. A follower
@@ -135,7 +151,7 @@ impl Healer {
             let until = Instant::now() + if is_applied { Duration::ZERO } else { ENTRY_DEADLINE };
             let mut found = read(index..index + 1).await?;
             while found.as_ref().is_err_and(VlogError::is_lost) {
-                let healing = timeout(ENTRY_DEADLINE, self.round()).await;
+                let healing = self.round_of_entries().await;
                 found = read(index..index + 1).await?;
                 if found.is_err() {
                     sleep(ENTRY_INTERVAL).await;
@@ -152,6 +168,13 @@ impl Healer {
         }
         Ok(Ok(entries))
     }
+}
+
+async fn wait_for_round(requests: &mpsc::Sender<RoundRequest>) -> Healing {
+    let (request, done) = oneshot::channel();
+    // If the request is dropped, the node is stopping.
+    _ = requests.send(request).await;
+    done.await.unwrap_or(Healing::Alone)
 }
 
 /// Repeats an attempt that fails because of the object storage, for at most `outage_max`.
@@ -178,7 +201,8 @@ mod tests {
     use super::*;
     use crate::raft::storage_tests::disk_with_directory;
 
-    /// Catches: a node that stops because its disk has damaged an entry before it was applied.
+    /// Catches: a node that stops because its disk has damaged an entry before it was applied; a copy that waits for the
+    /// repair of a table, which waits for this entry.
     #[tokio::test(flavor = "multi_thread")]
     async fn damaged_entry_that_is_not_applied_is_replaced_by_a_copy() {
         let disk = disk_with_directory();
@@ -210,7 +234,9 @@ mod tests {
 
         let ((healer, mut requests), log) = (Healer::new(), store.log().clone());
         tokio::spawn(async move {
-            while let Some(request) = requests.recv().await {
+            // No other round ever ends.
+            let _unanswered = requests.of_state;
+            while let Some(request) = requests.of_entries.recv().await {
                 for lost in log.take_lost_entries() {
                     log.add_entry_copy(&lost, entry(lost.at.index + 1)).unwrap_err();
                     log.add_entry_copy(&lost, entry(lost.at.index)).unwrap();
