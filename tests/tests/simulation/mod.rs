@@ -148,6 +148,15 @@ fn damage_under_entries_that_read_keys_is_healed() {
     }
 }
 
+/// Catches: a cluster that stalls because a follower needs a damaged entry of the leader, which no other node has. The search for a
+/// copy waits for the repair of a table (seed 8), or the stream to the follower prevents the purge of the entry (seed 130).
+#[test]
+fn damaged_entry_of_the_leader_stalls_no_follower() {
+    for seed in [8, 130] {
+        run(seed, &["--damage"]).unwrap();
+    }
+}
+
 /// Catches: a value that is lost, or an object that stays for ever, after faults of the object store, crashes, snapshots
 /// and copies of directories; a write, an election or a start that waits for the object store.
 #[test]

@@ -190,6 +190,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                     {
                         return (None, true);
                     }
+                    if bare && delays_purge(&leader.peers, &rpc) {
+                        return (Some(Err(local_error(TOO_FAR_BEHIND))), false);
+                    }
                     let (answer, is_complete) = append_in_stream(connected, leader, rpc).await;
                     (Some(answer), is_complete)
                 };
@@ -280,6 +283,17 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 }
 
+/// Reason for the end of a stream whose next entry is purged, or soon will be.
+const TOO_FAR_BEHIND: &str = "the follower is too far behind: it gets a snapshot";
+
+/// Returns true if a purge waits for the end of the stream of this request. A stream whose next entry is damaged has only empty
+/// requests, and would never end: the follower would get neither the entry nor a snapshot.
+fn delays_purge(peers: &Peers, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
+    let next_kept = peers.floor.next_kept();
+    rpc.prev_log_id.map_or(0, |id| id.index() + 1) < next_kept
+        && peers.store.log().state().purged.map_or(0, |at| at.index + 1) < next_kept
+}
+
 type StreamAnswer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 async fn append(
@@ -351,7 +365,7 @@ async fn append_in_stream(
     // Requests without entries are still sent: heartbeats must continue while the follower receives a
     // snapshot.
     if !rpc.entries.is_empty() && previous.map_or(0, |id| id.index() + 1) < leader.peers.floor.next_kept() {
-        return (Err(local_error("the follower is too far behind: it gets a snapshot")), false);
+        return (Err(local_error(TOO_FAR_BEHIND)), false);
     }
     let last = last_of(&rpc);
     match append(&connected, &leader, rpc).await {

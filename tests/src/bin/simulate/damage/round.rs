@@ -37,7 +37,8 @@ pub type NearbyCallers = [(Host, Admin, Caller)];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Complication {
     None,
-    /// This node is damaged, too, but only in data that it has flushed. It is not killed.
+    /// This node is damaged, too, but only in flushed data that it can always heal: a majority must outlast the replacement of
+    /// the victim. It is not killed.
     SecondVictim(Host),
     /// This follower is cut off until the bits have flipped. Then it catches up.
     LaggingFollower(Host),
@@ -111,9 +112,8 @@ impl<'a> DamageRound<'a> {
         match self.complication {
             Complication::SecondVictim(id) => {
                 let store = node(self.cluster, id).store.clone();
-                sites.extend(
-                    self.choose_sites(id, &chosen).into_iter().filter(|(_, site)| !site.is_replayed(&store)),
-                );
+                let can_heal = |site: &FlipSite| !site.is_replayed(&store) && !site.may_hide_parts(&store);
+                sites.extend(self.choose_sites(id, &chosen).into_iter().filter(|(_, site)| can_heal(site)));
             }
             Complication::LaggingFollower(id) => {
                 NODES
