@@ -172,14 +172,17 @@ impl OutputWriter {
         if self.gaps.is_empty() {
             return Ok(());
         }
-        let mut continuing = self.gaps.iter().filter(|part| !part.ends_before(key, seq)).peekable();
+        let continues = self.gaps.iter().any(|part| !part.ends_before(key, seq));
         // End of the part that is written now. `None` if all gaps end before this version.
-        let until = continuing.peek().is_some().then(|| {
+        let until = continues.then(|| {
             // Sources with a lower rank have the newer versions of a key. So newer versions of this key can
-            // only be missing in the same source or in one with a lower rank. If so, the part ends directly
-            // before this version. Otherwise it ends before all versions of the key, so that reads of the key
-            // find this version.
-            let may_miss_newer = continuing.any(|part| part.rank <= rank && part.gap.may_hold(key));
+            // only be missing in the same source or in one with a lower rank, also in a gap that ends among the
+            // versions of the key. If so, the part ends directly before this version. Otherwise it ends before all
+            // versions of the key, so that reads of the key find this version.
+            let may_miss_newer = self.gaps.iter().any(|part| {
+                let reaches_key = !part.ends_before(key, seq) || !part.ends_before(key, part.gap.newest);
+                part.rank <= rank && reaches_key && part.gap.may_hold(key)
+            });
             (key.to_vec(), if may_miss_newer { seq.saturating_add(1) } else { Seq::MAX })
         });
         self.write_gaps(until)?;

@@ -166,7 +166,7 @@ impl Store {
         collect()
     }
 
-    /// Reads the values in these segments that clients can ask for, so that [`Store::lost_values`] lists those that cannot
+    /// Reads the values in these segments that a compaction would keep, so that [`Store::lost_values`] lists those that cannot
     /// be read.
     fn list_lost_values(&self, segments: &BTreeSet<u64>) -> Result<(), StoreError> {
         let verify = |name: ValueName<'_>, at: &ValuePointer| {
@@ -185,12 +185,15 @@ impl Store {
             }
             Ok(())
         };
+        let keeps_past = self.oldest_revision().is_some();
         let mut verified = Ok(());
         self.visit_versions(ScanRange::default(), |version| {
             let is_needed = match version.usage {
                 VersionUse::Live => true,
-                VersionUse::Past => self.shared.gc_state.repairs.has_space_for_past_revisions(),
-                VersionUse::Dead => false,
+                // A compaction keeps each version that is newer than the oldest past revision, even if no read can see it.
+                VersionUse::Past | VersionUse::Dead => {
+                    keeps_past && self.shared.gc_state.repairs.has_space_for_past_revisions()
+                }
             };
             if is_needed {
                 verified = verify_version(version);

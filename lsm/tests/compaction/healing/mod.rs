@@ -209,6 +209,26 @@ fn each_table_with_a_gap_keeps_the_lost_values() {
     pair.assert_healed();
 }
 
+/// Catches: a compaction that cuts off the end of a gap, because the gap of an older table goes on. An overwritten value is back.
+#[test]
+fn overlapping_gaps_keep_hiding_an_overwritten_version() {
+    let pair = Pair::new(Options { l0_tables_max: 8, ..options() });
+    let tables = ["oldest table", "overwritten", "newest table"];
+    pair.write(put("a", "value"));
+    pair.write(put("z", "value"));
+    for text in tables {
+        pair.write(put("key", text));
+        pair.store.flush().unwrap();
+    }
+    pair.flip("sst", "oldest table");
+    pair.flip("sst", "newest table");
+    pair.complete_files();
+    let found = pair.store.get(b"key", None);
+    assert!(found.as_ref().is_err_and(StoreError::is_damage), "{found:?}");
+    pair.heal_table().unwrap();
+    pair.assert_healed();
+}
+
 /// Catches: a snapshot that reads an older version of a key, whose lost version it should see.
 #[test]
 fn snapshot_never_reads_the_version_before_a_lost_one() {
