@@ -297,7 +297,11 @@ pub async fn fill(
 /// flushed, or an old one under a later date. The catalogue tells it, too, but is late by the age of the last entry.
 fn record_clock_offset(catalogue: &Catalogue, dir: &Path) -> Result<(), Failure> {
     let Environment { vfs, clock, .. } = environment();
-    let manifest = Manifest::open(vfs, clock, dir).map_err(|error| failure(StoreError::from(error)))?;
+    let manifest = match Manifest::open(vfs, clock, dir).map_err(StoreError::from) {
+        // The restore then repairs the copy.
+        Err(error) if error.is_damage() => return Ok(()),
+        opened => opened.map_err(failure)?,
+    };
     let offset = |unix_ms: u64, time: u64| unix_ms.checked_signed_diff(time.saturating_mul(1000));
     let in_manifest = manifest.recorded_log_time().and_then(|at| offset(at.unix_ms, at.time.into()));
     // If the clock of `kvadmin` was far behind log time during the backup, all keys would count as expired.
