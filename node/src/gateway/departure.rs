@@ -59,6 +59,7 @@ impl AttendedIo {
             // In this order, so that the handler takes no step after the client has left.
             biased;
             closed = arrival.outside(poll_fn(|context| self.0.lock().poll_closed(context))) => closed?,
+            Err(error) = self.probe_behind_pipeline(&arrival) => return Err(error),
             answer = &mut handler => return Ok(answer),
         }
         self.probe_after(&FIRST_PAUSES_MS).await?;
@@ -67,6 +68,14 @@ impl AttendedIo {
             Err(error) = arrival.outside(self.probe_after(&LATER_PAUSES_MS)) => Err(error),
             answer = handler => Ok(answer),
         }
+    }
+
+    /// Sends probes once further requests fill the buffer, because they hide the end of the connection.
+    async fn probe_behind_pipeline(&self, arrival: &BodyArrival) -> io::Result<()> {
+        // Needs no waker: both conditions change only within this task, which is then polled again.
+        let is_hidden = || arrival.is_complete() && self.0.lock().ahead.len() >= AHEAD_BYTES;
+        poll_fn(|_| if is_hidden() { Poll::Ready(()) } else { Poll::Pending }).await;
+        self.probe_after(&LATER_PAUSES_MS).await
     }
 
     /// Sends a probe after each pause. The first pause lets hyper flush the end of an earlier answer.
@@ -166,22 +175,36 @@ impl AsyncWrite for AttendedIo {
 /// Shows whether a handler has a part of its body, but not all. Such a handler is not dropped: it cannot change a key yet,
 /// and after a failed read it deletes the parts that it has stored.
 #[derive(Clone, Default)]
-pub(super) struct BodyArrival(Arc<AtomicBool>);
+pub(super) struct BodyArrival(Arc<ArrivalState>);
+
+#[derive(Default)]
+struct ArrivalState {
+    is_arriving: AtomicBool,
+    /// True if the connection has no further bytes of this request.
+    is_complete: AtomicBool,
+}
 
 impl BodyArrival {
     /// Returns the same body, which reports its arrival here.
     pub(super) fn observe(&self, body: Incoming) -> ObservedBody {
+        self.0.is_complete.store(body.is_end_stream(), Ordering::Relaxed);
         ObservedBody { body, arrival: self.clone(), last: None }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.0.is_complete.load(Ordering::Relaxed)
     }
 
     /// Runs `work`, except while the body arrives.
     async fn outside<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
-        poll_fn(
-            |context| {
-                if self.0.load(Ordering::Relaxed) { Poll::Pending } else { work.as_mut().poll(context) }
-            },
-        )
+        poll_fn(|context| {
+            if self.0.is_arriving.load(Ordering::Relaxed) {
+                Poll::Pending
+            } else {
+                work.as_mut().poll(context)
+            }
+        })
         .await
     }
 }
@@ -206,7 +229,8 @@ impl Body for ObservedBody {
         }
         let next = ready!(Pin::new(&mut self.body).poll_frame(context));
         let is_complete = next.as_ref().is_none_or(|frame| frame.is_ok() && self.body.is_end_stream());
-        let was_arriving = self.arrival.0.swap(!is_complete, Ordering::Relaxed);
+        self.arrival.0.is_complete.store(is_complete, Ordering::Relaxed);
+        let was_arriving = self.arrival.0.is_arriving.swap(!is_complete, Ordering::Relaxed);
         if was_arriving && is_complete {
             // The client may have left long ago, while the rest of its body lay in buffers.
             self.last = Some(next);
