@@ -1,6 +1,11 @@
 //! Repair: keeps intact data unchanged, restores damaged data as far as it can be read, and reports the rest.
 #![expect(clippy::disallowed_methods, reason = "tests damage files behind the engine's back")]
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
+#![expect(
+    clippy::panic,
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test that cannot go on has failed"
+)]
 
 mod damaged;
 mod faults;
