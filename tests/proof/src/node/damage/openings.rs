@@ -10,6 +10,7 @@ use kv_lsm::restore::{RestoreOptions, restore_copy};
 use kv_lsm::{Options, Store, StoreError};
 use kv_vfs::{MemVfs, Survival, Vfs};
 
+use super::flip::FlipKind;
 use super::reads::{KeyReader, next_index};
 use super::tally::Violation;
 use super::trial::Trial;
@@ -112,7 +113,7 @@ impl ImageCopy {
         self.compare("repair", into, store, Some(&report), whole_log)
     }
 
-    /// Starts the directory that a tool has made. It must have all entries of `whole_log`, or else at least those that the
+    /// Starts the directory that a tool has made. It must have all entries of an intact `whole_log`, or else at least those that the
     /// log calls committed. Without a `report`, it has the damaged files as they were, and reads may fail.
     fn compare(
         &self,
@@ -124,8 +125,12 @@ impl ImageCopy {
     ) -> Result<(), StoreError> {
         let store = Store::open(&self.process.environment(&self.vfs), dir, options, None)?;
         let known = self.process.known().clone();
-        let next_min =
-            whole_log.as_ref().map_or(known.recorded.max(known.flushed), |log| log.entries.len() as u64);
+        // Damage can hide the last uncommitted entries without a trace. No client has an answer for them.
+        let is_log_intact = known.damage.flips.iter().all(|flip| flip.kind != FlipKind::Log);
+        let next_min = whole_log
+            .as_ref()
+            .filter(|_| is_log_intact)
+            .map_or(known.recorded.max(known.flushed), |log| log.entries.len() as u64);
         let log = whole_log.unwrap_or_else(|| self.trial.twin.log());
         let may_fail = report.is_none() && !known.damage.is_empty();
         let applied = next_index(store.applied());
