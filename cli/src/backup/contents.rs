@@ -99,12 +99,12 @@ impl std::fmt::Debug for PartDownloads {
 #[derive(Debug, Default)]
 pub struct ContentChecks {
     /// By the folder of the file.
-    files: BTreeMap<String, ContentCheck>,
+    files: BTreeMap<String, BackupFileCheck>,
 }
 
 /// A table or a segment to verify.
 #[derive(Debug)]
-pub struct ContentCheck {
+pub struct BackupFileCheck {
     file: StoredFile,
     /// `None` for a table.
     segment: Option<SegmentDescriptor>,
@@ -140,7 +140,7 @@ impl ContentChecks {
         let mut named: BTreeMap<_, _> = tables.chain(segments).collect();
         for file in &cluster.files {
             if let Some(segment) = named.remove(&file.name) {
-                let check = ContentCheck { file: file.clone(), segment, backup: backup.into() };
+                let check = BackupFileCheck { file: file.clone(), segment, backup: backup.into() };
                 self.files.insert(file.folder.clone(), check);
             }
         }
@@ -151,12 +151,12 @@ impl ContentChecks {
     }
 
     /// Returns the files to verify.
-    pub fn into_files(self) -> impl Iterator<Item = ContentCheck> {
+    pub fn into_files(self) -> impl Iterator<Item = BackupFileCheck> {
         self.files.into_values()
     }
 }
 
-impl ContentCheck {
+impl BackupFileCheck {
     /// Reads the file. Returns the first damage that it has copied from its node.
     ///
     /// # Errors
