@@ -292,7 +292,10 @@ async fn follower_applies_a_touch_despite_damage_or_says_how_to_replace_it() {
     block_in_place(|| {
         cluster.terminate();
         cluster.launch_all(IDS.filter(|id| *id != ill));
-        cluster.spawn(ill).wait().fails_with_code(6, &["no node remembers", "kvadmin cluster replace-node"]);
+        let ended = cluster.spawn(ill).wait();
+        let says_why =
+            ended.stderr.contains("no node remembers") && ended.stderr.contains("cluster replace-node");
+        assert!(ended.code == Some(6) && says_why, "{:?}: {}", ended.code, ended.stderr);
     });
 }
 

@@ -161,13 +161,14 @@ fn damaged_entry_of_the_leader_stalls_no_follower() {
 /// and copies of directories; a write, an election or a start that waits for the object store.
 #[test]
 fn cold_values_survive_a_failing_object_store() {
-    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 1 };
+    // One seed, which reaches all events below.
+    let seeds = if std::env::var_os("KV_SIM_SEEDS").is_some() { seeds() } else { 2..3 };
     let run = |seed: u64| {
         let output = simulate(&[&seed.to_string(), "--cold"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };
-    let outputs: Vec<String> = seeds().take(count).map(run).collect();
+    let outputs: Vec<String> = seeds.map(run).collect();
     for never in ["cold_files=0", "deleted=0", "healed=0", "snapshots=0"] {
         assert!(outputs.iter().any(|output| !output.contains(never)), "{never} in all seeds");
     }
