@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::access::{self, FailureSlot, ObjectAccess, if_found};
 use super::cache::WarmCache;
+use super::local::OpenLocalFile;
 use super::stub::{CHUNK_BYTES, Stub, keep_verified};
 use crate::error::{IS_MISSING, StoreError};
 use crate::gc::repairs::is_lost;
@@ -113,8 +114,9 @@ pub(crate) struct ColdFiles {
     /// True for offline tools: all reads wait, until one has failed.
     pub(super) always_waits: bool,
     files: Mutex<BTreeMap<u64, Arc<ColdFile>>>,
-    /// Open descriptors of local segment files, with the number of the file.
-    local_readers: Mutex<Vec<(u64, Weak<dyn File>)>>,
+    /// Number of times that a file was added or removed.
+    moves: AtomicU64,
+    local_readers: Mutex<Vec<Weak<OpenLocalFile>>>,
     pub(super) cache: WarmCache,
     /// File, first chunk and bytes of the last answer without read-ahead, and of the last one with it. They serve reads
     /// if the cache has no space.
@@ -143,6 +145,7 @@ impl ColdFiles {
             access: ObjectAccess::new(objects),
             always_waits: false,
             files: Mutex::default(),
+            moves: AtomicU64::new(0),
             local_readers: Mutex::default(),
             last_answers: Default::default(),
             requests: Mutex::default(),
@@ -195,6 +198,7 @@ impl ColdFiles {
     pub(super) fn insert(&self, number: u64, object: u128, stub: Result<Stub, String>, end: u64) {
         let bytes = stub.as_ref().map_or(end, |stub| stub.bytes);
         self.files.lock().insert(number, Arc::new(ColdFile::new(number, object, stub, bytes)));
+        self.moves.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Makes reads of a file that begin later use this object of this length. `damage` is that of its stub.
@@ -215,6 +219,11 @@ impl ColdFiles {
 
     pub(crate) fn get(&self, number: u64) -> Option<Arc<ColdFile>> {
         self.files.lock().get(&number).cloned()
+    }
+
+    /// Returns a number that changes after a file has become cold or local, and before its other copy is deleted.
+    pub(super) fn moves(&self) -> u64 {
+        self.moves.load(Ordering::SeqCst)
     }
 
     pub(crate) fn is_cold(&self, number: u64) -> bool {
@@ -245,6 +254,7 @@ impl ColdFiles {
     /// Forgets a file that is obsolete or local again, and deletes its stub and its cache.
     pub(super) fn remove(&self, number: u64) {
         self.files.lock().remove(&number);
+        self.moves.fetch_add(1, Ordering::SeqCst);
         self.cache.remove(number);
         self.discard(&self.stub_path(number));
     }
@@ -266,19 +276,27 @@ impl ColdFiles {
     }
 
     /// Opens a segment file that is not cold.
-    pub(super) fn open_local(&self, number: u64, mode: IoMode) -> io::Result<Arc<dyn File>> {
+    pub(super) fn open_local(self: &Arc<Self>, number: u64, mode: IoMode) -> io::Result<Arc<dyn File>> {
         let file = self.vfs.open_read(&self.segment_path(number), mode)?;
+        let file = Arc::new(OpenLocalFile::new(file, self.clone(), number));
         let mut readers = self.local_readers.lock();
-        readers.retain(|(_, reader)| reader.strong_count() > 0);
-        readers.push((number, Arc::downgrade(&file)));
+        readers.retain(|reader| reader.strong_count() > 0);
+        readers.push(Arc::downgrade(&file));
         Ok(file)
     }
 
     /// Deletes the local copy of a cold file. Does that in steps unless a reader has it open: the steps truncate it.
     pub(super) fn remove_local(&self, number: u64) {
-        let is_read = |(file, reader): &(u64, Weak<dyn File>)| *file == number && reader.strong_count() > 0;
-        let vfs = if self.local_readers.lock().iter().any(is_read) { &self.unpaced } else { &self.vfs };
-        warn_if_left(vfs.remove(&self.segment_path(number)));
+        let path = self.segment_path(number);
+        let mut readers: Vec<_> = self.local_readers.lock().iter().filter_map(Weak::upgrade).collect();
+        readers.retain(|reader| reader.number() == number);
+        if readers.is_empty() {
+            return warn_if_left(self.vfs.remove(&path));
+        }
+        if !matches!(self.vfs.link_count(&path), Ok(1)) {
+            readers.iter().for_each(|reader| reader.disown());
+        }
+        self.discard(&path);
     }
 
     /// Reads a cold file, as [`File::read_record_at`] does. `stub_file` is its open stub.

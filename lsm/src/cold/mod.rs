@@ -22,6 +22,7 @@ pub(crate) mod files;
 mod full_disk;
 pub(crate) mod homes;
 mod link;
+mod local;
 mod mover;
 pub(crate) mod options;
 pub(crate) mod report;

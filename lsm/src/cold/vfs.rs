@@ -103,15 +103,15 @@ impl ColdFiles {
     }
 
     /// Opens a segment file, whether it is local or cold.
-    fn open_segment(self: &Arc<Self>, number: u64, mode: IoMode) -> io::Result<Arc<dyn File>> {
+    pub(super) fn open_segment(self: &Arc<Self>, number: u64, mode: IoMode) -> io::Result<Arc<dyn File>> {
         loop {
-            let cold = self.get(number);
-            let opened = match &cold {
+            let moves = self.moves();
+            let opened = match self.get(number) {
                 None => self.open_local(number, mode),
-                Some(file) => self.open_cold(file),
+                Some(file) => self.open_cold(&file),
             };
-            // If the file has moved meanwhile, the opened copy may be deleted or truncated.
-            if cold.as_ref().map(Arc::as_ptr) == self.get(number).as_ref().map(Arc::as_ptr) {
+            // If the file has moved meanwhile, even there and back, the opened copy may be deleted or truncated.
+            if self.moves() == moves {
                 return opened;
             }
         }

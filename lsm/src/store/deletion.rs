@@ -122,7 +122,7 @@ impl DeletionPacer {
         let in_one_call =
             bytes <= self.piece_bytes || self.is_low_on_space(path) || self.state.lock().stopped;
         // A file that a crash has left behind may have the new name already.
-        if in_one_call || (path != gone && self.vfs.rename(path, &gone).is_err()) {
+        if in_one_call || (path != gone && !self.rename_if_free(path, &gone)) {
             return false;
         }
         let mut deleting = DeletingFile { path: gone, bytes, file: None };
@@ -142,6 +142,12 @@ impl DeletionPacer {
             worker.wake();
         }
         true
+    }
+
+    /// Returns true if the file was renamed. The name is in use if a recalled file is deleted while its earlier copy still
+    /// waits. The worker could then count the links of one copy, and truncate the other.
+    fn rename_if_free(&self, path: &Path, gone: &Path) -> bool {
+        matches!(self.vfs.exists(gone), Ok(false)) && self.vfs.rename(path, gone).is_ok()
     }
 
     fn is_low_on_space(&self, path: &Path) -> bool {

@@ -1,5 +1,6 @@
 //! Reads of cold values: waiting, caches, outages, damage and healing.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use kv_proof::cold::{ColdNode, ColdStep};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::world::dir;
 use kv_vfs::{
-    File, IoMode, MemObjects, ObjectErrorKind, ObjectFaults, ObjectService, Patience, is_bad_sector,
+    File, IoMode, MemObjects, ObjectErrorKind, ObjectFaults, ObjectService, Patience, Vfs, is_bad_sector,
 };
 
 use super::{FILL, cold_node, empty_node};
@@ -253,6 +254,27 @@ fn an_open_file_stays_readable_through_a_move_and_a_recall() {
     assert!(contents(&*local) == expected);
     node.store.recall_all().unwrap();
     assert!(contents(&*cold) == expected);
+}
+
+/// Catches: a reader that trusts a file of which only a checkpoint still has a link. A store on that checkpoint deletes
+/// the file in steps.
+#[test]
+fn an_open_file_stays_readable_when_a_checkpoint_truncates_its_link() {
+    let (disk, mut node) =
+        empty_node(|options| (options.gc.automatic, options.cold.age_min) = (false, Duration::MAX));
+    node.run(&[FILL, Settle]);
+    let file = node.store.cold_report().unwrap()[0].file;
+    let (copy, name) = (Path::new("/checkpoint"), names::segment_name(file));
+    node.store.checkpoint(copy).unwrap();
+    let expected = disk.read_all(&copy.join(&name), u64::MAX).unwrap();
+    let reader = node.store.data_dir().0.open_read(&dir().join(&name), IoMode::Buffered).unwrap();
+
+    node.store.move_to_cold(file).unwrap();
+    disk.open(&copy.join(&name), IoMode::Buffered).unwrap().set_len(4096).unwrap();
+
+    let mut bytes = vec![0; reader.len().unwrap() as usize];
+    waiting(Patience::Client, || reader.read_exact_at(&mut bytes, 0)).unwrap();
+    assert!(bytes == expected);
 }
 
 /// Returns a store with one cold file, which has this number of values of 64 KiB, in key order.
