@@ -82,8 +82,9 @@ pub fn check_with_objects(
     objects: Option<Arc<dyn Objects>>,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<CheckReport, StoreError> {
+    let files = kv_vfs::ReopeningVfs::new(vfs.clone());
     let mut check = DirectoryCheck {
-        vfs: vfs.clone(),
+        vfs: files.clone(),
         dir: dir.into(),
         on_progress: progress,
         progress: CheckProgress::default(),
@@ -98,6 +99,7 @@ pub fn check_with_objects(
             check.report_damage("CURRENT", error.into())?;
         }
     }
+    files.check()?;
     check.report.finish();
     Ok(check.report)
 }
@@ -359,9 +361,9 @@ pub(crate) fn problem_of(file: &str, error: StoreError) -> Result<Problem, Store
         }
         StoreError::Damaged(why) => problem(file, None, why),
         _ if error.object_error().is_some() => Err(error),
-        // An unreadable sector is damage; a missing permission is not.
+        // An unreadable sector is damage. A missing permission is not, nor is a lack of descriptors.
         StoreError::Io(error) | StoreError::Table(TableError::Io(error))
-            if error.kind() != ErrorKind::PermissionDenied =>
+            if error.kind() != ErrorKind::PermissionDenied && !kv_vfs::is_exhausted(&error) =>
         {
             problem(file, None, format!("cannot be read: {error}"))
         }

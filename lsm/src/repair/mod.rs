@@ -109,7 +109,8 @@ fn copy_intact(
     last_entry: Option<u64>,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<RepairReport, StoreError> {
-    let vfs = &environment.vfs;
+    let files = kv_vfs::ReopeningVfs::new(environment.vfs.clone());
+    let vfs: &Arc<dyn Vfs> = &(files.clone() as _);
     let work = working_directory(vfs, into)?;
     let mut report = RepairReport::default();
     let cold = ColdFiles::offline(vfs, dir, options.store.cold.objects.clone())?;
@@ -135,6 +136,7 @@ fn copy_intact(
         let filled = fill(&store, vfs, &work, inventory, settings, &mut report, progress);
         // Reads that have failed count as damage. But the values are not lost if only the object store has failed.
         let filled = cold.read_failure.get().map_or(filled, |failure| Err(failure.error.into()));
+        let filled = files.check().map_err(StoreError::from).and(filled);
         // Without these offsets, log time would not count the time since the last entry.
         let offsets = clock_offsets(environment, dir, store.log_time());
         let recorded = filled.and_then(|()| store.record_clock_offsets(|_| offsets));

@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use kv_manifest::{
-    Edit, FileNumberAllocator, LogPosition, Manifest, ManifestState, SealedInfo, SegmentMeta, dump_manifest,
-    names,
+    Edit, FileNumberAllocator, LogPosition, Manifest, ManifestDump, ManifestState, SealedInfo, SegmentMeta,
+    dump_manifest, names,
 };
 use kv_vfs::Vfs;
 use kv_vlog::{
@@ -123,11 +123,18 @@ impl SharedManifest {
     /// Reads the manifest and the file that names it, and returns their length. If they are damaged, writes both anew, and
     /// returns the damage.
     pub(crate) fn verify(&self) -> Result<u64, StoreError> {
+        let length = |found: &ManifestDump| found.change_sets.iter().map(|set| set.length).sum();
+        // First without the lock: a large manifest takes seconds, and the log needs the lock for each new segment.
+        let durable = self.with_state(|state| state.number);
+        if let Ok(found) = dump_manifest(&*self.vfs, &self.dir)
+            && found.state.number >= durable
+        {
+            return Ok(length(&found));
+        }
+        // A rewrite may have replaced the file during the read.
         let mut manifest = self.manifest.lock();
         let damage = match dump_manifest(&*self.vfs, &self.dir) {
-            Ok(found) if found.state.number == manifest.state().number => {
-                return Ok(found.change_sets.iter().map(|set| set.length).sum());
-            }
+            Ok(found) if found.state.number == manifest.state().number => return Ok(length(&found)),
             Ok(_) => {
                 StoreError::Damaged(format!("{}: the last change-sets are damaged", manifest.file_name()))
             }
@@ -171,6 +178,16 @@ impl SharedManifest {
         Ok(ManifestCopy { name, manifest: bytes, current, state, open })
     }
 
+    /// Returns a new segment file for a store that has, or soon will have, at least `live_bytes_min` bytes of values.
+    pub(crate) fn next_file_for(&self, live_bytes_min: u64) -> NextFile {
+        let file = self.allocate_file_number();
+        let path = self.dir.join(names::segment_name(file));
+        // If the free space cannot be read, assume that there is enough.
+        let available = self.vfs.space(&self.dir).map_or(u64::MAX, |space| space.available);
+        let live_bytes = self.live_bytes().max(live_bytes_min);
+        NextFile { file, path, bytes: self.options.segment_bytes_for(live_bytes, available) }
+    }
+
     /// Bytes of values that tables point to.
     pub(crate) fn live_bytes(&self) -> u64 {
         let parts = self.parts.last();
@@ -186,11 +203,7 @@ impl SharedManifest {
 
 impl SegmentCatalog for SharedManifest {
     fn next_file(&self) -> NextFile {
-        let file = self.allocate_file_number();
-        let path = self.dir.join(names::segment_name(file));
-        // If the free space cannot be read, assume that there is enough.
-        let available = self.vfs.space(&self.dir).map_or(u64::MAX, |space| space.available);
-        NextFile { file, path, bytes: self.options.segment_bytes_for(self.live_bytes(), available) }
+        self.next_file_for(0)
     }
 
     fn record(&self, sealed: Option<SealedSegment>, opened: Option<OpenedSegment>) -> io::Result<u64> {

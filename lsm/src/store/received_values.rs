@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use kv_manifest::Edit;
 use kv_vfs::Vfs;
 use kv_vlog::{
-    Pointer, SegmentCatalog, SegmentDescriptor, SegmentIdentity, SegmentKind, SegmentSummary, StoredValue,
+    Pointer, SegmentDescriptor, SegmentIdentity, SegmentKind, SegmentSummary, StoredValue,
     ValueSegmentWriter, Vlog,
 };
 
@@ -29,6 +29,8 @@ pub(crate) struct ReceivedValues {
     complete: Vec<CompleteSegment>,
     /// Files that are deleted on drop.
     files: Vec<PathBuf>,
+    /// Length of all values so far, in bytes.
+    received_bytes: u64,
 }
 
 /// The segment that is being written.
@@ -55,6 +57,7 @@ impl ReceivedValues {
             open: None,
             complete: Vec::new(),
             files: Vec::new(),
+            received_bytes: 0,
         }
     }
 
@@ -83,13 +86,15 @@ impl ReceivedValues {
         let open = match &mut self.open {
             Some(open) => open,
             none => {
-                let next = self.manifest.next_file();
+                // The live values of an empty store would make all segments as short as possible.
+                let next = self.manifest.next_file_for(self.received_bytes);
                 // Listed before the file is created, so that an incomplete file is deleted, too.
                 self.files.push(next.path.clone());
                 let writer = self.log.create_value_segment(next.file, next.path)?;
                 none.insert(OpenSegment { writer, bytes_max: next.bytes })
             }
         };
+        self.received_bytes += value.stored_bytes() as u64;
         Ok(open.writer.add(key, seq, value)?)
     }
 

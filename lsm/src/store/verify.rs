@@ -42,12 +42,13 @@ impl Store {
     /// that their objects exist.
     #[must_use]
     pub fn files(&self) -> Vec<VerifiableFile> {
-        let state = self.shared.manifest.state();
-        let tables = state.tables.keys().map(|table| VerifiableFile::Table(*table));
-        let segments = state.segments.values().filter(|segment| !segment.remapped);
-        let segments = segments.filter(|segment| state.cold.object_of(segment.file).is_none());
-        let segments = segments.map(|segment| VerifiableFile::Segment(segment.segment));
-        std::iter::once(VerifiableFile::Manifest).chain(tables).chain(segments).collect()
+        self.shared.manifest.with_state(|state| {
+            let tables = state.tables.keys().map(|table| VerifiableFile::Table(*table));
+            let segments = state.segments.values().filter(|segment| !segment.remapped);
+            let segments = segments.filter(|segment| state.cold.object_of(segment.file).is_none());
+            let segments = segments.map(|segment| VerifiableFile::Segment(segment.segment));
+            std::iter::once(VerifiableFile::Manifest).chain(tables).chain(segments).collect()
+        })
     }
 
     /// Reads a file from the disk, and checks it. Returns the number of bytes; 0 if the file is obsolete. A damaged
@@ -79,14 +80,15 @@ impl Store {
     /// # Errors
     /// The first damage; a failed read.
     pub fn verify(&self) -> Result<Verification, StoreError> {
-        // The view keeps the files of its tables, and of all segments in the state that is read below.
-        let view = self.shared.tree.view();
         let mut verified = Verification::default();
-        for table in view.tables.iter() {
+        // Keeps only tables. A view would keep each segment file that becomes obsolete during the hours of this call.
+        let tables = self.shared.tree.view().tables.clone();
+        for table in tables.iter() {
             table.reader.verify_on_disk()?;
             verified.tables += 1;
         }
-        for segment in self.state().segments.values() {
+        drop(tables);
+        for segment in self.shared.manifest.with_state(|state| state.segments.clone()).values() {
             self.verify_segment(segment)?;
             verified.segments += 1;
         }
@@ -154,13 +156,13 @@ impl Store {
         let StoreInner { tree, manifest, log, .. } = &*self.shared;
         // Get the view before the state: the view then keeps the files of all segments in the state.
         let _view = tree.view();
-        let state = manifest.state();
+        let input = manifest.with_state(|state| {
+            let has_own_file = state.segments.get(&segment.segment).is_some_and(|now| !now.remapped);
+            has_own_file.then(|| segment_input(&tree.dir, state, segment))
+        });
         // Nothing to check: the segment was dropped since it was listed, or its values were moved, and are
         // checked with their new file.
-        if state.segments.get(&segment.segment).is_none_or(|now| now.remapped) {
-            return Ok(Verified::default());
-        }
-        let input = segment_input(&tree.dir, &state, segment);
+        let Some(input) = input else { return Ok(Verified::default()) };
         let is_skipped = || self.shared.cold.files.is_cold(input.identity.file) && !may_wait();
         let walked = if is_skipped() {
             Ok(Verified::default())

@@ -353,6 +353,16 @@ pub fn is_bad_sector(error: &io::Error) -> bool {
         .contains(&code)
 }
 
+/// Returns true if a call failed because the process or the system has no descriptors or memory left. That says nothing
+/// about the file.
+#[doc(hidden)]
+#[must_use]
+pub fn is_exhausted(error: &io::Error) -> bool {
+    let context = error.get_ref().and_then(|inner| inner.downcast_ref::<PathError>());
+    let code = context.map_or(error, |context| &context.source).raw_os_error();
+    [Errno::MFILE, Errno::NFILE, Errno::NOMEM].map(|errno| Some(errno.raw_os_error())).contains(&code)
+}
+
 /// Adds the operation and the path to an error, and keeps its kind.
 pub(crate) fn in_context(op: &str, path: &Path, e: io::Error) -> io::Error {
     io::Error::new(e.kind(), PathError { op: op.to_string(), path: path.to_path_buf(), source: e })

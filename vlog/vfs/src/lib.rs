@@ -18,6 +18,7 @@ mod open_files;
 mod owner;
 pub mod planted_bug;
 pub mod real;
+mod reopening;
 mod reserve;
 mod testing;
 mod wrappers;
@@ -35,13 +36,15 @@ pub use file::{
     is_bad_sector, is_link_impossible, refuses_to_wait, without_waiting,
 };
 #[doc(hidden)]
-pub use file::{reads_ahead, with_read_ahead};
+pub use file::{is_exhausted, reads_ahead, with_read_ahead};
 pub use histogram::{Histogram, HistogramCounts};
 pub use objects::{
     OBJECT_PART_BYTES, ObjectEntry, ObjectError, ObjectErrorKind, ObjectUpload, Objects, Patience,
 };
 pub use open_files::{Hashes, OpenFiles, SharedFile};
 pub use real::RealVfs;
+#[doc(hidden)]
+pub use reopening::ReopeningVfs;
 pub use reserve::{Reserve, ReserveVfs, is_full};
 pub use testing::crash::Survival;
 pub use testing::disk::Op;
