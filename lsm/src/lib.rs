@@ -299,9 +299,9 @@ pub use read::versions::{KeptVersion, VersionUse};
 #[doc(hidden)]
 pub use store::{
     COUNTER_BYTES_END, Census, ChangeListStats, DiskMap, DiskPart, DiskParts, DiskSpace, EntryEffect,
-    Evaluation, ExportPosition, ExportRecord, ExportValue, ExportedFile, FileParts, FilesExport, Ownership,
-    RangeHash, SESSION_ID_BYTES, StateExport, StateImport, Store, StoreIdentity, StoredChange, Sum,
-    VerifiableFile, WorkProgress, list_segments, verify_segment,
+    Evaluation, ExportPosition, ExportRecord, ExportValue, ExportedFile, FileParts, FilesExport, LogGarbage,
+    Ownership, RangeHash, SESSION_ID_BYTES, StateExport, StateImport, Store, StoreIdentity, StoredChange,
+    Sum, VerifiableFile, WorkProgress, list_segments, verify_segment,
 };
 
 /// Compiles the example of the README.

@@ -214,16 +214,21 @@ impl LogIndex {
         bytes_of: impl Fn(u64) -> u64,
     ) -> Option<Position> {
         let mut bytes_after = 0u64;
-        for (first, segment) in self.by_first.iter().rev() {
+        let (newest_first, _) = self.by_first.iter().rev().find(|(_, segment)| {
+            let is_enough_after = bytes_after >= keep_bytes;
+            bytes_after += bytes_of(**segment);
+            is_enough_after
+        })?;
+        // Seeks, because the log for a member that is away for days has thousands of segments after `index_max`.
+        for (first, segment) in self.by_first.range(..=index_max.min(*newest_first)).rev() {
             let count = self.segments.get(segment).map_or(0, |entries| entries.count);
             let last = (first + count).saturating_sub(1);
             if self.purged.is_some_and(|purged| last <= purged.index) {
                 return None;
             }
-            if *segment != open && count > 0 && bytes_after >= keep_bytes && last <= index_max {
+            if *segment != open && count > 0 && last <= index_max {
                 return Some(Position { term: self.term_of(last)?, index: last });
             }
-            bytes_after += bytes_of(*segment);
         }
         None
     }

@@ -32,7 +32,7 @@ use super::health::{round_trip_ms_max, send_heartbeats};
 use super::membership;
 use super::peer::server::Responder;
 use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
-use super::retention::{LeaderFirstEntry, PurgeFloor, Retention};
+use super::retention::{LeaderFirstEntry, LogLimit, PurgeFloor, Retention};
 use super::start::{NodeConfig, adopt, check_can_apply, raft_config, wait_for_recovery, watch_raft};
 use super::storage::{LogStore, StateMachine};
 use super::types::first_membership;
@@ -132,11 +132,11 @@ impl RaftNode {
             floor,
             leader_first_entry: leader_first_entry.clone(),
             receiving: receiving.clone(),
-            transfers: peers.transfers.clone(),
+            holds: peers.transfers.log_holds.clone(),
             disk: config.disk.clone(),
             pending_purge,
             on_fatal: config.on_fatal.clone(),
-            keep_bytes_max: config.retained_log_bytes,
+            limit: LogLimit::new(config.retained_log_bytes),
         };
         let time = NodeClock::new(store, config.clock.clone());
         time.record_offsets().await.map_err(anyhow::Error::msg)?;

@@ -1,16 +1,19 @@
 //! Decides how much log to keep for followers: what the slowest one needs, up to a limit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kv_lsm::Store;
+use kv_lsm::{LogGarbage, Store};
+use kv_vfs::planted_bug;
 use kv_vlog::{OnFatal, Position};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::{Raft, ServerState};
 
-use super::peer::snapshot::{SnapshotReceiver, SnapshotTransfers};
+use super::log_holds::LogHolds;
+use super::peer::snapshot::SnapshotReceiver;
 use super::storage::{PendingPurge, StateMachine};
 use super::types::TypeConfig;
 use crate::disk::{DiskGuard, Keeps};
@@ -23,6 +26,51 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const SPARE_BYTES_MIN: u64 = 32 << 20;
 /// Divisor of the live values: see [`SPARE_BYTES_MIN`].
 const SPARE_DIVISOR: u64 = 20;
+/// Default of `raft.retained_log_bytes`.
+pub(crate) const RETAINED_BYTES_DEFAULT: u64 = 1 << 30;
+
+/// Limit of the log that is kept for followers that lag behind.
+///
+/// Live values in the log take no extra space. So with the default setting, only the garbage in it has a limit:
+///
+/// ```text
+/// max(1 GiB, min(live bytes on the disk / 20, free bytes / 4))
+/// ```
+pub(super) struct LogLimit {
+    retained_bytes: u64,
+    /// Garbage in the log, and the last flushed entry when it was counted.
+    garbage: Option<(Option<Position>, LogGarbage)>,
+}
+
+impl LogLimit {
+    pub(super) fn new(retained_bytes: u64) -> Self {
+        Self { retained_bytes, garbage: None }
+    }
+
+    /// Returns the last entry that may be purged, if any. Followers need the entries from `first_needed` on.
+    fn last_purgeable(&mut self, store: &Store, disk: &DiskGuard, first_needed: u64) -> Option<Position> {
+        let is_disk_low = disk.gives_up(Keeps::LogForMembers);
+        let bytes_max = self.retained_bytes.min(if is_disk_low { SPARE_BYTES_MIN } else { u64::MAX });
+        // Followers have the entries before `first_needed`. Keep some of them nevertheless.
+        let local_share = store.live_bytes().saturating_sub(store.cold_status().bytes) / SPARE_DIVISOR;
+        let not_needed =
+            store.purge_candidate_below(first_needed, SPARE_BYTES_MIN.max(local_share).min(bytes_max));
+        let too_long = store.purge_candidate(bytes_max);
+        if too_long <= not_needed || is_disk_low || self.retained_bytes != RETAINED_BYTES_DEFAULT {
+            return not_needed.max(too_long);
+        }
+        let (free_bytes, _) = disk.bytes();
+        let first_affordable =
+            self.garbage(store).first_within(bytes_max.max(local_share.min(free_bytes / 4)));
+        not_needed.max(store.purge_candidate_below(first_affordable, bytes_max))
+    }
+
+    fn garbage(&mut self, store: &Store) -> &LogGarbage {
+        let flushed = store.flushed();
+        self.garbage.take_if(|(counted_at, _)| *counted_at != flushed);
+        &self.garbage.get_or_insert_with(|| (flushed, LogGarbage::of(store))).1
+    }
+}
 
 /// First log entry that the leader keeps; each of its requests names it. A follower keeps the same entries,
 /// because it may become leader. 0 (keep everything) until the first request.
@@ -72,17 +120,16 @@ pub(super) struct Retention {
     pub floor: PurgeFloor,
     pub leader_first_entry: LeaderFirstEntry,
     pub receiving: SnapshotReceiver,
-    pub transfers: SnapshotTransfers,
+    pub holds: LogHolds,
     pub disk: DiskGuard,
     /// Purge that openraft has requested, and the store has still to do.
     pub pending_purge: PendingPurge,
     pub on_fatal: OnFatal,
-    /// Maximum size of the log kept for followers that lag behind, in bytes.
-    pub keep_bytes_max: u64,
+    pub limit: LogLimit,
 }
 
 impl Retention {
-    pub(super) async fn run(self) {
+    pub(super) async fn run(mut self) {
         let mut interval = tokio::time::interval(INTERVAL);
         loop {
             interval.tick().await;
@@ -90,18 +137,8 @@ impl Retention {
             if let Err(error) = self.pending_purge.run(&self.store).await {
                 return (self.on_fatal)(&format!("the log was not purged: {error}"));
             }
-            let keep_bytes_max = match self.disk.gives_up(Keeps::LogForMembers) {
-                true => self.keep_bytes_max.min(SPARE_BYTES_MIN),
-                false => self.keep_bytes_max,
-            };
-            let purgeable = last_purgeable(&self.store, self.first_needed(), keep_bytes_max);
-            // While a snapshot is being sent, keep the entries that it does not include, however long that
-            // takes: the follower needs them next. On a disk that runs low, purge them nevertheless.
-            let first_after_snapshots =
-                self.transfers.first_needed().filter(|_| !self.disk.gives_up(Keeps::SentSnapshots));
-            let purge_max = first_after_snapshots.map_or(u64::MAX, |first| first.saturating_sub(1));
-            if let Some(at) = purgeable {
-                self.floor.raise(at.index.min(purge_max) + 1);
+            if let Some(last) = self.last_purgeable() {
+                self.floor.raise(last + 1);
             }
             let Some(upto) = self.floor.outstanding_purge(self.store.log().state().purged) else { continue };
             if let Err(error) = self.purge(upto).await {
@@ -111,22 +148,30 @@ impl Retention {
         }
     }
 
-    /// Returns the first entry that followers may need; `None`: there are no other members. The leader has the
-    /// positions of its followers. A follower keeps what the leader keeps.
-    fn first_needed(&self) -> Option<u64> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        if metrics.membership_config.membership().nodes().count() == 1 {
-            return None;
+    /// Returns the index of the last entry that may be purged, if any.
+    fn last_purgeable(&mut self) -> Option<u64> {
+        let (is_alone, first_lacking) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let followers = metrics.replication.iter().filter(|_| metrics.state == ServerState::Leader);
+            // A follower of unknown position may need all entries.
+            let first_lacking: BTreeMap<u64, u64> =
+                followers.flatten().map(|(id, has)| (*id, has.map_or(0, |at| at.index() + 1))).collect();
+            (metrics.membership_config.membership().nodes().count() == 1, first_lacking)
+        };
+        self.holds.advance(&first_lacking, self.store.flushed().map_or(0, |at| at.index));
+        if is_alone {
+            let keep_bytes = 0;
+            return self.store.purge_candidate(keep_bytes).map(|at| at.index);
         }
-        match (&metrics.replication, metrics.state) {
-            (Some(replication), ServerState::Leader) => {
-                let first_lacking =
-                    replication.values().map(|has| has.as_ref().map_or(0, |id| id.index() + 1));
-                Some(first_lacking.min().unwrap_or_default())
-            }
-            _ => Some(self.leader_first_entry.0.load(Ordering::Acquire)),
-        }
+        let first_needed = match first_lacking.is_empty() {
+            true => self.leader_first_entry.0.load(Ordering::Acquire),
+            false => first_needed(&first_lacking, self.floor.next_kept(), &self.holds),
+        };
+        let purgeable = self.limit.last_purgeable(&self.store, &self.disk, first_needed)?;
+        // A hold has no limit but the disk: its member needs these entries next.
+        let first_held = self.holds.first_needed().filter(|_| !self.disk.gives_up(Keeps::SentSnapshots));
+        Some(purgeable.index.min(first_held.map_or(u64::MAX, |first| first.saturating_sub(1))))
     }
 
     /// Purges the log up to this entry. openraft purges only entries that a snapshot includes, so request a
@@ -138,18 +183,15 @@ impl Retention {
     }
 }
 
-/// Returns the last entry that may be purged, if any. `first_needed`: see [`Retention::first_needed`].
-fn last_purgeable(store: &Store, first_needed: Option<u64>, keep_bytes_max: u64) -> Option<Position> {
-    let Some(from) = first_needed else {
-        let keep_bytes = 0;
-        return store.purge_candidate(keep_bytes);
+/// Returns the first entry that a leader keeps for its followers, besides holds. A follower whose next entry is below the
+/// floor `next_kept` needs a snapshot, so no entry helps it. `first_lacking` is 0 for a follower of unknown position.
+fn first_needed(first_lacking: &BTreeMap<u64, u64>, next_kept: u64, holds: &LogHolds) -> u64 {
+    let needs_snapshot = |member: u64, lacking: u64| {
+        let is_below_floor = lacking < next_kept && (lacking > 0 || holds.covers(member));
+        is_below_floor && !planted_bug::is("member below the floor keeps the log")
     };
-    // Followers have the entries before `from`. Keep some of them nevertheless.
-    let local_bytes = store.live_bytes().saturating_sub(store.cold_status().bytes);
-    let spare_bytes = SPARE_BYTES_MIN.max(local_bytes / SPARE_DIVISOR).min(keep_bytes_max);
-    let not_needed = store.purge_candidate_below(from, spare_bytes);
-    let beyond_limit = store.purge_candidate(keep_bytes_max);
-    not_needed.max(beyond_limit)
+    let can_follow = first_lacking.iter().filter(|(member, lacking)| !needs_snapshot(**member, **lacking));
+    can_follow.map(|(_, lacking)| *lacking).min().unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -172,6 +214,16 @@ mod tests {
         assert_eq!(floor.outstanding_purge(None), Some(36));
         assert_eq!(floor.outstanding_purge(purged(35)), Some(36));
         assert_eq!(floor.outstanding_purge(purged(36)), None);
+    }
+
+    /// Catches: days of log that are kept for a member which needs a snapshot anyway.
+    #[tokio::test]
+    async fn member_below_the_floor_keeps_no_log() {
+        let holds = LogHolds::default();
+        let needed_with = |lacking| first_needed(&[(1, 900), (2, lacking)].into(), 500, &holds);
+        assert_eq!([needed_with(500), needed_with(499), needed_with(0)], [500, 900, 0]);
+        let _transfer = holds.begin(2, 800);
+        assert_eq!(needed_with(0), 900);
     }
 
     /// Catches: openraft's own policy. After a snapshot, it purges all but the last 1,000 entries, even if

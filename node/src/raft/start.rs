@@ -56,8 +56,8 @@ pub struct NodeConfig {
     pub election_timeout_ms: std::ops::Range<u64>,
     /// True if the leader's lease replaces the round of messages of a linearizable read.
     pub lease_reads: bool,
-    /// Maximum size of the log kept for followers, in bytes. A follower that needs older entries receives a
-    /// snapshot.
+    /// Limit of the log kept for followers, as the setting `raft.retained_log_bytes`. A follower that needs older entries
+    /// receives a snapshot.
     pub retained_log_bytes: u64,
     /// Maximum rate at which a leader sends snapshots, in bytes per second; 0: unlimited.
     pub snapshot_bytes_per_second_max: u64,

@@ -238,7 +238,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return Err(local_error("there is nothing to send yet").into());
         };
         let (membership_at, blob) = encode_stored_membership(&meta.last_membership).map_err(local_error)?;
-        let _under_way = self.leader.peers.transfers.begin(self.leader.member, at.index());
+        let log_hold = self.leader.peers.transfers.log_holds.begin(self.leader.member, at.index());
         let head = SnapshotHead {
             vote: to_wire_vote(&vote),
             at: position(&at).into(),
@@ -251,6 +251,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             closed = cancel => Err(closed.into()),
             sent = send_snapshot(&self.snapshots, head, export) => match sent {
                 Ok(answered) => {
+                    log_hold.keep_until_caught_up();
                     self.leader.contact.record_accepted(has_entries);
                     Ok(SnapshotResponse::new(vote_of_member(answered, &vote, self.leader.member)))
                 }

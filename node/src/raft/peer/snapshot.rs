@@ -1,7 +1,6 @@
 //! Sends a snapshot of this node's state to a follower that needs purged entries, and receives one from the leader. A
 //! received snapshot is stored beside the current state until it is complete.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::disk::{DiskGuard, Keeps};
 use crate::healing::requests::Healer;
+use crate::raft::log_holds::LogHolds;
 
 use super::connection::{CallError, Contact, PeerConnection, SnapshotProgress, peer_call};
 use super::wire::{SnapshotBegun, SnapshotHead, SnapshotPage, WireRecord, WireVote};
@@ -28,27 +28,15 @@ const RESUME_MAX: Duration = Duration::from_secs(300);
 /// Time between two attempts to reach an unreachable follower.
 const RESUME_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Snapshot transfers in progress: member, and last entry that its snapshot includes. The log after this
-/// entry is kept, so that a slow follower can continue there. Clones share the transfers.
+/// State of the snapshots that this node sends. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SnapshotTransfers {
-    under_way: Arc<Mutex<BTreeMap<u64, u64>>>,
+    pub log_holds: LogHolds,
     /// Member that gets no entries, so that it will need a snapshot.
     withheld: Arc<Mutex<Option<u64>>>,
 }
 
 impl SnapshotTransfers {
-    /// Returns the first entry that any of these followers needs after its snapshot.
-    pub(crate) fn first_needed(&self) -> Option<u64> {
-        self.under_way.lock().values().min().map(|last| last + 1)
-    }
-
-    /// Records a transfer until the returned guard is dropped.
-    pub(super) fn begin(&self, member: u64, last: u64) -> UnderWay {
-        self.under_way.lock().insert(member, last);
-        UnderWay { transfers: self.clone(), member }
-    }
-
     /// Sends no entries to this member until the returned guard is dropped. For one member at a time.
     pub(crate) fn withhold_entries(&self, member: u64) -> WithheldEntries {
         *self.withheld.lock() = Some(member);
@@ -66,18 +54,6 @@ pub(crate) struct WithheldEntries(SnapshotTransfers);
 impl Drop for WithheldEntries {
     fn drop(&mut self) {
         *self.0.withheld.lock() = None;
-    }
-}
-
-/// Guard of a recorded transfer. When it is dropped, the transfer has ended.
-pub(super) struct UnderWay {
-    transfers: SnapshotTransfers,
-    member: u64,
-}
-
-impl Drop for UnderWay {
-    fn drop(&mut self) {
-        self.transfers.under_way.lock().remove(&self.member);
     }
 }
 
