@@ -79,8 +79,8 @@ pub struct Options {
     /// They are acknowledged earlier, so a crash may lose the writes of this time. The delay is longer if the
     /// disk is still busy with earlier writes. Default 5 ms.
     pub batch_delay: Duration,
-    /// Deadline for removing deleted data from the tables, unless a snapshot needs it. Expired data has no
-    /// deadline: a table is rewritten once `garbage_percent` of it has expired. Default: none.
+    /// Deadline for removing deleted data from the tables, unless a snapshot needs it. Default: none. Merges then begin to
+    /// remove deleted, overwritten and expired data after `max(60 s, 1 s for each MiB of tables)`.
     pub erase_within: Option<Duration>,
     /// Memtable size in bytes at which a flush starts. Limits the memory. Default 64 MiB.
     pub memtable_bytes_max: u64,
@@ -118,8 +118,9 @@ pub struct Options {
     /// until GC can find most of the garbage (see `garbage_percent`). Default 10 s.
     pub idle_after: Duration,
     /// Two limits in percent. Default 10.
-    /// - Garbage that may stay hidden in an idle store, as a share of the stored data. Garbage is hidden from
-    ///   GC until a compaction merges the newer version with the older one.
+    /// - Garbage that may stay hidden for more than a minute, as a share of the stored data. Garbage is hidden from
+    ///   GC until a compaction merges the newer version with the older one. Under writes, only deleted and expired
+    ///   data count.
     /// - Share of garbage at which compaction rewrites a single table, once no snapshot needs the garbage.
     ///   This applies to tables that no deeper one overlaps.
     pub garbage_percent: u64,

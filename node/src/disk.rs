@@ -89,6 +89,8 @@ struct Measured {
     admitted: AtomicU64,
     /// Free bytes that puts need.
     put_free_min: AtomicU64,
+    /// Free bytes below which GC of a large store is urgent.
+    urgent_bytes: AtomicU64,
     /// Free inodes; `u64::MAX` if the file system has no fixed number.
     free_files: AtomicU64,
     /// First and last time at which a put found too little space; `None` after a put that found enough.
@@ -111,6 +113,7 @@ impl DiskGuard {
             available: u64::MAX.into(),
             admitted: 0.into(),
             put_free_min: 0.into(),
+            urgent_bytes: 0.into(),
             free_files: u64::MAX.into(),
             put_refused: Mutex::default(),
             can_move_files: false.into(),
@@ -131,6 +134,7 @@ impl DiskGuard {
                 space.available_bytes = space.available_bytes.saturating_sub(store.log().unsynced_bytes());
                 let free_files = store.free_files().ok().flatten();
                 self.0.free_files.store(free_files.unwrap_or(u64::MAX), Ordering::Relaxed);
+                self.0.urgent_bytes.store(store.urgent_free_bytes().unwrap_or(0), Ordering::Relaxed);
                 self.update(space);
                 // The report takes time for each file, so only a disk that runs low asks for it.
                 let is_needed = cold.is_enabled && self.gives_up(Keeps::PastRevisions);
@@ -165,7 +169,9 @@ impl DiskGuard {
     #[must_use]
     pub fn gives_up(&self, kept: Keeps) -> bool {
         let (available, put_free_min) = self.bytes();
-        let margin = put_free_min / Keeps::KINDS * (Keeps::KINDS - kept as u64);
+        // GC needs time to free what is given up. So a large store begins at half of the space at which GC gets urgent.
+        let first_limit = (self.0.urgent_bytes.load(Ordering::Relaxed) / 2).saturating_sub(put_free_min);
+        let margin = first_limit.max(put_free_min) / Keeps::KINDS * (Keeps::KINDS - kept as u64);
         available < put_free_min.saturating_add(margin)
     }
 

@@ -18,7 +18,7 @@ pub struct TableState<'a> {
     pub keys: u64,
     /// Approximate number of versions in the table that have expired for all readers.
     pub expired: u64,
-    /// True if a tombstone in the table is past its deadline: half of [`Options::erase_within`](crate::Options).
+    /// True if the table has waited too long for its merge into the deepest level, or for the removal of its garbage.
     pub due: bool,
 }
 
@@ -32,6 +32,12 @@ impl TableState<'_> {
         }
         let shadowed = self.meta.entries.saturating_sub(self.keys);
         shadowed.saturating_add(self.meta.tombstones).saturating_add(self.expired).min(self.meta.entries)
+    }
+
+    /// Returns the approximate bytes of the expired versions, values included.
+    pub(super) fn expired_bytes(&self) -> u64 {
+        let bytes = u128::from(bytes_with_values(self.meta)) * u128::from(self.expired);
+        (bytes / u128::from(self.meta.entries.max(1))) as u64
     }
 }
 
@@ -143,6 +149,33 @@ impl<'a> PickerInput<'a> {
             (bytes.saturating_add(bytes_with_values(table.meta)), entries.saturating_add(table.meta.entries))
         });
         bytes.checked_div(entries).unwrap_or(0)
+    }
+
+    /// Returns the tables above the deepest level, or those of level 0 if no other level has tables.
+    pub(super) fn upper_tables(&self) -> impl Iterator<Item = &TableState<'a>> {
+        (0..self.deepest().unwrap_or(1)).flat_map(|level| self.level(level))
+    }
+
+    /// Returns the approximate bytes that have expired in all tables.
+    pub(super) fn expired_bytes(&self) -> u64 {
+        self.levels.iter().flatten().map(TableState::expired_bytes).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the approximate bytes that the tombstones and expired versions of the upper tables free once they are merged
+    /// into the deepest level.
+    pub(super) fn deleted_bytes(&self) -> u64 {
+        let mean_entry = self.mean_entry();
+        let freed = |table: &TableState<'_>| {
+            table.meta.tombstones.saturating_mul(mean_entry).saturating_add(table.expired_bytes())
+        };
+        self.upper_tables().map(freed).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the limit for [`Self::deleted_bytes`]. It is at least a tenth of `base_bytes`, so that a small store is not
+    /// merged all the time.
+    pub(super) fn deleted_bytes_max(&self, options: &PickOptions) -> u64 {
+        let largest_level = self.weights().into_iter().max().unwrap_or(0);
+        (largest_level / 100 * options.garbage_percent).max(options.base_bytes / 10)
     }
 
     /// Returns the target size of each level.

@@ -12,11 +12,11 @@ use super::damage::RequestedRepair;
 use super::input::{LEVELS, ManualCompaction, Reservation, value_bytes};
 use super::merge::SubcompactionSpec;
 use super::outputs::OutputTables;
-use super::pick::{CompactionKind, CompactionPlan};
+use super::pick::{CompactionKind, CompactionPlan, CompactionReason};
 use crate::error::StoreError;
 use crate::gc::state::PointerRewriter;
 use crate::store::progress::WorkProgress;
-use crate::store::view::{Table, TreeView};
+use crate::store::view::{Table, TableAge, TreeView};
 use crate::table::TableError;
 
 /// A compaction with its inputs, ready to run.
@@ -96,13 +96,20 @@ impl CompactionJob {
         before.saturating_sub(outputs.iter().map(value_bytes).sum())
     }
 
-    /// Earliest monotonic time at which a tombstone of the outputs can have been written. `Duration::MAX`:
-    /// there are no tombstones. `None`: unknown.
-    pub(super) fn tombstones_since(&self) -> Option<Duration> {
+    /// Returns the age of the outputs, which join the tables of `view` at the monotonic time `now`.
+    pub(super) fn age_of_outputs(&self, view: &TreeView, now: Duration) -> TableAge {
         let with_tombstones = self.inputs.iter().filter(|table| table.meta.tombstones > 0);
         // `None` sorts first, so one unknown input makes the result unknown.
-        let oldest = with_tombstones.map(|table| table.tombstones_since).min();
-        oldest.unwrap_or(Some(Duration::MAX))
+        let oldest_tombstone = with_tombstones.map(|table| table.age.tombstones_since).min();
+        let Reservation { from, to, .. } = self.plan.reservation;
+        let is_deepest = view.tables.iter().all(|table| usize::from(table.meta.level) <= to);
+        // Otherwise a table whose garbage cannot be dropped would be due again at once.
+        let has_met_deadline = is_deepest || (from == to && self.plan.reason == CompactionReason::Due);
+        let oldest_write = self.inputs.iter().map(|table| table.age.unmerged_since).min().flatten();
+        TableAge {
+            tombstones_since: oldest_tombstone.unwrap_or(Some(Duration::MAX)),
+            unmerged_since: if has_met_deadline { Some(now) } else { oldest_write },
+        }
     }
 }
 

@@ -9,6 +9,7 @@
 //! Only steps 4 and 5 read and write files, and only the worker knows the store.
 
 pub(crate) mod damage;
+pub(crate) mod hidden;
 mod input;
 pub(crate) mod jobs;
 mod merge;

@@ -40,11 +40,12 @@ pub enum CompactionReason {
     Values,
     /// A level is larger than its target size.
     Size,
-    /// A table has many tombstones, shadowed versions or expired versions, and no deeper table overlaps it.
+    /// A table has many tombstones, shadowed versions or expired versions, and no deeper table overlaps it. Or the
+    /// tombstones and expired versions of the upper levels probably hide many bytes.
     Garbage,
     /// A level has several small tables next to each other.
     Small,
-    /// A tombstone is past its deadline.
+    /// A table has waited too long for its merge.
     Due,
     /// The store is idle, and upper levels may hide garbage.
     Idle,
@@ -79,9 +80,10 @@ pub fn plan_compaction(input: &PickerInput<'_>, options: &PickOptions) -> Option
     let urgent = input.level(0).len() >= 2 * options.l0_tables_max;
     let first = if urgent { picker.by_score() } else { None };
     first
-        .or_else(|| picker.tombstones_past_deadline())
+        .or_else(|| picker.past_deadline())
         .or_else(|| picker.manual())
         .or_else(|| picker.by_score())
+        .or_else(|| picker.deleted())
         .or_else(|| picker.garbage())
         .or_else(|| picker.small())
         .or_else(|| picker.idle())
@@ -294,10 +296,21 @@ pub fn is_satisfied(input: &PickerInput<'_>, options: &PickOptions, wanted: &Man
 }
 
 impl<'a> Picker<'a> {
-    /// Picks a table with a tombstone past its deadline. The table moves to the next level; at the bottom,
-    /// the merge drops the tombstone.
-    fn tombstones_past_deadline(&self) -> Option<CompactionPlan> {
-        self.first_level(CompactionReason::Due, |_, table| table.due && table.meta.tombstones > 0)
+    /// Picks a table that is past its deadline. The table moves to the next level; at the bottom, a merge drops its
+    /// garbage.
+    fn past_deadline(&self) -> Option<CompactionPlan> {
+        self.first_level(CompactionReason::Due, |_, table| table.due)
+    }
+
+    /// Picks a table with tombstones or expired versions to move down, if all of these together hide too many bytes.
+    fn deleted(&self) -> Option<CompactionPlan> {
+        if self.input.deleted_bytes() <= self.input.deleted_bytes_max(self.options) {
+            return None;
+        }
+        let bottom = self.input.deepest().unwrap_or(self.input.last());
+        self.first_level(CompactionReason::Garbage, |level, table| {
+            level < bottom && (table.meta.tombstones > 0 || table.expired > 0)
+        })
     }
 
     /// Picks work for a manual compaction.
@@ -410,12 +423,7 @@ impl<'a> Picker<'a> {
     /// other level has tables. In the deepest level, expired versions count as garbage of their tables
     /// ([`Self::garbage`]).
     fn expired(&self) -> u64 {
-        let bytes = |table: &TableState<'_>| {
-            let bytes = u128::from(bytes_with_values(table.meta)) * u128::from(table.expired);
-            (bytes / u128::from(table.meta.entries.max(1))) as u64
-        };
-        let above = 0..self.input.deepest().unwrap_or(1);
-        above.flat_map(|level| self.input.level(level)).map(bytes).fold(0, u64::saturating_add)
+        self.input.upper_tables().map(TableState::expired_bytes).fold(0, u64::saturating_add)
     }
 
     /// Returns the bytes of garbage that may stay.

@@ -13,6 +13,7 @@ use kv_vfs::{Latch, Step, Worker, planted_bug};
 use kv_vlog::{LogTime, Position};
 
 use super::damage::RequestedRepair;
+use super::hidden::MergeDeadline;
 use super::input::{KeyRange, ManualCompaction, PickOptions, PickerInput, RangeSet, Reservation, TableState};
 use super::jobs::{CompactionJob, CompactionStats, JobTable, ManualCompactionWaiter};
 use super::merge::{Horizon, Subcompaction, SubcompactionSpec, split};
@@ -299,8 +300,8 @@ impl StoreInner {
     }
 
     /// Does the same as [`Self::picker_input`], but `time` decides which versions count as expired.
-    fn picker_input_at<'a>(&self, view: &'a TreeView, time: LogTime) -> PickerInput<'a> {
-        let now = self.clock.monotonic();
+    pub(super) fn picker_input_at<'a>(&self, view: &'a TreeView, time: LogTime) -> PickerInput<'a> {
+        let (now, deadline) = (self.clock.monotonic(), MergeDeadline::of(self, view));
         let state = |table: &'a Arc<Table>| TableState {
             meta: &table.meta,
             // Gaps may hide versions, so the number of keys is unknown.
@@ -310,7 +311,7 @@ impl StoreInner {
                 true => table.meta.entries,
                 false => table.reader.properties().expiries.expired_by(time),
             },
-            due: self.is_due(table, now),
+            due: self.must_erase(table, now) || deadline.has_passed_for(table.age.unmerged_since),
         };
         let levels = view.tables.levels.iter().map(|level| level.iter().map(state).collect()).collect();
         PickerInput { levels, running: &[], cursors: &[], oldest_snapshot: None, idle: false, wanted: &[] }
@@ -318,10 +319,10 @@ impl StoreInner {
 
     /// Returns true if a tombstone of the table has waited for half of `erase_within`. The other half is for
     /// the deeper levels that it must still pass.
-    fn is_due(&self, table: &Table, now: Duration) -> bool {
+    fn must_erase(&self, table: &Table, now: Duration) -> bool {
         let Some(within) = self.tree.options.erase_within else { return false };
         table.meta.tombstones > 0
-            && table.tombstones_since.is_none_or(|since| now.saturating_sub(since) >= within / 2)
+            && table.age.tombstones_since.is_none_or(|since| now.saturating_sub(since) >= within / 2)
     }
 }
 
@@ -454,8 +455,8 @@ impl StoreInner {
         planted_bug::unless("name of a compacted table not synced", || tree.vfs.sync_dir(&tree.dir))?;
         let summaries = || outputs.iter().flat_map(OutputTables::tables);
         let metas: Vec<_> = summaries().map(|summary| summary.to_meta(level)).collect();
-        let open =
-            |meta: &kv_manifest::TableMeta| tree.open_table_since(meta.clone(), job.tombstones_since());
+        let age = job.age_of_outputs(&tree.view(), self.clock.monotonic());
+        let open = |meta: &kv_manifest::TableMeta| tree.open_table_of_age(meta.clone(), age);
         let tables: Vec<_> = metas.iter().map(open).collect::<Result<_, _>>()?;
         let written_bytes: u64 = metas.iter().map(|meta| meta.bytes).sum();
         // A join is no overwrite, and must not throttle later writes.

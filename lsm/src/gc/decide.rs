@@ -451,6 +451,9 @@ pub struct GcOptions {
     /// ```
     ///
     /// `write_reserve`: the free space that a server should leave ([`SpaceLimits::write_reserve_bytes`]).
+    ///
+    /// A large store has a higher limit: a tenth of its headroom, `min(disk / 20, live values / 8)`. With less free space
+    /// than the headroom, files with 10 % garbage are collected.
     pub emergency_bytes: u64,
     /// Free space that GC jobs leave for the log, the manifest and tables, in bytes. Default 64 MiB.
     pub reserve_bytes: u64,

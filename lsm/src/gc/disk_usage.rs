@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv_vfs::WorkerHandle;
+use kv_vfs::{Space, WorkerHandle};
 use parking_lot::Mutex;
 
 use super::decide::{Candidate, GcOptions, SpaceLimits, collectable_bytes, scarce_bytes};
@@ -40,8 +40,8 @@ pub struct DiskUsage {
 /// the goal is relative to the length of user data, but `live_bytes` includes headers, which are 6 % more for
 /// values of 1 KiB.
 const IDLE_SHARE: f64 = 0.7;
-/// Minimum share of garbage in a file, for an idle store that uses more space than it should.
-const IDLE_GARBAGE_RATIO_MIN: f64 = 0.1;
+/// Minimum share of garbage in a file, for a store that lacks headroom, or is idle and uses more space than it should.
+const LOW_GARBAGE_RATIO: f64 = 0.1;
 
 impl DiskUsage {
     /// Adds up the complete files among the candidates. The store then adds what the manifest does not show,
@@ -150,6 +150,32 @@ pub fn options_for_urgency(options: &GcOptions, urgency: f64) -> GcOptions {
     }
 }
 
+/// Returns the free space below which GC is urgent because of the size of the store, in bytes: a tenth of the headroom.
+/// Urgent GC copies up to 49 bytes for each freed one, so it must not begin earlier.
+pub(crate) fn urgent_bytes(local_live_bytes: u64, space: Space) -> u64 {
+    headroom_bytes(local_live_bytes, space) / 10
+}
+
+/// Returns the free space that GC tries to keep at its normal rate, in bytes.
+fn headroom_bytes(local_live_bytes: u64, space: Space) -> u64 {
+    (space.total / 20).min(local_live_bytes / 8)
+}
+
+/// Returns the options for a store with so many bytes of live values on this disk. With the default limits, garbage alone
+/// would fill a disk whose live values take 80 % of it.
+pub(super) fn options_for_size(options: &GcOptions, local_live_bytes: u64, space: Space) -> GcOptions {
+    let lacks_headroom = space.available < headroom_bytes(local_live_bytes, space);
+    GcOptions {
+        garbage_ratio_min: options.garbage_ratio_min.min(if lacks_headroom {
+            LOW_GARBAGE_RATIO
+        } else {
+            1.0
+        }),
+        emergency_bytes: options.emergency_bytes.max(urgent_bytes(local_live_bytes, space)),
+        ..options.clone()
+    }
+}
+
 /// Returns the options for an idle store. If it uses more space than it should, GC also collects files with
 /// less garbage, because there is time for more copies.
 #[must_use]
@@ -157,7 +183,7 @@ pub fn options_when_idle(options: &GcOptions, usage: &DiskUsage) -> GcOptions {
     if usage.idle_headroom_bytes(options) > 0 {
         return options.clone();
     }
-    let garbage_ratio_min = options.garbage_ratio_min.min(IDLE_GARBAGE_RATIO_MIN);
+    let garbage_ratio_min = options.garbage_ratio_min.min(LOW_GARBAGE_RATIO);
     GcOptions { garbage_ratio_min, ..options.clone() }
 }
 

@@ -116,3 +116,17 @@ fn new_data_counts_as_overwriting_in_the_share_that_compactions_found() {
     tracker.set_measured(with(7, 7));
     assert_eq!(tracker.current(), with(7, 7));
 }
+
+/// Catches: a disk of terabytes whose GC waits for the last GiB; urgent GC as soon as the headroom is used.
+#[test]
+fn a_large_store_collects_less_garbage_when_it_lacks_headroom() {
+    const GIB: u64 = 1 << 30;
+    let limits = |live: u64, available: u64, total: u64| {
+        let space = Space { available: available * GIB, total: total * GIB };
+        let options = options_for_size(&GcOptions::default(), live * GIB, space);
+        (options.garbage_ratio_min, options.emergency_bytes / GIB)
+    };
+    assert_eq!(limits(10_000, 600, 12_000), (0.25, 60));
+    assert_eq!(limits(10_000, 599, 12_000), (0.1, 60));
+    assert_eq!(limits(8, 599, 12_000), (0.25, 1), "other programs have filled the disk");
+}

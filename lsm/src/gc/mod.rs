@@ -23,6 +23,7 @@ pub use decide::{
     Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits,
 };
 pub use disk_usage::DiskUsage;
+pub(crate) use disk_usage::urgent_bytes;
 pub use usage::{Eligibility, FileUsage};
 
 #[doc(hidden)]

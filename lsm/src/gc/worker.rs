@@ -11,7 +11,9 @@ use super::decide::{
     Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits, decide,
     priority,
 };
-use super::disk_usage::{DiskUsage, options_for_urgency, options_when_idle, unflushed_bytes};
+use super::disk_usage::{
+    DiskUsage, options_for_size, options_for_urgency, options_when_idle, unflushed_bytes,
+};
 use super::job::GcJob;
 use super::parts::CountedParts;
 use super::state::{GcState, GcStats, PointerRewriter};
@@ -305,7 +307,9 @@ impl GcReport {
         at_least: Priority,
     ) -> Self {
         let limits = limits(&candidates, options, space);
-        Self::within(candidates, &options.gc, limits, at_least)
+        let local = candidates.iter().filter(|file| file.obstacle != Some(IneligibleReason::Cold));
+        let options = options_for_size(&options.gc, local.map(|file| file.usage.live_bytes).sum(), space);
+        Self::within(candidates, &options, limits, at_least)
     }
 
     /// Makes a report for these limits. GC is urgent if disk space is low, or if `at_least` demands it.
@@ -520,11 +524,13 @@ impl StoreInner {
         let candidates: Vec<Candidate> = files.into_iter().map(candidate).collect();
         drop(file_ages);
         let limits = limits(&candidates, &tree.options, space);
-        let disk_usage =
-            DiskUsage::of(candidates.iter().filter(|file| !is_cold(&file.usage)), &tree.options.gc, &limits);
+        let local: Vec<&Candidate> = candidates.iter().filter(|file| !is_cold(&file.usage)).collect();
+        let options =
+            options_for_size(&tree.options.gc, local.iter().map(|file| file.usage.live_bytes).sum(), space);
+        let disk_usage = DiskUsage::of(local, &options, &limits);
         let disk_usage = self.complete_disk_usage(disk_usage, &candidates);
         // The urgency, from 0 to 1, sets age and rate of normal GC. `within` decides on urgent mode.
-        let mut options = options_for_urgency(&tree.options.gc, disk_usage.urgency(&tree.options.gc));
+        let mut options = options_for_urgency(&options, disk_usage.urgency(&options));
         if self.is_idle() {
             options = options_when_idle(&options, &disk_usage);
         }

@@ -41,6 +41,7 @@ pub struct Memtable {
     copies: Mutex<Copies>,
     /// Number of entries, readable without the lock.
     entries: AtomicUsize,
+    tombstones: AtomicU64,
     /// Approximate memory of all entries, in bytes.
     bytes: AtomicUsize,
     seq_min: AtomicU64,
@@ -74,6 +75,7 @@ impl Default for Memtable {
             map: RwLock::default(),
             copies: Mutex::default(),
             entries: AtomicUsize::new(0),
+            tombstones: AtomicU64::new(0),
             bytes: AtomicUsize::new(0),
             seq_min: AtomicU64::new(Seq::MAX),
             seq_max: AtomicU64::new(0),
@@ -160,6 +162,8 @@ impl Memtable {
         let added = entry_bytes(key_bytes, &value);
         if let Some(time) = value.expires().time() {
             self.expiry_times.add(time);
+        } else if matches!(value, InternalValue::Tombstone) {
+            self.tombstones.fetch_add(1, atomic::Ordering::Relaxed);
         }
         let replaced = self.map.write().insert(Version { key, seq }, value);
         // Updated after the map, so that a reader that sees the new `seq_max` also finds the version.
@@ -207,6 +211,10 @@ impl Memtable {
     #[must_use]
     pub fn entries(&self) -> usize {
         self.entries.load(atomic::Ordering::Acquire)
+    }
+
+    pub(crate) fn tombstones(&self) -> u64 {
+        self.tombstones.load(atomic::Ordering::Relaxed)
     }
 
     /// Returns true if the memtable has no versions.

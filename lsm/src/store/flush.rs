@@ -10,8 +10,9 @@ use kv_vfs::{Step, Worker, planted_bug};
 use super::StoreInner;
 use super::progress::WorkProgress;
 use super::tree::LsmTree;
-use super::view::ImmutableMemtable;
+use super::view::{ImmutableMemtable, TableAge};
 use crate::compaction::VersionFilter;
+use crate::compaction::hidden::{MERGE_PERIOD_MIN, memtable_hides_garbage};
 use crate::cursor::Cursor;
 use crate::error::StoreError;
 use crate::table::{TableError, TableSummary, TableWriter};
@@ -117,20 +118,19 @@ impl Flusher {
                 && since.is_none_or(|since| since <= last_change && since + self.starved_interval() <= now);
             // `freeze` returns false while an entry is being applied. The store is then not idle, and a later
             // step freezes the memtable if it is old.
-            if (is_quiet || is_old(since) || may_hide_garbage) && self.freeze(now) {
+            let is_due =
+                is_quiet || is_old(since) || may_hide_garbage || memtable_hides_garbage(shared, since);
+            if is_due && self.freeze(now) {
                 return Step::More;
             }
         } else if is_quiet && let Some(index) = changed {
             // Plus one, because 0 means that the store was never idle.
             shared.idle_at.store(index + 1, Ordering::Release);
-            shared.wake_compactors();
         }
-        if age_max.is_some() {
-            // A tombstone may by now be old enough for its table to be compacted.
-            shared.wake_compactors();
-        }
+        // The store may be idle now, or a table may be old enough for its merge.
+        shared.wake_compactors();
         // The next write may come at once, and nothing wakes this worker `idle_after` later.
-        let next_check = if is_quiet { options.idle_after } else { until_quiet };
+        let next_check = if is_quiet { options.idle_after } else { until_quiet }.min(MERGE_PERIOD_MIN / 4);
         // Checks twice within `age_max`, so that no memtable becomes much older.
         Step::After(age_max.map_or(next_check, |age_max| next_check.min(age_max / 2)))
     }
@@ -171,7 +171,8 @@ pub(crate) fn flush(
     planted_bug::unless("name of a flushed table not synced", || tree.vfs.sync_dir(&tree.dir))
         .map_err(TableError::SyncFailed)?;
     let level = 0;
-    let open = |summary: &TableSummary| tree.open_table_since(summary.to_meta(level), frozen.since);
+    let age = TableAge { tombstones_since: frozen.since, unmerged_since: frozen.since };
+    let open = |summary: &TableSummary| tree.open_table_of_age(summary.to_meta(level), age);
     let table = summary.as_ref().map(open).transpose()?;
     commit(tree.flush_edits(frozen, summary.as_ref()))?;
     tree.set_flushed(frozen.last_entry);

@@ -194,6 +194,11 @@ impl SharedManifest {
         self.with_state(|state| parts.live_bytes(state))
     }
 
+    /// Part of [`SharedManifest::live_bytes`] that is on the disk.
+    pub(crate) fn local_live_bytes(&self) -> u64 {
+        self.live_bytes().saturating_sub(self.cold_live_bytes())
+    }
+
     /// Part of [`SharedManifest::live_bytes`] that is in cold files.
     pub(crate) fn cold_live_bytes(&self) -> u64 {
         let parts = self.parts.last();

@@ -44,6 +44,7 @@ pub(crate) mod view;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_vfs::{Clock, Executor, Latch, Vfs, WorkerHandle};
@@ -142,6 +143,8 @@ pub(crate) struct StoreInner {
     pub deletion_pacer: Arc<DeletionPacer>,
     pub flushes_out_of_space: OutOfSpaceErrors,
     pub compactions_out_of_space: OutOfSpaceErrors,
+    /// Monotonic time at which the store was opened.
+    pub opened_at: Duration,
     /// Monotonic time of the last entry that changed data, or of the start of the store, in ns.
     pub changed_at_ns: AtomicU64,
     /// Index + 1 of the last entry that changed data, stored after `Options::idle_after` without writes. The

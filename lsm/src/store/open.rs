@@ -178,6 +178,7 @@ impl Store {
             deletion_pacer,
             flushes_out_of_space: OutOfSpaceErrors::default(),
             compactions_out_of_space: OutOfSpaceErrors::default(),
+            opened_at: environment.clock.monotonic(),
             changed_at_ns: 0.into(),
             idle_at: 0.into(),
             work: super::progress::WorkList::default(),

@@ -192,8 +192,11 @@ fn bytes_max(tree: &LsmTree, manifest: &SharedManifest) -> Result<u64, StoreErro
     let limits = options.gc_limits(live_bytes, tree.vfs.space(&tree.dir)?);
     let is_short = priority(&options.gc, &limits) == Priority::Emergency
         || limits.available_bytes / 2 < limits.write_reserve_bytes(&options.gc);
-    let local_bytes = live_bytes.saturating_sub(manifest.cold_live_bytes());
-    Ok(if is_short { 0 } else { options.recycled_bytes_for(local_bytes, tree.padding_bytes()) })
+    Ok(if is_short {
+        0
+    } else {
+        options.recycled_bytes_for(manifest.local_live_bytes(), tree.padding_bytes())
+    })
 }
 
 #[cfg(test)]

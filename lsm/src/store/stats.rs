@@ -18,6 +18,7 @@ use crate::compaction::value_bytes;
 use crate::error::StoreError;
 use crate::gc::parts::CountedParts;
 use crate::gc::state::GcStats;
+use crate::gc::urgent_bytes;
 use crate::read::value_cache::ValueCacheStats;
 use crate::table::CacheStats;
 
@@ -204,6 +205,15 @@ impl Store {
         let limits = tree.options.gc_limits(manifest.live_bytes(), space);
         let reserve_bytes = limits.write_reserve_bytes(&tree.options.gc);
         Ok(DiskSpace { available_bytes: space.available, reserve_bytes })
+    }
+
+    /// Returns the free space below which GC of a large store is urgent, in bytes.
+    ///
+    /// # Errors
+    /// The size of the disk cannot be read.
+    pub fn urgent_free_bytes(&self) -> Result<u64, StoreError> {
+        let StoreInner { tree, manifest, .. } = &*self.shared;
+        Ok(urgent_bytes(manifest.local_live_bytes(), tree.vfs.space(&tree.dir)?))
     }
 
     /// Returns the current statistics. Lists the data directory, but reads no file.

@@ -19,7 +19,7 @@ use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manif
 use super::ownership::Ownership;
 use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTracker, visible_after};
 use super::sessions::{EntryEffect, Sessions, session_of};
-use super::view::{ImmutableMemtable, Levels, Pin, Table, TreeView};
+use super::view::{ImmutableMemtable, Levels, Pin, Table, TableAge, TreeView};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
@@ -181,16 +181,11 @@ impl LsmTree {
     /// Opens a table. If the current view has the table, at any level, shares its reader. A reader deletes an
     /// obsolete file when it is dropped, so a file must have only one reader.
     pub(crate) fn open_table(&self, meta: TableMeta) -> Result<Arc<Table>, StoreError> {
-        self.open_table_since(meta, None)
+        self.open_table_of_age(meta, TableAge::default())
     }
 
-    /// [`LsmTree::open_table`] for a table whose tombstones were all written at the monotonic time `since` or
-    /// later.
-    pub(crate) fn open_table_since(
-        &self,
-        meta: TableMeta,
-        since: Option<Duration>,
-    ) -> Result<Arc<Table>, StoreError> {
+    /// [`LsmTree::open_table`] for a table that this process has written.
+    pub(crate) fn open_table_of_age(&self, meta: TableMeta, age: TableAge) -> Result<Arc<Table>, StoreError> {
         let in_view = self.view().tables.iter().find(|table| table.meta.id == meta.id).cloned();
         let reader = match in_view {
             Some(table) => table.reader.clone(),
@@ -205,7 +200,7 @@ impl LsmTree {
                 }
             }
         };
-        Ok(Arc::new(Table::new(meta, reader, since)))
+        Ok(Arc::new(Table::new(meta, reader, age)))
     }
 
     /// Returns the state that reads use now.
@@ -329,6 +324,11 @@ impl LsmTree {
     pub(crate) fn horizon_at(&self, index: u64) -> Horizon {
         let read_points = self.read_points.lock();
         read_points.horizon(read_points.history.time_at(index))
+    }
+
+    /// Returns the log time of the last flushed entry.
+    pub(crate) fn durable_time(&self) -> LogTime {
+        self.read_points.lock().history.durable_time()
     }
 
     /// Returns the log time as of this entry; 0 if it is unknown.

@@ -28,27 +28,35 @@ use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
 use crate::table::TableReader;
 
+/// Monotonic times since which the versions of a table wait for merges. `None`: since before this process.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TableAge {
+    /// All tombstones of the table were written at this time or later.
+    pub tombstones_since: Option<Duration>,
+    /// Time of the oldest write that no merge has brought into the deepest level. In that level: time of the last merge.
+    pub unmerged_since: Option<Duration>,
+}
+
 /// A table, with its level. An obsolete table's file is deleted when `reader` is dropped by its last owner.
 #[derive(Debug)]
 pub(crate) struct Table {
     pub meta: TableMeta,
     pub reader: Arc<TableReader>,
-    /// All tombstones of the table were written at this monotonic time or later; `None`: unknown.
-    pub tombstones_since: Option<Duration>,
+    pub age: TableAge,
     /// True if keys of a dropped key space were found in the table, which a merge would remove.
     pub has_dropped_keys: AtomicBool,
 }
 
 impl Table {
-    pub(crate) fn new(meta: TableMeta, reader: Arc<TableReader>, tombstones_since: Option<Duration>) -> Self {
-        Self { meta, reader, tombstones_since, has_dropped_keys: AtomicBool::new(false) }
+    pub(crate) fn new(meta: TableMeta, reader: Arc<TableReader>, age: TableAge) -> Self {
+        Self { meta, reader, age, has_dropped_keys: AtomicBool::new(false) }
     }
 
     /// Returns the same table in another level.
     pub(crate) fn at_level(&self, level: u8) -> Self {
         let meta = TableMeta { level, ..self.meta.clone() };
         let has_dropped_keys = self.has_dropped_keys.load(Ordering::Acquire).into();
-        Self { meta, reader: self.reader.clone(), tombstones_since: self.tombstones_since, has_dropped_keys }
+        Self { meta, reader: self.reader.clone(), age: self.age, has_dropped_keys }
     }
 
     /// Deletes the file after its last reader has ended. Call it only after the change-set that removes the

@@ -6,6 +6,7 @@ mod crash;
 mod damaged;
 mod extremes;
 mod healing;
+mod hidden;
 mod idle;
 mod jobs;
 mod model;
