@@ -18,7 +18,7 @@ use crate::groups::{self, answers, last_moves, span_text};
 
 /// Default deadline of `begin_backup`, in which the node reads the first and last block of each of its files.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(600);
-/// Deadline of `end_backup` if a node has stopped answering.
+/// Deadline of the calls that release files, whose failure does not end the command.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of times that the files are pinned.
 const ATTEMPTS: usize = 10;
@@ -150,6 +150,13 @@ impl BackupSource {
             .read_backup(self.pinned.backup, file, offset, length)
             .await
             .map_err(|error| self.failure(error))
+    }
+
+    /// Lets the node free the files whose names precede `file`.
+    pub async fn release_before(&self, file: &str) {
+        // If this fails, for example on a node of an earlier version, the node keeps them until the end.
+        let admin = self.client.with_deadline(END_TIMEOUT).admin().on(&self.node);
+        let _ = admin.release_backup(self.pinned.backup, file).await;
     }
 
     /// Keeps the node from releasing the files. Returns only if this fails.

@@ -257,6 +257,8 @@ async fn delete_old(target: &Target, retention: KeepRules, lease: &Lease) -> Res
 
 /// Number of parts that are copied, or files that are verified, at the same time. Each needs memory for one or two parts.
 const PARALLEL: usize = 4;
+/// Number of parts after which the node may free the files that are copied or skipped.
+const RELEASE_PARTS: usize = 16;
 /// Maximum number of times that the target is listed, and the missing parts are copied.
 const ROUNDS: usize = 3;
 
@@ -382,8 +384,18 @@ impl Job<'_> {
             missing.sort_by_key(|(turn, ..)| *turn);
             let bytes: u64 = missing.iter().map(|(.., part)| part.bytes).sum();
             progress.add_total(bytes);
-            let copies = missing.iter().map(|(_, source, part)| self.copy_part(source, part, &progress));
-            futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
+            let copies = missing.iter().map(async |(turn, source, part)| {
+                self.copy_part(source, part, &progress).await.map(|()| (*turn, *source, part))
+            });
+            // In order: when a part is done, so are all earlier files of its source.
+            let copied_parts = futures::stream::iter(copies).buffered(PARALLEL);
+            let release = async |(turn, source, part): (usize, &BackupSource, &MissingPart)| {
+                if turn % RELEASE_PARTS == 0 {
+                    source.release_before(&part.file).await;
+                }
+                Ok(())
+            };
+            copied_parts.try_for_each_concurrent(PARALLEL, release).await?;
             copied += bytes;
         }
         Err(Failure::error("does not list objects that were just written; run the command again later")

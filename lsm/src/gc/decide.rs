@@ -37,7 +37,7 @@ pub struct Candidate {
 /// Reason why a file cannot be collected now, although it is complete ([`Eligibility::Complete`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IneligibleReason {
-    /// A GC job is collecting the file, or it is moving to or from the object store.
+    /// A GC job is collecting the file, it is moving to or from the object store, or a backup or transfer will read it.
     Claimed,
     /// A running compaction may write tables with new pointers to this file, in place of pointers to values that
     /// GC has moved there.
@@ -129,7 +129,9 @@ impl fmt::Display for FileDecision {
                 write!(f, "has log entries up to {last_index} that are not purged: followers may need them")
             }
             Self::Needed(Eligibility::Replayed) => write!(f, "recovery reads the log from this file on"),
-            Self::Obstacle(IneligibleReason::Claimed) => write!(f, "is being collected"),
+            Self::Obstacle(IneligibleReason::Claimed) => {
+                write!(f, "is being collected, or a backup or transfer holds it")
+            }
             Self::Obstacle(IneligibleReason::Cold) => write!(f, "is cold: it is collected at 50 % garbage"),
             Self::Obstacle(IneligibleReason::AwaitsCompaction) => {
                 write!(f, "waits for a compaction that may redirect pointers to this file")
@@ -284,15 +286,24 @@ fn ratio_min(options: &GcOptions, priority: Priority) -> f64 {
 /// Returns the bytes that GC could free in this file, now or when the file is older. 0 if GC would not
 /// collect it.
 pub(super) fn collectable_bytes(candidate: &Candidate, options: &GcOptions, limits: &SpaceLimits) -> u64 {
-    if matches!(candidate.obstacle, Some(IneligibleReason::Damaged(_))) {
+    let is_damaged = matches!(candidate.obstacle, Some(IneligibleReason::Damaged(_)));
+    if is_damaged || !has_enough_garbage(candidate, options, priority(options, limits), limits) {
         return 0;
     }
-    match reason_by_usage(candidate, options, priority(options, limits), limits) {
-        None | Some(FileDecision::TooYoung { .. }) => {
-            u64::try_from(gain(&candidate.usage, limits)).unwrap_or(0)
-        }
-        Some(_) => 0,
-    }
+    u64::try_from(gain(&candidate.usage, limits)).unwrap_or(0)
+}
+
+/// Returns true if the file has enough garbage for a job of this priority, now or when it is older.
+pub(super) fn has_enough_garbage(
+    candidate: &Candidate,
+    options: &GcOptions,
+    priority: Priority,
+    limits: &SpaceLimits,
+) -> bool {
+    matches!(
+        reason_by_usage(candidate, options, priority, limits),
+        None | Some(FileDecision::TooYoung { .. })
+    )
 }
 
 /// Returns the reason to leave a file alone; `None` if it may be collected.

@@ -216,6 +216,8 @@ pub(crate) struct DiskUsageTracker {
     /// True if the collector has found nothing to do.
     pub(super) is_collector_idle: AtomicBool,
     is_starved: AtomicBool,
+    /// Garbage that GC would collect without the holds of backups and transfers, in bytes.
+    held_garbage: AtomicU64,
 }
 
 impl DiskUsageTracker {
@@ -267,6 +269,14 @@ impl DiskUsageTracker {
     /// memtable or level 0, yet they keep the store from being idle.
     pub(crate) fn is_starved(&self) -> bool {
         self.is_starved.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn held_garbage_bytes(&self) -> u64 {
+        self.held_garbage.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_held_garbage_bytes(&self, bytes: u64) {
+        self.held_garbage.store(bytes, Ordering::Release);
     }
 
     pub(super) fn set_starved(&self, is_starved: bool) {

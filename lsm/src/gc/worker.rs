@@ -8,8 +8,8 @@ use std::time::Duration;
 use kv_vfs::{Clock, Latch, Patience, Space, Step, Worker, WorkerHandle, is_bad_sector, planted_bug};
 
 use super::decide::{
-    Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits, decide,
-    priority,
+    Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits,
+    collectable_bytes, decide, has_enough_garbage, priority,
 };
 use super::disk_usage::{
     DiskUsage, options_for_size, options_for_urgency, options_when_idle, unflushed_bytes,
@@ -521,21 +521,37 @@ impl StoreInner {
             ),
             usage,
         };
-        let candidates: Vec<Candidate> = files.into_iter().map(candidate).collect();
+        let mut candidates: Vec<Candidate> = files.into_iter().map(candidate).collect();
         drop(file_ages);
         let limits = limits(&candidates, &tree.options, space);
         let local: Vec<&Candidate> = candidates.iter().filter(|file| !is_cold(&file.usage)).collect();
         let options =
             options_for_size(&tree.options.gc, local.iter().map(|file| file.usage.live_bytes).sum(), space);
-        let disk_usage = DiskUsage::of(local, &options, &limits);
+        let pin = tree.view().pin.clone();
+        let is_held = |file: &Candidate| !pin.holds().owners_of(&file.usage.segments).is_empty();
+        let held = local.iter().filter(|file| is_held(file));
+        let held_garbage = held.map(|file| collectable_bytes(file, &options, &limits)).sum();
+        gc_state.usage_tracker.set_held_garbage_bytes(held_garbage);
+        let mut disk_usage = DiskUsage::of(local, &options, &limits);
+        // Otherwise writes would be throttled for garbage that GC leaves alone.
+        disk_usage.collectable_bytes -= held_garbage;
         let disk_usage = self.complete_disk_usage(disk_usage, &candidates);
         // The urgency, from 0 to 1, sets age and rate of normal GC. `within` decides on urgent mode.
         let mut options = options_for_urgency(&options, disk_usage.urgency(&options));
         if self.is_idle() {
             options = options_when_idle(&options, &disk_usage);
         }
-        let report = GcReport::within(candidates, &options, limits, at_least);
-        let pin = tree.view().pin.clone();
+        // Held files with little garbage get no obstacle, which would also keep them from moving to the object store.
+        let priority = if at_least == Priority::Normal { priority(&options, &limits) } else { at_least };
+        for file in &mut candidates {
+            if file.obstacle.is_none()
+                && has_enough_garbage(file, &options, priority, &limits)
+                && is_held(file)
+            {
+                file.obstacle = Some(IneligibleReason::Claimed);
+            }
+        }
+        let report = GcReport::within(candidates, &options, limits, priority);
         let held = match planted_bug::is("files that are still read are not reported") {
             true => Vec::new(),
             false => gc_state.obsolete_files.files(&pin),

@@ -18,7 +18,9 @@ mod contents;
 mod deletion;
 pub(crate) mod disk_map;
 pub(crate) mod entry;
+mod files_export;
 mod flush;
+pub(crate) mod holds;
 mod import;
 pub(crate) mod join;
 pub(crate) mod key_spaces;
@@ -69,10 +71,10 @@ use crate::store::tree::Applier;
 pub use change_list::StoredChange;
 pub use changes::ChangeListStats;
 pub(crate) use changes::stopped_at;
-pub use checkpoint::{ExportedFile, FilesExport};
 pub use contents::RangeHash;
 pub use disk_map::{Census, DiskMap, DiskPart, DiskParts, FileParts};
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};
+pub use files_export::{ExportedFile, FilesExport};
 pub use import::StateImport;
 pub use log_garbage::LogGarbage;
 pub(crate) use manifest::{decode_membership, segment_input};
@@ -123,7 +125,7 @@ pub(crate) struct StoreInner {
     ///
     /// Lock order: after `applier`, before the locks inside `tree` and `manifest`. A thread that holds it
     /// never waits for a worker.
-    pub file_set_lock: Mutex<()>,
+    pub file_set_lock: Arc<Mutex<()>>,
     pub gc_state: Arc<GcState>,
     pub cold: ColdState,
     /// Latches of callers that wait for a change of memtables or tables.

@@ -165,7 +165,7 @@ impl Store {
             log,
             clock: environment.clock.clone(),
             applier: Mutex::new(applier),
-            file_set_lock: Mutex::new(()),
+            file_set_lock: Arc::default(),
             gc_state: Arc::default(),
             cold,
             waiters: Mutex::default(),

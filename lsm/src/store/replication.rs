@@ -7,7 +7,10 @@ use kv_vlog::{Codec, Expiry, LogTime, Position, StoredValue, Vlog};
 use parking_lot::Mutex;
 
 use super::Store;
+use super::holds::SegmentHold;
+use super::manifest::SharedManifest;
 use super::view::{Pin, PinOwner, TreeView};
+use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::gc::repairs::Repairs;
 use crate::key::Seq;
@@ -113,9 +116,13 @@ pub struct StateExport {
     pub(super) read_ahead: Mutex<Option<ColdReadAhead>>,
     pub(super) prefetcher: Arc<ValuePrefetcher>,
     pub(super) view: Arc<TreeView>,
-    _pin: Pin,
-    pub(super) log: Arc<Vlog>,
-    pub(super) repairs: Arc<Repairs>,
+    /// Keeps all segment files, unless there is a hold.
+    pin: Pin,
+    pub(crate) hold: Option<SegmentHold>,
+    file_set_lock: Arc<Mutex<()>>,
+    pub(crate) manifest: Arc<SharedManifest>,
+    pub(crate) log: Arc<Vlog>,
+    pub(crate) repairs: Arc<Repairs>,
     at: Option<Position>,
     time: LogTime,
     membership: Option<(Position, Bytes)>,
@@ -135,7 +142,10 @@ impl Store {
         StateExport {
             read_ahead: Mutex::default(),
             prefetcher: self.prefetcher.clone(),
-            _pin: view.pin.registered_for(PinOwner::Export),
+            pin: view.pin.registered_for(PinOwner::Export),
+            hold: None,
+            file_set_lock: self.shared.file_set_lock.clone(),
+            manifest: self.shared.manifest.clone(),
             view,
             log: self.shared.log.clone(),
             repairs: self.shared.gc_state.repairs.clone(),
@@ -150,6 +160,29 @@ impl Store {
 }
 
 impl StateExport {
+    /// Keeps only the segment files that exist now, so that the store can free later ones during a long read. Takes time for
+    /// each segment.
+    ///
+    /// # Errors
+    /// The log has failed.
+    pub fn hold_files(&mut self) -> Result<(), StoreError> {
+        if self.hold.is_some() {
+            return Ok(());
+        }
+        // An entry can be applied before the manifest names its segment.
+        self.log.wait_durable()?;
+        // Each segment is in the manifest or has a deletion, except while it is being dropped.
+        let file_set = self.file_set_lock.lock();
+        let mut segments: Vec<u64> =
+            self.manifest.with_state(|state| state.segments.keys().copied().collect());
+        segments.extend(self.pin.deletions().flat_map(|deletion| deletion.segments()));
+        self.hold = Some(SegmentHold::new(&self.pin, PinOwner::Export, segments));
+        drop(file_set);
+        self.pin = Pin::default();
+        self.view = Arc::new(TreeView { pin: Pin::default(), ..TreeView::clone(&self.view) });
+        Ok(())
+    }
+
     /// Returns the last entry that the state includes; `None`: no entry was ever applied.
     #[must_use]
     pub fn at(&self) -> Option<Position> {

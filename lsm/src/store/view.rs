@@ -7,7 +7,8 @@
 //! its pin, and of all earlier pins, has ended.
 //!
 //! Owners that keep a pin for long register their kind ([`PinOwner`]), so that reports can say why a file still
-//! exists. A download keeps no pin, but only the files of its value ([`crate::HeldValue`]).
+//! exists. A download keeps no pin, but only the files of its value ([`crate::HeldValue`]). Backups and transfers exchange
+//! their pin for a hold (`holds.rs`).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,6 +22,7 @@ use kv_manifest::{KeySpaces, TableMeta};
 use kv_vlog::{FileUsers, LogTime, Position, Vlog};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::holds::SegmentHolds;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
 use crate::extras::StoredVersion;
@@ -272,8 +274,10 @@ struct PinLink {
     number: u64,
     /// Shared by all pins of the chain.
     owners: OwnerCounts,
-    /// Set once: the next pin, and the deletions that happen when this pin is dropped.
-    after: OnceLock<(Vec<PendingDeletion>, Pin)>,
+    /// Shared by all pins of the chain, too.
+    holds: Arc<SegmentHolds>,
+    /// Set once: the next pin, and the deletions that wait for this pin.
+    after: OnceLock<(Vec<Arc<PendingDeletion>>, Pin)>,
 }
 
 /// Locations of values that the manifest no longer names. When a `PendingDeletion` is dropped, it releases
@@ -345,7 +349,9 @@ impl ObsoleteFiles {
             file: *file,
             segments: segments.clone(),
             bytes: *bytes,
-            by: pin.map(|pin| any_pin.owners_up_to(pin)).unwrap_or_default(),
+            by: pin
+                .map(|pin| any_pin.owners_up_to(pin, any_pin.holds().owners_of(segments)))
+                .unwrap_or_default(),
         };
         files.iter().map(describe).collect()
     }
@@ -404,15 +410,33 @@ impl Pin {
     /// Attaches deletions to this pin, and returns the pin for later views. Must be called only once for each
     /// pin.
     pub(crate) fn attach_deletions(&self, deletions: Vec<PendingDeletion>) -> Pin {
-        let PinLink { number, owners, .. } = &*self.link;
+        let PinLink { number, owners, holds, .. } = &*self.link;
         for deletion in &deletions {
             deletion.set_pin(*number);
         }
-        let link = PinLink { number: number + 1, owners: owners.clone(), after: OnceLock::new() };
+        let deletions: Vec<_> = deletions.into_iter().map(Arc::new).collect();
+        let link = PinLink {
+            number: number + 1,
+            owners: owners.clone(),
+            holds: holds.clone(),
+            after: OnceLock::new(),
+        };
         let next = Pin { link: Arc::new(link), _registration: None };
-        let set = self.link.after.set((deletions, next.clone()));
+        let set = self.link.after.set((deletions.clone(), next.clone()));
         assert!(set.is_ok(), "a pin has only one successor");
+        holds.delay(&deletions);
         next
+    }
+
+    /// Returns the deletions that wait for this pin.
+    pub(crate) fn deletions(&self) -> impl Iterator<Item = &Arc<PendingDeletion>> {
+        let links = std::iter::successors(self.link.after.get(), |(_, next)| next.link.after.get());
+        links.flat_map(|(deletions, _)| deletions)
+    }
+
+    /// Returns the holds of the store.
+    pub(crate) fn holds(&self) -> &Arc<SegmentHolds> {
+        &self.link.holds
     }
 
     /// Returns the same pin, registered for an owner of this kind.
@@ -431,12 +455,13 @@ impl Pin {
 
     /// Returns the owners of this pin and all before it: they would keep a file that became obsolete now.
     pub(crate) fn all_owners(&self) -> Vec<(PinOwner, usize)> {
-        self.owners_up_to(self.link.number)
+        self.owners_up_to(self.link.number, self.holds().owners())
     }
 
-    /// Returns the owners of the pins up to the one with this number.
-    fn owners_up_to(&self, last: u64) -> Vec<(PinOwner, usize)> {
+    /// Returns the owners of the pins up to the one with this number, and these owners of holds.
+    fn owners_up_to(&self, last: u64, of_holds: Vec<PinOwner>) -> Vec<(PinOwner, usize)> {
         let mut counts: BTreeMap<PinOwner, usize> = BTreeMap::new();
+        of_holds.into_iter().for_each(|owner| *counts.entry(owner).or_default() += 1);
         for ((number, owner), count) in &*self.link.owners.lock() {
             if *number <= last {
                 *counts.entry(*owner).or_default() += count;
@@ -468,6 +493,11 @@ impl Drop for PinLink {
 }
 
 impl PendingDeletion {
+    /// Returns the segments that lose a location.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = u64> {
+        self.locations.iter().map(|(segment, _)| *segment)
+    }
+
     /// Records the pin that keeps the file.
     fn set_pin(&self, pin: u64) {
         if let Some(file) = &self.file
@@ -523,16 +553,16 @@ mod tests {
         let second = first.attach_deletions(Vec::new());
         let late = (second.registered_for(PinOwner::Iterator), second.registered_for(PinOwner::Iterator));
         let again = late.0.clone();
-        assert_eq!(second.owners_up_to(0), [(PinOwner::Export, 1)]);
-        assert_eq!(second.owners_up_to(1), [(PinOwner::Iterator, 2), (PinOwner::Export, 1)]);
+        assert_eq!(second.owners_up_to(0, Vec::new()), [(PinOwner::Export, 1)]);
+        assert_eq!(second.owners_up_to(1, Vec::new()), [(PinOwner::Iterator, 2), (PinOwner::Export, 1)]);
         drop(late);
         assert_eq!(
-            second.owners_up_to(1),
+            second.owners_up_to(1, Vec::new()),
             [(PinOwner::Iterator, 1), (PinOwner::Export, 1)],
             "a clone counts as the same owner"
         );
         drop((early, again));
-        assert_eq!(second.owners_up_to(1), []);
+        assert_eq!(second.owners_up_to(1, Vec::new()), []);
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod fire;
 mod foreseen;
 mod full;
 mod held;
+mod holds;
 mod killed;
 mod parts;
 mod readers;

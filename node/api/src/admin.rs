@@ -401,6 +401,9 @@ pub trait Admin {
     /// Like `prefix_usage`, for those of `keys` that the group owns, until its ranges change. Also returns the keys that it
     /// has covered.
     async fn range_usage(prefix: Bytes, keys: SpanSet) -> Result<(PrefixUsage, SpanSet), KvError>;
+    /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running. Nodes of
+    /// commit 7dcde7b8 do not support it.
+    async fn release_backup(backup: u64, before: String) -> Result<(), KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

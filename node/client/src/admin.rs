@@ -480,6 +480,16 @@ impl Admin {
         self.call(request, reply!(ReadBackup)).await
     }
 
+    /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running.
+    ///
+    /// # Errors
+    /// See [`Error`]. Nodes of commit 7dcde7b8 do not support this call.
+    #[doc(hidden)]
+    pub async fn release_backup(&self, backup: u64, before: &str) -> Result<(), Error> {
+        let request = || AdminRequest::ReleaseBackup { backup, before: before.to_owned() };
+        self.call(request, reply!(ReleaseBackup)).await
+    }
+
     /// Releases the files of a backup.
     ///
     /// # Errors

@@ -108,7 +108,7 @@ replies!(AdminResponse, kind_of_error:
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
     CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User
-    ChangeRanges StoreStatus BeginGroupBackup RangeUsage;
+    ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup;
     Self::RemoveUser(Ok(false)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users);

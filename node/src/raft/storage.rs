@@ -311,7 +311,7 @@ async fn wait(durable: oneshot::Receiver<Result<(), VlogError>>) -> io::Result<(
 /// Content of a snapshot: state of a store, not a file.
 pub(crate) enum SnapshotData {
     /// Pinned state of this node, which is read while it is sent.
-    Sent(Arc<StateExport>),
+    Sent(Box<StateExport>),
     /// State of a leader, and the log time of this state. It is stored beside the current state until it is
     /// installed.
     Received(Box<StateImport>, LogTime),
@@ -431,7 +431,7 @@ impl StateMachine {
             last_log_id: export.at().map(log_id),
             last_membership: stored_membership(export.membership())?,
         };
-        Ok(Snapshot { meta, snapshot: SnapshotData::Sent(Arc::new(export)) })
+        Ok(Snapshot { meta, snapshot: SnapshotData::Sent(Box::new(export)) })
     }
 }
 

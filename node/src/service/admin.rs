@@ -232,7 +232,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn backup_files(self, _: Context, backup: u64, after: String) -> Result<Vec<BackupFile>, KvError> {
-        backups::files(&self.0.into(), backup, &after)
+        backups::files(&self.0.into(), backup, after).await
     }
 
     async fn read_backup(
@@ -244,6 +244,10 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         length: u32,
     ) -> Result<BackupPart, KvError> {
         backups::read(&self.0.into(), backup, file, offset, length).await
+    }
+
+    async fn release_backup(self, _: Context, backup: u64, before: String) -> Result<(), KvError> {
+        backups::release(&self.0.into(), backup, before).await
     }
 
     async fn end_backup(self, _: Context, backup: u64) -> Result<(), KvError> {

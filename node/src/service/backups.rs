@@ -25,6 +25,8 @@ const LIMITS: LeaseLimits =
 const READS_MAX: usize = 2;
 /// Maximum number of files in one answer.
 const FILES_MAX: usize = 10_000;
+/// Time after which an answer gets no further files. Each file needs two seeks.
+const PAGE_TIME: Duration = Duration::from_secs(1);
 
 /// Files of backups in progress.
 #[derive(Debug)]
@@ -56,7 +58,7 @@ impl OpenBackups {
         self.open.expire(now);
     }
 
-    /// Ends the backups that keep files which the store no longer needs: otherwise not even deletes would free disk space.
+    /// Ends the backups that keep obsolete files or garbage: otherwise not even deletes would free disk space.
     pub(super) fn give_way(&self, store: &Store) {
         self.open.end_if(|files| {
             let bytes = files.obsolete_bytes(store);
@@ -105,10 +107,30 @@ pub(super) async fn begin(call: ClientCall) -> Result<PinnedBackup, KvError> {
 }
 
 /// Returns the files whose names follow `after`.
-pub(super) fn files(call: &ClientCall, backup: u64, after: &str) -> Result<Vec<BackupFile>, KvError> {
-    let files = call.backups.get(backup, &call.memory)?.files_after(after, FILES_MAX);
-    let file = |ExportedFile { name, bytes, identity, .. }| BackupFile { name, bytes, identity };
-    Ok(files.into_iter().map(file).collect())
+pub(super) async fn files(call: &ClientCall, backup: u64, after: String) -> Result<Vec<BackupFile>, KvError> {
+    let files = call.backups.get(backup, &call.memory)?;
+    call.blocking(move |_| {
+        let (mut page, began) = (Vec::<BackupFile>::new(), Instant::now());
+        while page.len() < FILES_MAX
+            && (page.is_empty() || began.elapsed() < PAGE_TIME)
+            && let Some(next) = files.files_after(page.last().map_or(&after, |last| &last.name), 1).pop()
+        {
+            let ExportedFile { name, bytes, identity } = next;
+            page.push(BackupFile { name, bytes, identity });
+        }
+        Ok(page)
+    })
+    .await
+}
+
+/// Releases the files whose names precede `before`, which may delete them.
+pub(super) async fn release(call: &ClientCall, backup: u64, before: String) -> Result<(), KvError> {
+    let files = call.backups.get(backup, &call.memory)?;
+    call.blocking(move |_| {
+        files.release_before(&before);
+        Ok(())
+    })
+    .await
 }
 
 /// Reads a part of a file.

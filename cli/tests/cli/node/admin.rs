@@ -256,6 +256,11 @@ impl Admin for Services {
         Ok(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })
     }
 
+    async fn release_backup(self, _: Context, _: u64, before: String) -> Result<(), KvError> {
+        self.0.lock().unwrap().backup.clone().unwrap().release_before(&before);
+        Ok(())
+    }
+
     async fn end_backup(self, _: Context, _: u64) -> Result<(), KvError> {
         self.0.lock().unwrap().backups.1 += 1;
         Ok(())

@@ -464,6 +464,10 @@ impl Admin for Fake {
         Ok(BackupPart { bytes: Bytes::new(), checksum: 0 })
     }
 
+    async fn release_backup(self, _: Context, _: u64, before: String) -> Result<(), KvError> {
+        self.begin("release_backup", before.as_bytes()).await
+    }
+
     async fn end_backup(self, _: Context, backup: u64) -> Result<(), KvError> {
         self.begin("end_backup", backup.to_string().as_bytes()).await
     }

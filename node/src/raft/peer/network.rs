@@ -249,7 +249,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let has_entries = true;
         let ended = tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = send_snapshot(&self.snapshots, head, export) => match sent {
+            sent = send_snapshot(&self.snapshots, head, *export) => match sent {
                 Ok(answered) => {
                     log_hold.keep_until_caught_up();
                     self.leader.contact.record_accepted(has_entries);

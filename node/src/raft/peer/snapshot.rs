@@ -77,10 +77,12 @@ pub(super) struct TransferTarget {
 pub(super) async fn send_snapshot(
     target: &TransferTarget,
     head: SnapshotHead,
-    export: Arc<StateExport>,
+    mut export: StateExport,
 ) -> Result<WireVote, CallError> {
     let (connection, total) = (&target.connection, export.bytes());
     connection.call(PAGE_DEADLINE, peer_call!(space_for_snapshot(total))).await?;
+    let holding = blocking(move || export.hold_files().map(|()| Arc::new(export)));
+    let export = holding.await.map_err(CallError::Declined)?;
     // Damage shows in a page, where it is repaired.
     let counting = export.clone();
     let total =

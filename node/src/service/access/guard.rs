@@ -27,7 +27,7 @@ use crate::service::shared::Shared;
 const LOGGED_BYTES_MAX: usize = 500;
 
 /// Requests that copy a backup. Each backup needs many of them, and its `Admin.begin_backup` is logged.
-const NOT_LOGGED: [&str; 2] = ["Admin.backup_files", "Admin.read_backup"];
+const NOT_LOGGED: [&str; 3] = ["Admin.backup_files", "Admin.read_backup", "Admin.release_backup"];
 
 /// List in which a token was looked up, and its user there.
 type FoundUser = (Arc<Users>, Option<Arc<User>>);

@@ -191,6 +191,7 @@ methods! {
         ChangeRanges { } needs Admin, Keys::All, "all keys";
         StoreStatus { } needs Read, Keys::None, "";
         BeginGroupBackup { } needs Admin, Keys::All, "all keys";
+        ReleaseBackup { } needs Admin, Keys::All, "all keys";
         RangeUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
     }
 }

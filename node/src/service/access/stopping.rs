@@ -71,8 +71,13 @@ impl Continues for KvRequest {
 
 impl Continues for AdminRequest {
     fn end(&self) -> Option<KvError> {
-        let continues =
-            matches!(self, Self::BackupFiles { .. } | Self::ReadBackup { .. } | Self::EndBackup { .. });
+        let continues = matches!(
+            self,
+            Self::BackupFiles { .. }
+                | Self::ReadBackup { .. }
+                | Self::ReleaseBackup { .. }
+                | Self::EndBackup { .. }
+        );
         let why = "the node is stopping, and has released the files of this backup: run the command again, and it \
                    continues";
         continues.then(|| KvError::Failed(why.into()))

@@ -373,6 +373,7 @@ impl AnyCall for AdminRequest {
             22 | 36 => {
                 Self::ReadBackup { backup, file: file(p), offset: p.small(8).into(), length: p.small(20) }
             }
+            23 if p.one_in(2) => Self::ReleaseBackup { backup, before: file(p) },
             23 => Self::EndBackup { backup: if p.one_in(2) { backup } else { p.extreme() } },
             24 => Self::Notices {},
             25 => Self::KeptData {},

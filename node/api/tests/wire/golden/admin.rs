@@ -67,6 +67,10 @@ fn backups() -> Vec<Sample> {
         request_of("files of a backup", &AdminRequest::BackupFiles { backup, after: file.clone() }),
         request_of("read a backup", &AdminRequest::ReadBackup { backup, file, offset: 70_000, length: 5 }),
         request_of("end a backup", &AdminRequest::EndBackup { backup }),
+        request_of(
+            "release files of a backup",
+            &AdminRequest::ReleaseBackup { backup, before: "7.seg".into() },
+        ),
     ]
 }
 
@@ -165,6 +169,7 @@ fn replies() -> Vec<Sample> {
         reply_of("files of a backup", &AdminResponse::BackupFiles(Ok(vec![file]))),
         reply_of("read a backup", &AdminResponse::ReadBackup(Ok(part))),
         reply_of("end a backup", &AdminResponse::EndBackup(Ok(()))),
+        reply_of("release files of a backup", &AdminResponse::ReleaseBackup(Ok(()))),
         reply_of("notices", &AdminResponse::Notices(Ok(vec![notice]))),
         reply_of("kept data", &AdminResponse::KeptData(Ok(vec![kept]))),
         reply_of("scrub", &AdminResponse::Scrub(Ok(scrubbed))),
