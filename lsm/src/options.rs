@@ -143,7 +143,8 @@ pub struct Options {
     /// Size of a level divided by the size of the level above it. Recorded in the directory; see
     /// `accept_level_options`. Default 10.
     pub level_multiplier: u64,
-    /// Length in bytes at which compaction ends an output table. Default 64 MiB.
+    /// Length in bytes at which compaction ends an output table. In a level that mostly points to values, it is 1/32 of the
+    /// level's tables if that is more. Default 64 MiB.
     pub table_bytes: u64,
     /// Uncompressed length in bytes at which a data block ends. Values below 64 count as 64. Default 4 KiB.
     pub block_bytes: usize,

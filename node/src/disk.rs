@@ -124,10 +124,7 @@ impl DiskGuard {
 
     /// Measures the free disk space, and refills the reserve file if there is enough.
     pub fn measure(&self, store: &Store) {
-        let cold = store.cold_status();
-        self.0
-            .can_move_files
-            .store(cold.is_enabled && !cold.is_paused && cold.failure.is_none(), Ordering::Relaxed);
+        self.0.can_move_files.store(store.cold_accepts_files(), Ordering::Relaxed);
         match store.disk_space() {
             Ok(mut space) => {
                 // Queued log entries will use some of the free space.
@@ -137,10 +134,10 @@ impl DiskGuard {
                 self.0.urgent_bytes.store(store.urgent_free_bytes().unwrap_or(0), Ordering::Relaxed);
                 self.update(space);
                 // The report takes time for each file, so only a disk that runs low asks for it.
-                let is_needed = cold.is_enabled && self.gives_up(Keeps::PastRevisions);
+                let is_needed = store.options().cold.objects.is_some() && self.gives_up(Keeps::PastRevisions);
                 let verdicts = is_needed.then(|| store.cold_report().ok()).flatten();
                 *self.0.why_no_file_moves.lock() =
-                    verdicts.and_then(|verdicts| why_no_file_moves(&cold, &verdicts));
+                    verdicts.and_then(|verdicts| why_no_file_moves(&store.cold_status(), &verdicts));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot read the free disk space; the last known value stays \

@@ -32,6 +32,11 @@ use crate::write::queue::LogShared;
 const WINDOW_BYTES: u64 = 64 << 10;
 /// Length of one read, in bytes, if the requested values are far apart. Most headers and keys fit in it.
 const HEAD_BYTES: u64 = 512;
+/// Length in bytes from which a read of several whole values takes no further one.
+const SPAN_BYTES: u32 = 4 << 20;
+/// Maximum distance between the starts of two values that one read gets, in bytes. A hard disk reads so much in the time
+/// of a seek.
+const DISTANCE_MAX: u32 = 1 << 20;
 
 /// Header of a value record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +105,50 @@ impl ValueReader {
     /// Reads and verifies the value record at `offset`, which must have `length` bytes.
     pub fn value(&self, offset: u32, length: u32) -> Result<ValueRecord, VlogError> {
         self.file.read_record(offset, length)
+    }
+
+    /// Reads and verifies the value record at `offset`. The caller will ask for the `later` offsets next, which ascend. So
+    /// one read gets all of them that are near, and ends where the next read begins.
+    #[doc(hidden)]
+    pub fn value_before(
+        &mut self,
+        offset: u32,
+        later: impl Iterator<Item = u32>,
+    ) -> Result<ValueRecord, VlogError> {
+        let mut later = later.peekable();
+        let is_last = later.peek().is_none();
+        if self.record_in_window(offset).is_none() {
+            let mut end = offset;
+            while end - offset < SPAN_BYTES
+                && let Some(next) = later.next_if(|next| next.wrapping_sub(end) <= DISTANCE_MAX)
+            {
+                end = next;
+            }
+            if end > offset {
+                self.window = match self.file.read(offset.into(), (end - offset) as usize) {
+                    // The unreadable bytes may belong to another value.
+                    Err(error) if error.is_lost() => Bytes::new(),
+                    read => read?,
+                };
+                self.window_at = offset.into();
+            }
+        }
+        let record = match self.record_in_window(offset) {
+            Some(bytes) => self.file.parse_record(&bytes, offset),
+            None => self.head(offset).and_then(|head| self.value(offset, head.length)),
+        };
+        if is_last {
+            self.window = Bytes::new();
+        }
+        record
+    }
+
+    /// Returns the bytes of the record at `offset` if the last read has all of them, and its header is valid.
+    fn record_in_window(&self, offset: u32) -> Option<Bytes> {
+        let start = usize::try_from(u64::from(offset).checked_sub(self.window_at)?).ok()?;
+        let rest = self.window.get(start..)?;
+        let (header, _key) = OpHeader::decode(rest).ok()?;
+        Some(self.window.slice_ref(rest.get(..usize::try_from(header.record_bytes()).ok()?)?))
     }
 
     /// Returns `len` bytes from offset `at`. Reads the file only if the last read does not have them.

@@ -207,6 +207,11 @@ impl ColdFiles {
         self.files.lock().insert(number, Arc::new(file));
     }
 
+    /// Returns the disk usage of the cache, in bytes.
+    pub(crate) fn cache_bytes(&self) -> u64 {
+        self.cache.bytes()
+    }
+
     /// Makes reads write no files.
     pub(crate) fn forbid_cache(&self) {
         self.cache.free_bytes_min.store(u64::MAX, Ordering::Relaxed);

@@ -171,6 +171,14 @@ impl Store {
         self.shared.cold.can_free_space.load(Ordering::Acquire)
     }
 
+    /// Returns true if there is an object store, files may move to it, and it is not known to fail. Takes constant time.
+    #[must_use]
+    pub fn cold_accepts_files(&self) -> bool {
+        let cold = &self.shared.cold;
+        let failures = [&cold.files.read_failure, &cold.move_failure, &cold.tidy_failure];
+        cold.is_on() && failures.iter().all(|slot| slot.get().is_none())
+    }
+
     /// Returns the state of the cold files. Uses neither the disk nor the object store.
     #[must_use]
     pub fn cold_status(&self) -> ColdStats {

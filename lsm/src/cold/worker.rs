@@ -28,6 +28,8 @@ use crate::store::progress::WorkProgress;
 
 /// Bytes that one step of a GC job copies.
 const COLLECT_STEP_BYTES: u64 = 1 << 20;
+/// Time between two searches for work, for each file. A change of tables or a purge ends it early.
+const PAUSE_PER_FILE: Duration = Duration::from_millis(1);
 /// Delay after the first failed job. It doubles with each further one.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 /// Longest delay after a failed job, and the delay after a failed round or probe.
@@ -163,7 +165,8 @@ impl ColdWorker {
             let until_tidy = self.tidy_at.saturating_sub(now);
             let until_probe = cold.files.read_failure.get().map_or(Duration::MAX, |_| RETRY_DELAY_MAX);
             let until_move = to_move.map_or(Duration::MAX, |_| self.move_at.saturating_sub(now));
-            return Ok(Step::After(options.gc.interval.min(until_tidy).min(until_probe).min(until_move)));
+            let interval = options.gc.interval.max(PAUSE_PER_FILE * verdicts.len() as u32);
+            return Ok(Step::After(interval.min(until_tidy).min(until_probe).min(until_move)));
         }
         Ok(Step::More)
     }

@@ -299,6 +299,14 @@ impl PickOptions {
         self.table_bytes.saturating_mul(self.level_multiplier)
     }
 
+    /// Returns the length at which a new table ends, in a level whose tables have so many bytes, and point to so many bytes
+    /// of values. With random keys, the manifest has an entry for each pair of table and segment. So the number of such
+    /// tables must not grow with the store.
+    pub(crate) fn table_bytes_in(&self, level_bytes: u64, value_bytes: u64) -> u64 {
+        let mostly_points = value_bytes / 4 >= level_bytes;
+        self.table_bytes.max(if mostly_points { level_bytes / 32 } else { 0 })
+    }
+
     /// Returns the limit for the total size of the inputs, in bytes, if a merge includes more tables of the upper
     /// level than it must.
     pub(super) fn expand_bytes_max(&self) -> u64 {

@@ -14,7 +14,9 @@ use kv_vlog::{LogTime, Position};
 
 use super::damage::RequestedRepair;
 use super::hidden::MergeDeadline;
-use super::input::{KeyRange, ManualCompaction, PickOptions, PickerInput, RangeSet, Reservation, TableState};
+use super::input::{
+    KeyRange, ManualCompaction, PickOptions, PickerInput, RangeSet, Reservation, TableState, value_bytes,
+};
 use super::jobs::{CompactionJob, CompactionStats, JobTable, ManualCompactionWaiter};
 use super::merge::{Horizon, Subcompaction, SubcompactionSpec, split};
 use super::outputs::{Grandparent, OutputTables};
@@ -388,6 +390,9 @@ fn specs(
     let grandparents = picker_input
         .overlapping(reservation.to + 1, &reservation.range)
         .map(|table| Grandparent { largest: table.meta.largest.clone(), bytes: table.meta.bytes });
+    let in_level = || picker_input.level(reservation.to).iter().map(|table| table.meta);
+    let table_bytes =
+        options.table_bytes_in(in_level().map(|table| table.bytes).sum(), in_level().map(value_bytes).sum());
     let whole = SubcompactionSpec {
         inputs: Vec::new(),
         from: None,
@@ -395,7 +400,7 @@ fn specs(
         horizon: horizon.clone(),
         older: older(picker_input, reservation),
         // A merge within level 0 writes one table: with several, the number of tables might not decrease.
-        table_bytes: if reservation.to == 0 { u64::MAX } else { options.table_bytes },
+        table_bytes: if reservation.to == 0 { u64::MAX } else { table_bytes },
         grandparents: if reservation.to == 0 { Vec::new() } else { grandparents.collect() },
         grandparent_bytes_max: options.grandparent_bytes_max(),
         cause: format!("compact L{}->L{}", reservation.from, reservation.to),

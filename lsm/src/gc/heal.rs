@@ -156,7 +156,7 @@ impl Store {
         }
         let view = self.shared.tree.view();
         let points_to_file =
-            |table: &&Arc<Table>| table.meta.refs.iter().any(|refs| segments.contains(&refs.segment));
+            |table: &&Arc<Table>| self.shared.manifest.may_point_to(table.meta.id, &segments);
         let Some(range) = KeyRange::hull(view.tables.iter().filter(points_to_file).map(|table| &table.meta))
         else {
             return Err(error);

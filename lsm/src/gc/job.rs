@@ -2,17 +2,19 @@
 //! in the manifest.
 //!
 //! ```text
-//! find live references in all tables -> copy values in key order -> write remap (old to new location)
+//! find live references in all tables -> copy values (short ones in key order) -> write remap (old to new location)
 //!     -> sync file and directory -> check newer tables -> one change-set -> redirect reads
 //!     -> delete old files after their last read
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use kv_manifest::{Edit, ManifestState, names};
 use kv_vfs::{Yielder, planted_bug};
+use kv_vlog::format::OP_HEADER_BYTES;
 use kv_vlog::{
     Codec, RemapEntry, SegmentCatalog, SegmentIdentity, SegmentSummary, ValueReader, ValueRecord,
     ValueSegmentWriter,
@@ -33,6 +35,9 @@ use crate::store::view::{Levels, ObsoleteFile, PendingDeletion, Pin, PinOwner};
 const KEYS_BYTES_MAX: usize = 64 << 20;
 /// Bytes of a key that are always compared.
 const KEY_BYTES_MIN: usize = 16;
+/// Values that are longer on average, in bytes, are copied in the order of their files. Scans read them one by one anyway,
+/// and key order would cost a seek for each.
+const SORTED_VALUE_BYTES_MAX: u64 = 16 << 10;
 
 /// A GC job in progress. It changes nothing before [`GcJob::finish`]. If it is dropped earlier, it deletes
 /// the new file.
@@ -95,7 +100,8 @@ struct ValueLocation {
 #[derive(Clone, Copy)]
 struct ValueToMove {
     location: ValueLocation,
-    length: u32,
+    /// Length of the record; `None` unless its header was read to sort it.
+    length: Option<NonZeroU32>,
     /// Offset in the new file.
     to: u32,
     /// Offset of its key in `GcJob::keys`.
@@ -107,7 +113,7 @@ struct ValueToMove {
 enum JobPhase {
     /// Reads headers and keys, in the order of the files. Holds the number of the next value.
     Heads(usize),
-    /// Copies values, in the order of their keys. Holds the number of the next value.
+    /// Copies values. Holds the number of the next value.
     Copy(usize),
     Copied,
 }
@@ -135,9 +141,9 @@ impl GcJob {
             victims.push(Victim { file, bytes, segments, reader });
         }
         let segments = victims.iter().flat_map(|victim| victim.segments.iter().copied()).collect();
-        let live_references = LiveReferences::of(&tables, &segments)?;
+        let live_references = LiveReferences::of(shared, &tables, segments)?;
         let parts = shared.manifest.parts.last();
-        let live_bytes = shared
+        let live_bytes: u64 = shared
             .manifest
             .with_state(|state| files.iter().map(|file| parts.live_bytes_in(state, *file)).sum());
         let mut job = Self {
@@ -157,6 +163,9 @@ impl GcJob {
             progress: shared.begin_work("garbage collection", live_bytes),
         };
         job.locate()?;
+        if live_bytes.checked_div(job.values.len() as u64).is_some_and(|mean| mean > SORTED_VALUE_BYTES_MAX) {
+            job.phase = JobPhase::Copy(0);
+        }
         Ok(job)
     }
 
@@ -186,7 +195,7 @@ impl GcJob {
             self.located_references.iter().map(|reference| reference.location).collect();
         locations.sort_unstable();
         locations.dedup();
-        let value = |location| ValueToMove { location, length: 0, to: 0, key_at: 0, key_bytes: 0 };
+        let value = |location| ValueToMove { location, length: None, to: 0, key_at: 0, key_bytes: 0 };
         self.values = locations.into_iter().map(value).collect();
         Ok(())
     }
@@ -219,7 +228,7 @@ impl GcJob {
                 }
             };
             let key = key.get(..key_bytes_max).unwrap_or(&key);
-            value.length = length;
+            value.length = NonZeroU32::new(length);
             value.key_at = self.keys.len() as u32;
             value.key_bytes = key.len() as u32;
             self.keys.extend_from_slice(key);
@@ -240,14 +249,15 @@ impl GcJob {
     fn copy(&mut self, next: usize, bytes: u64) -> Result<(), StoreError> {
         let (mut at, mut copied, mut yielder) = (next, 0u64, Yielder::default());
         while copied < bytes
-            && let Some(value) = self.values.get(at).copied()
+            && let Some(record) = self.read_value(at)?
         {
-            let to = self.copy_one(&value)?;
+            let length = OP_HEADER_BYTES as usize + record.key.len() + record.value.stored_bytes();
+            let to = self.write_value(record)?;
             if let Some(value) = self.values.get_mut(at) {
                 value.to = to;
             }
-            copied += u64::from(value.length);
-            yielder.count(value.length as usize);
+            copied += length as u64;
+            yielder.count(length);
             at += 1;
         }
         self.done.values += (at - next) as u64;
@@ -257,18 +267,29 @@ impl GcJob {
         Ok(())
     }
 
-    fn copy_one(&mut self, value: &ValueToMove) -> Result<u32, StoreError> {
-        let Some(victim) = self.victims.get(value.location.victim as usize) else { return Ok(0) };
-        let mut record = match self.copies.get(&value.location) {
-            Some(copy) => copy.clone(),
-            // This verifies the record: damage must not get into a new file, where it would look like a fresh
-            // write.
+    /// Returns the value with this number; `None` after the last one. Verifies it: damage must not get into a new file,
+    /// where it would look like a fresh write.
+    fn read_value(&mut self, number: usize) -> Result<Option<ValueCopy>, StoreError> {
+        let Some([wanted, later @ ..]) = self.values.get(number..) else { return Ok(None) };
+        if let Some(copy) = self.copies.get(&wanted.location) {
+            return Ok(Some(copy.clone()));
+        }
+        let ValueLocation { victim, at } = wanted.location;
+        let Some(Victim { reader, .. }) = self.victims.get_mut(victim as usize) else {
+            return Err(StoreError::Cancelled("a value is in no file of the job".into()));
+        };
+        let ValueRecord { key, seq, value, .. } = match wanted.length {
+            Some(length) => reader.value(at, length.get())?,
             None => {
-                let ValueRecord { key, seq, value, .. } =
-                    victim.reader.value(value.location.at, value.length)?;
-                ValueCopy { key, seq, value }
+                let in_file = later.iter().take_while(|value| value.location.victim == victim);
+                reader.value_before(at, in_file.map(|value| value.location.at))?
             }
         };
+        Ok(Some(ValueCopy { key, seq, value }))
+    }
+
+    /// Adds a value to the new file, and returns its offset.
+    fn write_value(&mut self, mut record: ValueCopy) -> Result<u32, StoreError> {
         if planted_bug::is("codec of a moved value lost") {
             record.value.codec = Codec::Raw;
         }
@@ -345,7 +366,7 @@ impl GcJob {
     /// Cancels the job if a table points to a value that was not copied. No new pointers into eligible files
     /// should appear. If that is ever wrong, this check prevents the loss of the value.
     fn check_all_copied(&mut self, tables: &Levels) -> Result<(), StoreError> {
-        match self.live_references.find_new(tables)? {
+        match self.live_references.find_new(&self.shared, tables)? {
             None => Ok(()),
             Some((segment, offset)) => Err(StoreError::Cancelled(format!(
                 "a new table points to offset {offset} of segment {segment}, which was not copied"

@@ -15,6 +15,7 @@ pub(crate) mod job;
 pub(crate) mod parts;
 mod references;
 pub(crate) mod repairs;
+mod schedule;
 pub(crate) mod state;
 pub(crate) mod usage;
 pub(crate) mod worker;

@@ -46,6 +46,13 @@ impl PartSum {
         self.repeated.bytes += (references - 1) * u64::from(length);
     }
 
+    fn subtract(&mut self, length: u32, references: u64) {
+        self.distinct.values -= 1;
+        self.distinct.bytes -= u64::from(length);
+        self.repeated.values -= references - 1;
+        self.repeated.bytes -= (references - 1) * u64::from(length);
+    }
+
     /// Returns `all` without the repeated references. If a compaction has removed them since they were counted, the parts
     /// still count.
     fn correct(&self, all: Live) -> Live {
@@ -58,10 +65,12 @@ impl PartSum {
 }
 
 /// References to parts in a set of tables. The default knows none.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct CountedParts {
     segments: BTreeMap<u64, PartSum>,
     all: PartSum,
+    /// Number of changes so far.
+    changes: u64,
 }
 
 impl CountedParts {
@@ -70,18 +79,45 @@ impl CountedParts {
         let read = |id: &u64| {
             read_references(&TableReader::open_without_manifest(vfs, &dir.join(names::table_name(*id)))?)
         };
-        Self::of(state.tables.keys().filter_map(|id| read(id).ok()).flatten())
-    }
-
-    fn of(references: impl Iterator<Item = ((u64, u32, u32), u64)>) -> Self {
-        let mut parts = PartReferences::new();
-        references.for_each(|(part, count)| *parts.entry(part).or_default() += count);
-        let mut counted = Self::default();
-        for ((segment, _, length), references) in parts {
-            counted.segments.entry(segment).or_default().add(length, references);
-            counted.all.add(length, references);
+        let (mut counted, mut merged) = (Self::default(), PartReferences::new());
+        for references in state.tables.keys().filter_map(|id| read(id).ok()) {
+            counted.change(&mut merged, &references, u64::saturating_add);
         }
         counted
+    }
+
+    /// Adds or subtracts the references of a table. `merged` has those of all counted tables.
+    fn change(
+        &mut self,
+        merged: &mut PartReferences,
+        table: &PartReferences,
+        operation: fn(u64, u64) -> u64,
+    ) {
+        self.changes += 1;
+        for (part, count) in table {
+            let (segment, _, length) = *part;
+            let before = merged.remove(part).unwrap_or(0);
+            let after = operation(before, *count);
+            let of_segment = self.segments.entry(segment).or_default();
+            for sum in [&mut *of_segment, &mut self.all] {
+                if before > 0 {
+                    sum.subtract(length, before);
+                }
+                if after > 0 {
+                    sum.add(length, after);
+                }
+            }
+            if after > 0 {
+                merged.insert(*part, after);
+            } else if of_segment.distinct.values == 0 {
+                self.segments.remove(&segment);
+            }
+        }
+    }
+
+    /// Returns a number that differs after each change of the counts.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes
     }
 
     /// Returns the values in a segment that tables point to: never more bytes than a sealed segment has.
@@ -104,13 +140,20 @@ impl CountedParts {
     }
 }
 
-/// Keeps [`CountedParts`] up to date in an open store. Reads each table once, and needs about 50 bytes of memory for each
-/// part that a table points to.
+/// Keeps [`CountedParts`] up to date in an open store. Reads each table once, and needs about 100 bytes of memory for each
+/// part that a table points to. An update takes time for the parts of the changed tables.
 #[derive(Debug, Default)]
 pub(crate) struct PartCounter {
-    /// References of each table. The lock is held during an update.
-    tables: Mutex<BTreeMap<u64, PartReferences>>,
+    /// The lock is held during an update.
+    known: Mutex<KnownReferences>,
     counted: Mutex<Arc<CountedParts>>,
+}
+
+#[derive(Debug, Default)]
+struct KnownReferences {
+    by_table: BTreeMap<u64, PartReferences>,
+    /// Sum over all tables.
+    merged: PartReferences,
 }
 
 impl PartCounter {
@@ -124,29 +167,28 @@ impl PartCounter {
         &self,
         readers: impl Iterator<Item = &'a Arc<TableReader>>,
     ) -> Arc<CountedParts> {
-        let mut tables = self.tables.lock();
-        let (mut gone, mut has_changed) = (std::mem::take(&mut *tables), false);
+        let KnownReferences { by_table, merged } = &mut *self.known.lock();
+        let (mut gone, mut new) = (std::mem::take(by_table), Vec::new());
         for reader in readers {
             let id = reader.identity().table_id;
-            let references = match gone.remove(&id) {
-                Some(known) => known,
+            match gone.remove(&id) {
+                Some(known) => _ = by_table.insert(id, known),
                 None => match read_references(reader) {
-                    Ok(read) => {
-                        has_changed |= !read.is_empty();
-                        read
-                    }
-                    Err(error) if error.is_damage() => PartReferences::new(),
+                    Ok(read) => new.push((id, read)),
+                    Err(error) if error.is_damage() => new.push((id, PartReferences::new())),
                     // The next update tries again.
-                    Err(_) => continue,
+                    Err(_) => {}
                 },
-            };
-            tables.insert(id, references);
+            }
         }
-        if has_changed || gone.values().any(|references| !references.is_empty()) {
-            let counted = CountedParts::of(tables.values().flatten().map(|(part, count)| (*part, *count)));
-            *self.counted.lock() = Arc::new(counted);
+        let added = new.iter().map(|(_, table)| (table, u64::saturating_add as fn(u64, u64) -> u64));
+        let removed = gone.values().map(|table| (table, u64::saturating_sub as _));
+        let mut counted = self.counted.lock();
+        for (table, operation) in added.chain(removed).filter(|(table, _)| !table.is_empty()) {
+            Arc::make_mut(&mut counted).change(merged, table, operation);
         }
-        self.last()
+        by_table.extend(new);
+        counted.clone()
     }
 }
 

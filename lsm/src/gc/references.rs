@@ -1,66 +1,150 @@
 //! Finds the live values of the files of a GC job, by the lists of references in tables.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use kv_vfs::planted_bug;
+
+use super::decide::Candidate;
+use super::usage::{Eligibility, FileUsage};
 use crate::error::StoreError;
+use crate::store::StoreInner;
+use crate::store::manifest::SharedManifest;
 use crate::store::view::{Levels, Table};
+
+/// The cache covers the files with the most garbage: one of so many, but at least this number.
+const CACHED_SHARE: usize = 64;
+/// Maximum number of live values in the files of the cache. Each takes 4 bytes.
+const CACHED_VALUES_MAX: u64 = 4 << 20;
+
+/// Offsets to which one table points, by segment.
+type TableReferences = BTreeMap<u64, Vec<u32>>;
+
+/// References to the files that GC will probably collect next.
+///
+/// With random keys, each table points to each file. Without the cache, each job would read the references of all keys.
+#[derive(Debug, Default)]
+pub(super) struct ReferenceCache {
+    segments: BTreeSet<u64>,
+    /// All references of a table to `segments`, by its number. Tables do not change, so this is never outdated.
+    tables: BTreeMap<u64, TableReferences>,
+}
+
+impl ReferenceCache {
+    /// Makes the cache cover the files of the next job. If it does not yet, it begins anew with these and the next best files.
+    pub(super) fn cover(&mut self, files: &[u64], candidates: &[Candidate]) {
+        let usages = candidates.iter().map(|candidate| &candidate.usage);
+        let complete = usages.filter(|usage| usage.standing == Eligibility::Complete);
+        let (next, mut others): (Vec<&FileUsage>, Vec<_>) =
+            complete.partition(|usage| files.contains(&usage.file));
+        if next.iter().flat_map(|usage| &usage.segments).all(|segment| self.segments.contains(segment)) {
+            return;
+        }
+        let live_share = |usage: &FileUsage| usage.live_bytes as f64 / usage.file_bytes.max(1) as f64;
+        others.sort_by(|a, b| live_share(a).total_cmp(&live_share(b)));
+        let mut values = 0;
+        let best =
+            others.into_iter().take(CACHED_SHARE.max(candidates.len() / CACHED_SHARE)).take_while(|usage| {
+                values += usage.live_values;
+                values <= CACHED_VALUES_MAX
+            });
+        let segments =
+            next.into_iter().chain(best).flat_map(|usage| usage.segments.iter().copied()).collect();
+        *self = Self { segments, tables: BTreeMap::new() };
+    }
+
+    /// Returns the references of a table to these segments.
+    fn references(
+        &mut self,
+        manifest: &SharedManifest,
+        table: &Table,
+        segments: &BTreeSet<u64>,
+    ) -> Result<TableReferences, StoreError> {
+        if !segments.is_subset(&self.segments) {
+            return read_references(manifest, table, segments);
+        }
+        if !self.tables.contains_key(&table.meta.id) {
+            let is_missed = planted_bug::is("cache of references misses a new table")
+                && self.tables.last_key_value().is_some_and(|(newest, _)| table.meta.id > *newest + 8);
+            let none = BTreeSet::new();
+            let read = read_references(manifest, table, if is_missed { &none } else { &self.segments })?;
+            self.tables.insert(table.meta.id, read);
+        }
+        let cached = self.tables.get(&table.meta.id);
+        Ok(segments.iter().filter_map(|segment| Some((*segment, cached?.get(segment)?.clone()))).collect())
+    }
+
+    fn forget_other_tables(&mut self, tables: &Levels) {
+        let current: BTreeSet<u64> = tables.iter().map(|table| table.meta.id).collect();
+        self.tables.retain(|id, _| current.contains(id));
+    }
+}
+
+fn read_references(
+    manifest: &SharedManifest,
+    table: &Table,
+    segments: &BTreeSet<u64>,
+) -> Result<TableReferences, StoreError> {
+    // Most tables of a store with ordered keys have no such references. The manifest shows that without a read.
+    if !manifest.may_point_to(table.meta.id, segments) {
+        return Ok(TableReferences::new());
+    }
+    // If the stored list of references is damaged, this computes it from the versions.
+    let refs = table.reader.refs_or_counted()?.into_iter().filter(|refs| segments.contains(&refs.segment));
+    Ok(refs.map(|refs| (refs.segment, refs.offsets().collect())).collect())
+}
 
 /// References in tables that point to the segments of a GC job.
 #[derive(Debug, Default)]
 pub(super) struct LiveReferences {
-    /// Offsets by segment, ascending and without duplicates. Every segment of the job has an entry.
-    segments: BTreeMap<u64, Vec<u32>>,
-    /// Numbers of the searched tables. `segments` has all their references to the segments of the job.
+    segments: BTreeSet<u64>,
+    /// Offsets by segment, ascending and without duplicates.
+    offsets: BTreeMap<u64, Vec<u32>>,
+    /// Numbers of the searched tables. `offsets` has all their references to the segments of the job.
     tables: BTreeSet<u64>,
 }
 
 impl LiveReferences {
     /// Finds all references in these tables that point to these segments. Needs 4 bytes of memory for each.
-    pub(super) fn of(tables: &Levels, segments: &BTreeSet<u64>) -> Result<Self, StoreError> {
-        let mut found = Self::default();
-        found.segments.extend(segments.iter().map(|segment| (*segment, Vec::new())));
+    pub(super) fn of(
+        store: &StoreInner,
+        tables: &Levels,
+        segments: BTreeSet<u64>,
+    ) -> Result<Self, StoreError> {
+        let mut found = Self { segments, ..Self::default() };
+        store.gc_state.references.lock().forget_other_tables(tables);
         for table in tables.iter() {
             found.tables.insert(table.meta.id);
-            for (segment, offsets) in found.references(table)? {
-                found.segments.entry(segment).or_default().extend(offsets);
+            for (segment, offsets) in found.references(store, table)? {
+                found.offsets.entry(segment).or_default().extend(offsets);
             }
         }
-        for offsets in found.segments.values_mut() {
+        for offsets in found.offsets.values_mut() {
             offsets.sort_unstable();
             offsets.dedup();
         }
         Ok(found)
     }
 
-    /// Returns the references of a table that point to the segments of the job.
-    fn references(&self, table: &Table) -> Result<Vec<(u64, Vec<u32>)>, StoreError> {
-        // Most tables have no such references. The manifest shows that without a read.
-        if !table.meta.refs.iter().any(|refs| self.segments.contains_key(&refs.segment)) {
-            return Ok(Vec::new());
-        }
-        // If the stored list of references is damaged, this computes it from the versions.
-        let refs = table
-            .reader
-            .refs_or_counted()?
-            .into_iter()
-            .filter(|refs| self.segments.contains_key(&refs.segment));
-        Ok(refs.map(|refs| (refs.segment, refs.offsets().collect())).collect())
+    fn references(&self, store: &StoreInner, table: &Table) -> Result<TableReferences, StoreError> {
+        store.gc_state.references.lock().references(&store.manifest, table, &self.segments)
     }
 
     /// Returns all references as pairs of segment and offset.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u64, u32)> + '_ {
-        self.segments.iter().flat_map(|(segment, offsets)| offsets.iter().map(|offset| (*segment, *offset)))
+        self.offsets.iter().flat_map(|(segment, offsets)| offsets.iter().map(|offset| (*segment, *offset)))
     }
 
     /// Returns a reference of these tables that was not found before; `None` if there is none. Skips tables that
     /// were searched before.
-    pub(super) fn find_new(&mut self, tables: &Levels) -> Result<Option<(u64, u32)>, StoreError> {
-        let new: Vec<&Arc<Table>> =
-            tables.iter().filter(|table| !self.tables.contains(&table.meta.id)).collect();
+    pub(super) fn find_new(
+        &mut self,
+        store: &StoreInner,
+        tables: &Levels,
+    ) -> Result<Option<(u64, u32)>, StoreError> {
+        let new: Vec<_> = tables.iter().filter(|table| !self.tables.contains(&table.meta.id)).collect();
         for table in new {
-            for (segment, offsets) in self.references(table)? {
-                let known = self.segments.get(&segment).map(Vec::as_slice).unwrap_or_default();
+            for (segment, offsets) in self.references(store, table)? {
+                let known = self.offsets.get(&segment).map(Vec::as_slice).unwrap_or_default();
                 if let Some(offset) = offsets.iter().find(|offset| known.binary_search(offset).is_err()) {
                     return Ok(Some((segment, *offset)));
                 }

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::decide::IneligibleReason;
 use super::disk_usage::DiskUsageTracker;
+use super::references::ReferenceCache;
 use super::repairs::Repairs;
 use super::usage::FileUsage;
 use crate::error::StoreError;
@@ -28,6 +29,8 @@ pub(crate) struct GcState {
     /// Files that could not be read, and why.
     pub(super) damaged: Mutex<BTreeMap<u64, String>>,
     pub(super) file_ages: Mutex<FileAges>,
+    /// Lock order: after `StoreInner::file_set_lock`, before the manifest.
+    pub(super) references: Mutex<ReferenceCache>,
     pub(crate) usage_tracker: DiskUsageTracker,
     pub(crate) obsolete_files: ObsoleteFiles,
     /// Has one further reference for each [`crate::HeldValue`].

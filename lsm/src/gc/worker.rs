@@ -16,6 +16,7 @@ use super::disk_usage::{
 };
 use super::job::GcJob;
 use super::parts::CountedParts;
+use super::schedule::{PlanInputs, PlanSchedule};
 use super::state::{GcState, GcStats, PointerRewriter};
 use super::usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, file_usage, file_usage_with};
 use crate::cold::access::waiting;
@@ -46,6 +47,7 @@ pub(crate) struct Collector {
     running: Option<RunningJob>,
     /// Files of a job that has found damage. Each is then collected alone, to find the damaged one.
     suspects: BTreeSet<u64>,
+    schedule: PlanSchedule,
 }
 
 struct RunningJob {
@@ -74,6 +76,7 @@ impl Worker for Collector {
         if self.running.is_none() {
             // Statistics need this even if GC is off.
             self.shared.count_parts();
+            self.shared.directory_size.renew_if_due(&self.shared);
         }
         if self.shared.gc_state.paused.load(Ordering::Acquire) {
             // Cancel the running job, so that it keeps no files during the pause. Only its copies are lost.
@@ -81,7 +84,13 @@ impl Worker for Collector {
             self.shared.gc_state.usage_tracker.set_can_free_space(false);
             self.shared.gc_state.usage_tracker.set_starved(false);
             // Files also age during the pause, and reports show their ages.
-            self.update_file_ages();
+            let (inputs, now) = (PlanInputs::of(&self.shared), self.clock.monotonic());
+            if self.schedule.take_turn(inputs, now) {
+                self.update_file_ages();
+                // So that GC plans soon after the pause.
+                let has_waiting_files = true;
+                self.schedule.rest(inputs, now, has_waiting_files);
+            }
             return Step::After(self.shared.tree.options.gc.interval);
         }
         let result = match self.running.take() {
@@ -98,7 +107,14 @@ impl Collector {
         clock: Arc<dyn Clock>,
         flusher: Arc<dyn WorkerHandle>,
     ) -> Self {
-        Self { shared, clock, flusher, running: None, suspects: BTreeSet::new() }
+        Self {
+            shared,
+            clock,
+            flusher,
+            running: None,
+            suspects: BTreeSet::new(),
+            schedule: PlanSchedule::default(),
+        }
     }
 
     /// Purges the log, drops unneeded segments, and begins the next GC job, if one is worthwhile.
@@ -108,8 +124,14 @@ impl Collector {
         if let Some(keep_bytes) = shared.tree.options.log_kept_bytes {
             purge::purge_to_keep(&shared, keep_bytes)?;
         }
+        let (inputs, now) = (PlanInputs::of(&shared), self.clock.monotonic());
+        if !self.schedule.take_turn(inputs, now) {
+            return Ok(Step::After(gc.interval));
+        }
         purge::drop_segments(&shared)?;
         if !gc.automatic {
+            let has_waiting_files = false;
+            self.schedule.rest(inputs, now, has_waiting_files);
             // The disk usage is measured only for automatic GC.
             let disk_usage = None;
             shared.limit_recycled_files(disk_usage)?;
@@ -130,6 +152,7 @@ impl Collector {
         shared.limit_recycled_files(Some(&report.footprint))?;
         // Some files wait for running compactions. Later compactions must not redirect pointers to these files.
         shared.gc_state.reservations.set_awaiting_compaction(report.awaiting_compaction());
+        let has_waiting_files = report.has_waiting_files(&shared);
         let mut decision = report.decision;
         // Urgent GC copies a file to free a few percent of it. A move to the object store frees all of it.
         let gains_little = |plan: &mut Plan| {
@@ -148,8 +171,14 @@ impl Collector {
             self.flusher.wake();
             shared.wake_compactors();
         }
-        let Some(plan) = decision.plan else { return Ok(Step::After(gc.interval)) };
+        let Some(plan) = decision.plan else {
+            if !is_full && shared.urgency() == 0.0 {
+                self.schedule.rest(inputs, now, has_waiting_files);
+            }
+            return Ok(Step::After(gc.interval));
+        };
         usage_tracker.set_collector_idle(false);
+        shared.gc_state.references.lock().cover(&plan.files, &report.candidates);
         let mut files = plan.files;
         if let Some(suspect) = files.iter().copied().find(|file| self.suspects.contains(file)) {
             files = vec![suspect];
@@ -328,6 +357,19 @@ impl GcReport {
         Self { candidates, decision, held: Vec::new(), pins: Vec::new(), snapshots: 0, footprint: disk_usage }
     }
 
+    /// Returns true if a file waits for its age, or for another job. The manifest may not show the end of this wait.
+    fn has_waiting_files(&self, store: &StoreInner) -> bool {
+        self.decision.verdicts.iter().any(|(file, decision)| match decision {
+            FileDecision::TooYoung { .. } | FileDecision::Obstacle(IneligibleReason::AwaitsCompaction) => {
+                true
+            }
+            FileDecision::Obstacle(IneligibleReason::Claimed) => {
+                store.gc_state.reservations.is_reserved(*file)
+            }
+            _ => false,
+        })
+    }
+
     /// Returns the files that would be collected next, but must wait for a running compaction.
     pub(super) fn awaiting_compaction(&self) -> BTreeSet<u64> {
         let awaits_compaction = FileDecision::Obstacle(IneligibleReason::AwaitsCompaction);
@@ -341,7 +383,7 @@ fn limits(candidates: &[Candidate], options: &Options, space: Space) -> SpaceLim
 }
 
 impl Store {
-    /// Collects the files with these numbers. Copies their live values into one new file, in key order, and
+    /// Collects the files with these numbers. Copies their live values into one new file, short ones in key order, and
     /// deletes the old files after their last read.
     ///
     /// # Errors
@@ -396,6 +438,7 @@ impl Store {
                 self.shared.check()?;
                 continue;
             };
+            self.shared.gc_state.references.lock().cover(&plan.files, &report.candidates);
             match self.collect(&plan.files) {
                 Ok(done) => {
                     cancelled = 0;

@@ -22,7 +22,7 @@ use crate::compaction::LEVELS;
 use crate::error::StoreError;
 use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, Seq, value_pointer};
-use crate::parts::PartPointers;
+use crate::parts::{PartPointers, pointers_of};
 use crate::table::{INLINE_BYTES_MAX, TableError, TableSummary, TableWriter};
 
 /// Level of received tables: they have only one version of each key, and no tombstones.
@@ -42,6 +42,10 @@ pub struct StateImport {
     bytes: u64,
     values: ReceivedValues,
     table: Option<TableWriter>,
+    /// Length at which the open table ends.
+    table_bytes: u64,
+    /// Length of the records to which the tables point.
+    pointed_bytes: u64,
     /// Segments that have moved to the object store.
     cold_files: Vec<TransferredFile>,
     tables: Vec<TableSummary>,
@@ -76,6 +80,8 @@ impl Store {
             bytes: 0,
             values: ReceivedValues::new(&self.shared),
             table: None,
+            table_bytes: self.options().table_bytes,
+            pointed_bytes: 0,
             cold_files: Vec::new(),
             tables: Vec::new(),
             joining: None,
@@ -210,9 +216,12 @@ impl StateImport {
         value: &InternalValue,
         extras: &VersionExtras,
     ) -> Result<(), StoreError> {
-        if self.table.as_ref().is_some_and(|table| table.has_reached(self.table_bytes())) {
+        if self.table.as_ref().is_some_and(|table| table.has_reached(self.table_bytes)) {
             self.end_table()?;
+            self.table_bytes = self.next_table_bytes();
         }
+        self.pointed_bytes +=
+            pointers_of(value, extras.parts.as_ref()).map(|at| u64::from(at.length)).sum::<u64>();
         let key = self.last_key.clone();
         Ok(self.open_table()?.add_with_extras(&key, seq, value, extras)?)
     }
@@ -243,8 +252,10 @@ impl StateImport {
         Ok(())
     }
 
-    fn table_bytes(&self) -> u64 {
-        self.shared.tree.options.table_bytes
+    fn next_table_bytes(&self) -> u64 {
+        // The size of the level is unknown. Twice what has arrived gives about 50 tables at 10 TB.
+        let level_bytes: u64 = self.tables.iter().map(|table| table.bytes).sum();
+        self.shared.tree.options.pick_options().table_bytes_in(2 * level_bytes, 2 * self.pointed_bytes)
     }
 
     fn open_table(&mut self) -> Result<&mut TableWriter, StoreError> {

@@ -1,7 +1,7 @@
 //! The manifest, shared by the engine and the log. Records one change-set at a time, allocates file numbers,
 //! and tells the log which change-sets are durable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use kv_manifest::{
     Edit, FileNumberAllocator, LogPosition, Manifest, ManifestDump, ManifestState, SealedInfo, SegmentMeta,
-    dump_manifest, names,
+    TableMeta, dump_manifest, names,
 };
 use kv_vfs::Vfs;
 use kv_vlog::{
@@ -18,6 +18,7 @@ use kv_vlog::{
 };
 use parking_lot::Mutex;
 
+use super::totals::SegmentTotals;
 use crate::error::StoreError;
 use crate::gc::parts::PartCounter;
 use crate::options::Options;
@@ -33,6 +34,8 @@ pub(crate) struct SharedManifest {
     log: OnceLock<Weak<Vlog>>,
     /// Corrects the references in the manifest.
     pub(crate) parts: PartCounter,
+    /// Lock order: after `manifest`.
+    totals: Mutex<SegmentTotals>,
 }
 
 /// Contents of the manifest for a checkpoint.
@@ -60,8 +63,8 @@ pub(crate) enum CopyKind {
 impl SharedManifest {
     pub(crate) fn new(vfs: Arc<dyn Vfs>, dir: &Path, options: Options, manifest: Manifest) -> Self {
         let numbers = manifest.file_numbers();
-        let (log, parts) = Default::default();
-        Self { vfs, dir: dir.into(), options, manifest: Mutex::new(manifest), numbers, log, parts }
+        let (log, parts, totals) = Default::default();
+        Self { vfs, dir: dir.into(), options, manifest: Mutex::new(manifest), numbers, log, parts, totals }
     }
 
     /// Sets the log that is told the number of each durable change-set.
@@ -201,8 +204,31 @@ impl SharedManifest {
 
     /// Part of [`SharedManifest::live_bytes`] that is in cold files.
     pub(crate) fn cold_live_bytes(&self) -> u64 {
+        let has_cold_files = self.with_state(|state| state.cold.files().next().is_some());
+        if has_cold_files { self.totals().cold_live_bytes } else { 0 }
+    }
+
+    /// Returns sums over all segments. Takes time for each segment only after a change.
+    pub(crate) fn totals(&self) -> SegmentTotals {
         let parts = self.parts.last();
-        self.with_state(|state| state.cold.files().map(|(file, _)| parts.live_bytes_in(state, file)).sum())
+        self.with_state(|state| {
+            let mut totals = self.totals.lock();
+            totals.update(state, &parts);
+            totals.clone()
+        })
+    }
+
+    /// Returns false if the table is known to point to none of these segments.
+    pub(crate) fn may_point_to(&self, table: u64, segments: &BTreeSet<u64>) -> bool {
+        self.with_state(|state| {
+            let points_to = |table: &TableMeta, segment| {
+                table.refs.binary_search_by_key(segment, |refs| refs.segment).is_ok()
+            };
+            state
+                .tables
+                .get(&table)
+                .is_none_or(|table| segments.iter().any(|segment| points_to(table, segment)))
+        })
     }
 }
 

@@ -39,6 +39,7 @@ mod replication;
 pub(crate) mod sessions;
 pub(crate) mod stalls;
 mod stats;
+mod totals;
 mod tree;
 mod verify;
 pub(crate) mod view;
@@ -140,6 +141,7 @@ pub(crate) struct StoreInner {
     pub work: progress::WorkList,
     /// Bytes written to the data directory, by kind of file.
     pub written: Arc<FileWriteCounters>,
+    pub directory_size: totals::DirectorySize,
     pub clock_record: ClockRecord,
     /// Deletes large files in steps.
     pub deletion_pacer: Arc<DeletionPacer>,

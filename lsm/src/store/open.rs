@@ -174,6 +174,7 @@ impl Store {
             stalls: StallState::default(),
             counters: Counters::default(),
             written,
+            directory_size: Default::default(),
             clock_record,
             deletion_pacer,
             flushes_out_of_space: OutOfSpaceErrors::default(),

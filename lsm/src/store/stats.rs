@@ -91,7 +91,8 @@ pub struct Stats {
     pub recycled_bytes: u64,
     /// Bytes of obsolete segment files that a reader may still use.
     pub held_bytes: u64,
-    /// Disk usage of the data directory in bytes, preallocated space included.
+    /// Disk usage of the data directory in bytes, preallocated space included. With more than 1,000 segments, files that the
+    /// store does not know may be counted minutes late.
     pub disk_bytes: u64,
     /// Bytes appended to the log and not yet durable.
     pub waiting_bytes: u64,
@@ -195,6 +196,12 @@ impl Store {
         self.shared.manifest.live_bytes()
     }
 
+    /// Returns the part of [`Store::live_bytes`] that is on the disk, and not in cold files.
+    #[must_use]
+    pub fn local_live_bytes(&self) -> u64 {
+        self.shared.manifest.local_live_bytes()
+    }
+
     /// Returns the free disk space.
     ///
     /// # Errors
@@ -216,7 +223,7 @@ impl Store {
         Ok(urgent_bytes(manifest.local_live_bytes(), tree.vfs.space(&tree.dir)?))
     }
 
-    /// Returns the current statistics. Lists the data directory, but reads no file.
+    /// Returns the current statistics. Lists the data directory if it is small, but reads no file.
     ///
     /// # Errors
     /// The data directory cannot be listed.
@@ -224,9 +231,8 @@ impl Store {
         let StoreInner { tree, log, counters, .. } = &*self.shared;
         let view = tree.view();
         let frozen: usize = view.frozen.iter().map(|frozen| frozen.memtable.approximate_bytes()).sum();
-        let (free, segments): (Vec<_>, Vec<_>) =
-            self.shared.segments(&self.shared.manifest.parts.last())?.into_iter().partition(|info| info.free);
-        let files = tree.vfs.list(&tree.dir)?;
+        let (totals, free) = (self.shared.manifest.totals(), log.recycler().files());
+        let open_bytes: u64 = totals.open.iter().filter_map(|segment| log.written(*segment)).sum();
         let (compactions, compactions_running) = {
             let compactions = self.shared.compactions.lock();
             (compactions.stats, compactions.running())
@@ -237,14 +243,14 @@ impl Store {
             memtable_bytes: (view.active.approximate_bytes() + frozen) as u64,
             memtables_waiting: view.frozen.len() as u64,
             unflushed_bytes: tree.unflushed_bytes(),
-            segments: segments.len() as u64,
-            segment_bytes: segments.iter().map(|segment| segment.bytes).sum(),
-            live_bytes: segments.iter().map(|segment| segment.live_bytes).sum(),
-            cold_live_bytes: self.shared.manifest.cold_live_bytes(),
+            segments: totals.segments,
+            segment_bytes: totals.sealed_bytes + open_bytes,
+            live_bytes: totals.live_bytes,
+            cold_live_bytes: totals.cold_live_bytes,
             recycled_files: free.len() as u64,
             recycled_bytes: free.iter().map(|file| file.bytes).sum(),
             held_bytes: self.shared.gc_state.obsolete_files.bytes(),
-            disk_bytes: files.iter().map(|file| file.disk_bytes).sum(),
+            disk_bytes: self.shared.directory_size.bytes(&self.shared)?,
             waiting_bytes: log.unsynced_bytes(),
             snapshots: tree.open_snapshots() as u64,
             written: self.write_stats(),
@@ -426,7 +432,14 @@ impl Store {
     /// Returns the manifest record of each table.
     #[must_use]
     pub fn tables(&self) -> Vec<kv_manifest::TableMeta> {
-        self.shared.tree.view().tables.iter().map(|table| table.meta.clone()).collect()
+        let mut tables: Vec<_> =
+            self.shared.manifest.with_state(|state| state.tables.values().cloned().collect());
+        // Level 0 from the newest table on, the others by key.
+        tables.sort_by(|a, b| match (a.level, b.level) {
+            (0, 0) => (b.seq_max, b.id).cmp(&(a.seq_max, a.id)),
+            _ => (a.level, &a.smallest).cmp(&(b.level, &b.smallest)),
+        });
+        tables
     }
 }
 

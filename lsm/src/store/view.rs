@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_manifest::{KeySpaces, TableMeta};
+use kv_manifest::{KeySpaces, SegmentRef, TableMeta};
 use kv_vlog::{FileUsers, LogTime, Position, Vlog};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -42,6 +42,7 @@ pub(crate) struct TableAge {
 /// A table, with its level. An obsolete table's file is deleted when `reader` is dropped by its last owner.
 #[derive(Debug)]
 pub(crate) struct Table {
+    /// Record in the manifest, but `refs` has only their sum: a large store has millions of them.
     pub meta: TableMeta,
     pub reader: Arc<TableReader>,
     pub age: TableAge,
@@ -50,7 +51,13 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn new(meta: TableMeta, reader: Arc<TableReader>, age: TableAge) -> Self {
+    pub(crate) fn new(mut meta: TableMeta, reader: Arc<TableReader>, age: TableAge) -> Self {
+        let sum = meta.refs.iter().copied().reduce(|sum, refs| SegmentRef {
+            segment: 0,
+            count: sum.count.saturating_add(refs.count),
+            bytes: sum.bytes.saturating_add(refs.bytes),
+        });
+        meta.refs = sum.into_iter().collect();
         Self { meta, reader, age, has_dropped_keys: AtomicBool::new(false) }
     }
 

@@ -215,7 +215,11 @@ impl<'a> Metrics<'a> {
         self.gauge("kvnode_applied_index", "Index of the last applied entry.", applied);
         let help = "Log time of the last applied entry, as a Unix timestamp in seconds.";
         self.gauge("kvnode_log_time_seconds", help, store.log_time().into());
-        self.gauge("kvnode_tables", "Tables of the LSM.", store.tables().len() as u64);
+        self.gauge(
+            "kvnode_tables",
+            "Tables of the LSM.",
+            store.levels().iter().map(|level| level.tables).sum(),
+        );
         let help = "1 while automatic garbage collection is paused, else 0.";
         self.gauge("kvnode_gc_paused", help, store.gc_is_paused().into());
         let waiting = store.log().unsynced_bytes();

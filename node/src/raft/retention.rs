@@ -52,7 +52,7 @@ impl LogLimit {
         let is_disk_low = disk.gives_up(Keeps::LogForMembers);
         let bytes_max = self.retained_bytes.min(if is_disk_low { SPARE_BYTES_MIN } else { u64::MAX });
         // Followers have the entries before `first_needed`. Keep some of them nevertheless.
-        let local_share = store.live_bytes().saturating_sub(store.cold_status().bytes) / SPARE_DIVISOR;
+        let local_share = store.local_live_bytes() / SPARE_DIVISOR;
         let not_needed =
             store.purge_candidate_below(first_needed, SPARE_BYTES_MIN.max(local_share).min(bytes_max));
         let too_long = store.purge_candidate(bytes_max);

@@ -260,9 +260,13 @@ impl SegmentFile {
 
     /// Returns the value record at `offset`. It must have `length` bytes, but may have any key and version.
     pub(crate) fn read_record(&self, offset: u32, length: u32) -> Result<ValueRecord, VlogError> {
-        let at = u64::from(offset);
-        let bytes = self.read(at, length as usize)?;
-        let (header, op) = record::parse_op(&bytes).map_err(|why| self.corruption(at, why))?;
+        self.parse_record(&self.read(offset.into(), length as usize)?, offset)
+    }
+
+    /// Returns the value record in these bytes, which were read at `offset`.
+    pub(crate) fn parse_record(&self, bytes: &Bytes, offset: u32) -> Result<ValueRecord, VlogError> {
+        let (at, length) = (u64::from(offset), bytes.len() as u32);
+        let (header, op) = record::parse_op(bytes).map_err(|why| self.corruption(at, why))?;
         match op {
             Op::Put { key, value: OpValue::Full(value) } if header.record_bytes() == u64::from(length) => {
                 Ok(ValueRecord { offset, length, seq: header.seq, key, value })

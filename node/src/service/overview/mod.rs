@@ -32,6 +32,10 @@ const WAIT_MAX: Duration = Duration::from_millis(750);
 const CENSUS_PAUSES: (u32, u32) = (1_000, 100);
 /// A census that has taken less needs no pause if a caller asks for a new one.
 const QUICK_CENSUS: Duration = Duration::from_millis(500);
+/// A directory with at most so many segment files is mapped for each viewer.
+const FEW_FILES: u64 = 1_000;
+/// Time between two maps of a larger directory, for each file. A map lists the directory.
+const MAP_PAUSE_PER_FILE: Duration = Duration::from_millis(4);
 
 /// Figures of the overview.
 #[derive(Debug)]
@@ -45,6 +49,8 @@ pub(super) struct Overviews {
     /// Has only the disk, its levels and its segments.
     disk: Mutex<Overview>,
     mapping: SingleJob,
+    /// Time before which a large directory is not mapped again.
+    next_map: Mutex<Option<Instant>>,
     /// The last JSON document, and its time. Locked while the next one is made.
     document: tokio::sync::Mutex<Option<(Instant, Bytes)>>,
 }
@@ -52,8 +58,8 @@ pub(super) struct Overviews {
 impl Overviews {
     pub(super) fn new(raft: RaftNode, store: Arc<Store>, ranges: Arc<Ranges>) -> Arc<Self> {
         let (samples, census, disk, document) = Default::default();
-        let (counting, mapping) = Default::default();
-        Arc::new(Self { raft, store, ranges, samples, census, counting, disk, mapping, document })
+        let (counting, mapping, next_map) = Default::default();
+        Arc::new(Self { raft, store, ranges, samples, census, counting, disk, mapping, next_map, document })
     }
 
     pub(super) async fn sample_load(&self, shared: &Shared, clock: Arc<dyn Clock>, page: Option<String>) {
@@ -103,10 +109,19 @@ impl Overviews {
             let overviews = self.clone();
             self.counting.run(move || overviews.take_census()).await;
         }
+        if !recount && self.next_map.lock().is_some_and(|next| Instant::now() < next) {
+            return;
+        }
         let overviews = self.clone();
-        let map_disk = move || match overviews.disk_figures() {
-            Ok(figures) => *overviews.disk.lock() = figures,
-            Err(error) => tracing::debug!(%error, "the overview keeps its last figures of the disk"),
+        let map_disk = move || {
+            let began = Instant::now();
+            match overviews.disk_figures() {
+                Ok(figures) => *overviews.disk.lock() = figures,
+                Err(error) => tracing::debug!(%error, "the overview keeps its last figures of the disk"),
+            }
+            let files = overviews.disk.lock().segments.iter().map(|row| row.files.unwrap_or(1)).sum::<u64>();
+            *overviews.next_map.lock() =
+                (files > FEW_FILES).then(|| began + MAP_PAUSE_PER_FILE * files as u32);
         };
         self.mapping.run(map_disk).await;
     }
