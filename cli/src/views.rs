@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use kv_api::overview::{GroupOverview, short_size};
 use kv_manifest::{
     ColdClaim, ColdObjectState, Edit, Identity, LogPosition, SealedInfo, SegmentKind, SegmentMeta, TableMeta,
+    TransferMark,
 };
 use kv_vlog::Expiry;
 use serde_json::{Value, json};
@@ -184,6 +185,10 @@ pub fn edit_json(edit: &Edit) -> Value {
             "ColdClaim",
             json!({ "current": format!("{current:016x}"), "previous": format!("{previous:016x}") }),
         ),
+        Edit::Transfer(mark) => (
+            "Transfer",
+            json!({ "index": mark.map(|mark| mark.index), "distrusts": mark.is_some_and(|mark| mark.distrusts) }),
+        ),
     };
     if let Some(fields) = fields.as_object_mut() {
         fields.insert("edit".into(), name.into());
@@ -201,9 +206,8 @@ pub fn edit_text(edit: &Edit) -> String {
         Edit::AddTable(table) => {
             let TableMeta { id, level, bytes, entries, .. } = table;
             let [smallest, largest] = [&table.smallest, &table.largest].map(|key| preview(key));
-            format!(
-                "add table {id} to level {level}: {bytes} bytes, {entries} entries, {smallest} to {largest}"
-            )
+            let place = if table.is_staged() { "the staged tables".into() } else { format!("level {level}") };
+            format!("add table {id} to {place}: {bytes} bytes, {entries} entries, {smallest} to {largest}")
         }
         Edit::RemoveTable { id } => format!("remove table {id}"),
         Edit::MoveTable { id, level } => format!("move table {id} to level {level}"),
@@ -244,6 +248,11 @@ pub fn edit_text(edit: &Edit) -> String {
         },
         Edit::ColdClaim(ColdClaim { current, previous }) => {
             format!("cold claim {current:016x}, before {previous:016x}")
+        }
+        Edit::Transfer(None) => "no transfer is unfinished".into(),
+        Edit::Transfer(Some(TransferMark { index, distrusts })) => {
+            let reuse = if *distrusts { "reuses no old value" } else { "reuses old values" };
+            format!("a transfer up to entry {index} is unfinished, and {reuse}")
         }
     }
 }

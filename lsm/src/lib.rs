@@ -221,6 +221,8 @@ pub mod repair;
 mod store;
 #[doc(hidden)]
 pub mod table;
+#[doc(hidden)]
+pub mod transfer;
 
 /// Merging cursor.
 #[doc(hidden)]

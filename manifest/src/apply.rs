@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::edit::{
     ChangeSet, ColdClaim, ColdObjectState, Edit, Identity, LogChecksum, LogPosition, SealedInfo, TableMeta,
-    TimeStep,
+    TimeStep, TransferMark,
 };
 use crate::key_spaces::KeySpaces;
 use crate::state::{InvalidEdit, ManifestState, SegmentKind, SegmentMeta};
@@ -134,6 +134,7 @@ impl<'a> ChangeSetApplier<'a> {
                     .map_err(|why| InvalidEdit::KeySpace { number: *number, why })?,
                 Edit::ColdObject { object, state } => self.set_object(*object, *state)?,
                 Edit::ColdClaim(claim) => self.state.cold.claim = *claim,
+                Edit::Transfer(mark) => self.state.transfer = *mark,
                 Edit::HistoryFloor(floor) => {
                     if let (Some(from), Some(to)) = (self.state.history_floor, *floor) {
                         not_below("the history floor", from, to)?;
@@ -477,6 +478,7 @@ pub(crate) struct Undo {
     log_checksum: Option<LogChecksum>,
     sessions: Arc<Vec<u8>>,
     claim: ColdClaim,
+    transfer: Option<TransferMark>,
     number: u64,
 }
 
@@ -505,6 +507,7 @@ impl Undo {
             log_checksum: state.log_checksum,
             sessions: state.sessions.clone(),
             claim: state.cold.claim,
+            transfer: state.transfer,
             number: state.number,
         }
     }
@@ -531,6 +534,7 @@ impl Undo {
         state.log_checksum = self.log_checksum;
         state.sessions = self.sessions;
         state.cold.claim = self.claim;
+        state.transfer = self.transfer;
         state.number = self.number;
     }
 }

@@ -7,7 +7,7 @@ use kv_vfs::varint::{self, put, put_bytes};
 
 use crate::edit::{
     ChangeSet, ColdClaim, ColdObjectState, Edit, Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef,
-    TableMeta, TimeStep,
+    TableMeta, TimeStep, TransferMark,
 };
 use crate::format::{self, EditKind};
 use crate::state::{ManifestState, SegmentKind, SegmentMeta};
@@ -73,6 +73,11 @@ fn put_edit(out: &mut Vec<u8>, edit: &Edit) {
         }
         Edit::ColdObject { object, state } => put_cold_object(out, *object, *state),
         Edit::ColdClaim(claim) => put_kind(out, EditKind::ColdClaim, &[claim.current, claim.previous]),
+        Edit::Transfer(mark) => {
+            out.push(EditKind::Transfer as u8);
+            put_optional(out, mark.map(|mark| mark.index));
+            out.extend(mark.map(|mark| u8::from(mark.distrusts)));
+        }
     }
 }
 
@@ -112,7 +117,7 @@ fn put_identity(out: &mut Vec<u8>, identity: &Identity) {
 }
 
 fn put_table(out: &mut Vec<u8>, table: &TableMeta) {
-    put_kind(out, EditKind::AddTable, &[table.id]);
+    put_kind(out, EditKind::of_table(table), &[table.id]);
     out.push(table.level);
     put(out, table.bytes);
     put_bytes(out, &table.smallest);
@@ -172,6 +177,7 @@ pub(crate) fn whole_state_change_set(state: &ManifestState, unix_ms: u64) -> Cha
     edits.extend(state.purge_floor.map(Edit::PurgeFloor));
     edits.extend(state.key_spaces.edits());
     edits.extend(state.cold.edits());
+    edits.extend(state.transfer.map(|mark| Edit::Transfer(Some(mark))));
     ChangeSet { number: state.number, unix_ms, cause: "rewrite".to_string(), edits }
 }
 
@@ -341,7 +347,16 @@ impl Input<'_> {
             EditKind::from_byte(byte).ok_or(DecodeError::UnknownKind { kind: byte, number: change_set })?;
         Ok(match kind {
             EditKind::Identity => Edit::Identity(self.identity()?),
-            EditKind::AddTable => Edit::AddTable(self.table()?),
+            EditKind::AddTable | EditKind::StageTable => match self.table()? {
+                table if EditKind::of_table(&table) == kind => Edit::AddTable(table),
+                _ => return Err(malformed("a table's level")),
+            },
+            EditKind::Transfer => Edit::Transfer(match self.optional("the entry of a transfer")? {
+                Some(index) => {
+                    Some(TransferMark { index, distrusts: self.flag("the distrust of a transfer")? })
+                }
+                None => None,
+            }),
             EditKind::RemoveTable => Edit::RemoveTable { id: self.number("a removed table")? },
             EditKind::MoveTable => {
                 Edit::MoveTable { id: self.number("a moved table")?, level: self.byte("a table's level")? }

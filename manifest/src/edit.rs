@@ -68,7 +68,8 @@ pub struct SegmentRef {
 pub struct TableMeta {
     /// The table's id, which is its file number.
     pub id: u64,
-    /// Level of the table. At level 0, tables may overlap. At each deeper level, they do not.
+    /// Level of the table. At level 0, tables may overlap. At each deeper level, they do not. See also
+    /// [`TableMeta::STAGED_LEVEL`].
     pub level: u8,
     /// Exact length of the file in bytes.
     pub bytes: u64,
@@ -87,6 +88,32 @@ pub struct TableMeta {
     pub tombstones: u64,
     /// Segments that the table points to. Invariant: strictly ascending by segment, and each segment exists.
     pub refs: Vec<SegmentRef>,
+}
+
+impl TableMeta {
+    /// Level of the tables that an unfinished transfer from another node has written. They keep the values that they point
+    /// to, but are no part of the store's contents. They may overlap.
+    pub const STAGED_LEVEL: u8 = u8::MAX;
+
+    /// Returns true if the table has the level [`TableMeta::STAGED_LEVEL`].
+    #[must_use]
+    pub fn is_staged(&self) -> bool {
+        self.level == Self::STAGED_LEVEL
+    }
+
+    /// Returns true if the table must not overlap others of its level.
+    pub(crate) fn is_in_sorted_level(&self) -> bool {
+        self.level > 0 && !self.is_staged()
+    }
+}
+
+/// Record of an unfinished transfer from another node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransferMark {
+    /// Index of the last entry that the transfer includes. Once this entry is applied, the transfer is not needed.
+    pub index: u64,
+    /// True if the values of the store may be wrong, so that the transfer must not reuse them.
+    pub distrusts: bool,
 }
 
 /// Summary of a sealed segment.
@@ -257,6 +284,8 @@ pub enum Edit {
     },
     /// Sets the claim.
     ColdClaim(ColdClaim),
+    /// Sets or removes the record of an unfinished transfer.
+    Transfer(Option<TransferMark>),
 }
 
 impl Edit {

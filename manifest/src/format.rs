@@ -112,11 +112,20 @@ pub enum EditKind {
     ColdClaim = 21,
     /// [`crate::Edit::Sessions`] in a later format than the first, which programs without ranges would take for damage.
     LaterSessions = 22,
+    /// [`crate::Edit::AddTable`] of a staged table, which programs without transfers would take for data.
+    StageTable = 23,
+    /// [`crate::Edit::Transfer`].
+    Transfer = 24,
 }
 
 impl EditKind {
     /// Highest kind that this program can decode.
-    pub const LAST: u8 = EditKind::LaterSessions as u8;
+    pub const LAST: u8 = EditKind::Transfer as u8;
+
+    /// Returns the kind that adds this table.
+    pub(crate) fn of_table(table: &crate::TableMeta) -> EditKind {
+        if table.is_staged() { Self::StageTable } else { Self::AddTable }
+    }
 
     /// Returns the kind for sessions. Their first byte is their format.
     pub(crate) fn of_sessions(sessions: &[u8]) -> EditKind {
@@ -148,6 +157,8 @@ impl EditKind {
             20 => EditKind::ColdObject,
             21 => EditKind::ColdClaim,
             22 => EditKind::LaterSessions,
+            23 => EditKind::StageTable,
+            24 => EditKind::Transfer,
             _ => return None,
         })
     }

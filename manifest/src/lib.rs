@@ -32,7 +32,7 @@ pub use cold::ColdCatalog;
 pub use directory::{CrossCheck, DirectoryIdentity, Problem, cross_check, remove_orphans};
 pub use edit::{
     ChangeSet, ColdClaim, ColdObjectState, Edit, Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef,
-    TableMeta, TimeStep,
+    TableMeta, TimeStep, TransferMark,
 };
 pub use error::ManifestError;
 pub use files::{TornTail, replace_file};

@@ -338,7 +338,7 @@ impl Manifest {
         self.rewrite().inspect_err(|_| self.state.identity.options = old_options)
     }
 
-    /// Sets the number of the node, and removes the members and the checksum of the log, also from earlier change-sets. Use this for a
+    /// Sets the number of the node, and removes the members, the checksum of the log and an unfinished transfer, also from earlier change-sets. Use this for a
     /// copied directory that no longer belongs to the cluster of its original. Durable on return.
     ///
     /// # Errors
@@ -348,6 +348,10 @@ impl Manifest {
         self.state.identity.node_id = node_id;
         self.state.membership.clear();
         self.state.log_checksum = None;
+        // The new cluster gives the revisions of the staged values to other writes.
+        self.state.transfer = None;
+        let staged = self.state.tables.values().filter(|table| table.is_staged()).map(|table| table.id);
+        staged.collect::<Vec<_>>().into_iter().for_each(|id| drop(self.state.set_table(id, None)));
         self.rewrite()
     }
 

@@ -5,7 +5,9 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use crate::cold::ColdCatalog;
-use crate::edit::{Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep};
+use crate::edit::{
+    Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep, TransferMark,
+};
 use crate::key_spaces::KeySpaces;
 
 /// Purpose of a segment.
@@ -45,7 +47,7 @@ pub struct SegmentMeta {
 /// Only [`ManifestState::apply`] may change it, because `apply` also updates the internal indexes.
 ///
 /// Invariants (`apply` refuses change-sets that would break them):
-/// 1. No two tables of one level overlap, except at level 0.
+/// 1. No two tables of one level overlap, except at level 0 and among the staged ones.
 /// 2. Every table points to known segments only. So a segment is not dropped while a table points to it.
 /// 3. Every file number in use is below `next_file`. It belongs to one table, or to one segment, the owner of
 ///    the file. Only the file of a value segment may also contain other segments: those that were remapped to
@@ -88,6 +90,8 @@ pub struct ManifestState {
     pub key_spaces: Arc<KeySpaces>,
     /// Objects of cold files.
     pub cold: ColdCatalog,
+    /// The unfinished transfer from another node, if there is one.
+    pub transfer: Option<TransferMark>,
     /// Number of the last change-set; 0 before the first one.
     pub number: u64,
     pub(crate) index: StateIndex,
@@ -186,7 +190,7 @@ struct References {
 
 impl StateIndex {
     pub(crate) fn add_table(&mut self, table: &TableMeta) {
-        if table.level > 0 {
+        if table.is_in_sorted_level() {
             self.order.insert((table.level, table.smallest.clone(), table.id));
         }
         self.add_file(table.id);
@@ -204,7 +208,7 @@ impl StateIndex {
     pub(crate) fn remove_table(&mut self, old: &TableMeta, replaced_by: Option<&TableMeta>) {
         // `order` is a set, not a count. If both tables have the same entry, it now belongs to the new one.
         let is_shared = replaced_by.is_some_and(|new| new.level == old.level && new.smallest == old.smallest);
-        if old.level > 0 && !is_shared {
+        if old.is_in_sorted_level() && !is_shared {
             self.order.remove(&(old.level, old.smallest.clone(), old.id));
         }
         self.remove_file(old.id);
@@ -278,7 +282,7 @@ impl StateIndex {
     /// Returns the ids of the previous and the next table of the same level, ordered by smallest key. At
     /// level 0 both are `None`.
     pub(crate) fn neighbours(&self, table: &TableMeta) -> (Option<u64>, Option<u64>) {
-        if table.level == 0 {
+        if !table.is_in_sorted_level() {
             return (None, None);
         }
         let own_entry = (table.level, table.smallest.clone(), table.id);

@@ -65,6 +65,13 @@ impl ValueReader {
         self.file.file_bytes()
     }
 
+    /// Returns the number of the file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn file_number(&self) -> u64 {
+        self.file.identity().file
+    }
+
     /// Returns the number of reads of the file, by all readers, since the last call.
     #[must_use]
     pub fn take_reads(&self) -> u64 {
@@ -426,10 +433,17 @@ impl Vlog {
     /// Returns the header of the record that a pointer names, wherever GC has moved it. Ignores the length in the pointer.
     #[doc(hidden)]
     pub fn record_header(&self, pointer: Pointer) -> Result<ValueRecordHeader, VlogError> {
+        let (mut reader, offset) = self.reader_of(pointer)?;
+        reader.head(offset)
+    }
+
+    /// Returns a reader for the file that has this value now, and the offset of the value there.
+    #[doc(hidden)]
+    pub fn reader_of(&self, pointer: Pointer) -> Result<(ValueReader, u32), VlogError> {
         let (file, at) = self.shared.files.locate(pointer)?;
         let segment = file.identity().segment;
         let shared = self.shared.clone();
-        ValueReader { segment, file, shared, window: Bytes::new(), window_at: 0 }.head(at.offset)
+        Ok((ValueReader { segment, file, shared, window: Bytes::new(), window_at: 0 }, at.offset))
     }
 
     /// Returns a number for a new value segment. The number is never used again. If the manifest never names

@@ -118,7 +118,14 @@ impl Tables {
         let open = |(id, meta): (&u64, &kv_manifest::TableMeta)| {
             TableReader::open(&directory.vfs, &directory.path, &table_identity(state, *id), meta.bytes)
         };
-        state.tables.iter().map(open).collect::<Result<_, _>>().map(Self).map_err(failure)
+        state
+            .tables
+            .iter()
+            .filter(|(_, meta)| !meta.is_staged())
+            .map(open)
+            .collect::<Result<_, _>>()
+            .map(Self)
+            .map_err(failure)
     }
 
     /// Returns the newest version of a key.

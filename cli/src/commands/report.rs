@@ -157,7 +157,7 @@ fn shown(sets: &[&ChangeSet]) -> Vec<usize> {
 
 fn levels(state: &ManifestState) -> Vec<Level> {
     let mut levels = BTreeMap::<u64, Level>::new();
-    for table in state.tables.values() {
+    for table in state.tables.values().filter(|table| !table.is_staged()) {
         let level = levels
             .entry(table.level.into())
             .or_insert(Level { level: table.level.into(), ..Level::default() });

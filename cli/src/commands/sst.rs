@@ -79,7 +79,8 @@ pub fn table<'a>(tables: impl Iterator<Item = &'a TableMeta>, out: &mut Output) 
 fn row(meta: &TableMeta) -> Vec<String> {
     let TableMeta { id, level, bytes, entries, tombstones, refs, .. } = meta;
     let referenced = refs.iter().map(|refs| refs.bytes).fold(0, u64::saturating_add);
-    let mut cells = vec![id.to_string(), level.to_string(), short_size(*bytes)];
+    let level = if meta.is_staged() { "staged".into() } else { level.to_string() };
+    let mut cells = vec![id.to_string(), level, short_size(*bytes)];
     cells.extend([*entries, *tombstones, refs.len() as u64].map(|number| number.to_string()));
     cells.push(short_size(referenced));
     cells.extend([&meta.smallest, &meta.largest].map(|key| views::preview(key)));

@@ -1,12 +1,13 @@
 //! Running compactions, their parts, and callers that wait for a manual compaction.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kv_manifest::TableMeta;
 use kv_vfs::{Latch, is_bad_sector};
+use kv_vlog::Position;
 
 use super::damage::RequestedRepair;
 use super::input::{LEVELS, ManualCompaction, Reservation, value_bytes};
@@ -135,6 +136,8 @@ pub(crate) struct JobTable {
     pub damaged: BTreeMap<u64, String>,
     /// Monotonic time before which no compaction starts, after one was cancelled.
     pub delayed_until: Duration,
+    /// Last applied entry at the start of a [`CompactionPause`](super::pause::CompactionPause), while that exists.
+    paused_at: Weak<Option<Position>>,
 }
 
 /// A compaction that has begun.
@@ -186,6 +189,20 @@ impl JobTable {
     /// Returns true if a compaction is running.
     pub(crate) fn is_busy(&self) -> bool {
         !self.running.is_empty()
+    }
+
+    /// Begins a pause that lasts as long as `applied`, and cancels all compactions but repairs.
+    pub(super) fn pause(&mut self, applied: &Arc<Option<Position>>) {
+        self.paused_at = Arc::downgrade(applied);
+        self.running
+            .iter()
+            .filter(|running| running.job.repair.is_none())
+            .for_each(|running| running.job.cancel());
+    }
+
+    /// Returns true if there is a pause, and no entry was applied since its start.
+    pub(super) fn is_paused(&self, applied: Option<Position>) -> bool {
+        self.paused_at.upgrade().is_some_and(|paused_at| *paused_at == applied)
     }
 
     /// Returns the number of running compactions.

@@ -14,6 +14,7 @@ mod input;
 pub(crate) mod jobs;
 mod merge;
 mod outputs;
+pub(crate) mod pause;
 mod pick;
 pub(crate) mod repair;
 mod restored;

@@ -30,9 +30,9 @@ use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, ReadPoint, Seq};
-use crate::read::values::ScanRange;
+use crate::read::values::{ScanItem, ScanRange};
 use crate::store::view::TreeView;
-use crate::store::{ExportRecord, Store, visible_after};
+use crate::store::{ExportRecord, StateExport, Store, visible_after};
 use crate::table::{CacheUse, GapCursor};
 
 /// Newest versions of the keys in a range, as another replica has them. Deleted and expired keys are missing.
@@ -65,6 +65,48 @@ pub struct ListedVersion {
     pub metadata: VersionMetadata,
 }
 
+impl ListedVersion {
+    pub(crate) fn of(item: &ScanItem) -> Self {
+        Self {
+            key: item.key.clone(),
+            seq: item.revision,
+            value_bytes: item.slot.value_bytes(),
+            expires: item.slot.expires(),
+            value: if let InternalValue::Inline(value, _) = &item.slot { Some(value.clone()) } else { None },
+            parts: item.parts().map(|parts| parts.list().clone()),
+            metadata: item.metadata().clone(),
+        }
+    }
+
+    /// Returns the approximate size in a message, in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let parts = self.parts.as_ref().map_or(0, |list| size_of_val(&list.parts[..]));
+        LISTED_BYTES
+            + self.key.len()
+            + self.metadata.bytes()
+            + self.value.as_ref().map_or(0, Bytes::len)
+            + parts
+    }
+}
+
+impl StateExport {
+    /// Lists the newest version of each key in the range: about `bytes_max` bytes, but at least one version if there is any.
+    pub(crate) fn list(&self, range: ScanRange, bytes_max: usize) -> Result<VersionList, StoreError> {
+        let at = self.at().map_or(0, |at| at.index);
+        let (mut versions, mut bytes) = (Vec::new(), 0);
+        for item in self.scan(range)? {
+            let version = ListedVersion::of(&item?);
+            bytes += version.bytes();
+            if bytes > bytes_max && !versions.is_empty() {
+                return Ok(VersionList { at, versions, is_complete: false });
+            }
+            versions.push(version);
+        }
+        Ok(VersionList { at, versions, is_complete: true })
+    }
+}
+
 /// Versions of one key that can be read here.
 struct ReadableKey {
     /// Sequence number of the newest one.
@@ -94,34 +136,7 @@ impl Store {
     /// # Errors
     /// Damage; a failed read.
     pub fn list_versions(&self, range: &KeyRange, bytes_max: usize) -> Result<VersionList, StoreError> {
-        let export = self.export();
-        let at = export.at().map_or(0, |at| at.index);
-        let (mut versions, mut bytes) = (Vec::new(), 0);
-        for item in export.scan(ScanRange::through(&range.smallest, &range.largest))? {
-            let item = item?;
-            let value = match &item.slot {
-                InternalValue::Inline(value, _) => Some(value.clone()),
-                _ => None,
-            };
-            let parts = item.parts().map(|parts| parts.list().clone());
-            let metadata = item.metadata().clone();
-            bytes += LISTED_BYTES + item.key.len() + metadata.bytes() + value.as_ref().map_or(0, Bytes::len);
-            bytes += parts.as_ref().map_or(0, |list| size_of_val(&list.parts[..]));
-            if bytes > bytes_max && !versions.is_empty() {
-                return Ok(VersionList { at, versions, is_complete: false });
-            }
-            let (value_bytes, expires) = (item.slot.value_bytes(), item.slot.expires());
-            versions.push(ListedVersion {
-                key: item.key,
-                seq: item.revision,
-                value_bytes,
-                expires,
-                value,
-                parts,
-                metadata,
-            });
-        }
-        Ok(VersionList { at, versions, is_complete: true })
+        self.export().list(ScanRange::through(&range.smallest, &range.largest), bytes_max)
     }
 
     /// Finds out which versions a table has lost. `lists`: all keys in the [ranges](TableDamage::key_ranges) of the

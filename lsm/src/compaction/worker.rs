@@ -251,6 +251,7 @@ impl StoreInner {
         let repair = next_repair(view, flushed, &mut compactions.repairs, &reservations);
         let plan = match &repair {
             Some(requested) => Some(repair_plan(requested, &compactions.cursors)),
+            None if compactions.is_paused(self.tree.applied()) => None,
             None => plan_compaction(&picker_input, &options),
         };
         let job = plan.map(|plan| {

@@ -1,6 +1,7 @@
 //! Finds the live values of the files of a GC job, by the lists of references in tables.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kv_vfs::planted_bug;
 
@@ -74,7 +75,7 @@ impl ReferenceCache {
     }
 
     fn forget_other_tables(&mut self, tables: &Levels) {
-        let current: BTreeSet<u64> = tables.iter().map(|table| table.meta.id).collect();
+        let current: BTreeSet<u64> = tables.iter_with_staged().map(|table| table.meta.id).collect();
         self.tables.retain(|id, _| current.contains(id));
     }
 }
@@ -112,7 +113,7 @@ impl LiveReferences {
     ) -> Result<Self, StoreError> {
         let mut found = Self { segments, ..Self::default() };
         store.gc_state.references.lock().forget_other_tables(tables);
-        for table in tables.iter() {
+        for table in searched_tables(tables) {
             found.tables.insert(table.meta.id);
             for (segment, offsets) in found.references(store, table)? {
                 found.offsets.entry(segment).or_default().extend(offsets);
@@ -141,7 +142,8 @@ impl LiveReferences {
         store: &StoreInner,
         tables: &Levels,
     ) -> Result<Option<(u64, u32)>, StoreError> {
-        let new: Vec<_> = tables.iter().filter(|table| !self.tables.contains(&table.meta.id)).collect();
+        let new: Vec<_> =
+            searched_tables(tables).filter(|table| !self.tables.contains(&table.meta.id)).collect();
         for table in new {
             for (segment, offsets) in self.references(store, table)? {
                 let known = self.offsets.get(&segment).map(Vec::as_slice).unwrap_or_default();
@@ -153,4 +155,10 @@ impl LiveReferences {
         }
         Ok(None)
     }
+}
+
+fn searched_tables(tables: &Levels) -> impl Iterator<Item = &Arc<Table>> {
+    tables
+        .iter_with_staged()
+        .filter(|table| !(table.meta.is_staged() && planted_bug::is("GC ignores staged runs")))
 }

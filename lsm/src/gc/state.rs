@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use kv_manifest::ManifestState;
 use kv_manifest::names::{self, FileName};
 use kv_vlog::{Pointer, RemapCache, Vlog};
 use parking_lot::Mutex;
@@ -56,6 +57,15 @@ impl GcState {
     /// Returns the numbers of the damaged segment files.
     pub(super) fn damaged_files(&self) -> BTreeSet<u64> {
         self.damaged.lock().keys().copied().collect()
+    }
+
+    /// Returns the segments whose values are in a file with known damage.
+    pub(crate) fn damaged_segments(&self, state: &ManifestState) -> BTreeSet<u64> {
+        let mut files = self.damaged_files();
+        files.extend(
+            self.repairs.segments().iter().filter_map(|segment| Some(state.segments.get(segment)?.file)),
+        );
+        files.into_iter().flat_map(|file| state.segments_in(file)).map(|segment| segment.segment).collect()
     }
 
     /// Returns a description of each damage in segments that was found and not repaired.

@@ -287,7 +287,7 @@ impl Collector {
                 // The error does not name its table, so tell all tables: only those that have met a bad sector
                 // count the attempt. After several attempts, the sector counts as damage, and a compaction
                 // skips it.
-                for table in self.shared.tree.view().tables.iter() {
+                for table in self.shared.tree.view().tables.iter_with_staged() {
                     _ = table.reader.count_failed_attempt();
                 }
                 self.shared.gc_state.usage_tracker.set_can_free_space(false);
@@ -522,7 +522,7 @@ impl Store {
             (self.shared.tree.view(), self.shared.manifest.state())
         };
         let mut counted = ScannedUsage::default();
-        for table in view.tables.iter() {
+        for table in view.tables.iter_with_staged() {
             counted.add(table.reader.verify_counting()?);
         }
         Ok(audit(&state, &counted))
@@ -656,7 +656,8 @@ impl StoreInner {
             let DiskUsage { live_bytes, available_bytes, .. } = disk_usage;
             disk_usage.spare_bytes += self.tree.options.segment_bytes_for(live_bytes, available_bytes);
         }
-        disk_usage.other_bytes = unwritten + view.tables.iter().map(|table| table.meta.bytes).sum::<u64>();
+        disk_usage.other_bytes =
+            unwritten + view.tables.iter_with_staged().map(|table| table.meta.bytes).sum::<u64>();
         let deepest = view.tables.levels.iter().rposition(|tables| !tables.is_empty()).unwrap_or(0);
         let above = view.tables.levels.iter().take(deepest).flatten();
         uncompacted += above.map(|table| value_bytes(&table.meta)).sum::<u64>();

@@ -11,7 +11,7 @@ use kv_manifest::{
     ColdCatalog, ManifestState, SalvagedManifest, SegmentKind, SegmentMeta, TableMeta, current_manifest,
     salvage_manifest,
 };
-use kv_vfs::Vfs;
+use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Position, SalvageFile};
 
 use crate::cold::files::ColdFiles;
@@ -25,6 +25,7 @@ use crate::offline::files::{
 use crate::offline::{Problem, problem_of};
 use crate::store::stopped_at;
 use crate::table::{TableError, TableReader};
+use crate::transfer::staging::RUN_CAUSE;
 
 /// A damaged table.
 #[derive(Debug)]
@@ -89,7 +90,7 @@ impl Inventory {
         report: &mut RepairReport,
     ) -> Result<Self, StoreError> {
         let vfs = &cold.as_vfs();
-        let manifest = salvage_manifest(&**vfs, dir)?;
+        let mut manifest = salvage_manifest(&**vfs, dir)?;
         for problem in &manifest.problems {
             report.add_problem(&problem.file, None, &problem.why);
         }
@@ -120,6 +121,15 @@ impl Inventory {
             segments.extend(open_segment(&**vfs, dir, file.number, report)?);
         }
         segments.sort_by_key(|(number, _)| *number);
+        // The tables of an unfinished transfer are ahead of the log, and lack most keys. They are no source of versions.
+        let is_staged = |file: &TableFile| match &file.opened {
+            Ok(table) if table.properties().cause == RUN_CAUSE => true,
+            _ => manifest.is_whole && manifest.state.tables.get(&file.id).is_some_and(TableMeta::is_staged),
+        };
+        if !planted_bug::is("repair uses a staged run") {
+            tables.retain(|file| !is_staged(file));
+            manifest.state.tables.retain(|_, table| !table.is_staged());
+        }
         let origin = origin_of_files(&manifest.state, &tables, &segments);
         let named = current_manifest(&**vfs, dir).ok();
         let mut inventory = Self::with_manifest(manifest, named, origin, &segments, report);

@@ -16,6 +16,7 @@ use crate::compaction::hidden::{MERGE_PERIOD_MIN, memtable_hides_garbage};
 use crate::cursor::Cursor;
 use crate::error::StoreError;
 use crate::table::{TableError, TableSummary, TableWriter};
+use crate::transfer::staging::Staging;
 
 /// Delay until the next attempt if the memtable has entries that are not yet durable in the log.
 const RETRY: Duration = Duration::from_millis(2);
@@ -98,6 +99,10 @@ impl Flusher {
             return Step::Done;
         }
         if shared.check().is_err() {
+            return Step::Idle;
+        }
+        if let Err(error) = Staging::remove_useless(shared) {
+            shared.poison(&error);
             return Step::Idle;
         }
         let now = shared.clock.monotonic();

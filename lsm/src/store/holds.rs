@@ -4,7 +4,7 @@
 //! that have values of its segments. Automatic GC leaves these files alone, because a copy would only take space. A repair
 //! or a manual job may still replace them: the hold then keeps the old file, and its locations in the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kv_vfs::planted_bug;
@@ -99,6 +99,14 @@ impl SegmentHold {
             segments.into_iter().filter_map(|segment| hold.segments.remove(&segment)).collect();
         drop(holds);
         drop(released);
+    }
+
+    pub(crate) fn release_all_but(&self, needed: &BTreeSet<u64>) {
+        let holds = self.holds.0.lock();
+        let held = holds.by_number.get(&self.number).into_iter().flat_map(|hold| hold.segments.keys());
+        let others: Vec<u64> = held.filter(|segment| !needed.contains(segment)).copied().collect();
+        drop(holds);
+        self.release(others);
     }
 
     pub(crate) fn has(&self, segment: u64) -> bool {

@@ -1,30 +1,32 @@
 //! Receives the state of another node, record by record, into new tables and segments, and installs it.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_manifest::{Edit, names};
+use kv_manifest::Edit;
 use kv_vfs::planted_bug;
-use kv_vlog::{LogTime, PartList, Pointer, Position, SegmentDescriptor, StoredValue};
+use kv_vlog::{LogTime, PartList, Pointer, Position, StoredValue};
 
 use super::manifest::{checksum_edit, flushed_edit, to_manifest};
 use super::ownership::Ownership;
 use super::read_points::visible_after;
-use super::received_values::{ReceivedValues, remove_unrecorded};
+use super::received_tables::ReceivedTables;
+use super::received_values::ReceivedValues;
 use super::replication::{ExportRecord, ExportValue};
 use super::sessions::Sessions;
 use super::tree::Applier;
 use super::view::{Levels, Table};
 use super::{Store, StoreInner, purge};
-use crate::cold::transfer::TransferredFile;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
 use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, Seq, value_pointer};
-use crate::parts::{PartPointers, pointers_of};
-use crate::table::{INLINE_BYTES_MAX, TableError, TableSummary, TableWriter};
+use crate::parts::PartPointers;
+use crate::table::INLINE_BYTES_MAX;
+use crate::transfer::staging::TablesToInstall;
 
+/// Cause in the properties of the tables of a received state.
+pub(crate) const INSTALL_CAUSE: &str = "install";
 /// Level of received tables: they have only one version of each key, and no tombstones.
 const DEEPEST_LEVEL: u8 = LEVELS as u8 - 1;
 
@@ -41,21 +43,14 @@ pub struct StateImport {
     seq_max: Seq,
     bytes: u64,
     values: ReceivedValues,
-    table: Option<TableWriter>,
-    /// Length at which the open table ends.
-    table_bytes: u64,
-    /// Length of the records to which the tables point.
-    pointed_bytes: u64,
-    /// Segments that have moved to the object store.
-    cold_files: Vec<TransferredFile>,
-    tables: Vec<TableSummary>,
+    tables: ReceivedTables,
+    /// Tables that a transfer has staged. The import then has no files of its own.
+    pub(crate) staged: Option<TablesToInstall>,
     /// Version of `last_key`, if its parts are still being received.
     joining: Option<Joining>,
     log_checksum: Option<u64>,
     pub(crate) sessions: Sessions,
     pub(crate) ownership: Option<Arc<Ownership>>,
-    /// Tables that are deleted on drop: all so far. Empty once the manifest may name them.
-    files: Vec<PathBuf>,
     failed: bool,
 }
 
@@ -79,16 +74,12 @@ impl Store {
             seq_max: 0,
             bytes: 0,
             values: ReceivedValues::new(&self.shared),
-            table: None,
-            table_bytes: self.options().table_bytes,
-            pointed_bytes: 0,
-            cold_files: Vec::new(),
-            tables: Vec::new(),
+            tables: ReceivedTables::new(&self.shared, INSTALL_CAUSE),
+            staged: None,
             joining: None,
             log_checksum: None,
             sessions: Sessions::default(),
             ownership: None,
-            files: Vec::new(),
             failed: false,
         })
     }
@@ -109,7 +100,7 @@ impl StateImport {
         };
         self.bytes += if added.is_ok() { bytes } else { 0 };
         self.failed = added.is_err();
-        added.inspect_err(|error| self.poison_if_fatal(error))
+        added
     }
 
     /// Sets the running checksum of the log up to the last included entry. Without this call, it is unknown after the
@@ -216,68 +207,14 @@ impl StateImport {
         value: &InternalValue,
         extras: &VersionExtras,
     ) -> Result<(), StoreError> {
-        if self.table.as_ref().is_some_and(|table| table.has_reached(self.table_bytes)) {
-            self.end_table()?;
-            self.table_bytes = self.next_table_bytes();
-        }
-        self.pointed_bytes +=
-            pointers_of(value, extras.parts.as_ref()).map(|at| u64::from(at.length)).sum::<u64>();
-        let key = self.last_key.clone();
-        Ok(self.open_table()?.add_with_extras(&key, seq, value, extras)?)
+        self.tables.add(&self.last_key, seq, value, extras)
     }
 
     fn put_value(&mut self, key: &[u8], seq: Seq, value: &StoredValue) -> Result<Pointer, StoreError> {
-        if let Some(complete) = self.values.end_full_segment(key, value)? {
-            self.move_if_disk_is_full(&complete)?;
+        if self.values.is_full_for(key, value) {
+            self.values.end_and_move_segment(&self.shared)?;
         }
         self.values.add(key, seq, value)
-    }
-
-    /// Moves a complete segment to the object store if the disk is nearly full.
-    fn move_if_disk_is_full(&mut self, segment: &SegmentDescriptor) -> Result<(), StoreError> {
-        let StoreInner { cold, manifest, tree, .. } = &*self.shared;
-        if !cold.is_on() {
-            return Ok(());
-        }
-        let space = tree.vfs.space(&tree.dir)?;
-        if space.available >= tree.options.nearly_full_bytes(manifest.live_bytes(), space) {
-            return Ok(());
-        }
-        let transferred = TransferredFile::of(cold, manifest, segment);
-        let transferred = transferred.inspect_err(|error| self.shared.poison_if_not_durable(error))?;
-        // The manifest does not name the file yet, so it does not need the local copy.
-        transferred.publish(cold);
-        transferred.remove_local(cold);
-        self.cold_files.push(transferred);
-        Ok(())
-    }
-
-    fn next_table_bytes(&self) -> u64 {
-        // The size of the level is unknown. Twice what has arrived gives about 50 tables at 10 TB.
-        let level_bytes: u64 = self.tables.iter().map(|table| table.bytes).sum();
-        self.shared.tree.options.pick_options().table_bytes_in(2 * level_bytes, 2 * self.pointed_bytes)
-    }
-
-    fn open_table(&mut self) -> Result<&mut TableWriter, StoreError> {
-        match &mut self.table {
-            Some(table) => Ok(table),
-            none => {
-                let tree = &self.shared.tree;
-                let number = self.shared.manifest.allocate_file_number();
-                self.files.push(tree.dir.join(names::table_name(number)));
-                let (identity, options) = (tree.table_identity(number), tree.table_options());
-                let mut writer = TableWriter::create(&tree.vfs, &tree.dir, &identity, &options)?;
-                writer.set_cause("install");
-                Ok(none.insert(writer))
-            }
-        }
-    }
-
-    fn end_table(&mut self) -> Result<(), StoreError> {
-        if let Some(writer) = self.table.take() {
-            self.tables.push(writer.finish()?);
-        }
-        Ok(())
     }
 
     /// Returns an error if another store has received this state, or if it cannot be the state as of `at`.
@@ -299,42 +236,21 @@ impl StateImport {
     /// Makes all files durable, contents before names, and makes the new segments readable. Returns the
     /// opened tables.
     pub(crate) fn complete(&mut self) -> Result<Vec<Arc<Table>>, StoreError> {
-        let completed = self.values.end_segment().and_then(|()| self.end_table());
-        completed.inspect_err(|error| self.poison_if_fatal(error))?;
-        let tree = &self.shared.tree;
-        // Values and tables are synced. Sync their names, too, before the manifest names them: a power loss
-        // could remove the names otherwise.
-        tree.vfs
-            .sync_dir(&tree.dir)
-            .map_err(StoreError::from)
-            .inspect_err(|error| self.shared.poison(error))?;
+        if let Some(staged) = &self.staged {
+            return Ok(staged.tables().iter().map(|table| Arc::new(table.at_level(DEEPEST_LEVEL))).collect());
+        }
+        self.values.end_segment()?;
+        let tables = self.tables.finish(DEEPEST_LEVEL)?;
         self.values.publish()?;
-        self.tables.iter().map(|table| tree.open_table(table.to_meta(DEEPEST_LEVEL))).collect()
+        Ok(tables)
     }
 
     /// Returns the edits that add the files to the manifest. From here on, the files are not deleted on drop:
     /// if the commit fails, it is unknown whether the manifest names them.
-    fn into_edits(mut self) -> Vec<Edit> {
-        self.files.clear();
-        let segments = self.values.keep().into_iter();
-        let tables = self.tables.iter().map(|table| Edit::AddTable(table.to_meta(DEEPEST_LEVEL)));
-        segments.chain(tables).collect()
-    }
-
-    /// Stops the store after a failed sync, because it is then unknown what is on disk. Other failed writes,
-    /// for example on a full disk, only make the import fail.
-    fn poison_if_fatal(&self, error: &StoreError) {
-        if matches!(error, StoreError::Poisoned { .. } | StoreError::Table(TableError::SyncFailed(_))) {
-            self.shared.poison(error);
-        }
-    }
-}
-
-impl Drop for StateImport {
-    fn drop(&mut self) {
-        // Close the file before it is deleted.
-        self.table = None;
-        remove_unrecorded(&*self.shared.tree.vfs, &self.files);
+    fn keep_files(&mut self) -> Vec<Edit> {
+        let staged = self.staged.iter().flat_map(TablesToInstall::tables);
+        let moves = staged.map(|table| Edit::MoveTable { id: table.meta.id, level: DEEPEST_LEVEL });
+        self.values.keep().into_iter().chain(self.tables.keep(DEEPEST_LEVEL)).chain(moves).collect()
     }
 }
 
@@ -342,7 +258,7 @@ impl std::fmt::Debug for StateImport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StateImport")
             .field("bytes", &self.bytes)
-            .field("files", &self.files)
+            .field("tables", &self.tables)
             .finish_non_exhaustive()
     }
 }
@@ -401,13 +317,18 @@ impl Store {
         let _file_set = self.shared.file_set_lock.lock();
         self.shared.check()?;
         let old = tree.view();
+        let mut removed: Vec<_> = old.tables.iter().cloned().collect();
+        removed.extend(self.shared.staging.removable(&old.tables));
         let mut edits: Vec<Edit> =
-            old.tables.iter().map(|table| Edit::RemoveTable { id: table.meta.id }).collect();
+            removed.iter().map(|table| Edit::RemoveTable { id: table.meta.id }).collect();
         let (log_checksum, sessions) = (received.log_checksum, std::mem::take(&mut received.sessions));
         let ownership = received.ownership.take();
-        let cold_files = std::mem::take(&mut received.cold_files);
-        edits.extend(received.into_edits());
-        edits.extend(cold_files.iter().map(TransferredFile::edit));
+        edits.extend(received.keep_files());
+        // A transfer that began before the distrust does not end it.
+        let mark = manifest.with_state(|state| state.transfer);
+        if mark.is_some_and(|mark| !mark.distrusts || mark.index <= at.index) {
+            edits.push(Edit::Transfer(None));
+        }
         let encoded = Ownership::store_with(ownership.as_deref(), sessions.encode(time));
         // Older programs do not know this edit, so a store without sessions does not write it.
         if manifest.with_state(|state| *state.sessions != encoded) {
@@ -421,12 +342,13 @@ impl Store {
         }
         edits.push(Edit::ReplayFrom { segment: log.replay_segment(at.index + 1) });
         if planted_bug::is("snapshot installed in two change-sets") {
-            manifest.commit("install", edits.drain(..old.tables.iter().count()).collect())?;
+            manifest.commit("install", edits.drain(..removed.len()).collect())?;
         }
         manifest.commit("install", edits).inspect_err(|error| self.shared.poison(error))?;
         // The change-set is durable: update the state that reads use, and then the log. The log must not
         // write a group that relies on the new purge floor before the manifest has it.
-        let mut next = Levels::default();
+        let mut next = Levels { staged: old.tables.staged.clone(), ..Levels::default() };
+        next.remove(&removed.iter().chain(&tables).map(|table| table.meta.id).collect::<Vec<_>>());
         tables.into_iter().for_each(|table| next.add(table));
         self.shared.note_change();
         *tree.sessions.lock() = sessions;
@@ -436,7 +358,7 @@ impl Store {
         log.purge(at);
         log.set_committed(at.index + 1);
         // The old tables are deleted after their last read. A crash before that leaves orphans.
-        old.tables.iter().for_each(|table| table.mark_obsolete());
+        removed.iter().for_each(|table| table.mark_obsolete());
         purge::drop_segments_locked(&self.shared)
     }
 

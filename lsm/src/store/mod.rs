@@ -34,6 +34,7 @@ mod ownership;
 pub(crate) mod progress;
 pub(crate) mod purge;
 pub(crate) mod read_points;
+pub(crate) mod received_tables;
 pub(crate) mod received_values;
 mod replication;
 pub(crate) mod sessions;
@@ -68,6 +69,7 @@ use crate::store::deletion::DeletionPacer;
 use crate::store::manifest::SharedManifest;
 use crate::store::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use crate::store::tree::Applier;
+use crate::transfer::staging::Staging;
 
 pub use change_list::StoredChange;
 pub use changes::ChangeListStats;
@@ -76,6 +78,7 @@ pub use contents::RangeHash;
 pub use disk_map::{Census, DiskMap, DiskPart, DiskParts, FileParts};
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};
 pub use files_export::{ExportedFile, FilesExport};
+pub(crate) use import::INSTALL_CAUSE;
 pub use import::StateImport;
 pub use log_garbage::LogGarbage;
 pub(crate) use manifest::{decode_membership, segment_input};
@@ -129,6 +132,7 @@ pub(crate) struct StoreInner {
     pub file_set_lock: Arc<Mutex<()>>,
     pub gc_state: Arc<GcState>,
     pub cold: ColdState,
+    pub staging: Staging,
     /// Latches of callers that wait for a change of memtables or tables.
     pub waiters: Mutex<Vec<Arc<Latch>>>,
     /// Running compactions. A thread that holds this lock takes none of `applier`, `file_set_lock` and

@@ -34,6 +34,7 @@ use crate::gc::worker::Collector;
 use crate::options::{Options, compare_recorded, options_to_record};
 use crate::read::prefetch::ValuePrefetcher;
 use crate::read::values::ValueLoader;
+use crate::transfer::staging::remove_unreadable_runs;
 
 /// Interfaces to the operating system that a store uses. Tests replace them.
 #[derive(Clone, Debug)]
@@ -150,6 +151,7 @@ impl Store {
             // before anything in it is acknowledged.
             remove_orphans(&**vfs, dir, &found)?;
             tree.delete_changes()?;
+            remove_unreadable_runs(&tree, &manifest)?;
             cold.adopt_objects()?;
             start_log(environment, &tree, &manifest, &state, pool, recovered)?
         };
@@ -167,6 +169,7 @@ impl Store {
             applier: Mutex::new(applier),
             file_set_lock: Arc::default(),
             gc_state: Arc::default(),
+            staging: Default::default(),
             cold,
             waiters: Mutex::default(),
             compactions: Mutex::new(JobTable::default()),

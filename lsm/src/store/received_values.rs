@@ -1,4 +1,4 @@
-//! New value segments for the values that another node sends: with a snapshot, or for the repair of a table.
+//! New value segments for the values that another node sends: with a transfer or a snapshot, or for the repair of a table.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -13,6 +13,7 @@ use kv_vlog::{
 
 use super::StoreInner;
 use super::manifest::SharedManifest;
+use crate::cold::transfer::TransferredFile;
 use crate::error::StoreError;
 use crate::key::Seq;
 
@@ -31,6 +32,10 @@ pub(crate) struct ReceivedValues {
     files: Vec<PathBuf>,
     /// Length of all values so far, in bytes.
     received_bytes: u64,
+    /// Length of the values that the store will have in the end, as far as it is known.
+    expected_bytes: u64,
+    /// Segments that have moved to the object store.
+    cold_files: Vec<TransferredFile>,
 }
 
 /// The segment that is being written.
@@ -58,36 +63,57 @@ impl ReceivedValues {
             complete: Vec::new(),
             files: Vec::new(),
             received_bytes: 0,
+            expected_bytes: 0,
+            cold_files: Vec::new(),
         }
     }
 
-    /// Completes the open segment if it has no space for this value. Returns that segment.
-    pub(crate) fn end_full_segment(
-        &mut self,
-        key: &[u8],
-        value: &StoredValue,
-    ) -> Result<Option<SegmentDescriptor>, StoreError> {
+    /// Makes the segments as long as those of a store with so many bytes of values.
+    pub(crate) fn expect(&mut self, bytes: u64) {
+        self.expected_bytes = bytes;
+    }
+
+    /// Returns true if the open segment has no space for this value.
+    pub(crate) fn is_full_for(&self, key: &[u8], value: &StoredValue) -> bool {
         let length = (key.len() + value.stored_bytes()) as u64;
-        if self.open.as_ref().is_none_or(|open| open.writer.bytes() + length <= open.bytes_max) {
-            return Ok(None);
-        }
+        self.open.as_ref().is_some_and(|open| open.writer.bytes() + length > open.bytes_max)
+    }
+
+    /// Completes the open segment. Moves it to the object store at once if there is one, and the disk is nearly full.
+    pub(crate) fn end_and_move_segment(&mut self, store: &StoreInner) -> Result<(), StoreError> {
+        let StoreInner { cold, manifest, tree, .. } = store;
+        let may_move = self.open.is_some() && cold.is_on();
         self.end_segment()?;
-        Ok(self.complete.last().map(|segment| SegmentDescriptor {
+        let Some(complete) = self.complete.last().filter(|_| may_move) else { return Ok(()) };
+        let space = tree.vfs.space(&tree.dir)?;
+        if space.available >= tree.options.nearly_full_bytes(manifest.live_bytes(), space) {
+            return Ok(());
+        }
+        let segment = SegmentDescriptor {
             kind: SegmentKind::Values,
-            identity: segment.identity,
-            path: segment.path.clone(),
-            sealed: Some(segment.summary.clone()),
-        }))
+            identity: complete.identity,
+            path: complete.path.clone(),
+            sealed: Some(complete.summary.clone()),
+        };
+        let transferred = TransferredFile::of(cold, manifest, &segment);
+        let transferred = transferred.inspect_err(|error| store.poison_if_not_durable(error))?;
+        // The manifest does not name the file yet, so it does not need the local copy.
+        transferred.publish(cold);
+        transferred.remove_local(cold);
+        self.cold_files.push(transferred);
+        Ok(())
     }
 
     /// Adds a value that the caller has verified. After an error, the segments can only be dropped.
     pub(crate) fn add(&mut self, key: &[u8], seq: Seq, value: &StoredValue) -> Result<Pointer, StoreError> {
-        self.end_full_segment(key, value)?;
+        if self.is_full_for(key, value) {
+            self.end_segment()?;
+        }
         let open = match &mut self.open {
             Some(open) => open,
             none => {
                 // The live values of an empty store would make all segments as short as possible.
-                let next = self.manifest.next_file_for(self.received_bytes);
+                let next = self.manifest.next_file_for(self.received_bytes.max(self.expected_bytes));
                 // Listed before the file is created, so that an incomplete file is deleted, too.
                 self.files.push(next.path.clone());
                 let writer = self.log.create_value_segment(next.file, next.path)?;
@@ -121,7 +147,7 @@ impl ReceivedValues {
     }
 
     /// Returns the edits that add the segments to the manifest. From here on, the files are not deleted on drop:
-    /// if the commit fails, it is unknown whether the manifest names them.
+    /// if the commit fails, it is unknown whether the manifest names them. Drop `self` only after the commit.
     pub(crate) fn keep(&mut self) -> Vec<Edit> {
         self.files.clear();
         let edit = |complete: CompleteSegment| {
@@ -129,7 +155,7 @@ impl ReceivedValues {
             let SegmentSummary { end, values, value_bytes, .. } = complete.summary;
             Edit::AddValueSegment { segment, file, generation, epoch, end, values, value_bytes }
         };
-        self.complete.drain(..).map(edit).collect()
+        self.complete.drain(..).map(edit).chain(self.cold_files.iter().map(TransferredFile::edit)).collect()
     }
 }
 
@@ -151,7 +177,7 @@ impl std::fmt::Debug for ReceivedValues {
 }
 
 /// Deletes files that the manifest never named. If that fails, the next open deletes them.
-pub(super) fn remove_unrecorded(vfs: &dyn Vfs, files: &[PathBuf]) {
+pub(crate) fn remove_unrecorded(vfs: &dyn Vfs, files: &[PathBuf]) {
     for path in files {
         if let Err(error) = vfs.remove(path)
             && error.kind() != ErrorKind::NotFound

@@ -432,8 +432,10 @@ impl Store {
     /// Returns the manifest record of each table.
     #[must_use]
     pub fn tables(&self) -> Vec<kv_manifest::TableMeta> {
-        let mut tables: Vec<_> =
-            self.shared.manifest.with_state(|state| state.tables.values().cloned().collect());
+        let mut tables: Vec<_> = self
+            .shared
+            .manifest
+            .with_state(|state| state.tables.values().filter(|table| !table.is_staged()).cloned().collect());
         // Level 0 from the newest table on, the others by key.
         tables.sort_by(|a, b| match (a.level, b.level) {
             (0, 0) => (b.seq_max, b.id).cmp(&(a.seq_max, a.id)),

@@ -154,12 +154,16 @@ impl LsmTree {
         };
         let mut tables = Levels::default();
         for meta in state.tables.values() {
-            if usize::from(meta.level) >= LEVELS {
+            if usize::from(meta.level) >= LEVELS && !meta.is_staged() {
                 let (id, level) = (meta.id, meta.level);
                 let why = format!("table {id} is of level {level}, this program has levels below {LEVELS}");
                 return Err(StoreError::Invalid(why));
             }
-            tables.add(tree.open_table(meta.clone())?);
+            match tree.open_table(meta.clone()) {
+                // A transfer sends its values again. `Store::open` removes it from the manifest.
+                Err(error) if meta.is_staged() && error.is_damage() => {}
+                opened => tables.add(opened?),
+            }
         }
         tree.update_view(|view| view.tables = Arc::new(tables));
         Ok((tree, Applier { padding_bytes: 0 }))
@@ -186,7 +190,7 @@ impl LsmTree {
 
     /// [`LsmTree::open_table`] for a table that this process has written.
     pub(crate) fn open_table_of_age(&self, meta: TableMeta, age: TableAge) -> Result<Arc<Table>, StoreError> {
-        let in_view = self.view().tables.iter().find(|table| table.meta.id == meta.id).cloned();
+        let in_view = self.view().tables.iter_with_staged().find(|table| table.meta.id == meta.id).cloned();
         let reader = match in_view {
             Some(table) => table.reader.clone(),
             None => {

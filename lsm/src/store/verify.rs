@@ -62,7 +62,9 @@ impl Store {
             VerifiableFile::Manifest => self.shared.manifest.verify(),
             VerifiableFile::Table(id) => {
                 let view = self.shared.tree.view();
-                let Some(table) = view.tables.iter().find(|table| table.meta.id == id) else { return Ok(0) };
+                let Some(table) = view.tables.iter_with_staged().find(|table| table.meta.id == id) else {
+                    return Ok(0);
+                };
                 table.reader.verify_on_disk()?;
                 Ok(table.meta.bytes)
             }

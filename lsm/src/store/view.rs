@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_manifest::{KeySpaces, SegmentRef, TableMeta};
+use kv_vfs::planted_bug;
 use kv_vlog::{FileUsers, LogTime, Position, Vlog};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -80,13 +81,16 @@ impl Table {
 pub(crate) struct Levels {
     /// Level 0: newest first. Deeper levels: by key, disjoint.
     pub levels: [Vec<Arc<Table>>; LEVELS],
+    /// Tables of an unfinished transfer. Only their references count: reads and compactions ignore them.
+    pub staged: Vec<Arc<Table>>,
 }
 
 impl Levels {
     /// Adds a table to its level, in the order of the level.
     pub(crate) fn add(&mut self, table: Arc<Table>) {
-        let level = usize::from(table.meta.level);
-        let Some(tables) = self.levels.get_mut(level) else { return };
+        let is_read = table.meta.is_staged() && planted_bug::is("read sees a staged run");
+        let level = if is_read { 0 } else { usize::from(table.meta.level) };
+        let Some(tables) = self.levels.get_mut(level) else { return self.staged.push(table) };
         tables.push(table);
         if level == 0 {
             tables.sort_by_key(|t| std::cmp::Reverse((t.meta.seq_max, t.meta.id)));
@@ -98,7 +102,7 @@ impl Levels {
     /// Removes tables, and returns them.
     pub(crate) fn remove(&mut self, ids: &[u64]) -> Vec<Arc<Table>> {
         let mut removed = Vec::new();
-        for level in &mut self.levels {
+        for level in self.levels.iter_mut().chain([&mut self.staged]) {
             level.retain(|table| {
                 let is_removed = ids.contains(&table.meta.id);
                 if is_removed {
@@ -110,9 +114,14 @@ impl Levels {
         removed
     }
 
-    /// All tables.
+    /// All tables with contents of the store.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.levels.iter().flatten()
+    }
+
+    /// All tables that keep values.
+    pub(crate) fn iter_with_staged(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.iter().chain(&self.staged)
     }
 
     fn find(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, StoreError> {

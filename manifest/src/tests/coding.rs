@@ -86,6 +86,9 @@ fn any_edit() -> impl Strategy<Value = Edit> {
         }),
         any::<(u64, u64)>()
             .prop_map(|(current, previous)| Edit::ColdClaim(crate::ColdClaim { current, previous })),
+        any::<Option<(u64, bool)>>().prop_map(|mark| Edit::Transfer(
+            mark.map(|(index, distrusts)| crate::TransferMark { index, distrusts })
+        )),
         any::<(u64, u64)>().prop_map(|(index, checksum)| Edit::LogChecksum(LogChecksum { index, checksum })),
         any::<(u64, u64, u32, u64, u64, u64, u64)>().prop_map(
             |(segment, file, generation, epoch, end, values, value_bytes)| {
