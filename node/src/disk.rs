@@ -268,7 +268,7 @@ impl DiskGuard {
         }
     }
 
-    /// Returns an error if the disk has no space for a snapshot of `bytes` bytes beside the current state.
+    /// Returns an error if the disk has no space for a snapshot or a transfer of `bytes` bytes beside the current state.
     pub fn check_space_for_snapshot(&self, store: &Store, bytes: u64) -> Result<(), KvError> {
         self.measure(store);
         let (available, put_free_min) = self.bytes();
@@ -278,7 +278,7 @@ impl DiskGuard {
             return Ok(());
         }
         Err(KvError::Failed(format!(
-            "a snapshot of the cluster needs {} MiB, and {} MiB must stay free, but only {} MiB are free: \
+            "the data that this node lacks needs {} MiB, and {} MiB must stay free, but only {} MiB are free: \
              free disk space",
             bytes >> 20,
             put_free_min >> 20,

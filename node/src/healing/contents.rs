@@ -4,8 +4,8 @@
 //! compare   the leader pauses writes -> each member pins its state at the same entry -> writes continue
 //!           a range of keys ends where the first member has 8 MiB -> all hash this range -> next range
 //!           a member that differs from the majority reports that as its problem
-//! rebuild   the leader withholds entries from the member -> commits one more -> purges its log up to it
-//!           -> the member receives a snapshot, which replaces its contents
+//! rebuild   the leader withholds entries from the member -> commits one more -> makes the member distrust its values
+//!           -> purges its log up to that entry -> the member receives a transfer, which replaces its contents
 //! ```
 //! A member that is rebuilt looks like a slow one to Raft. It keeps its vote, and never loses an acknowledged entry.
 
@@ -320,6 +320,13 @@ impl Contents {
         let last = store.applied().map_or(0, |at| at.index);
         let flushed = run_blocking(move || store.flush()).await.map_err(|panic| not_rebuilt(id, panic))?;
         flushed.map_err(|error| not_rebuilt(id, error))?;
+        if self.core.peers().transfers.is_switched_on() {
+            let member = self.core.peers().separate(id);
+            member
+                .call(STEP_DEADLINE, peer_call!(distrust(last)))
+                .await
+                .map_err(|error| not_rebuilt(id, error))?;
+        }
         self.core.purge_early(last, Some(id)).await;
         drop((withheld, job));
         tracing::info!(target: LOG, "node {id} is rebuilt from a snapshot");
@@ -364,7 +371,7 @@ impl Contents {
                 let has_installed = ended.map_err(|why| not_rebuilt(id, why))?;
                 return if has_installed { Ok(()) } else { Err(not_rebuilt(id, changed)) };
             }
-            if let Some(why) = contact.refusal().filter(|_| contact.snapshot_progress().is_none()) {
+            if let Some(why) = contact.refusal().filter(|_| contact.transfer().is_none()) {
                 failed_checks += 1;
                 if failed_checks == FAILED_CHECKS_MAX {
                     let next = "The leader keeps trying; until then, the node gets no writes";
@@ -392,8 +399,7 @@ impl Contents {
         let voters = self.core.voters();
         let mut sources: Vec<u64> = reports().map(|(id, _)| id).filter(|other| *other != id).collect();
         // A voter that refuses entries, or receives a snapshot, confirms no write.
-        let confirms =
-            |contact: Contact| contact.refusal().is_none() && contact.snapshot_progress().is_none();
+        let confirms = |contact: Contact| contact.refusal().is_none() && contact.transfer().is_none();
         sources.retain(|other| voters.contains(other) && confirms(self.core.peers().contacts.of(*other)));
         if 2 * sources.len() <= voters.len() {
             return Err(KvError::Invalid(format!(

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv_lsm::{StateExport, Store, StoreError, cold};
+use kv_lsm::{Store, StoreError, cold};
 use kv_vfs::Patience;
 use kv_vlog::{Entry, VlogError};
 use tokio::sync::{mpsc, oneshot};
@@ -97,11 +97,11 @@ impl Healer {
     /// Runs `read` on a separate thread, which may wait for object storage. Repeats it after a round of repairs as
     /// long as it meets other damage than before. An export keeps its damaged tables, so only a new export gets past these.
     /// While the object storage fails, repeats it for `outage_max`.
-    pub(crate) async fn read_export<T: Send + 'static>(
+    pub(crate) async fn read_export<E: Send + Sync + 'static, T: Send + 'static>(
         &self,
-        export: &Arc<StateExport>,
+        export: &Arc<E>,
         outage_max: Duration,
-        read: impl Fn(&StateExport) -> Result<T, StoreError> + Clone + Send + 'static,
+        read: impl Fn(&E) -> Result<T, StoreError> + Clone + Send + 'static,
     ) -> Result<T, String> {
         let mut last_error = String::new();
         for _ in 0..EXPORT_ROUNDS_MAX {

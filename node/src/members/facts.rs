@@ -29,8 +29,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
-use crate::raft::features::{Feature, LOG_CHECKSUM, PREFIX, RANGES};
+use crate::raft::features::{Feature, LOG_CHECKSUM, PREFIX, RANGES, TRANSFER};
 use crate::raft::peer::{CallError, StatusReport, peer_call};
+use crate::raft::transfer::progress::TransferFigures;
 use crate::raft::{Bootstrap, Core, DIFFERS, problem_of};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
@@ -59,6 +60,9 @@ pub(crate) struct Facts {
     /// True while value GC is paused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub gc_paused: bool,
+    /// Progress of the members to which the node sends a transfer or a snapshot.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub transfers: BTreeMap<u64, TransferFigures>,
     /// Figures for the status page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub figures: Option<Box<Figures>>,
@@ -183,6 +187,13 @@ impl SwitchedOn {
         }
         Ok(Self { names, changes })
     }
+
+    /// Tells the network of Raft, which exists before the facts do, whether it may send transfers.
+    fn announce(&self, core: &Core) {
+        if self.names.contains(TRANSFER.name) {
+            core.peers().transfers.switch_on();
+        }
+    }
 }
 
 /// Facts of all members, and the features that are on.
@@ -211,6 +222,7 @@ impl MemberFacts {
         on: SwitchedOn,
         system_changes: Arc<AtomicU64>,
     ) -> Self {
+        on.announce(&core);
         let (on, (told, switching, figures)) = (on.into(), Default::default());
         Self { core, bootstrap, timekeeper, supported, on, system_changes, told, switching, figures }
     }
@@ -222,6 +234,7 @@ impl MemberFacts {
             features: self.supported.iter().map(|feature| feature.name.to_owned()).collect(),
             checksums: self.core.store().log_checksums(),
             gc_paused: self.core.store().gc_is_paused(),
+            transfers: self.core.peers().contacts.transfers(),
             figures: self.figures.lock().clone().map(Box::new),
         }
     }
@@ -424,9 +437,19 @@ impl MemberFacts {
     /// features wait.
     pub(crate) fn notices(&self) -> Vec<Problem> {
         let mut notices = self.paused_gc();
+        notices.extend(self.transfers());
         notices.extend(self.waiting_features());
         notices.truncate(StatusReport::PROBLEMS_MAX);
         notices
+    }
+
+    /// Returns the members that receive a transfer or a snapshot, with their progress.
+    pub(super) fn transfers(&self) -> Vec<Problem> {
+        let all: BTreeMap<_, _> =
+            self.last_facts().into_values().flatten().flat_map(|facts| facts.transfers).collect();
+        all.iter()
+            .map(|(id, figures)| problem_of(*id, "transfer", format!("node {id} catches up: {figures}")))
+            .collect()
     }
 
     /// Returns the members whose value GC is paused.
@@ -498,7 +521,9 @@ impl MemberFacts {
             return Ok(());
         }
         let names = read_names(self.core.store()).await.map_err(|error| error.to_string())?;
-        *self.on.lock() = SwitchedOn { names, changes };
+        let on = SwitchedOn { names, changes };
+        on.announce(&self.core);
+        *self.on.lock() = on;
         Ok(())
     }
 
@@ -618,7 +643,7 @@ mod tests {
             features: ["x".to_owned()].into(),
             checksums,
             gc_paused: true,
-            figures: None,
+            ..Facts::default()
         };
         assert_eq!(Facts::decode(later), Ok(facts.clone()));
         assert_eq!(Facts::decode(b"{}"), Ok(Facts::default()));

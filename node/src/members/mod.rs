@@ -137,6 +137,7 @@ impl MemberPoll {
         let members = self.core.members().into_iter().map(member).collect();
         let mut health = self.health_by(&answers);
         health.problems.extend(self.facts.paused_gc());
+        health.problems.extend(self.facts.transfers());
         (health, members)
     }
 

@@ -8,7 +8,7 @@
 
 pub mod requests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Display, Write as _};
 use std::ops::Range;
 
@@ -21,6 +21,7 @@ use kv_vlog::LogStats;
 
 use crate::disk::DiskGuard;
 use crate::process;
+use crate::raft::transfer::progress::TransferFigures;
 use crate::raft::{MemberMetrics, RaftNode};
 
 /// Microseconds per second: converts the numbers of a histogram of durations.
@@ -154,6 +155,7 @@ impl<'a> Metrics<'a> {
         self.gauge("kvnode_ready", help, raft.ready().is_ok().into());
         self.gauge("kvnode_members", "Number of members of the cluster.", raft.members().len() as u64);
         self.peers(&raft.peers());
+        self.transfers(&raft.core().peers().contacts.transfers());
         self.problems(&raft.problems());
         let help = "1 if this node leads and a majority has acknowledged it recently, else 0.";
         self.gauge("kvnode_raft_is_leader", help, (leader == Some(raft.id())).into());
@@ -191,6 +193,27 @@ impl<'a> Metrics<'a> {
         add("kvnode_peer_stuck", "1 if the member makes no progress, else 0.", |peer| peer.is_stuck.into());
         let help = "Seconds since the member last answered.";
         add("kvnode_peer_last_contact_seconds", help, |peer| peer.silence.as_secs_f64());
+    }
+
+    /// Adds the progress of the members that receive a transfer from this node.
+    fn transfers(&mut self, transfers: &BTreeMap<u64, TransferFigures>) {
+        let mut add = |name, help, value_of: fn(&TransferFigures) -> Option<f64>| {
+            let values: Vec<_> =
+                transfers.iter().filter_map(|(id, figures)| Some((*id, value_of(figures)?))).collect();
+            if !values.is_empty() {
+                self.by_label(name, help, "gauge", "node", &values);
+            }
+        };
+        let help = "Bytes of values that the member had before its transfer, and keeps.";
+        add("kvnode_transfer_reused_bytes", help, |figures| Some(figures.reused_bytes as f64));
+        let help = "Bytes that this node has sent in the transfer to the member.";
+        add("kvnode_transfer_sent_bytes", help, |figures| Some(figures.sent_bytes as f64));
+        let help = "Bytes of values that the member still lacks.";
+        add("kvnode_transfer_left_bytes", help, |figures| Some(figures.left_bytes as f64));
+        let help = "Mean rate of the transfer to the member.";
+        add("kvnode_transfer_bytes_per_second", help, |figures| Some(figures.bytes_per_second()));
+        let help = "Seconds that the lacking values take at the mean rate.";
+        add("kvnode_transfer_left_seconds", help, |figures| figures.seconds_left().map(|left| left as f64));
     }
 
     /// Adds the problems that this node knows.

@@ -115,7 +115,7 @@ replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset St
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare
-    RangeEnd VersionsWithMetadata);
+    RangeEnd VersionsWithMetadata BeginTransfer TransferStep EndTransfer Distrust);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

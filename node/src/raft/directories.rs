@@ -269,10 +269,8 @@ impl Directories {
         if let Some(why) = self.facts.why_features_are_missing(id) {
             return why;
         }
-        if let Some(progress) = self.core.peers().contacts.of(id).snapshot_progress() {
-            let (sent, all) = (progress.bytes >> 20, progress.total.max(progress.bytes) >> 20);
-            let rate = (sent as f64 / progress.began.elapsed().as_secs_f64().max(0.1)).round();
-            return format!("it has received {sent} of {all} MiB, at {rate} MiB/s");
+        if let Some(progress) = self.core.peers().contacts.of(id).transfer() {
+            return progress.to_string();
         }
         match self.members.durable_next(id) {
             Some(their_end) => {

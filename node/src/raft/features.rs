@@ -22,7 +22,8 @@ pub struct Feature {
 }
 
 /// Features that this version supports.
-pub const FEATURES: &[Feature] = &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES];
+pub const FEATURES: &[Feature] =
+    &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES, TRANSFER];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -44,6 +45,9 @@ pub const NUMBERED_PARTS: Feature =
 
 /// Ownership of ranges, and revisions that versions keep. Only a command of the operator switches it on.
 pub const RANGES: Feature = Feature { name: "ranges", title: "the division of the keys into ranges" };
+
+/// Transfers in place of snapshots, and their staged tables in the manifest.
+pub const TRANSFER: Feature = Feature { name: "transfer", title: "the transfer of only the missed values" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

@@ -74,6 +74,11 @@ pub(crate) struct LogHold {
 }
 
 impl LogHold {
+    /// Keeps no entry, because the round of the transfer will install nothing.
+    pub(crate) fn keep_nothing(&self) {
+        self.change(|hold| hold.next = u64::MAX);
+    }
+
     /// Keeps the hold after the install. The entries that were written during a long transfer exceed each other limit, and
     /// without them the member would need the next snapshot.
     pub(crate) fn keep_until_caught_up(self) {

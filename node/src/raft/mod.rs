@@ -43,6 +43,7 @@ mod start;
 mod storage;
 #[cfg(test)]
 pub(crate) mod storage_tests;
+pub(crate) mod transfer;
 mod types;
 
 pub(crate) use self::core::{Core, stopping};

@@ -35,6 +35,7 @@ use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, 
 use super::retention::{LeaderFirstEntry, LogLimit, PurgeFloor, Retention};
 use super::start::{NodeConfig, adopt, check_can_apply, raft_config, wait_for_recovery, watch_raft};
 use super::storage::{LogStore, StateMachine};
+use super::transfer::receiver::TransferReceiver;
 use super::types::first_membership;
 use crate::healing::contents::Contents;
 use crate::healing::requests::{Healer, Healing};
@@ -98,6 +99,7 @@ impl RaftNode {
         let floor = PurgeFloor::of(&store);
         let leader_first_entry = LeaderFirstEntry::default();
         let receiving = SnapshotReceiver::default();
+        let transfer = TransferReceiver::new(config.node_id, store.clone(), config.disk.clone());
         let (healer, round_requests) = Healer::new();
         let peers = Peers {
             healer: healer.clone(),
@@ -112,6 +114,7 @@ impl RaftNode {
             deferral: Deferral::default(),
             transfers: SnapshotTransfers::default(),
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
+            round_limits: config.round_limits,
         };
         let log = LogStore::new(store.clone(), healer.clone());
         let pending_purge = log.pending_purge.clone();
@@ -132,6 +135,7 @@ impl RaftNode {
             floor,
             leader_first_entry: leader_first_entry.clone(),
             receiving: receiving.clone(),
+            transfer: transfer.clone(),
             holds: peers.transfers.log_holds.clone(),
             disk: config.disk.clone(),
             pending_purge,
@@ -171,6 +175,7 @@ impl RaftNode {
             poll: poll.clone(),
             recorder: recorder.clone(),
             receiving,
+            transfer,
             leader_first_entry,
             outcomes,
         });

@@ -15,6 +15,7 @@ use openraft::{Raft, ServerState};
 use super::log_holds::LogHolds;
 use super::peer::snapshot::SnapshotReceiver;
 use super::storage::{PendingPurge, StateMachine};
+use super::transfer::receiver::TransferReceiver;
 use super::types::TypeConfig;
 use crate::disk::{DiskGuard, Keeps};
 
@@ -120,6 +121,7 @@ pub(super) struct Retention {
     pub floor: PurgeFloor,
     pub leader_first_entry: LeaderFirstEntry,
     pub receiving: SnapshotReceiver,
+    pub transfer: TransferReceiver,
     pub holds: LogHolds,
     pub disk: DiskGuard,
     /// Purge that openraft has requested, and the store has still to do.
@@ -134,6 +136,7 @@ impl Retention {
         loop {
             interval.tick().await;
             self.receiving.cancel_if_idle().await;
+            self.transfer.end_if_idle().await;
             if let Err(error) = self.pending_purge.run(&self.store).await {
                 return (self.on_fatal)(&format!("the log was not purged: {error}"));
             }

@@ -65,6 +65,7 @@ pub(crate) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
     NodeConfig {
         join: None,
         snapshot_bytes_per_second_max: 0,
+        round_limits: Default::default(),
         node_id: 1,
         members: BTreeMap::from([(1, "127.0.0.1:1".into())]),
         directory_number: 1,

@@ -44,6 +44,8 @@ pub struct NodeEnvironment {
     pub resume_term: bool,
     /// See [`NodeConfig::features`](crate::raft::NodeConfig::features).
     pub features: &'static [Feature],
+    /// See [`NodeConfig::round_limits`](crate::raft::NodeConfig::round_limits).
+    pub round_limits: kv_lsm::transfer::RoundLimits,
     /// Object storage for cold files. If it is `None`, [`run_in`](super::run_in) opens that of `cold.url`.
     pub objects: Option<Arc<dyn Objects>>,
 }
@@ -60,6 +62,7 @@ impl NodeEnvironment {
             on_fatal: Arc::new(process::exit_on_fatal_error),
             resume_term: false,
             features: FEATURES,
+            round_limits: Default::default(),
             objects: None,
         }
     }
@@ -147,6 +150,7 @@ impl RunningNode {
             on_fatal: world.on_fatal.clone(),
             resume_term: world.resume_term,
             features: world.features,
+            round_limits: world.round_limits,
             disk: disk.clone(),
             join: settings.join.as_ref().map(|join| Join {
                 addresses: join.0.iter().map(ToString::to_string).collect(),

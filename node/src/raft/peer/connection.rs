@@ -19,6 +19,7 @@ use super::MemberAddresses;
 use super::wire::{Answer, Declined, PeerClient, PeerRequest, PeerResponse};
 use crate::identity::{Envelope, MessageRefusal};
 use crate::raft::admission::Admission;
+use crate::raft::transfer::progress::TransferFigures;
 use crate::tls;
 
 /// Time without any answer after which a connection is replaced. Heartbeats are cancelled long before their
@@ -328,6 +329,11 @@ impl Contacts {
     pub(crate) fn of(&self, member: u64) -> Contact {
         self.0.lock().entry(member).or_default().clone()
     }
+
+    /// Returns the progress of each member that receives a transfer or snapshot from this node.
+    pub(crate) fn transfers(&self) -> BTreeMap<u64, TransferFigures> {
+        self.0.lock().iter().filter_map(|(member, contact)| Some((*member, contact.transfer()?))).collect()
+    }
 }
 
 /// State of the requests to one member. Clones share it.
@@ -344,19 +350,8 @@ struct Seen {
     /// End of the last request that was slow.
     last_slow: Option<Instant>,
     refusal: Option<AppendRefusals>,
-    /// Progress of the snapshot that the member is receiving, if any.
-    snapshot: Option<SnapshotProgress>,
-}
-
-/// Progress of sending a snapshot to a member.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SnapshotProgress {
-    /// Time at which the transfer started.
-    pub began: Instant,
-    /// Bytes sent so far.
-    pub bytes: u64,
-    /// Approximate size of the snapshot in bytes.
-    pub total: u64,
+    /// Progress of the transfer or snapshot that the member is receiving, if any.
+    transfer: Option<TransferFigures>,
 }
 
 #[derive(Debug)]
@@ -379,7 +374,7 @@ impl Contact {
 
     /// Records that the member accepted a request. A heartbeat, which has no entries, does not end the
     /// refusal of entries.
-    pub(super) fn record_accepted(&self, has_entries: bool) {
+    pub(crate) fn record_accepted(&self, has_entries: bool) {
         self.0.lock().refusal.take_if(|refusal| has_entries || !refusal.had_entries);
     }
 
@@ -392,13 +387,13 @@ impl Contact {
     }
 
     /// Records the progress of the snapshot that the member is receiving; `None`: there is none.
-    pub(super) fn set_snapshot_progress(&self, progress: Option<SnapshotProgress>) {
-        self.0.lock().snapshot = progress;
+    pub(crate) fn set_transfer(&self, progress: Option<TransferFigures>) {
+        self.0.lock().transfer = progress;
     }
 
     /// Returns the progress of the snapshot that the member is receiving, if any.
-    pub(crate) fn snapshot_progress(&self) -> Option<SnapshotProgress> {
-        self.0.lock().snapshot
+    pub(crate) fn transfer(&self) -> Option<TransferFigures> {
+        self.0.lock().transfer
     }
 
     /// Returns why the member refuses requests, if it has done so for [`REFUSES_AFTER`].

@@ -13,7 +13,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesOrdered, Stream, StreamExt as _};
 use kv_api::transport::Dialer;
-use kv_lsm::Store;
+use kv_lsm::transfer::RoundLimits;
+use kv_lsm::{StateExport, Store};
 use openraft::OptionalSend;
 use openraft::alias::{LogIdOf, SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -29,18 +30,21 @@ use super::connection::{
     CallError, Contact, Contacts, OpenConnection, PeerConnection, PeerTarget, peer_call,
 };
 use super::deferral::Deferral;
-use super::snapshot::{SnapshotTransfers, TransferTarget, send_snapshot};
+use super::snapshot::{RESUME_MAX, SnapshotTransfers, TransferTarget, send_snapshot};
 use super::wire::{
-    AppendEntries, AppendEntriesReply, RequestVote, SnapshotHead, TransferLeadership, WireEntry,
-    WirePosition, WireVote, from_wire_vote, to_wire_vote,
+    AppendEntries, AppendEntriesReply, RequestVote, SnapshotBegun, SnapshotHead, TransferLeadership,
+    WireEntry, WirePosition, WireVote, from_wire_vote, to_wire_vote,
 };
 use super::{CONTROL, ENTRIES, MemberAddresses, SNAPSHOTS};
 use crate::disk::DiskGuard;
 use crate::healing::requests::Healer;
 use crate::identity::RaftMember;
 use crate::raft::admission::Admission;
+use crate::raft::log_holds::LogHold;
 use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;
+use crate::raft::transfer::progress::ProgressReport;
+use crate::raft::transfer::sender::RoundSender;
 use crate::raft::types::{RaftVote, TypeConfig, encode_stored_membership, log_id, position};
 
 /// Maximum time in which a follower must make received entries durable. It is long, because a slow disk does
@@ -66,6 +70,7 @@ pub(crate) struct Peers {
     pub transfers: SnapshotTransfers,
     /// Maximum rate at which a snapshot is sent, in bytes per second; 0: unlimited.
     pub snapshot_bytes_per_second_max: u64,
+    pub round_limits: RoundLimits,
 }
 
 impl Peers {
@@ -92,6 +97,8 @@ pub(crate) struct PeerNetwork {
     control: PeerConnection,
     entries: PeerConnection,
     snapshots: TransferTarget,
+    /// Progress of a transfer between two of its rounds.
+    unfinished: Option<ProgressReport>,
     leader: Arc<Leader>,
     /// True if openraft uses this for heartbeats.
     sends_heartbeats: bool,
@@ -121,7 +128,9 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
                 disk: self.disk.clone(),
                 store: self.store.clone(),
                 healer: self.healer.clone(),
+                round_limits: self.round_limits,
             },
+            unfinished: None,
             leader: Arc::new(leader),
             sends_heartbeats: false,
         }
@@ -245,27 +254,39 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             time: export.time(),
             membership: (membership_at.map(WirePosition::from), blob),
         };
+        let Leader { member, peers, contact } = &*self.leader;
+        let mut report = self.unfinished.take().unwrap_or_else(|| ProgressReport::begin(contact.clone()));
+        let (began, is_transfer) = (report.elapsed(), peers.transfers.is_switched_on());
+        let mut cancel = std::pin::pin!(cancel);
+        let sent = tokio::select! {
+            closed = &mut cancel => return Err(closed.into()),
+            sent = send_state(&self.snapshots, is_transfer, head, *export, &log_hold, &mut report) => sent,
+        };
         // For the contact, a snapshot counts as a request with entries.
         let has_entries = true;
-        let ended = tokio::select! {
-            closed = cancel => Err(closed.into()),
-            sent = send_snapshot(&self.snapshots, head, *export) => match sent {
-                Ok(answered) => {
-                    log_hold.keep_until_caught_up();
-                    self.leader.contact.record_accepted(has_entries);
-                    Ok(SnapshotResponse::new(vote_of_member(answered, &vote, self.leader.member)))
-                }
-                Err(why) => {
-                    if let CallError::Declined(why) | CallError::UnknownCall(why) = &why {
-                        let why = format!("no snapshot was installed: {why}");
-                        self.leader.contact.record_refused(has_entries, &why);
+        match sent {
+            Ok(Some(answered)) => {
+                log_hold.keep_until_caught_up();
+                contact.record_accepted(has_entries);
+                Ok(SnapshotResponse::new(vote_of_member(answered, &vote, *member)))
+            }
+            Ok(None) => {
+                self.unfinished = Some(report);
+                Err(unreachable("values are left for the next round of the transfer").into())
+            }
+            Err(why) => {
+                // A member that lacks space refuses after each survey, and that of a large store takes minutes.
+                let pause = if report.is_comparing() { report.elapsed() - began } else { Duration::ZERO };
+                drop((report, log_hold));
+                if let CallError::Declined(why) | CallError::UnknownCall(why) = &why {
+                    contact.record_refused(has_entries, &format!("no snapshot was installed: {why}"));
+                    if let Ok(closed) = tokio::time::timeout(pause.min(RESUME_MAX), cancel).await {
+                        return Err(closed.into());
                     }
-                    Err(unreachable(why).into())
                 }
-            },
-        };
-        self.leader.contact.set_snapshot_progress(None);
-        ended
+                Err(unreachable(why).into())
+            }
+        }
     }
 
     async fn transfer_leader(
@@ -282,6 +303,30 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let accepted = Ok(());
         Ok(accepted)
     }
+}
+
+/// Sends a round of a transfer, or a whole snapshot. Returns the vote of the member; `None` if further rounds must follow.
+async fn send_state(
+    target: &TransferTarget,
+    is_transfer: bool,
+    head: SnapshotHead,
+    export: StateExport,
+    log_hold: &LogHold,
+    report: &mut ProgressReport,
+) -> Result<Option<WireVote>, CallError> {
+    if is_transfer {
+        let head = head.clone();
+        match target.connection.call(ENTRIES_DEADLINE, peer_call!(begin_transfer(head))).await {
+            Ok(SnapshotBegun::Transfer(round)) => {
+                return RoundSender::new(target, round, report).run(export, log_hold).await;
+            }
+            Ok(SnapshotBegun::HigherVote(vote)) => return Ok(Some(vote)),
+            // A new member may run an older version. It gets no vote then.
+            Err(CallError::UnknownCall(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    send_snapshot(target, head, export, report).await.map(Some)
 }
 
 /// Reason for the end of a stream whose next entry is purged, or soon will be.

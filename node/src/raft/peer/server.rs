@@ -21,9 +21,9 @@ use super::SnapshotReceiver;
 use super::network::Turns;
 use super::wire::{
     Answer, AppendEntries, AppendEntriesReply, ComparisonStep, Declined, Peer, RequestVote, RequestVoteReply,
-    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, TransferLeadership, VersionPage,
-    VersionPageWithMetadata, VersionRange, WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote,
-    to_wire_vote,
+    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, StepAnswer, TransferEnd, TransferLeadership,
+    TransferStep, VersionPage, VersionPageWithMetadata, VersionRange, WireEntry, WirePosition, WireRecord,
+    WireVote, from_wire_vote, to_wire_vote,
 };
 use crate::healing::contents::Contents;
 use crate::identity::{Envelope, MessageRefusal};
@@ -34,6 +34,7 @@ use crate::raft::node::RaftNode;
 use crate::raft::restored::has_other_committed;
 use crate::raft::retention::LeaderFirstEntry;
 use crate::raft::storage::{Outcomes, SnapshotData};
+use crate::raft::transfer::receiver::TransferReceiver;
 use crate::raft::types::{
     Command, RaftEntry, RaftVote, TypeConfig, decode_stored_membership, from_vlog_entry, log_id, position,
 };
@@ -130,6 +131,24 @@ impl PeerService {
         }
         let answer = work.await?;
         Ok((admission.credentials(), answer))
+    }
+
+    /// Runs `begin`, which returns the number of a snapshot or a round, if this node may follow the sender of `head`.
+    async fn begin_receiving(
+        &self,
+        envelope: Envelope,
+        SnapshotHead { vote, at, .. }: SnapshotHead,
+        begin: impl Future<Output = Result<u64, String>>,
+    ) -> Answer<SnapshotBegun> {
+        let beginning = async {
+            // Check the vote before the transfer. openraft checks it again before it installs the snapshot.
+            if let Some(higher) = self.parts.vote_above(&from_wire_vote(vote)) {
+                return Ok(SnapshotBegun::HigherVote(to_wire_vote(&higher)));
+            }
+            let _receiving = self.parts.core.health().mark_receiving_snapshot();
+            begin.await.map(SnapshotBegun::Transfer)
+        };
+        self.follow(envelope, vote, &[at], Some(at), Box::pin(beginning)).await
     }
 
     /// Returns the request for openraft, once the disk has space for its entries.
@@ -233,17 +252,50 @@ impl Peer for PeerService {
         envelope: Envelope,
         head: SnapshotHead,
     ) -> Answer<SnapshotBegun> {
-        let (vote, at) = (head.vote, head.at);
+        let store = self.parts.core.store().clone();
+        self.begin_receiving(envelope, head.clone(), self.parts.receiving.begin(store, head)).await
+    }
+
+    async fn begin_transfer(
+        self,
+        _: Context,
+        envelope: Envelope,
+        head: SnapshotHead,
+    ) -> Answer<SnapshotBegun> {
         let beginning = async {
-            // Check the vote before the transfer. openraft checks it again before it installs the snapshot.
-            if let Some(higher) = self.parts.vote_above(&from_wire_vote(head.vote)) {
-                return Ok(SnapshotBegun::HigherVote(to_wire_vote(&higher)));
-            }
-            let _receiving = self.parts.core.health().mark_receiving_snapshot();
-            let transfer = self.parts.receiving.begin(self.parts.core.store().clone(), head);
-            transfer.await.map(SnapshotBegun::Transfer)
+            self.parts.receiving.cancel().await;
+            self.parts.transfer.begin(head.clone()).await
         };
-        self.follow(envelope, vote, &[at], Some(at), Box::pin(beginning)).await
+        self.begin_receiving(envelope, head.clone(), beginning).await
+    }
+
+    async fn transfer_step(
+        self,
+        _: Context,
+        envelope: Envelope,
+        round: u64,
+        number: u64,
+        step: TransferStep,
+    ) -> Answer<StepAnswer> {
+        let storing = async {
+            let _receiving = self.parts.core.health().mark_receiving_snapshot();
+            self.parts.transfer.step(round, number, step).await
+        };
+        self.answer_leader(envelope, storing).await
+    }
+
+    async fn end_transfer(
+        self,
+        _: Context,
+        envelope: Envelope,
+        round: u64,
+        end: TransferEnd,
+    ) -> Answer<WireVote> {
+        self.answer_leader(envelope, self.parts.install(self.parts.transfer.end(round, end))).await
+    }
+
+    async fn distrust(self, _: Context, envelope: Envelope, index: u64) -> Answer<()> {
+        self.answer_leader(envelope, self.parts.transfer.distrust(index)).await
     }
 
     async fn snapshot_page(self, _: Context, envelope: Envelope, page: SnapshotPage) -> Answer<()> {
@@ -261,13 +313,7 @@ impl Peer for PeerService {
         transfer: u64,
         pages: u64,
     ) -> Answer<WireVote> {
-        let ending = async {
-            let _receiving = self.parts.core.health().mark_receiving_snapshot();
-            let (head, import) = self.parts.receiving.end(transfer, pages).await?;
-            let vote = self.parts.install_snapshot(head, import).await?;
-            Ok(to_wire_vote(&vote))
-        };
-        self.answer_leader(envelope, ending).await
+        self.answer_leader(envelope, self.parts.install(self.parts.receiving.end(transfer, pages))).await
     }
 
     async fn transfer(self, _: Context, envelope: Envelope, request: TransferLeadership) -> Answer<()> {
@@ -464,6 +510,7 @@ pub(crate) struct Responder {
     pub recorder: Arc<DirectoryRecorder>,
     /// Snapshot that this node is receiving from a leader.
     pub receiving: SnapshotReceiver,
+    pub transfer: TransferReceiver,
     pub leader_first_entry: LeaderFirstEntry,
     pub outcomes: Outcomes,
 }
@@ -481,12 +528,13 @@ impl Responder {
         (ours.partial_cmp(other) == Some(Ordering::Greater)).then_some(ours)
     }
 
-    /// Installs a received snapshot; returns the current vote of this node.
-    async fn install_snapshot(
+    /// Installs the state that `ending` returns; returns the current vote of this node.
+    async fn install(
         &self,
-        head: SnapshotHead,
-        received: kv_lsm::StateImport,
-    ) -> Result<RaftVote, String> {
+        ending: impl Future<Output = Result<(SnapshotHead, kv_lsm::StateImport), String>>,
+    ) -> Result<WireVote, String> {
+        let _receiving = self.core.health().mark_receiving_snapshot();
+        let (head, received) = ending.await?;
         let (vote, at) = (from_wire_vote(head.vote), Position::from(head.at));
         // Refuse a snapshot that contradicts its vote or the committed entries. Some of them may have been
         // committed since the snapshot began. openraft assumes that such a snapshot does not exist, and
@@ -506,7 +554,7 @@ impl Responder {
         if answer.vote == vote {
             self.contents.forget_comparison();
         }
-        Ok(answer.vote)
+        Ok(to_wire_vote(&answer.vote))
     }
 }
 

@@ -1,9 +1,12 @@
 //! Sends a snapshot of this node's state to a follower that needs purged entries, and receives one from the leader. A
-//! received snapshot is stored beside the current state until it is complete.
+//! received snapshot is stored beside the current state until it is complete. Once all members support them,
+//! [transfers](crate::raft::transfer) take the place of snapshots.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kv_lsm::transfer::{RoundLimits, RoundTotals};
 use kv_lsm::{ExportPosition, ExportRecord, StateExport, StateImport, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -11,8 +14,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::disk::{DiskGuard, Keeps};
 use crate::healing::requests::Healer;
 use crate::raft::log_holds::LogHolds;
+use crate::raft::transfer::progress::ProgressReport;
 
-use super::connection::{CallError, Contact, PeerConnection, SnapshotProgress, peer_call};
+use super::connection::{CallError, Contact, PeerConnection, peer_call};
 use super::wire::{SnapshotBegun, SnapshotHead, SnapshotPage, WireRecord, WireVote};
 
 /// Size of the records in a page. For each follower, two pages are in memory: the one that is being sent, and
@@ -22,11 +26,11 @@ const PAGE_BYTES: usize = 1 << 20;
 /// that the node is down.
 const PAGE_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum time in which a follower must make the whole snapshot durable.
-const END_DEADLINE: Duration = Duration::from_secs(600);
+pub(crate) const END_DEADLINE: Duration = Duration::from_secs(600);
 /// Time that a transfer waits for an unreachable follower, or for object storage, before it is cancelled.
-const RESUME_MAX: Duration = Duration::from_secs(300);
+pub(crate) const RESUME_MAX: Duration = Duration::from_secs(300);
 /// Time between two attempts to reach an unreachable follower.
-const RESUME_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const RESUME_INTERVAL: Duration = Duration::from_secs(1);
 
 /// State of the snapshots that this node sends. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -34,9 +38,20 @@ pub(crate) struct SnapshotTransfers {
     pub log_holds: LogHolds,
     /// Member that gets no entries, so that it will need a snapshot.
     withheld: Arc<Mutex<Option<u64>>>,
+    is_switched_on: Arc<AtomicBool>,
 }
 
 impl SnapshotTransfers {
+    /// Notes that the feature [`TRANSFER`](crate::raft::features::TRANSFER) is on.
+    pub(crate) fn switch_on(&self) {
+        self.is_switched_on.store(true, Ordering::Release);
+    }
+
+    /// Returns true if members get transfers in place of snapshots.
+    pub(crate) fn is_switched_on(&self) -> bool {
+        self.is_switched_on.load(Ordering::Acquire)
+    }
+
     /// Sends no entries to this member until the returned guard is dropped. For one member at a time.
     pub(crate) fn withhold_entries(&self, member: u64) -> WithheldEntries {
         *self.withheld.lock() = Some(member);
@@ -59,7 +74,7 @@ impl Drop for WithheldEntries {
 
 /// Connection and limits of a transfer.
 #[derive(Clone)]
-pub(super) struct TransferTarget {
+pub(crate) struct TransferTarget {
     /// Number of the receiving member.
     pub member: u64,
     pub connection: PeerConnection,
@@ -70,6 +85,49 @@ pub(super) struct TransferTarget {
     pub disk: DiskGuard,
     pub store: Arc<Store>,
     pub healer: Healer,
+    pub round_limits: RoundLimits,
+}
+
+impl TransferTarget {
+    /// Reads from a state, with repairs of its damage. A failure counts as `Declined`, so that `cluster health` shows it.
+    pub(crate) async fn read<E: Send + Sync + 'static, T: Send + 'static>(
+        &self,
+        export: &Arc<E>,
+        read: impl Fn(&E) -> Result<T, StoreError> + Clone + Send + 'static,
+    ) -> Result<T, CallError> {
+        self.healer.read_export(export, RESUME_MAX, read).await.map_err(CallError::Declined)
+    }
+}
+
+/// Keeps the pages of a snapshot or a round within the limits of their target.
+pub(crate) struct Pace<'a> {
+    target: &'a TransferTarget,
+    /// Time at which the last page could begin.
+    last_page_at: Instant,
+    /// Bytes that clients had written at the start.
+    written_before: u64,
+}
+
+impl<'a> Pace<'a> {
+    pub(crate) fn new(target: &'a TransferTarget) -> Self {
+        Self { target, last_page_at: Instant::now(), written_before: target.store.write_stats().user_bytes }
+    }
+
+    /// Waits after a page of this length until the next one may begin. Fails if the disk of this node runs low.
+    pub(crate) async fn after(&mut self, bytes: u64) -> Result<(), CallError> {
+        let TransferTarget { bytes_per_second_max, disk, store, .. } = self.target;
+        // Time that was lost earlier is not made up for, because that would exceed the rate.
+        self.last_page_at = Instant::now().max(self.last_page_at + page_time(bytes, *bytes_per_second_max));
+        if self.last_page_at > Instant::now() {
+            sleep_until(self.last_page_at).await;
+        }
+        if disk.ends(Keeps::SentSnapshots, store.write_stats().user_bytes - self.written_before) {
+            let why =
+                "the disk of the leader runs low, so it releases the state that it sends, and tries again";
+            return Err(CallError::Declined(why.into()));
+        }
+        Ok(())
+    }
 }
 
 /// Sends the snapshot, and returns the follower's vote. If that vote is already higher than the one in
@@ -78,6 +136,7 @@ pub(super) async fn send_snapshot(
     target: &TransferTarget,
     head: SnapshotHead,
     mut export: StateExport,
+    report: &mut ProgressReport,
 ) -> Result<WireVote, CallError> {
     let (connection, total) = (&target.connection, export.bytes());
     connection.call(PAGE_DEADLINE, peer_call!(space_for_snapshot(total))).await?;
@@ -94,37 +153,21 @@ pub(super) async fn send_snapshot(
     send_log_checksum(connection, transfer, &export).await?;
     send_sessions(connection, transfer, export.sessions()).await?;
     let progress = target.store.begin_work(&format!("transfer to node {}", target.member), total);
-    let started = Instant::now();
-    let mut sent_bytes = 0;
-    let mut sent_pages = 0;
-    let mut next_page_at = started;
-    let written_before = target.store.write_stats().user_bytes;
-    // A failed read on this node also counts as `Declined`, so that `cluster health` shows the reason.
-    let mut records = read_page(target, &export, None).await.map_err(CallError::Declined)?;
+    report.set_totals(RoundTotals { reused_bytes: 0, lacking_bytes: total, round_bytes: total });
+    let (mut pace, mut sent_pages) = (Pace::new(target), 0);
+    let mut records = read_page(target, &export, None).await?;
     while let Some(last) = records.last() {
         let after = Some(last.position());
         let page_bytes = records.iter().map(|record| record.bytes() as u64).sum::<u64>();
-        sent_bytes += page_bytes;
-        // Time that was lost earlier is not made up for, because that would exceed the rate.
-        next_page_at = next_page_at.max(Instant::now()) + page_time(page_bytes, target.bytes_per_second_max);
         let sent_records = std::mem::take(&mut records).into_iter().map(Into::into).collect();
         let request = SnapshotPage { transfer, number: sent_pages, records: sent_records };
         // Read the next page while this one is being sent.
         let (sent, next) = tokio::join!(deliver(connection, request), read_page(target, &export, after));
         sent?;
         progress.advance(page_bytes);
-        target.contact.set_snapshot_progress(Some(SnapshotProgress {
-            began: started,
-            bytes: sent_bytes,
-            total,
-        }));
-        sleep_until(next_page_at).await;
-        let written = target.store.write_stats().user_bytes - written_before;
-        if target.disk.ends(Keeps::SentSnapshots, written) {
-            let why = "the disk of the leader runs low, so the snapshot is sent again from the start";
-            return Err(CallError::Declined(why.into()));
-        }
-        records = next.map_err(CallError::Declined)?;
+        report.advance(page_bytes);
+        pace.after(page_bytes).await?;
+        records = next?;
         sent_pages += 1;
     }
     connection.call(END_DEADLINE, peer_call!(end_snapshot(transfer, sent_pages))).await
@@ -210,11 +253,8 @@ async fn read_page(
     target: &TransferTarget,
     export: &Arc<StateExport>,
     after: Option<ExportPosition>,
-) -> Result<Vec<ExportRecord>, String> {
-    target
-        .healer
-        .read_export(export, RESUME_MAX, move |export| export.page_at(after.as_ref(), PAGE_BYTES))
-        .await
+) -> Result<Vec<ExportRecord>, CallError> {
+    target.read(export, move |export| export.page_at(after.as_ref(), PAGE_BYTES)).await
 }
 
 /// Time without a new page after which a transfer is cancelled, because its leader must be down or replaced.
@@ -302,6 +342,13 @@ impl SnapshotReceiver {
     pub(super) async fn end(&self, number: u64, pages: u64) -> Result<(SnapshotHead, StateImport), String> {
         let transfer = take_expected(&mut *self.0.lock().await, number, pages)?;
         Ok((transfer.head, transfer.import))
+    }
+
+    /// Cancels the snapshot, because a transfer begins.
+    pub(super) async fn cancel(&self) {
+        if let Some(cancelled) = self.0.lock().await.take() {
+            _ = crate::tasks::run_blocking(move || drop(cancelled)).await;
+        }
     }
 
     /// Cancels a transfer that makes no progress, so that its files are deleted.

@@ -15,8 +15,10 @@ use crate::raft::types::{RaftEntry, RaftVote, from_vlog_entry, to_vlog_entry};
 #[cfg(test)]
 mod golden;
 mod repair;
+mod transfer;
 
 pub use repair::{ComparisonStep, VersionPage, VersionPageWithMetadata, VersionRange};
+pub use transfer::{StepAnswer, TransferEnd, TransferStep};
 
 /// New entries for a follower. A heartbeat contains none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,6 +180,20 @@ pub trait Peer {
         envelope: Envelope,
         range: VersionRange,
     ) -> Answer<VersionPageWithMetadata>;
+    /// Starts a round of a transfer, and ends an earlier round or snapshot. Nodes of commit 7dcde7b8 support neither this
+    /// call nor the next three.
+    async fn begin_transfer(envelope: Envelope, head: SnapshotHead) -> Answer<SnapshotBegun>;
+    /// Does the step with this number, from 0 on. The last step may be repeated, and then gets the same answer.
+    async fn transfer_step(
+        envelope: Envelope,
+        round: u64,
+        number: u64,
+        step: TransferStep,
+    ) -> Answer<StepAnswer>;
+    /// Installs the state of the last round durably; returns the vote of this node.
+    async fn end_transfer(envelope: Envelope, round: u64, end: TransferEnd) -> Answer<WireVote>;
+    /// Records durably that transfers must reuse no value of this node until it has the entry `index`.
+    async fn distrust(envelope: Envelope, index: u64) -> Answer<()>;
 }
 
 /// Reason why a message of a peer is invalid.

@@ -33,7 +33,7 @@ const CENSUS_PAUSES: (u32, u32) = (1_000, 100);
 /// A census that has taken less needs no pause if a caller asks for a new one.
 const QUICK_CENSUS: Duration = Duration::from_millis(500);
 /// A directory with at most so many segment files is mapped for each viewer.
-const FEW_FILES: u64 = 1_000;
+const FEW_FILES: usize = 1_000;
 /// Time between two maps of a larger directory, for each file. A map lists the directory.
 const MAP_PAUSE_PER_FILE: Duration = Duration::from_millis(4);
 
@@ -119,7 +119,8 @@ impl Overviews {
                 Ok(figures) => *overviews.disk.lock() = figures,
                 Err(error) => tracing::debug!(%error, "the overview keeps its last figures of the disk"),
             }
-            let files = overviews.disk.lock().segments.iter().map(|row| row.files.unwrap_or(1)).sum::<u64>();
+            let files =
+                overviews.disk.lock().segments.iter().map(|row| row.files.unwrap_or(1)).sum::<usize>();
             *overviews.next_map.lock() =
                 (files > FEW_FILES).then(|| began + MAP_PAUSE_PER_FILE * files as u32);
         };

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use kv_api::admin::Role;
 use kv_lsm::Environment;
+use kv_lsm::transfer::RoundLimits;
 use kv_vfs::Vfs;
 use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
@@ -39,6 +40,8 @@ pub const NODES: [Host; 3] = [1, 2, 3];
 pub const MACHINES: [Host; 5] = [1, 2, 3, 4, 5];
 /// Minimum and maximum number of nodes. Nodes join below the maximum, and are removed above the minimum.
 const SIZES: RangeInclusive<usize> = 3..=4;
+/// Number of values in a round of a transfer: so few that most transfers have several rounds.
+const ROUND_VALUES_MAX: u64 = 16;
 
 /// Dismissed nodes and their messages.
 type Dismissed = Arc<Mutex<BTreeMap<Host, String>>>;
@@ -298,6 +301,7 @@ impl Cluster {
             dialer: Arc::new(dialer),
             resume_term,
             features: FEATURES,
+            round_limits: RoundLimits { values_max: ROUND_VALUES_MAX, ..RoundLimits::default() },
             objects,
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {

@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{NodeStatus, Problem, Role};
+use kv_lsm::transfer::FillRecord;
 use kv_lsm::{
     Evaluation, ExportRecord, ExportValue, ListedVersion, VersionList, VersionMetadata, WriteOutcome,
 };
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::golden_frames::{Sample, compare, reply_of, request_of};
 use crate::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
-use crate::raft::peer::wire::{ComparisonStep, VersionRange};
+use crate::raft::peer::wire::{ComparisonStep, StepAnswer, TransferEnd, TransferStep, VersionRange};
 use crate::raft::peer::{CONTROL, ENTRIES, SNAPSHOTS};
 
 const BOOTSTRAP: BootstrapId = BootstrapId { cluster_id: [7; 16], number: 70_000 };
@@ -246,6 +247,62 @@ fn snapshots() -> Vec<Sample> {
     ]
 }
 
+fn transfers() -> Vec<Sample> {
+    let envelope = envelope();
+    let membership = (Some(at(2, 200)), Bytes::from_static(b"members"));
+    let head = SnapshotHead { vote: vote(true), at: at(3, 301), time: 2_000_000_000, membership };
+    let version = ListedVersion {
+        key: "key".into(),
+        seq: 70_000,
+        value_bytes: 300,
+        expires: Expiry::at(2_000_000_000),
+        value: None,
+        parts: None,
+        metadata: metadata(),
+    };
+    let page = || VersionList { versions: vec![version.clone()], ..VersionList::default() }.into();
+    let [(_, value), _] = values();
+    let (written_at, owner) = (Some(2_100_000_000), Some("owner".into()));
+    let record = FillRecord { key: "key".into(), seq: 70_000, value, written_at, owner };
+    let steps = [
+        ("survey", TransferStep::Survey(page())),
+        (
+            "end of the survey",
+            TransferStep::EndSurvey { reused_bytes: 300, lacking_bytes: 200, round_bytes: 100 },
+        ),
+        ("values", TransferStep::Values(vec![record.into()])),
+        ("save", TransferStep::Save),
+        ("begin the adoption", TransferStep::BeginAdoption),
+        ("versions", TransferStep::Versions(page())),
+    ];
+    let answers = [
+        ("done", StepAnswer::Done),
+        ("lacking values", StepAnswer::of_flags(&[true, false, true])),
+        ("wait", StepAnswer::Wait("why".into())),
+    ];
+    let end = TransferEnd { steps: 5, log_checksum: Some(70_000), sessions: vec![1, 0, 0, 0, 0].into() };
+    let mut samples = vec![
+        request_of("begin a round", &PeerRequest::BeginTransfer { envelope, head }),
+        request_of("end a transfer", &PeerRequest::EndTransfer { envelope, round: 300, end }),
+        request_of("distrust", &PeerRequest::Distrust { envelope, index: 300 }),
+        reply_of("begin a round", &PeerResponse::BeginTransfer(answer(SnapshotBegun::Transfer(300)))),
+        reply_of("end a transfer", &PeerResponse::EndTransfer(answer(vote(true)))),
+        reply_of("distrust", &PeerResponse::Distrust(answer(()))),
+    ];
+    samples.extend(steps.map(|(name, step)| {
+        request_of(
+            &format!("step, {name}"),
+            &PeerRequest::TransferStep { envelope, round: 300, number: 4, step },
+        )
+    }));
+    samples.extend(
+        answers.map(|(name, step)| {
+            reply_of(&format!("step, {name}"), &PeerResponse::TransferStep(answer(step)))
+        }),
+    );
+    samples
+}
+
 fn states() -> Vec<Sample> {
     let envelope = envelope();
     let status = NodeStatus {
@@ -339,7 +396,7 @@ fn refusals() -> Vec<Sample> {
 /// of another type. Members of two versions could then not work together.
 #[test]
 fn nodes_understand_members_of_earlier_versions() {
-    let samples = [envelopes(), entries(), votes(), snapshots(), states(), refusals()];
+    let samples = [envelopes(), entries(), votes(), snapshots(), transfers(), states(), refusals()];
     compare("golden.txt", include_str!("golden.txt"), &samples.into_iter().flatten().collect::<Vec<_>>());
 }
 

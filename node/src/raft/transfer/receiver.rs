@@ -1,0 +1,185 @@
+//! Receives the rounds of a transfer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_lsm::transfer::{FillRecord, IncomingTransfer, RoundTotals};
+use kv_lsm::{StateImport, Store, StoreError, VersionList};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::Instant;
+
+use crate::disk::DiskGuard;
+use crate::raft::peer::wire::{SnapshotHead, StepAnswer, TransferEnd, TransferStep, VersionPageWithMetadata};
+use crate::tasks::run_blocking;
+
+/// Time without a step after which a round ends, because its leader must be down or replaced.
+const IDLE_MAX: Duration = Duration::from_secs(600);
+
+/// The round in progress, if any. There is only one, because there is one leader. Clones share it.
+#[derive(Clone)]
+pub(crate) struct TransferReceiver {
+    node: u64,
+    store: Arc<Store>,
+    disk: DiskGuard,
+    round: Arc<Mutex<Option<Round>>>,
+}
+
+struct Round {
+    number: u64,
+    head: SnapshotHead,
+    /// Number of the steps that are done, and the answer to the last one.
+    steps: (u64, StepAnswer),
+    last_step_at: Instant,
+    incoming: IncomingTransfer,
+}
+
+impl TransferReceiver {
+    pub(crate) fn new(node: u64, store: Arc<Store>, disk: DiskGuard) -> Self {
+        Self { node, store, disk, round: Arc::default() }
+    }
+
+    /// Starts a round, and ends an earlier one. Returns the number of the new round.
+    pub(crate) async fn begin(&self, head: SnapshotHead) -> Result<u64, String> {
+        // Random, so that it differs from the numbers of earlier rounds, even after a restart.
+        let (number, last_step_at) = (rand::random(), Instant::now());
+        self.with_round(move |receiver, round| {
+            save(round.take());
+            let incoming = IncomingTransfer::begin(&receiver.store, head.at.into()).map_err(failure)?;
+            *round = Some(Round { number, head, steps: (0, StepAnswer::Done), last_step_at, incoming });
+            Ok(number)
+        })
+        .await
+    }
+
+    /// Does a step. An error ends the round; a lost connection does not.
+    pub(crate) async fn step(
+        &self,
+        number: u64,
+        step_number: u64,
+        step: TransferStep,
+    ) -> Result<StepAnswer, String> {
+        let now = Instant::now();
+        self.with_round(move |receiver, slot| {
+            let round = slot.as_mut().filter(|round| round.number == number).ok_or(ENDED)?;
+            round.last_step_at = now;
+            let (done, last_answer) = &round.steps;
+            if step_number.checked_add(1) == Some(*done) {
+                return Ok(last_answer.clone());
+            }
+            if step_number != *done {
+                return Err(format!("step {step_number} of the transfer has arrived instead of step {done}"));
+            }
+            let answer = receiver.run_step(&mut round.incoming, step);
+            match &answer {
+                Ok(StepAnswer::Wait(_)) => {}
+                Ok(answer) => round.steps = (step_number + 1, answer.clone()),
+                Err(_) => *slot = None,
+            }
+            answer
+        })
+        .await
+    }
+
+    fn run_step(&self, incoming: &mut IncomingTransfer, step: TransferStep) -> Result<StepAnswer, String> {
+        let versions = |page: VersionPageWithMetadata| VersionList::try_from(page).map(|list| list.versions);
+        match step {
+            TransferStep::Survey(page) => {
+                return Ok(StepAnswer::of_flags(&incoming.survey(&versions(page)?).map_err(failure)?));
+            }
+            TransferStep::EndSurvey { reused_bytes, lacking_bytes, round_bytes } => {
+                incoming
+                    .end_survey(RoundTotals { reused_bytes, lacking_bytes, round_bytes })
+                    .map_err(failure)?;
+                self.check_space(lacking_bytes)?;
+            }
+            TransferStep::Values(records) => {
+                if let Err(low) = self.disk.check_put() {
+                    // GC and moves to object storage see only the values of complete batches.
+                    incoming.save().map_err(failure)?;
+                    return Ok(StepAnswer::Wait(low.to_string()));
+                }
+                let records = records.into_iter().map(FillRecord::try_from).collect::<Result<_, _>>();
+                incoming.store_values(records.map_err(|error| error.to_string())?).map_err(failure)?;
+            }
+            TransferStep::Save => incoming.save().map_err(failure)?,
+            TransferStep::BeginAdoption => incoming.begin_adoption().map_err(failure)?,
+            TransferStep::Versions(page) => incoming.adopt(&versions(page)?).map_err(failure)?,
+        }
+        Ok(StepAnswer::Done)
+    }
+
+    /// The node never drops its old state for the new one: it would answer other members with keys that it only lacks.
+    fn check_space(&self, lacking_bytes: u64) -> Result<(), String> {
+        self.disk.check_space_for_snapshot(&self.store, lacking_bytes).map_err(|no_space| {
+            match self.store.has_data() {
+                true => format!(
+                    "{no_space}, or empty its data directory and run `kvadmin cluster replace-node {}`",
+                    self.node
+                ),
+                false => no_space.to_string(),
+            }
+        })
+    }
+
+    /// Ends the last round, and returns the state to install.
+    pub(crate) async fn end(
+        &self,
+        number: u64,
+        end: TransferEnd,
+    ) -> Result<(SnapshotHead, StateImport), String> {
+        self.with_round(move |_, slot| {
+            let round =
+                slot.take_if(|round| (round.number, round.steps.0) == (number, end.steps)).ok_or(ENDED)?;
+            let mut import = round.incoming.finish().map_err(failure)?;
+            end.log_checksum.into_iter().for_each(|checksum| import.set_log_checksum(checksum));
+            import.set_sessions(&end.sessions).map_err(failure)?;
+            Ok((round.head, import))
+        })
+        .await
+    }
+
+    /// Ends the round, and makes later ones reuse no value until this node has the entry `index`.
+    pub(crate) async fn distrust(&self, index: u64) -> Result<(), String> {
+        self.with_round(move |receiver, round| {
+            *round = None;
+            kv_lsm::transfer::distrust(&receiver.store, index).map_err(|error| error.public_text())
+        })
+        .await
+    }
+
+    /// Ends a round that makes no progress. Its values stay for the next one.
+    pub(crate) async fn end_if_idle(&self) {
+        // A round that is locked does a step.
+        let Ok(mut slot) = self.round.clone().try_lock_owned() else { return };
+        if slot.as_ref().is_some_and(|round| round.last_step_at.elapsed() > IDLE_MAX) {
+            tracing::warn!("the leader has stopped sending a transfer; the next one continues it");
+            _ = run_blocking(move || save(slot.take())).await;
+        }
+    }
+
+    /// Runs `work` on a thread that may wait. It keeps the lock to its end, also if the connection is lost and this call is
+    /// dropped.
+    async fn with_round<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self, &mut Option<Round>) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let (receiver, mut round): (Self, OwnedMutexGuard<_>) =
+            (self.clone(), self.round.clone().lock_owned().await);
+        run_blocking(move || work(&receiver, &mut round)).await.map_err(|panic| panic.to_string())?
+    }
+}
+
+const ENDED: &str = "this round of the transfer has ended; the next one continues it";
+
+/// Keeps the values of an ended round for the next one.
+fn save(ended: Option<Round>) {
+    if let Some(Err(error)) = ended.map(|mut round| round.incoming.save()) {
+        tracing::warn!(%error, "the last values of a transfer were not saved, and are sent again");
+    }
+}
+
+/// Returns the text that the leader shows in `cluster health`.
+fn failure(error: StoreError) -> String {
+    tracing::warn!(%error, "cannot store the transfer");
+    format!("cannot store the transfer: {}", error.public_text())
+}
