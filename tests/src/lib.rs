@@ -23,7 +23,7 @@ pub use kvadmin::{NO_NODE, kvadmin, kvadmin_command};
 pub use machine::{Disk, Limit, report_skipped};
 pub use node::{Launch, Node};
 pub use process::{Process, Signal};
-pub use programs::{Programs, cargo, example, programs, test_program};
+pub use programs::{Programs, cargo, example, programs, test_program, unit_tests};
 pub use proxy::{Distance, Link, PassedBytes, Proxy};
 pub use seed::{number_from_env, seed};
 

@@ -39,6 +39,15 @@ pub fn test_program(name: &str) -> PathBuf {
     executable(&build(&["--test", name]), name)
 }
 
+/// Builds the unit tests of the library with this name, and returns the path of their program.
+#[must_use]
+pub fn unit_tests(name: &str) -> PathBuf {
+    let messages = build(&["--tests"]);
+    let of_libraries: Vec<&str> =
+        messages.lines().filter(|line| line.contains(r#""kind":["lib"]"#)).collect();
+    executable(&of_libraries.join("\n"), name)
+}
+
 /// Returns a cargo command that runs in the workspace directory.
 #[must_use]
 pub fn cargo() -> Command {

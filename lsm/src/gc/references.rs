@@ -64,10 +64,7 @@ impl ReferenceCache {
             return read_references(manifest, table, segments);
         }
         if !self.tables.contains_key(&table.meta.id) {
-            let is_missed = planted_bug::is("cache of references misses a new table")
-                && self.tables.last_key_value().is_some_and(|(newest, _)| table.meta.id > *newest + 8);
-            let none = BTreeSet::new();
-            let read = read_references(manifest, table, if is_missed { &none } else { &self.segments })?;
+            let read = read_references(manifest, table, &self.segments)?;
             self.tables.insert(table.meta.id, read);
         }
         let cached = self.tables.get(&table.meta.id);
@@ -76,6 +73,9 @@ impl ReferenceCache {
 
     fn forget_other_tables(&mut self, tables: &Levels) {
         let current: BTreeSet<u64> = tables.iter_with_staged().map(|table| table.meta.id).collect();
+        if planted_bug::is("cache of references misses a new table") && !self.tables.is_empty() {
+            current.iter().for_each(|id| _ = self.tables.entry(*id).or_default());
+        }
         self.tables.retain(|id, _| current.contains(id));
     }
 }

@@ -13,6 +13,7 @@ use crate::error::{StoreError, TableError};
 use crate::extras::StoredVersion;
 use crate::gc::repairs::is_lost;
 use crate::key::{InternalValue, Seq, ValuePointer};
+use crate::parts::PartPointers;
 use crate::store::StoreInner;
 use crate::store::view::{Table, TreeView};
 use crate::table::GapCursor;
@@ -70,7 +71,10 @@ impl LocalValues {
         let mut staged = self.staged_under(&version.key)?;
         let revision =
             version.metadata.revision().filter(|_| planted_bug::is("adoption by the client revision"));
-        let own_value = own.as_ref().map(|own| {
+        let has_same_parts = |own: &&StoredVersion| {
+            own.extras.parts.as_ref().map(PartPointers::list) == version.parts.as_ref()
+        };
+        let own_value = own.as_ref().filter(has_same_parts).map(|own| {
             let is_same = revision == Some(own.client_revision());
             LocalValue { seq: if is_same { version.seq } else { own.seq }, ..LocalValue::of(own) }
         });

@@ -14,8 +14,8 @@
 //! Invariants
 //! 1. Staged runs keep their values from GC. Reads, compactions and repairs never see them.
 //! 2. A batch is one change-set, after its files and their names are durable.
-//! 3. A value is adopted only if key, sequence number, length, expiry and write time are equal. A part has a random key, and
-//!    needs only sequence number and length besides.
+//! 3. A value is adopted only if key, sequence number, length, expiry, write time and list of parts are equal. A part has a
+//!    random key, and needs only sequence number and length besides.
 //! 4. Only the last list decides about the contents. A wrong answer in a survey costs a round, and no data.
 
 mod choice;

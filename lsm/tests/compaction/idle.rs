@@ -41,7 +41,8 @@ fn entries(db: &Db) -> u64 {
 #[test]
 fn an_idle_store_is_flushed_and_compacted() {
     let (world, mut dice) = (World::stepped(), Dice(1));
-    let idle_after = Duration::from_secs(30);
+    // All pauses together are shorter than the time after which each version is merged.
+    let idle_after = Duration::from_secs(8);
     // The base level is so large that overwritten values stay in the tables until the store is idle.
     let db = world.open(&Options { idle_after, base_bytes: 16 << 20, ..large() });
     const KEYS: u64 = 100;
@@ -129,7 +130,7 @@ fn deleted_keys_are_erased_before_the_deadline() {
 }
 
 #[test]
-fn without_a_deadline_a_tombstone_may_stay() {
+fn without_a_deadline_a_tombstone_stays_for_a_minute() {
     let (world, mut dice) = (World::stepped(), Dice(2));
     let db = world.open(&Options { idle_after: NEVER, ..large() });
     for number in 0..1000 {
@@ -138,8 +139,10 @@ fn without_a_deadline_a_tombstone_may_stay() {
     db.store().compact_range(&ScanRange::default()).unwrap();
     write(&db, &[(key(7), None)]);
     db.store().flush().unwrap();
-    world.advance(Duration::from_secs(100_000));
+    world.advance(Duration::from_secs(59));
     assert_eq!(entries(&db), 1001);
+    world.advance(Duration::from_secs(60));
+    assert_eq!(entries(&db), 999);
     db.close().unwrap();
 }
 

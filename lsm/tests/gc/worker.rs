@@ -176,7 +176,7 @@ fn a_full_disk_is_freed_in_pieces() {
     for _ in 0..3 {
         // Disk space for one or two files at a time.
         disk.set_space(150 << 10);
-        advance_seconds(&world, 30);
+        advance_seconds(&world, 15);
         let (bytes, runs) = (disk_bytes(&disk), node.store.gc_stats().runs);
         assert!(bytes < bytes_before, "{bytes} bytes after {bytes_before}");
         assert!(runs > runs_before, "{runs} runs after {runs_before}");
@@ -266,4 +266,23 @@ fn an_embedded_database_collects_garbage_automatically() {
         assert_eq!(db.get(&key(number)).unwrap().unwrap().value, of_round(2, number));
     }
     db.close().unwrap();
+}
+
+/// Catches: a job that takes its references from the cache alone, and so drops the values of a newer table.
+#[test]
+fn cached_references_include_those_of_new_tables() {
+    let (_disk, world) = memory();
+    let node = world.open_with(automatic()).unwrap();
+    let mut expected: Contents = (0..240).map(|number| (key(number), value(2 * number, 8_000))).collect();
+    expected.iter().for_each(|(key, value)| _ = node.write(&[(key.clone(), Some(value.clone()))]).unwrap());
+    let keys: Vec<Bytes> = expected.keys().cloned().collect();
+    for of_some_files in keys.chunks(32).take(5) {
+        let deletes: Vec<Change> = of_some_files.iter().step_by(2).map(|key| (key.clone(), None)).collect();
+        node.write(&deletes).unwrap();
+        deletes.iter().for_each(|(key, _)| _ = expected.remove(key));
+        node.store.compact_range(&kv_lsm::ScanRange::default()).unwrap();
+        let files_before = node.store.gc_stats().files;
+        advance_seconds(&world, 15);
+        assert!(node.store.gc_stats().files > files_before && node.contents() == expected);
+    }
 }

@@ -142,7 +142,7 @@ fn the_refusal_of_an_unknown_edit_names_its_kind() {
     bytes.extend(crate::coding::encode_frame(&[2, 0, 0, 1, 77, 1, 2, 3]).unwrap());
     let error = refusal(&with_contents(&vfs, &path, &bytes)).to_string();
     let expected =
-        "edit kind 77 in change-set 2 of MANIFEST-000001 is newer than this program's 22: upgrade kvnode";
+        "edit kind 77 in change-set 2 of MANIFEST-000001 is newer than this program's 24: upgrade kvnode";
     assert_eq!(error, expected);
 }
 

@@ -5,6 +5,7 @@
 //! - [`node::damage`]: flipped bits together with all features of a node, its healing, restore and repair;
 //! - [`errors`]: a failing file operation at every call site in the engine;
 //! - [`cold`]: cold files, and faults of their object store;
+//! - [`scale`]: what a store with the files of 10 TB costs, and how a hard disk slows it;
 //! - [`scenarios`]: faults that broke other systems, one test each.
 //!
 //! A [`crash::Subject`] is a program under test: the engine as a [`node`] uses it, or the [`embedded`]
@@ -30,8 +31,11 @@ pub mod embedded;
 pub mod errors;
 pub mod full;
 pub mod healing;
+pub mod leader;
 mod lying_disk;
 pub mod node;
+pub mod scale;
 pub mod scenarios;
 pub mod share;
+pub mod transfer;
 pub mod world;

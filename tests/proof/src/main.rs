@@ -1,13 +1,21 @@
 //! Runs the tests of this crate in full, which takes hours. See `docs/testing.md`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
+use kv_lsm::StoreError;
+use kv_proof::allocator::Counting;
 use kv_proof::full::{Full, Progress};
 use kv_proof::node::damage::{self, DamagedNode};
+use kv_proof::scale::{Report, model, slow_disk};
 use kv_proof::{corruption, errors};
+use kv_vfs::{RealVfs, Vfs};
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
 
 /// Durability tests of the engine.
 #[derive(Parser)]
@@ -54,6 +62,14 @@ enum Command {
         #[arg(long, default_value_t = 20)]
         per_place: usize,
     },
+    /// Measures a store with the files and tables of 10 TB. Needs a release build, and 11 GB of temporary space.
+    Scale {
+        /// Number of segment files.
+        #[arg(long, default_value_t = model::FILES)]
+        files: u64,
+    },
+    /// Measures transfers and GC on a simulated hard disk. Needs 5 GB of temporary space.
+    SlowDisk,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -84,6 +100,20 @@ fn main() -> anyhow::Result<ExitCode> {
             tally.failures.iter().for_each(|failure| println!("{failure}"));
             tally.failures.is_empty()
         }
+        Command::Scale { files } => measure(model::run, files)?,
+        Command::SlowDisk => measure(slow_disk::run, slow_disk::VALUES)?,
     };
     Ok(if done { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+type Measurement = fn(&Arc<dyn Vfs>, &Path, u64, Report<'_>) -> Result<(), StoreError>;
+
+/// Prints the figures of a measurement of this size in a temporary directory. Returns true if all meet their goals.
+fn measure(run: Measurement, size: u64) -> anyhow::Result<bool> {
+    let (dir, mut meets_goals) = (tempfile::tempdir()?, true);
+    run(&(Arc::new(RealVfs) as _), dir.path(), size, &mut |figure| {
+        meets_goals &= figure.meets_goal();
+        println!("{figure}");
+    })?;
+    Ok(meets_goals)
 }

@@ -1,4 +1,6 @@
 //! Short runs of the tests of this crate. `scenarios.rs` is a program of its own, because it counts allocations.
 
 mod cold;
+mod scale;
 mod sweeps;
+mod transfer;

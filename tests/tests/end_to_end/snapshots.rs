@@ -1,14 +1,16 @@
-//! A node that was down while the others purged their logs receives a snapshot.
+//! A node that was down while the others purged their logs receives a transfer.
 
+use std::path::Path;
 use std::time::Duration;
 
 use kv_client::Client;
-use kv_tests::{Cluster, next_node, programs};
+use kv_tests::{Cluster, Node, next_node, programs};
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
 /// Maximum time that a purge may take on a busy machine. On an idle machine, it takes a second.
 const PURGE_DEADLINE: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const KIB: usize = 1 << 10;
 /// Long and short values, so that some stay in segments and some are in tables.
 const SIZES: [usize; 4] = [100, 2 * KIB, 40 * KIB, 300 * KIB];
@@ -25,18 +27,21 @@ fn value(number: usize) -> Vec<u8> {
     bytes
 }
 
+fn with_short_log(dir: &Path) -> Cluster {
+    Cluster::new(dir, &programs().kvnode)
+        .setting("raft.retained_log_bytes", "2MiB")
+        .setting("engine.log_flush_bytes", "1MiB")
+        .setting("engine.segment_bytes_min", "1MiB")
+        .setting("engine.segment_bytes_max", "1MiB")
+}
+
 /// Catches: a snapshot that lacks a key or restores a deleted one; entries after the snapshot that do not
 /// continue it; a purge that waits for the node that is down; an installation that is lost or incomplete
 /// after a crash.
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_node_receives_a_snapshot_during_writes() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode)
-        .setting("raft.retained_log_bytes", "2MiB")
-        .setting("engine.log_flush_bytes", "1MiB")
-        .setting("engine.segment_bytes_min", "1MiB")
-        .setting("engine.segment_bytes_max", "1MiB")
-        .start();
+    let mut cluster = with_short_log(dir.path()).start();
     let client = cluster.client();
     for number in 0..40 {
         client.put(key(number), value(number)).await.unwrap();
@@ -75,6 +80,84 @@ async fn restarted_node_receives_a_snapshot_during_writes() {
     assert!(first_log_index(&cluster, follower).await > 40, "the node received the log, not a snapshot");
 
     cluster.terminate_as_equals().await;
+}
+
+/// Catches: a transfer that sends values which the node has; one that begins again after a kill of either side; progress
+/// that the operator cannot see.
+#[tokio::test(flavor = "multi_thread")]
+async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() {
+    const MIB: u64 = 1 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster =
+        with_short_log(dir.path()).setting("raft.snapshot_bytes_per_second_max", "2MiB").start();
+    let client = cluster.client();
+    // 400 values take 33 MiB.
+    for number in 0..400 {
+        client.put(format!("old{number}"), value(number)).await.unwrap();
+    }
+    let feature_is_on = async {
+        while !client.admin().notices().await.unwrap().is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(PURGE_DEADLINE, feature_is_on).await.unwrap();
+    let away = next_node(cluster.leader().await);
+    let away_client = Client::builder().endpoints([&cluster.addresses[&away]]).build().unwrap();
+    away_client.get("old399").await.unwrap().unwrap();
+    cluster.kill(away);
+    for number in 0..400 {
+        client.put(key(number), value(number)).await.unwrap();
+    }
+    for id in cluster.ids().into_iter().filter(|id| *id != away) {
+        let purged = async { while first_log_index(&cluster, id).await < 700 {} };
+        tokio::time::timeout(PURGE_DEADLINE, purged).await.unwrap();
+    }
+
+    cluster.launch(away);
+    let [reused, sent, left] = progress(&cluster, |[_, sent, _]| sent > 0).await;
+    assert_eq!((reused / MIB, (sent + left) / MIB), (33, 33));
+    let is_shown = async {
+        let shows = |notice: &kv_api::admin::Problem| {
+            notice.kind == "transfer" && notice.message.contains("reuses 33 MiB")
+        };
+        while !client.admin().notices().await.unwrap().iter().any(shows) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(PURGE_DEADLINE, is_shown).await.unwrap();
+    let [.., left] = progress(&cluster, |[_, sent, _]| sent >= 8 * MIB).await;
+    let leader = cluster.leader().await;
+    for id in [away, leader] {
+        cluster.kill(id);
+    }
+    cluster.launch_all([away, leader]);
+    let [_, sent, left_after] = progress(&cluster, |[_, sent, _]| sent > 0).await;
+    assert!(sent + left_after <= left + MIB, "{sent} + {left_after} bytes were left of {left}");
+    cluster.terminate_as_equals().await;
+}
+
+/// Waits until a node reports reused, sent and left bytes of a transfer that meet the condition, and returns them.
+async fn progress(cluster: &Cluster, is_reached: impl Fn([u64; 3]) -> bool) -> [u64; 3] {
+    let figures_of = |node: &Node| {
+        let (_, metrics) = node.http_get("/metrics");
+        let figure = |name: &str| {
+            let line =
+                metrics.lines().find(|line| line.starts_with(&format!("kvnode_transfer_{name}_bytes{{")))?;
+            line.rsplit(' ').next()?.parse().ok()
+        };
+        Some([figure("reused")?, figure("sent")?, figure("left")?])
+    };
+    let waiting = async {
+        loop {
+            if let Some(figures) =
+                cluster.nodes.values().filter_map(figures_of).find(|found| is_reached(*found))
+            {
+                return figures;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(PURGE_DEADLINE, waiting).await.expect("a transfer makes progress")
 }
 
 /// Index of the first entry in a node's log.

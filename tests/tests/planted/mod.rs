@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use std::sync::LazyLock;
 
 use kv_proof::share::for_each;
-use kv_tests::{files, test_program};
+use kv_tests::{files, test_program, unit_tests};
 use kv_vfs::planted_bug::VARIABLE;
 use parking_lot::Mutex;
 
@@ -24,6 +24,8 @@ enum Finder {
     Scenario(u32),
     /// Name of a test in `lsm/tests`.
     Lsm(&'static str),
+    /// Name of a unit test in `node/src`.
+    Node(&'static str),
     /// Name of a test in `tests/proof/tests`.
     Proof(&'static str),
     /// Like `Proof`, but left out of an ordinary run.
@@ -39,6 +41,7 @@ const TIMED_OUT: i32 = 124;
 
 static SCENARIOS: LazyLock<PathBuf> = LazyLock::new(|| test_program("scenarios"));
 static LSM: LazyLock<PathBuf> = LazyLock::new(|| test_program("lsm"));
+static NODE: LazyLock<PathBuf> = LazyLock::new(|| unit_tests("kvnode"));
 static PROOF: LazyLock<PathBuf> = LazyLock::new(|| test_program("proof"));
 
 impl Finder {
@@ -50,6 +53,7 @@ impl Finder {
         let (program, test) = match self {
             Self::Scenario(number) => (&SCENARIOS, format!("scenario_{number:02}")),
             Self::Lsm(test) => (&LSM, (*test).to_owned()),
+            Self::Node(test) => (&NODE, (*test).to_owned()),
             Self::Proof(test) | Self::LongProof(test) => (&PROOF, (*test).to_owned()),
             Self::Simulation(seeds, flags, message) => {
                 let mut outputs = String::new();

@@ -1,12 +1,13 @@
 //! Table of all planted bugs.
 
-use super::Finder::{self, LongProof, Lsm, Proof, Scenario, Simulation};
+use super::Finder::{self, LongProof, Lsm, Node, Proof, Scenario, Simulation};
 
 const NODE_CRASHES: &str = "sweeps::crash::no_crash_of_a_node_loses_an_acknowledged_write";
 const EMBEDDED_CRASHES: &str = "sweeps::crash::no_crash_of_an_embedded_database_loses_an_acknowledged_write";
 const CORRUPTION: &str = "sweeps::corruption::damaged_files_cause_errors_and_never_wrong_values";
 const DAMAGE: &str = "sweeps::damage::damage_never_becomes_a_wrong_answer";
 const ERRORS: &str = "sweeps::errors::failing_file_operations_lose_no_acknowledged_write";
+const FILL_CRASHES: &str = "transfer::staged::a_power_loss_during_the_fill_keeps_all_complete_batches";
 const PARTS_LIVE: &str = "engine::long_values::parts_live_exactly_as_long_as_their_value";
 
 /// Each bug, with the tests that must find it.
@@ -66,6 +67,23 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("pointer of a part rewritten", &[Lsm("engine::long_values::pointers_of_parts_never_change")]),
     ("reference to a part left out", &[Lsm(PARTS_LIVE)]),
     ("keys of joined parts not deleted", &[Lsm(PARTS_LIVE)]),
+
+    ("held file recycled", &[Lsm("gc::holds::a_backup_keeps_only_its_own_files")]),
+    ("cache of references misses a new table", &[Lsm("gc::worker::cached_references_include_those_of_new_tables")]),
+
+    // Transfers.
+    ("read sees a staged run", &[Proof("transfer::staged::reads_see_no_staged_value")]),
+    ("GC ignores staged runs", &[Proof("transfer::staged::gc_moves_the_staged_values_that_the_sender_still_has")]),
+    ("repair uses a staged run", &[Proof("transfer::staged::a_repair_ignores_the_runs")]),
+    ("compaction during the pass of a transfer", &[Proof("transfer::staged::compactions_wait_for_the_last_pass")]),
+    ("names of received files not synced", &[Proof(FILL_CRASHES)]),
+    ("batch of a transfer in two change-sets", &[Proof(FILL_CRASHES)]),
+    ("distrust not recorded", &[Proof("transfer::adoption::a_distrusted_store_adopts_only_what_it_has_received_since")]),
+    ("adoption by the client revision", &[Proof("transfer::adoption::a_value_that_a_move_has_written_again_is_sent")]),
+    ("adoption ignores the write time", &[Proof("transfer::adoption::a_value_with_another_write_time_is_sent")]),
+    ("parts sent again after a touch", &[Proof("transfer::adoption::parts_are_reused_after_a_join_and_after_a_touch")]),
+    ("hold on the log ends with the install", &[Node("raft::log_holds::tests::hold_follows_its_member_until_it_has_caught_up")]),
+    ("member below the floor keeps the log", &[Node("raft::retention::tests::member_below_the_floor_keeps_no_log")]),
 
     // Cold files.
     ("local file removed before its object is verified", &[Scenario(31)]),

@@ -150,7 +150,7 @@ fn an_idle_store_drops_expired_versions_from_level_0() {
     let mut scene = Scene { idle: true, ..Scene::empty() };
     // Ten entries of 100 bytes each. An idle store tolerates 100 bytes of garbage (10 %).
     scene.levels[0] = vec![table("5[a-c]b=10,v=990,e=10", 0)];
-    for (expired, plan) in [(0, "nothing"), (1, "nothing"), (2, "move 5: L0->L6 (idle)")] {
+    for (expired, plan) in [(0, "nothing"), (1, "nothing"), (2, "move 5: L0->L6 (garbage)")] {
         let mut picker_input = scene.picker_input();
         picker_input.levels[0][0].expired = expired;
         assert_eq!(plan_text(plan_compaction(&picker_input, &OPTIONS).as_ref()), plan);

@@ -24,6 +24,7 @@ pub(crate) use check::explain;
 use model::Model;
 pub use model::{Contents, entry};
 pub use run::records_of;
+pub use script::put;
 pub(crate) use script::{stored, with_metadata};
 
 /// Engine of a node, as a program under test.
@@ -76,6 +77,7 @@ impl Subject for Node {
         "a purge under way",
         "an installation under way",
         "in install",
+        "in transfer",
         "Remove segment by the caller",
         "Rename recycled file by the caller",
         "Create table by the caller",

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_lsm::{ExportRecord, ExportValue, HeldValue, ScanRange, Store, StoreError};
+use kv_lsm::transfer::RoundLimits;
+use kv_lsm::{ExportRecord, ExportValue, HeldValue, ScanRange, StateImport, Store, StoreError};
 use kv_manifest::Manifest;
-use kv_vfs::{ManualClock, Vfs};
+use kv_vfs::{ManualClock, MemVfs, Vfs};
 use kv_vlog::{
     Callback, Entry, Expect, Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position,
     UploadId, Vote,
@@ -14,13 +15,15 @@ use kv_vlog::{
 
 use super::check::{compare, contents, explain};
 use super::damage::{DamagedStore, Trial, is_lost};
-use super::model::{Contents, FIRST_TIME, MISSING_PART, Model, Request, entry};
+use super::model::{Contents, FIRST_TIME, Log, MISSING_PART, Model, Request, entry};
 use super::script::{Step, payload, stored, with_metadata};
 use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::dice::Dice;
-use crate::world::{TestProcess, dir, options};
+use crate::leader::SoleVoter;
+use crate::transfer::LocalRound;
+use crate::world::{TestProcess, dir, options, shared};
 
 /// Runs all steps on an empty disk, or those up to the first error.
 pub fn run(
@@ -180,6 +183,32 @@ pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
     records
 }
 
+/// Receives a snapshot of the state after this log.
+fn receive(store: &Store, records: Vec<ExportRecord>, log: &Log) -> Result<StateImport, StoreError> {
+    let (mut import, next) = (store.begin_import()?, log.entries.len() as u64);
+    records.into_iter().try_for_each(|record| import.add(record))?;
+    import.set_sessions(&log.sessions(next))?;
+    log.checksum(next).into_iter().for_each(|checksum| import.set_log_checksum(checksum));
+    Ok(import)
+}
+
+fn install_as_of(store: &Store, import: StateImport, log: &Log) -> Result<(), StoreError> {
+    let (at, next) = (log.entries.last().expect("a leader has entries").at, log.entries.len() as u64);
+    assert!(
+        store.install(import, at, log.time(next), log.membership(next))?,
+        "{at:?} was applied here already"
+    );
+    Ok(())
+}
+
+/// Returns another store, with the state after this log.
+fn leader_with(log: &Log) -> Result<SoleVoter, StoreError> {
+    let leader = SoleVoter::open(TestProcess::new(()), &shared(&MemVfs::new()), dir(), options())?;
+    let records = records_of(&log.contents(log.entries.len() as u64));
+    install_as_of(&leader.store, receive(&leader.store, records, log)?, log)?;
+    Ok(leader)
+}
+
 /// Open store and its process, on which steps run.
 #[derive(Clone, Copy)]
 pub(super) struct Driver<'a> {
@@ -249,7 +278,11 @@ impl Driver<'_> {
             }
             Step::Install(payloads) => {
                 self.process.set_stage("install");
-                self.install(payloads)?;
+                self.install(&self.log_of_new_leader(payloads))?;
+            }
+            Step::Transfer(payloads) => {
+                self.process.set_stage("transfer");
+                self.transfer(&self.log_of_new_leader(payloads))?;
             }
             Step::Advance(time) => self.process.advance(time),
             Step::IfUnchanged(key, holds, ops) => {
@@ -443,9 +476,9 @@ impl Driver<'_> {
         Ok(self.store.log().truncate(next, self.record(Request::Truncate(next)))?)
     }
 
-    /// Installs a snapshot of a new leader. That leader's log has the committed entries, then entries with
-    /// these payloads, and blank ones. It is longer than the log of this store.
-    fn install(&self, payloads: Vec<Payload>) -> Result<(), StoreError> {
+    /// Returns a log with the committed entries, then entries with these payloads, and blank ones. It is longer than the log of
+    /// this store.
+    fn log_of_new_leader(&self, payloads: Vec<Payload>) -> Log {
         let term = self.next_term();
         let (mut log, committed) = {
             let known = self.process.known();
@@ -457,31 +490,58 @@ impl Driver<'_> {
         for (index, payload) in (committed..).zip(payloads.into_iter().chain(blank)) {
             log.entries.push(Arc::new(entry(Position { term, index }, payload)));
         }
-        let next = log.entries.len() as u64;
+        log
+    }
+
+    /// Installs a snapshot of the leader with this log.
+    fn install(&self, log: &Log) -> Result<(), StoreError> {
         let records = match self.trial() {
-            Some(_) => self.damaged().snapshot_of_twin(&log),
-            None => records_of(&log.contents(next)),
+            Some(_) => self.damaged().snapshot_of_twin(log),
+            None => records_of(&log.contents(log.entries.len() as u64)),
         };
         // An interrupted transfer must leave nothing.
         let mut half = self.store.begin_import()?;
         records.iter().take(records.len() / 2).try_for_each(|record| half.add(record.clone()))?;
         drop(half);
-        let mut whole = self.store.begin_import()?;
-        records.into_iter().try_for_each(|record| whole.add(record))?;
+        let whole = receive(self.store, records, log)?;
+        self.record_install(log, || install_as_of(self.store, whole, log))
+    }
+
+    /// Receives a transfer from the leader with this log.
+    fn transfer(&self, log: &Log) -> Result<(), StoreError> {
+        let (trial, made);
+        let leader = if let Some(found) = self.trial() {
+            trial = found;
+            self.damaged().snapshot_of_twin(log);
+            trial.twin.store()
+        } else {
+            made = leader_with(log).expect("its disk does not fail");
+            &made.store
+        };
+        let one_file = RoundLimits { values_max: 1, ..RoundLimits::default() };
+        LocalRound::begin(leader, self.store, RoundLimits::default())?.send(1)?;
+        if self.trial().is_some() {
+            self.damaged().back_up()?;
+            self.process.set_stage("transfer");
+        }
+        let (round, _) = LocalRound::until_filled(leader, self.store, one_file)?;
+        let staged = round.adopt(|| {})?;
+        self.record_install(log, || staged.install(self.store))
+    }
+
+    /// Runs the install of the state after this log, and tells the model.
+    fn record_install(
+        &self,
+        log: &Log,
+        install: impl FnOnce() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let next = log.entries.len() as u64;
         let number = {
             let mut known = self.process.known();
             known.purging = next;
             known.add(Request::Install(Arc::new(log.entries.clone())))
         };
-        whole.set_sessions(&log.sessions(next))?;
-        if let Some(checksum) = log.checksum(next) {
-            whole.set_log_checksum(checksum);
-        }
-        let at = Position { term: log.entries[next as usize - 1].at.term, index: next - 1 };
-        assert!(
-            self.store.install(whole, at, log.time(next), log.membership(next))?,
-            "{at:?} was applied here already"
-        );
+        install()?;
         let mut known = self.process.known();
         known.acknowledge(number);
         (known.purged, known.flushed, known.committed) = (next, next, next);

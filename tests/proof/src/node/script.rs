@@ -40,6 +40,8 @@ pub enum Step {
     Purge(u64),
     /// Replaces everything by a new leader's snapshot, which covers the committed entries and then these.
     Install(Vec<Payload>),
+    /// Like [`Step::Install`], but by a transfer in several rounds, of which the first one is interrupted.
+    Transfer(Vec<Payload>),
     /// Holds all values, as downloads do.
     Hold,
     /// Reads the held values, and releases them.
@@ -143,6 +145,7 @@ fn op(dice: &mut Dice) -> Op {
 }
 
 /// Returns a put of a value that never expires.
+#[must_use]
 pub fn put(key: Bytes, value: Bytes) -> Op {
     let value = OpValue::Full(stored(&key, value, Expiry::NEVER));
     Op::Put { key, value }
@@ -197,6 +200,14 @@ pub fn install(dice: &mut Dice) -> [Step; 5] {
     let (before, after) = (append(2), append(2));
     let installed = (0..5).map(|_| payload(dice)).collect();
     [before, Step::Install(installed), after, Step::Commit(1), Step::Flush]
+}
+
+/// Receives a transfer with the values of several files, and appends entries after it.
+pub fn transfer(dice: &Dice) -> [Step; 4] {
+    let dice = &mut Dice(dice.0.rotate_left(8));
+    let mut long_put = |number| Payload::Ops(vec![put(key(number), dice.bytes(24_000, INCOMPRESSIBLE))]);
+    let missed = (0..5).map(|number| long_put(2 * number)).collect();
+    [Step::Transfer(missed), Step::Append(vec![payload(dice)]), Step::Sync, Step::Commit(1)]
 }
 
 /// [`upload_to`] for a random upload and key.
@@ -302,6 +313,7 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     let mut insert = |at: usize, more: Vec<Step>| drop(steps.splice(at..at, more));
     // From the end to the start, because each insertion moves the steps after it.
     insert(STEPS, vec![Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(2), Step::Close]);
+    insert(STEPS * 9 / 10, transfer(dice).into());
     insert(STEPS * 5 / 6, truncation_below_the_replay_position(dice).into());
     insert(STEPS * 4 / 5, truncation_that_only_a_header_records(dice).into());
     // The installation makes all files of the held values obsolete.

@@ -108,6 +108,7 @@ impl Subject for DamagedNode {
         "shifted revisions",
         "checksum of the log",
         "in healing",
+        "in transfer",
     ];
     const CRASH_MODELS: usize = 1;
     type Known = Model;

@@ -15,7 +15,7 @@ use super::flip::FlipTarget;
 use crate::dice::{Dice, INCOMPRESSIBLE, key};
 use crate::node::model::FIRST_TIME;
 use crate::node::script::{
-    KEYS, Step, begin_checksum, hand_over, install, numbered_upload, payload, put, step, upload_to,
+    KEYS, Step, begin_checksum, hand_over, install, numbered_upload, payload, put, step, transfer, upload_to,
     with_metadata, with_session,
 };
 
@@ -279,6 +279,9 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
         if number == installs_at {
             steps.extend(install(dice));
         }
+        if number == (installs_at + hands_over_at) % 12 {
+            steps.extend(transfer(dice));
+        }
         if number == hands_over_at {
             steps.extend(hand_over(dice));
         }
@@ -298,7 +301,9 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
 fn mark_repeated_writes(steps: &mut [Step]) {
     let mut next_numbers = BTreeMap::new();
     for step in steps {
-        let (Step::Append(payloads) | Step::Install(payloads)) = step else { continue };
+        let (Step::Append(payloads) | Step::Install(payloads) | Step::Transfer(payloads)) = step else {
+            continue;
+        };
         for payload in payloads {
             if let Payload::Ops(ops) = payload
                 && let Some(Op::Session { id, number, is_repeated }) = ops.last_mut()

@@ -1,0 +1,31 @@
+//! The counted figures of a large store, at a fraction of its size. `kv-proof scale` and `kv-proof slow-disk` measure all.
+
+use std::path::Path;
+
+use kv_proof::scale::{ScaleFigure, model, slow_disk};
+use kv_proof::world::shared;
+use kv_vfs::MemVfs;
+
+#[track_caller]
+fn assert_goals(figures: &[ScaleFigure]) {
+    let table: Vec<String> = figures.iter().map(ToString::to_string).collect();
+    let counted = || figures.iter().filter(|figure| figure.is_counted());
+    assert!(counted().count() >= 5 && counted().all(ScaleFigure::meets_goal), "\n{}", table.join("\n"));
+}
+
+/// Catches: a transfer or GC that reads in the order of the keys.
+#[test]
+fn transfers_and_gc_rarely_seek() {
+    let mut figures = Vec::new();
+    slow_disk::run(&shared(&MemVfs::new()), Path::new("/"), 2_000, &mut |figure| figures.push(figure))
+        .unwrap();
+    assert_goals(&figures);
+}
+
+/// Catches: a job whose cost depends on what is stored, and not on what has changed.
+#[test]
+fn jobs_cost_what_has_changed() {
+    let mut figures = Vec::new();
+    model::run(&shared(&MemVfs::new()), Path::new("/"), 1_000, &mut |figure| figures.push(figure)).unwrap();
+    assert_goals(&figures);
+}
