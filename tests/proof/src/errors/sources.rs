@@ -49,7 +49,7 @@ const NOT_SEARCHED: [&str; 10] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 40] = [
+const EXPLAINED: [(&str, &str); 42] = [
     // `stopped_at`, which only repair calls.
     ("lsm/src/store/changes.rs", "vfs.open_read(&dir.join(CHANGES)"),
     ("lsm/src/store/changes.rs", ".read_exact_at(head.as_flattened_mut()"),
@@ -96,6 +96,8 @@ const EXPLAINED: [(&str, &str); 40] = [
     ("lsm/src/table/reader.rs", "read_exact_at(&mut stored, handle.offset)"),
     // A wrapper of a file must have this method, but the verification of a table does not call it.
     ("lsm/src/table/verify.rs", "self.file.len()"),
+    // The same for a file that is open for reading.
+    ("lsm/src/cold/local.rs", "self.inner.write_at("),
     // `ColdFiles::offline`, which only offline tools call.
     ("lsm/src/cold/vfs.rs", "in vfs.list(dir)?"),
     ("lsm/src/cold/vfs.rs", "vfs.exists(&files.segment_path(number))?"),
@@ -112,6 +114,7 @@ const EXPLAINED: [(&str, &str); 40] = [
     ("vlog/src/write/sync.rs", "return Ok(file.sync_data()?)"),
     // These lines are reached, but the optimiser removes their stack frames. The lines of their callers are
     // recorded.
+    ("lsm/src/cold/files.rs", "return warn_if_left(self.vfs.remove("),
     ("vlog/vfs/src/dirs.rs", "vfs.sync_dir("),
     ("manifest/src/manifest.rs", "self.file.sync_data()"),
 ];
