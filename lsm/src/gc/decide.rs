@@ -4,6 +4,7 @@
 //! The worker lowers the limits of [`GcOptions`] while much space is unused (`disk_usage.rs`). Files without live values
 //! are also deleted without a GC job: see `store/purge.rs`.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use super::usage::{Eligibility, FileUsage, remap_bytes};
 /// Maximum number of values that one GC job copies, unless one file holds more. The job needs up to 180 bytes
 /// of memory for each value.
 pub const VALUES_MAX: u64 = 512 << 10;
+/// Number of files among which a job is chosen after one that gains nothing. With all of them, a plan would take quadratic time.
+const RETRIED_FILES_MAX: usize = 16;
 
 /// Minimum share of garbage in urgent mode. With less, GC would copy files again and again, and free almost
 /// nothing.
@@ -210,14 +213,18 @@ pub fn decide(
         |n: &usize| candidates.get(*n).map_or(0.0, |candidate| garbage_ratio(&candidate.usage, limits));
     waiting.sort_by(|a, b| ratio(b).total_cmp(&ratio(a)).then(a.cmp(b)));
     let gain_ratio_min = ratio_min(options, priority);
-    loop {
-        let (plan, left) = choose(candidates, &waiting, &mut decisions, options, limits);
-        if plan.files.is_empty() {
-            return Decision { priority, plan: None, verdicts: decisions };
-        }
-        let is_chosen = |file: u64| plan.files.contains(&file);
-        let chosen = candidates.iter().filter(|candidate| is_chosen(candidate.usage.file));
-        let gained: i64 = chosen.map(|candidate| gain(&candidate.usage, limits)).sum();
+    let (mut tried_max, mut waiting) = (waiting.len(), VecDeque::from(waiting));
+    while !waiting.is_empty() {
+        let tried: Vec<usize> = waiting.drain(..tried_max.min(waiting.len())).collect();
+        let (plan, left) = choose(candidates, &tried, &mut decisions, options, limits);
+        let is_chosen =
+            |n: &usize| decisions.get(*n).is_some_and(|(_, decision)| *decision == FileDecision::Chosen);
+        let chosen: Vec<usize> = tried.into_iter().filter(is_chosen).collect();
+        let gained: i64 = chosen
+            .iter()
+            .filter_map(|n| candidates.get(*n))
+            .map(|candidate| gain(&candidate.usage, limits))
+            .sum();
         // `gained` has all garbage and the fixed parts of the old files. The new file, if there is one, needs
         // a fixed part, too. The rest must exceed the minimum share of the old files' length.
         let new_fixed_bytes = FIXED_BYTES.min(plan.written_bytes as i64);
@@ -226,10 +233,16 @@ pub fn decide(
         }
         // Files of a few blocks may free less than the header, footer and padding of the new file take. Try
         // the other files instead.
-        let chosen = decisions.iter_mut().filter(|(_, decision)| *decision == FileDecision::Chosen);
-        chosen.for_each(|(_, decision)| *decision = FileDecision::NothingGained);
-        waiting = left;
+        for n in chosen {
+            decisions
+                .get_mut(n)
+                .into_iter()
+                .for_each(|(_, decision)| *decision = FileDecision::NothingGained);
+        }
+        left.into_iter().rev().for_each(|n| waiting.push_front(n));
+        tried_max = RETRIED_FILES_MAX;
     }
+    Decision { priority, plan: None, verdicts: decisions }
 }
 
 /// Chooses waiting files in order, as many as fit into one job. Also returns the files that are left for
