@@ -100,7 +100,7 @@ impl TransferTarget {
 }
 
 /// Keeps the pages of a snapshot or a round within the limits of their target.
-pub(crate) struct Pace<'a> {
+pub(crate) struct SendingPace<'a> {
     target: &'a TransferTarget,
     /// Time at which the last page could begin.
     last_page_at: Instant,
@@ -108,7 +108,7 @@ pub(crate) struct Pace<'a> {
     written_before: u64,
 }
 
-impl<'a> Pace<'a> {
+impl<'a> SendingPace<'a> {
     pub(crate) fn new(target: &'a TransferTarget) -> Self {
         Self { target, last_page_at: Instant::now(), written_before: target.store.write_stats().user_bytes }
     }
@@ -154,7 +154,7 @@ pub(super) async fn send_snapshot(
     send_sessions(connection, transfer, export.sessions()).await?;
     let progress = target.store.begin_work(&format!("transfer to node {}", target.member), total);
     report.set_totals(RoundTotals { reused_bytes: 0, lacking_bytes: total, round_bytes: total });
-    let (mut pace, mut sent_pages) = (Pace::new(target), 0);
+    let (mut pace, mut sent_pages) = (SendingPace::new(target), 0);
     let mut records = read_page(target, &export, None).await?;
     while let Some(last) = records.last() {
         let after = Some(last.position());

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::progress::ProgressReport;
 use crate::raft::log_holds::LogHold;
-use crate::raft::peer::snapshot::{END_DEADLINE, Pace, RESUME_INTERVAL, RESUME_MAX, TransferTarget};
+use crate::raft::peer::snapshot::{END_DEADLINE, RESUME_INTERVAL, RESUME_MAX, SendingPace, TransferTarget};
 use crate::raft::peer::wire::{StepAnswer, TransferEnd, TransferStep, WireVote};
 use crate::raft::peer::{CallError, peer_call};
 use crate::tasks::run_blocking;
@@ -26,13 +26,13 @@ pub(crate) struct RoundSender<'a> {
     round: u64,
     /// Number of the steps that the member has done.
     steps: u64,
-    pace: Pace<'a>,
+    pace: SendingPace<'a>,
     report: &'a mut ProgressReport,
 }
 
 impl<'a> RoundSender<'a> {
     pub(crate) fn new(target: &'a TransferTarget, round: u64, report: &'a mut ProgressReport) -> Self {
-        Self { target, round, steps: 0, pace: Pace::new(target), report }
+        Self { target, round, steps: 0, pace: SendingPace::new(target), report }
     }
 
     /// Runs the round. Returns the vote of the member after the install; `None` if values are left for further rounds.
