@@ -34,7 +34,10 @@ impl SoleVoter {
         kv_vfs::create_dir(&**vfs, dir)?;
         let identity = StoreIdentity { cluster_id: *b"has a sole voter", node_id: 1, incarnation: 7 };
         let store = Store::open(&process.environment(vfs), dir, options, Some(identity))?;
-        store.take_uncommitted().iter().try_for_each(|entry| store.apply(entry).map(drop))?;
+        for entry in store.take_uncommitted() {
+            store.log().set_committed(entry.at.index + 1);
+            store.apply(&entry)?;
+        }
         Ok(Self { store, process })
     }
 

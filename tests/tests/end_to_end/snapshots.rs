@@ -133,6 +133,12 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
     cluster.launch_all([away, leader]);
     let [_, sent, left_after] = progress(&cluster, |[_, sent, _]| sent > 0).await;
     assert!(sent + left_after <= left + MIB, "{sent} + {left_after} bytes were left of {left}");
+    let is_installed = async {
+        while first_log_index(&cluster, away).await < 700 {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(PURGE_DEADLINE, is_installed).await.unwrap();
     cluster.terminate_as_equals().await;
 }
 

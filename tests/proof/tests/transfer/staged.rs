@@ -163,6 +163,8 @@ fn a_backup_is_intact_and_its_restore_has_no_runs() {
     let restored = Member::on(disk);
     let mut found = restored.contents();
     found.retain(|key, _| !key.starts_with(kv_lsm::key::RESERVED_PREFIX));
-    assert!(found == receiver.contents() && !has_staged(&restored.store.state()));
+    assert!(found.keys().eq(receiver.contents().keys()), "{:?}", found.keys());
+    assert!(found == receiver.contents());
+    assert!(!has_staged(&restored.store.state()));
     assert_eq!(values_in(restored.survey(&leader).totals().lacking_bytes), 40);
 }
