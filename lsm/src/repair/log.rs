@@ -1,6 +1,7 @@
 //! Reads the log, even if parts of it are missing.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use kv_vlog::{
@@ -517,6 +518,7 @@ impl<'a> LogReading<'a> {
 
     /// Reports what is missing at the end of the log, and restores the last entries.
     fn finish(&mut self, inventory: &Inventory) -> Result<(), StoreError> {
+        let ends_after_damage = self.is_after_damage;
         self.end_damage(self.term);
         let flushed = flushed(inventory);
         let flushed_next = flushed.map_or(0, |at| at.index + 1);
@@ -540,15 +542,18 @@ impl<'a> LogReading<'a> {
         if flushed.is_some_and(|at| at.index >= next && may_be_truncated(&self.pending, at.term)) {
             self.pending.clear();
         }
-        self.restore_committed(flushed_next)?;
         let is_embedded = inventory.partial_state.number > 0 && inventory.partial_state.identity.node_id == 0;
+        if ends_after_damage && !is_embedded {
+            self.doubt_replaced_entries(flushed_next..self.committed_next.max(backup_next), holes);
+        }
+        self.restore_committed(flushed_next)?;
         // A new leader may have replaced the pending entries in the lost end of the log. Its entries are then lost.
         if self.settings.with_uncommitted
             && !is_embedded
             && let Some(first) = self.pending.front()
             && let Some((from, _)) = self.report.lost_entries.get_mut(holes)
         {
-            *from = first.at.index;
+            *from = first.at.index.min(*from);
             self.doubts.add_replaceable_tail(first.at.index);
         }
         self.restore_committed(if self.settings.with_uncommitted { u64::MAX } else { backup_next })?;
@@ -557,6 +562,20 @@ impl<'a> LogReading<'a> {
             self.report.uncommitted = self.pending.len() as u64;
         }
         Ok(())
+    }
+
+    /// Reports the pending entries with these indexes, which only evidence after damage calls committed. No term is known
+    /// after the damage, so it may hide the vote of a new leader, and the entries by which that has replaced them. `holes`:
+    /// number of the reported holes before the end of the log.
+    fn doubt_replaced_entries(&mut self, committed: Range<u64>, holes: usize) {
+        let mut indexes =
+            self.pending.iter().map(|entry| entry.at.index).filter(|index| committed.contains(index));
+        let Some(first) = indexes.next() else { return };
+        match self.report.lost_entries.get_mut(holes) {
+            Some((from, _)) => *from = first.min(*from),
+            None => self.report.lost_entries.push((first, indexes.next_back().unwrap_or(first))),
+        }
+        self.doubts.add_replaceable_tail(first);
     }
 
     /// Reports the entries from `first_unknown` on if they may exist. `next` follows the last entry that was read.

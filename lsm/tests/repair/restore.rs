@@ -106,8 +106,9 @@ fn damage_at_the_end_of_a_backup_loses_nothing_silently() {
         let report = restore(&disk, last_entry, None).repair.unwrap();
         let found = versions_in(&disk, COPY);
         script.assert_right_or_reported(&report, &found);
-        // The last group has only the commit index.
-        assert_eq!(report.is_complete(), at > groups[0], "{at}: {report:?}");
+        // The last group has only the commit index. But for all that a repair knows, it may replace the entry before it.
+        assert!(!report.is_complete(), "{at}: {report:?}");
+        assert!(at < groups[0] || doubtful(&report) == ["third"], "{at}: {report:?}");
         assert_eq!(found.len(), if at > groups[0] { 3 } else { 2 }, "{at}: {report:?}");
     }
 }

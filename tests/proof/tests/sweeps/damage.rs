@@ -7,7 +7,8 @@ use kv_proof::node::damage::{DamagedNode, sweep};
 /// entries anew after a hole in the log; a restore that drops entries which read damaged keys.
 #[test]
 fn damage_never_becomes_a_wrong_answer() {
-    let seeds: Vec<u64> = (1..=12).collect();
+    // With seed 71, a damaged group hides a new leader, and the entries by which it has replaced as many others.
+    let seeds: Vec<u64> = (1..=12).chain([71]).collect();
     let tally = sweep(DamagedNode { is_traced: false, stops_early: true }, &seeds);
     eprintln!("{tally}");
     assert_eq!(tally.coverage.failures(), [""; 0]);
