@@ -163,7 +163,7 @@ async fn progress(cluster: &Cluster, is_reached: impl Fn([u64; 3]) -> bool) -> [
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(PURGE_DEADLINE, waiting).await.expect("a transfer makes progress")
+    tokio::time::timeout(PURGE_DEADLINE, waiting).await.unwrap()
 }
 
 /// Index of the first entry in a node's log.
