@@ -49,7 +49,11 @@ impl Store {
         self.make_room_for_write(&mut applier, bytes)?;
         let needs_checksum = self.shared.tree.needs_checksum(&applier, entry);
         let checksum = needs_checksum.then(|| self.shared.log.record_checksum(entry.at.index)).transpose();
-        let checksum = checksum.map_err(StoreError::from).inspect_err(|error| self.shared.poison(error))?;
+        // Nothing has changed yet. So after damage, the caller may give the log a copy of the entry, and try again.
+        let checksum = match checksum {
+            Err(error) if error.is_lost() => return Err(error.into()),
+            checksum => checksum.map_err(StoreError::from).inspect_err(|error| self.shared.poison(error))?,
+        };
         self.apply_next(&mut applier, entry, bytes, checksum, known)
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, WriteOutcome};
+use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
 use kv_vfs::planted_bug;
 use kv_vlog::{Entry, Op, Payload, Position, Vlog, VlogError};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
@@ -389,7 +389,9 @@ impl StateMachine {
             _ => Ok(store.apply_as(&checked, None)),
         });
         let damage = match applying.await.map_err(io::Error::other)? {
-            Ok(applied) => return applied.map_err(io::Error::other),
+            Ok(applied) => {
+                return self.despite_log_damage(applied, &entry, None).await?.map_err(io::Error::other);
+            }
             Err(damage) => damage,
         };
         tracing::warn!(%damage, index = entry.at.index, "another node must say whether a condition holds");
@@ -407,10 +409,8 @@ impl StateMachine {
                 // The node is stopping.
                 Err(_) => return Err(io::Error::other(damage)),
             };
-            let store = self.store.clone();
-            let entry = entry.clone();
-            let applying = crate::tasks::run_blocking(move || store.apply_as(&entry, Some(known)));
-            match applying.await.map_err(io::Error::other)? {
+            let applied = self.apply_as(&entry, Some(known.clone())).await?;
+            match self.despite_log_damage(applied, &entry, Some(known)).await? {
                 Err(error) if error.object_error().is_some() => {
                     tracing::warn!(%error, "a write waits for the object storage, which has its lost parts");
                     tokio::time::sleep(OUTAGE_INTERVAL).await;
@@ -421,6 +421,35 @@ impl StateMachine {
                 applied => return applied.map_err(io::Error::other),
             }
         }
+    }
+
+    async fn apply_as(
+        &self,
+        entry: &Entry,
+        known: Option<Evaluation>,
+    ) -> io::Result<Result<EntryEffect, StoreError>> {
+        let (store, entry) = (self.store.clone(), entry.clone());
+        crate::tasks::run_blocking(move || store.apply_as(&entry, known)).await.map_err(io::Error::other)
+    }
+
+    /// Applies the entry again, with a copy from another node, if the first attempt has met damage. The checksum of the log
+    /// needs the entry's record, which may have left the memory since openraft has read it.
+    async fn despite_log_damage(
+        &self,
+        first_attempt: Result<EntryEffect, StoreError>,
+        entry: &Entry,
+        known: Option<Evaluation>,
+    ) -> io::Result<Result<EntryEffect, StoreError>> {
+        let is_lost = matches!(&first_attempt, Err(StoreError::Vlog(error)) if error.is_lost());
+        if !is_lost || self.store.failure().is_some() {
+            return Ok(first_attempt);
+        }
+        let (index, bytes_max, with_values) = (entry.at.index, u64::MAX, true);
+        self.healer
+            .read_entries(&self.store, index..index + 1, bytes_max, with_values)
+            .await?
+            .map_err(log_error)?;
+        self.apply_as(entry, known).await
     }
 
     /// Returns a snapshot of the current state in constant time: nothing is written or copied.

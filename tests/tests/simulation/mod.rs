@@ -347,3 +347,11 @@ fn restored_copies_agree_or_say_that_they_differ() {
     let has_diverged = outputs.iter().any(|(_, output)| output.stdout.starts_with(b"diverged=1"));
     assert!(has_diverged, "no seed tests a node with other data");
 }
+
+/// Catches: a node that exits because the record of an entry is damaged between the read and the apply. These seeds do that.
+#[test]
+fn entry_that_is_damaged_just_before_its_apply_is_fetched() {
+    for seed in [192, 307] {
+        run(seed, &["--damage"]).unwrap();
+    }
+}
