@@ -7,8 +7,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use futures::TryStreamExt as _;
 use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_client::{CasOutcome, Client, Expect, Scan};
 use kv_tests::{
     Cluster, IDS, Launch, Node, Signal, files, kvadmin, next_node, number_from_env, programs, seed,
@@ -156,7 +156,9 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
         let changed = client.compare_and_set(&keys[number], right, "second").await.unwrap();
         assert!(matches!(changed, CasOutcome::Done { .. }), "{changed:?}");
     };
-    join_all((0..keys.len() / 2).map(change)).await;
+    // Thousands of calls at once would outlast their deadline on a busy machine.
+    let change_all = |numbers| stream::iter(numbers).for_each_concurrent(128, &change);
+    change_all(0..keys.len() / 2).await;
     let has_asked =
         |cluster: &Cluster| cluster.nodes[&ill].process.stderr().contains("another node must say");
     let asked_before_restart = has_asked(&cluster);
@@ -165,7 +167,7 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
         cluster.kill(ill);
         cluster.launch(ill);
     });
-    join_all((keys.len() / 2..keys.len()).map(change)).await;
+    change_all(keys.len() / 2..keys.len()).await;
     assert!(asked_before_restart || has_asked(&cluster), "the node could read all keys");
     block_in_place(|| cluster.nodes[&ill].kvadmin(["--timeout", "5m", "scrub", "run"])).expect_code(0);
     cluster.terminate_as_equals().await;

@@ -124,8 +124,8 @@ async fn interrupted_snapshot_continues_where_it_stopped() {
         assert!(found.is_some_and(|found| found.bytes == value(number)));
     }
     // If the snapshot started from the beginning after each reset, 50 MiB would pass
-    // (3 + 6 + 9 + 12 + 20).
+    // (3 + 6 + 9 + 12 + 20). Each reset may repeat a page of 4 MiB.
     let passed_mib = (link.passed() - passed_before) >> 20;
-    assert!((20..35).contains(&passed_mib), "{passed_mib} MiB for a snapshot of 20 MiB");
+    assert!((20..38).contains(&passed_mib), "{passed_mib} MiB for a snapshot of 20 MiB");
     cluster.terminate();
 }

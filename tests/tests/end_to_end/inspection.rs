@@ -38,12 +38,13 @@ async fn reports_of_a_node_and_of_its_directory_are_equal() {
     let before = compare_reports(&node, &data);
     assert!(before.plan["plan"].is_object() && !states(&before).contains(&"moved"), "{}", before.plan);
     collect(&node);
+    // Before the reports, so that the later history has each compaction that follows them.
+    let history = offline(&data, "manifest history")["changes"].as_array().unwrap().clone();
     let live = compare_reports(&node, &data);
     assert!(live.plan["totals"]["runs"].as_u64() > Some(0));
     for state in ["active", "sealed", "moved"] {
         assert!(states(&live).contains(&state), "{:?}", states(&live));
     }
-    let history = offline(&data, "manifest history")["changes"].as_array().unwrap().clone();
     node.terminate().expect_code(0);
     check_after_stop(&live, &history, &data);
 }

@@ -173,6 +173,24 @@ async fn remove_absent_members(node: &Node) {
     }
 }
 
+/// Makes GC collect the files of the calls so far. A generated `GcRun` rarely does: automatic GC is faster, and backups and
+/// absent members keep files. A node that has just started alone has neither of these.
+async fn collect_garbage(search: &SharedSearch, node: &Node) {
+    let admin: Channel<_, AdminResponse> = open(&node.listen, Service::ADMIN, None).await;
+    ask(&admin, AdminRequest::GcPause { paused: true }).await;
+    let began = Instant::now();
+    let mut outcome = String::new();
+    while outcome != "Ok" {
+        assert!(began.elapsed() < PATIENCE, "GC collects nothing: {outcome}");
+        // Deletes fill the log whatever the limits of values are.
+        node.client().delete(vec![b'g'; 32 << 10]).await.unwrap();
+        ask(&admin, AdminRequest::Flush {}).await;
+        outcome = outcome_of(&ask(&admin, AdminRequest::GcRun {}).await);
+    }
+    search.lock().tally.count(AdminRequest::GcRun {}.kinds(), &outcome);
+    ask(&admin, AdminRequest::GcPause { paused: false }).await;
+}
+
 /// Removes the members that do not run, and compares the others.
 async fn compare(node: &Node) {
     let (admin, began) = (open(&node.listen, Service::ADMIN, None).await, Instant::now());
@@ -203,6 +221,7 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
         search.lock().pools.has_ranges = run > 1;
         if run == 2 {
             remove_absent_members(&node).await;
+            collect_garbage(search, &node).await;
             let rule = UnitRule { prefix: RULE.into(), depth: 0, is_enforced: true };
             node.client().admin().change_ranges(RangeCommand::Allow(rule)).await.unwrap();
         }
