@@ -6,8 +6,10 @@
 // 2. `decide` chooses the files to collect next, and gives a reason for each file that stays.
 // 3. A `GcJob` collects the chosen files. It reads only the reference lists of tables, and writes no table.
 //
-// Steps 1 and 2 are pure functions. The worker of the store (`worker.rs`) repeats all steps.
+// Steps 1 and 2 are pure functions. The worker of the store (`worker.rs`) repeats all steps. In a large store,
+// one decision serves many jobs (`backlog.rs`).
 
+mod backlog;
 mod decide;
 mod disk_usage;
 mod heal;

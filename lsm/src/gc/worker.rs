@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kv_vfs::{Clock, Latch, Patience, Space, Step, Worker, WorkerHandle, is_bad_sector, planted_bug};
 
+use super::backlog::GcBacklog;
 use super::decide::{
     Candidate, Decision, FileDecision, GcOptions, IneligibleReason, Plan, Priority, SpaceLimits,
     collectable_bytes, decide, has_enough_garbage, priority,
@@ -18,7 +19,9 @@ use super::job::GcJob;
 use super::parts::CountedParts;
 use super::schedule::{PlanInputs, PlanSchedule};
 use super::state::{GcState, GcStats, PointerRewriter};
-use super::usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, file_usage, file_usage_with};
+use super::usage::{
+    Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, eligibility, file_usage_with,
+};
 use crate::cold::access::waiting;
 use crate::compaction::value_bytes;
 use crate::error::StoreError;
@@ -48,6 +51,7 @@ pub(crate) struct Collector {
     /// Files of a job that has found damage. Each is then collected alone, to find the damaged one.
     suspects: BTreeSet<u64>,
     schedule: PlanSchedule,
+    backlog: GcBacklog,
 }
 
 struct RunningJob {
@@ -114,6 +118,7 @@ impl Collector {
             running: None,
             suspects: BTreeSet::new(),
             schedule: PlanSchedule::default(),
+            backlog: GcBacklog::default(),
         }
     }
 
@@ -123,6 +128,9 @@ impl Collector {
         let gc = &shared.tree.options.gc;
         if let Some(keep_bytes) = shared.tree.options.log_kept_bytes {
             purge::purge_to_keep(&shared, keep_bytes)?;
+        }
+        if let Some(files) = self.next_of_backlog()? {
+            return Ok(self.begin_job(files, Priority::Normal));
         }
         let (inputs, now) = (PlanInputs::of(&shared), self.clock.monotonic());
         if !self.schedule.take_turn(inputs, now) {
@@ -153,6 +161,10 @@ impl Collector {
         // Some files wait for running compactions. Later compactions must not redirect pointers to these files.
         shared.gc_state.reservations.set_awaiting_compaction(report.awaiting_compaction());
         let has_waiting_files = report.has_waiting_files(&shared);
+        // The reserve for writes does not depend on the size of the disk.
+        let space = Space { available: report.footprint.available_bytes, total: u64::MAX };
+        let limits = shared.tree.options.gc_limits(shared.manifest.live_bytes(), space);
+        self.backlog = GcBacklog::of(&report, gc, &limits, now);
         let mut decision = report.decision;
         // Urgent GC copies a file to free a few percent of it. A move to the object store frees all of it.
         let gains_little = |plan: &mut Plan| {
@@ -162,9 +174,6 @@ impl Collector {
             decision.plan.take_if(gains_little);
         }
         usage_tracker.set_can_free_space(decision.plan.is_some() || shared.compactions.lock().is_busy());
-        // The reserve for writes does not depend on the size of the disk.
-        let space = Space { available: report.footprint.available_bytes, total: u64::MAX };
-        let limits = shared.tree.options.gc_limits(shared.manifest.live_bytes(), space);
         let is_full = space.available < limits.write_reserve_bytes(gc);
         usage_tracker.set_starved(is_full && decision.plan.is_none());
         if usage_tracker.is_starved() {
@@ -179,29 +188,46 @@ impl Collector {
         };
         usage_tracker.set_collector_idle(false);
         shared.gc_state.references.lock().cover(&plan.files, &report.candidates);
-        let mut files = plan.files;
+        Ok(self.begin_job(plan.files, decision.priority))
+    }
+
+    fn next_of_backlog(&mut self) -> Result<Option<Vec<u64>>, StoreError> {
+        if self.backlog.is_empty() {
+            return Ok(None);
+        }
+        let StoreInner { tree, manifest, .. } = &*self.shared;
+        let limits = tree.options.gc_limits(manifest.live_bytes(), tree.vfs.space(&tree.dir)?);
+        let pin = tree.view().pin.clone();
+        let is_held = |file: &Candidate| !pin.holds().owners_of(&file.usage.segments).is_empty();
+        Ok(self.backlog.next_job(&limits, &tree.options.gc, self.clock.monotonic(), is_held))
+    }
+
+    fn begin_job(&mut self, mut files: Vec<u64>, priority: Priority) -> Step {
         if let Some(suspect) = files.iter().copied().find(|file| self.suspects.contains(file)) {
             files = vec![suspect];
         }
-        let is_urgent = decision.priority == Priority::Emergency;
-        match GcJob::begin(&shared, &files) {
+        let is_urgent = priority == Priority::Emergency;
+        let manifest = &self.shared.manifest;
+        match GcJob::begin(&self.shared, &files) {
             Ok(job) => self.running = Some(RunningJob { job, files, is_urgent }),
             // Since the report, a compaction has dropped a file whose last value it has freed.
             Err(_)
-                if shared
-                    .manifest
-                    .with_state(|state| files.iter().any(|file| state.owner_of(*file).is_none())) => {}
-            Err(error) => return Ok(self.handle_job_failure(&files, &error)),
+                if manifest.with_state(|state| files.iter().any(|file| state.owner_of(*file).is_none())) => {}
+            Err(error) => return self.handle_job_failure(&files, &error),
         }
-        Ok(Step::More)
+        Step::More
     }
 
     /// Updates the ages of complete files.
     fn update_file_ages(&self) {
-        let files = self.shared.manifest.with_state(file_usage);
-        let complete =
-            files.iter().filter(|file| file.standing == Eligibility::Complete).map(|file| file.file);
-        self.shared.gc_state.file_ages.lock().update(complete, self.clock.monotonic());
+        let complete: Vec<u64> = self.shared.manifest.with_state(|state| {
+            let owners = state.segments.values().filter(|segment| !segment.remapped);
+            owners
+                .filter(|owner| eligibility(state, owner) == Eligibility::Complete)
+                .map(|owner| owner.file)
+                .collect()
+        });
+        self.shared.gc_state.file_ages.lock().update(complete.into_iter(), self.clock.monotonic());
     }
 
     fn advance(&mut self, mut running: RunningJob) -> Result<Step, StoreError> {
@@ -256,6 +282,8 @@ impl Collector {
 
     /// Handles the failure of a GC job for these files. Returns the next step.
     fn handle_job_failure(&mut self, files: &[u64], error: &StoreError) -> Step {
+        // A new plan takes the cause into account.
+        self.backlog = GcBacklog::default();
         let has_bad_sector = matches!(error, StoreError::Io(error) if is_bad_sector(error));
         if error.is_damage() || has_bad_sector {
             match files {
