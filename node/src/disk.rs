@@ -22,6 +22,8 @@ use kv_vfs::{BLOCK, Reserve};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::fixed_limits::FixedLimits;
+
 /// Divisor: client writes leave 1/8 of the reserve file free, for entries without operations and for writes of
 /// the node itself, such as votes.
 const KEPT_BY_CLIENT_WRITES: u64 = 8;
@@ -66,9 +68,6 @@ pub enum Keeps {
 
 impl Keeps {
     const KINDS: u64 = 5;
-    /// A snapshot or scan may keep what was overwritten since its begin. It is not worth giving up before this many
-    /// bytes were written, unless puts wait for space.
-    const WRITTEN_MIN: u64 = 32 << 20;
 }
 
 /// Kind of the problem of a node whose disk is nearly full.
@@ -83,6 +82,8 @@ pub struct DiskGuard(Arc<Measured>);
 #[derive(Debug)]
 struct Measured {
     reserve_file: Arc<Reserve>,
+    /// See [`FixedLimits::written_bytes_min`].
+    written_bytes_min: u64,
     /// Free bytes at the last measurement, including the reserve file, minus the bytes admitted since.
     available: AtomicU64,
     /// Bytes admitted since the last measurement.
@@ -107,9 +108,10 @@ impl DiskGuard {
     /// Returns a guard that refuses nothing before the first [`measure`](Self::measure). The free space that
     /// the store reports must include `reserve_file`.
     #[must_use]
-    pub fn new(reserve_file: Arc<Reserve>) -> Self {
+    pub fn new(reserve_file: Arc<Reserve>, limits: &FixedLimits) -> Self {
         Self(Arc::new(Measured {
             reserve_file,
+            written_bytes_min: limits.written_bytes_min,
             available: u64::MAX.into(),
             admitted: 0.into(),
             put_free_min: 0.into(),
@@ -176,7 +178,7 @@ impl DiskGuard {
     #[must_use]
     pub fn ends(&self, kept: Keeps, written_bytes: u64) -> bool {
         let puts_wait = || self.0.put_refused.lock().is_some_and(|(_, last)| last.elapsed() < PUT_WAIT_MAX);
-        self.gives_up(kept) && (written_bytes >= Keeps::WRITTEN_MIN || puts_wait())
+        self.gives_up(kept) && (written_bytes >= self.0.written_bytes_min || puts_wait())
     }
 
     /// Records that a put has found too little space. Returns since when that has been so.
@@ -269,9 +271,16 @@ impl DiskGuard {
     }
 
     /// Returns an error if the disk has no space for a snapshot or a transfer of `bytes` bytes beside the current state.
-    pub fn check_space_for_snapshot(&self, store: &Store, bytes: u64) -> Result<(), KvError> {
+    /// `freeable_bytes` count as free.
+    pub fn check_space_for_snapshot(
+        &self,
+        store: &Store,
+        bytes: u64,
+        freeable_bytes: u64,
+    ) -> Result<(), KvError> {
         self.measure(store);
         let (available, put_free_min) = self.bytes();
+        let available = available.saturating_add(freeable_bytes);
         // Files that do not fit move to object storage while they arrive. The sender does not tell how much must stay.
         let bytes = if self.0.can_move_files.load(Ordering::Relaxed) { 0 } else { bytes };
         if available >= bytes.saturating_add(put_free_min) {
@@ -361,7 +370,10 @@ mod tests {
 
     fn guard(disk: &MemVfs) -> DiskGuard {
         disk.set_space(1 << 30);
-        DiskGuard::new(Reserve::open(Arc::new(disk.clone()), PathBuf::from("/RESERVE"), 16 * MIB))
+        DiskGuard::new(
+            Reserve::open(Arc::new(disk.clone()), PathBuf::from("/RESERVE"), 16 * MIB),
+            &FixedLimits::default(),
+        )
     }
 
     /// Catches: a guard that lets deletes use the space for votes, or that does not refill the reserve.
@@ -443,7 +455,10 @@ mod tests {
         disk.open(Path::new("/RESERVE"), IoMode::Buffered).unwrap().set_len(4 * MIB).unwrap();
         let free = disk.space(Path::new("/")).unwrap().available;
         disk.create(Path::new("/other"), IoMode::Buffered).unwrap().preallocate(free).unwrap();
-        let guard = DiskGuard::new(Reserve::open(Arc::new(disk), PathBuf::from("/RESERVE"), 16 * MIB));
+        let guard = DiskGuard::new(
+            Reserve::open(Arc::new(disk), PathBuf::from("/RESERVE"), 16 * MIB),
+            &FixedLimits::default(),
+        );
         guard.update(DiskSpace { available_bytes: 500 * MIB, reserve_bytes: 90 * MIB });
         assert!(guard.check_put().is_err());
     }

@@ -11,6 +11,7 @@
 pub mod config;
 pub mod datadir;
 pub mod disk;
+mod fixed_limits;
 mod gateway;
 #[cfg(test)]
 #[path = "../api/tests/wire/golden/frames.rs"]
@@ -32,6 +33,8 @@ mod tasks;
 pub mod tls;
 mod upload_record;
 
+#[doc(hidden)]
+pub use fixed_limits::FixedLimits;
 #[cfg(fuzzing)]
 pub use gateway::fuzzing;
 #[doc(hidden)]

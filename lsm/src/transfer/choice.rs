@@ -17,11 +17,13 @@ pub struct RoundLimits {
     pub values_max: u64,
     /// Length of the values in bytes. GC leaves their files alone until they are sent. Default 1 TiB.
     pub bytes_max: u64,
+    /// A page ends when its values have so many bytes. Default 4 MiB.
+    pub page_bytes: u64,
 }
 
 impl Default for RoundLimits {
     fn default() -> Self {
-        Self { values_max: 1 << 23, bytes_max: 1 << 40 }
+        Self { values_max: 1 << 23, bytes_max: 1 << 40, page_bytes: 4 << 20 }
     }
 }
 
@@ -65,7 +67,7 @@ pub(super) struct ChosenFile {
 /// The values of a round, while the survey runs.
 #[derive(Debug)]
 pub struct ValueChoice {
-    limits: RoundLimits,
+    pub(super) limits: RoundLimits,
     /// By the number of the file. Files get their numbers in the order of their creation.
     pub(super) files: BTreeMap<u64, ChosenFile>,
     /// File of each segment that has a lacking value, when that was found.

@@ -14,8 +14,6 @@ use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::shared_key;
 use crate::read::values::ScanRange;
 
-/// A page ends when its values have so many bytes.
-const PAGE_BYTES: u64 = 4 << 20;
 /// Maximum number of values in a page.
 const PAGE_VALUES_MAX: usize = 1 << 14;
 
@@ -46,6 +44,7 @@ impl FillRecord {
 #[derive(Debug)]
 pub struct ValueFill {
     transfer: Arc<OutgoingTransfer>,
+    page_bytes: u64,
     files: BTreeMap<u64, ChosenFile>,
     /// Values of the current file that are not read yet. If GC has moved some of them meanwhile, there are several readers.
     located: Vec<(ValueReader, VecDeque<ValueInFile>)>,
@@ -80,7 +79,7 @@ impl ValueFill {
             choice.files.values().flat_map(|file| file.by_segment.keys().copied()).collect();
         transfer.export.hold.iter().for_each(|hold| hold.release_all_but(&needed));
         let (located, skipped, named) = Default::default();
-        Self { transfer, files: choice.files, located, skipped, named }
+        Self { transfer, page_bytes: choice.limits.page_bytes, files: choice.files, located, skipped, named }
     }
 
     /// Returns the next values; none after the last one. After an error, the call can be repeated.
@@ -89,7 +88,7 @@ impl ValueFill {
     /// A failed read. Damage: the value is then listed, so that a copy from another replica can take its place.
     pub fn next_page(&mut self) -> Result<Vec<FillRecord>, StoreError> {
         let (mut page, mut bytes) = (Vec::new(), 0);
-        while bytes < PAGE_BYTES && page.len() < PAGE_VALUES_MAX {
+        while bytes < self.page_bytes && page.len() < PAGE_VALUES_MAX {
             match self.next_record() {
                 Ok(Some(record)) => {
                     bytes += record.bytes();

@@ -25,7 +25,7 @@ use super::Repairer;
 use crate::members::MemberPoll;
 use crate::members::state::rebuild_command;
 use crate::raft::peer::wire::ComparisonStep;
-use crate::raft::peer::{CallError, Contact, PeerConnection, peer_call};
+use crate::raft::peer::{CallError, PeerConnection, peer_call};
 use crate::raft::{Core, DIFFERS, Handover, problem_of};
 use crate::tasks::run_blocking;
 
@@ -398,9 +398,9 @@ impl Contents {
         let differs = |id: &u64| problems().any(|found| found.node == Some(*id) && found.kind == DIFFERS);
         let voters = self.core.voters();
         let mut sources: Vec<u64> = reports().map(|(id, _)| id).filter(|other| *other != id).collect();
-        // A voter that refuses entries, or receives a snapshot, confirms no write.
-        let confirms = |contact: Contact| contact.refusal().is_none() && contact.transfer().is_none();
-        sources.retain(|other| voters.contains(other) && confirms(self.core.peers().contacts.of(*other)));
+        sources.retain(|other| {
+            voters.contains(other) && self.core.peers().contacts.of(*other).confirms_writes()
+        });
         if 2 * sources.len() <= voters.len() {
             return Err(KvError::Invalid(format!(
                 "without node {id}, no majority of the voters confirms writes, so these would wait until it is rebuilt"

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::facts::MemberFacts;
-use self::state::{Answer, INTERVAL, Members, committed};
+use self::state::{Answer, INTERVAL, Members, behind, committed};
 use crate::raft::peer::{StatusReport, peer_call};
 use crate::raft::{Core, Directories};
 
@@ -94,12 +94,18 @@ impl MemberPoll {
         // Update these problems now, not at the next regular check: an operator may stop another node because
         // no problem is reported.
         self.core.health().set_problems("directories", self.directories.problems());
+        let status = self.core.own_status();
+        let mut problems = self.core.health().problems(self.core.id());
+        if status.role == Role::Leader {
+            problems.extend(self.members.refusals(&self.answers.lock()));
+            problems.truncate(StatusReport::PROBLEMS_MAX);
+        }
         StatusReport {
-            status: self.core.own_status(),
+            status,
             address: self.core.address(),
             durable_next: self.core.store().log().durable_next(),
             receives_snapshot: self.core.health().receives_snapshot(),
-            problems: self.core.health().problems(self.core.id()),
+            problems,
         }
     }
 
@@ -154,11 +160,22 @@ impl MemberPoll {
             };
             Problem { node: None, kind: "no-quorum".into(), message, command: None }
         });
+        let leader_id = quorum.ok();
+        let mut problems = assess(no_quorum, leader_id, answers, &self.members);
+        if let Some(leader) = answers.iter().find(|answer| Some(answer.id) == leader_id) {
+            let voters = self.core.voters();
+            // Another problem of the node, such as a refusal, says more.
+            let is_unreported = |id: u64| problems.iter().all(|problem| problem.node != Some(id));
+            let others =
+                answers.iter().filter(|answer| voters.contains(&answer.id) && is_unreported(answer.id));
+            let lagging: Vec<Problem> = others.filter_map(|voter| behind(voter, leader)).collect();
+            problems.extend(lagging);
+        }
         ClusterHealth {
             cluster_id: self.core.cluster_id().iter().map(|byte| format!("{byte:02x}")).collect(),
             node_id: self.core.id(),
-            leader_id: quorum.clone().ok(),
-            problems: assess(no_quorum, quorum.ok(), answers, &self.members),
+            leader_id,
+            problems,
         }
     }
 }

@@ -287,7 +287,7 @@ impl Members {
                 );
                 Some(problem_of(*id, "distant", message))
             }
-            State::Refuses(_) => problem("refuses", &state, None),
+            State::Refuses(_) => Some(refusal(answer, &state)),
             // The member receives no entries. Suggest another leader, because a new leader determines again
             // which entries each follower has.
             State::Stuck(stuck) if !stuck.waits_for_disk => {
@@ -302,6 +302,14 @@ impl Members {
             State::Stuck(_) => problem("stuck", &state, None),
             State::Unknown | State::Reachable | State::Slow | State::Unreachable(_) => None,
         }
+    }
+
+    /// Returns the members that refuse the entries of this node. Only a leader knows them.
+    pub(super) fn refusals(&self, answers: &[Answer]) -> Vec<Problem> {
+        let seen = self.seen.lock();
+        let states = answers.iter().filter_map(|answer| Some((answer, &seen.get(&answer.id)?.state)));
+        let refusing = states.filter(|(_, state)| matches!(state, State::Refuses(_)));
+        refusing.map(|(answer, state)| refusal(answer, state)).collect()
     }
 
     /// Returns an error if no majority of the voters has disk space for puts. Without this check, the cluster
@@ -358,6 +366,19 @@ pub(crate) fn rebuild_command(core: &Core, id: u64) -> String {
 pub(super) fn committed(answers: &[Answer]) -> u64 {
     let reports = answers.iter().filter_map(|answer| answer.report.as_ref().ok());
     reports.map(|report| report.status.committed).max().unwrap_or_default()
+}
+
+fn refusal(Answer { id, addr, .. }: &Answer, state: &State) -> Problem {
+    problem_of(*id, "refuses", format!("node {id} at {addr} {state}"))
+}
+
+/// Returns the problem of a voter that lacks entries which the leader has purged.
+pub(super) fn behind(voter: &Answer, leader: &Answer) -> Option<Problem> {
+    let Answer { id, addr, report, .. } = voter;
+    let lacks_purged = report.as_ref().ok()?.durable_next < leader.report.as_ref().ok()?.status.first_log;
+    let message =
+        || format!("node {id} at {addr} confirms no writes until its transfer has ended: stop no other node");
+    lacks_purged.then(|| problem_of(*id, "behind", message()))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use kv_vfs::planted_bug;
 use kv_vlog::{Op, Position};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
+use openraft::metrics::WaitError;
 use openraft::raft::Precondition;
 use openraft::{LinearizerOption, Raft, RaftMetrics, ServerState};
 use tokio::sync::{Mutex, RwLock, RwLockWriteGuard};
@@ -296,10 +297,14 @@ impl Core {
         }
         let wait = self.raft.wait(Some(READ_DEADLINE));
         let applied = self.health.watchdog().answer(wait.applied_index_at_least(Some(index), "a read")).await;
-        applied
-            .map_err(KvError::Unavailable)?
-            .map(drop)
-            .map_err(|error| KvError::Unavailable(error.to_string()))
+        applied.map_err(KvError::Unavailable)?.map(drop).map_err(|error| match error {
+            // Its text has all metrics of Raft.
+            WaitError::Timeout(..) => KvError::Unavailable(format!(
+                "node {} lags behind: it has not applied entry {index} within {READ_DEADLINE:?}",
+                self.node_id
+            )),
+            WaitError::ShuttingDown => KvError::Unavailable(error.to_string()),
+        })
     }
 
     /// Returns the position that must be applied before a linearizable read. Fails if this node does not

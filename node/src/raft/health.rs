@@ -84,6 +84,11 @@ impl Health {
         ReceivingSnapshot(self)
     }
 
+    /// Records that a snapshot is installed, so that no further call of it is expected.
+    pub(super) fn mark_snapshot_installed(&self) {
+        self.snapshot.lock().last = None;
+    }
+
     pub(crate) fn receives_snapshot(&self) -> bool {
         let snapshot = self.snapshot.lock();
         snapshot.calls > 0 || snapshot.last.is_some_and(|last| last.elapsed() < SNAPSHOT_IDLE)

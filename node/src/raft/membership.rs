@@ -11,6 +11,7 @@ use std::sync::Arc;
 use kv_api::KvError;
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_vfs::planted_bug;
+use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::bootstrap::Bootstrap;
 use super::core::Core;
@@ -34,6 +35,8 @@ struct CurrentMembership<'a> {
     cluster_id: [u8; 16],
     /// Members that answer, this one included.
     answering: BTreeSet<u64>,
+    /// Members that confirm no entry for now, because they need a transfer or refuse entries.
+    behind: BTreeSet<u64>,
 }
 
 /// Steps of a change. Without steps, nothing is left to do.
@@ -256,9 +259,29 @@ impl CurrentMembership<'_> {
                      them, or remove or replace them first. If a majority is lost for good, see `kvadmin recover`"
                 )));
             }
+            // The change would stay half done, and all writes would wait for these members.
+            let behind: Vec<u64> =
+                group.iter().copied().filter(|id| self.behind.contains(id) && !silent.contains(id)).collect();
+            if 2 * (silent.len() + behind.len()) >= group.len() {
+                return Err(KvError::Failed(format!(
+                    "the change needs a majority of nodes {group:?}, and {behind:?} confirm no writes yet: wait until \
+                     they have caught up. `kvadmin cluster health` shows why"
+                )));
+            }
         }
         Ok(())
     }
+}
+
+/// Returns the members that cannot take the next entries of this leader.
+fn members_behind(core: &Core) -> BTreeSet<u64> {
+    let purged = core.store().log().state().purged.map(|at| at.index);
+    let replication = core.raft().metrics().borrow_watched().replication.clone().unwrap_or_default();
+    let is_behind = |id: u64, has: Option<u64>| {
+        (has.is_some() && has < purged) || !core.peers().contacts.of(id).confirms_writes()
+    };
+    let others = replication.into_iter().filter(|(id, _)| *id != core.id());
+    others.filter(|(id, has)| is_behind(*id, has.map(|at| at.index()))).map(|(id, _)| id).collect()
 }
 
 fn invalid<T>(why: String) -> Result<T, KvError> {
@@ -310,6 +333,7 @@ pub(super) async fn change(
         own_directory: core.admission().credentials().directory,
         cluster_id: core.cluster_id(),
         answering: bootstrap.answering().await,
+        behind: members_behind(core),
     };
     let plan = current.plan(&change)?;
     facts.check_features_of_new_member(&change).await?;

@@ -29,6 +29,7 @@ fn plan(voters: &[u64], answering: &[u64], change: &MemberChange) -> Result<Vec<
         own_directory: 10,
         cluster_id: [7; 16],
         answering: answering.iter().copied().collect(),
+        behind: BTreeSet::new(),
     };
     let plan = current.plan(change).map_err(|error| error.to_string())?;
     Ok(plan.after.into_iter().map(|member| (member.id, member.role)).collect())
@@ -91,7 +92,14 @@ fn member_whose_vote_is_not_committed_is_joining() {
 fn adding_a_second_node_bootstraps_the_cluster() {
     fn current(members: &RaftMembership) -> CurrentMembership<'_> {
         let (own, own_directory, cluster_id) = (1, 10, [7; 16]);
-        CurrentMembership { members, own, own_directory, cluster_id, answering: [1].into() }
+        CurrentMembership {
+            members,
+            own,
+            own_directory,
+            cluster_id,
+            answering: [1].into(),
+            behind: [].into(),
+        }
     }
     let alone = |addr: &str| crate::raft::types::first_membership(&[(1, addr.to_owned())].into()).unwrap();
     let members = alone("10.0.0.1:7400");

@@ -114,7 +114,7 @@ impl RaftNode {
             deferral: Deferral::default(),
             transfers: SnapshotTransfers::default(),
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
-            round_limits: config.round_limits,
+            round_limits: config.limits.round,
         };
         let log = LogStore::new(store.clone(), healer.clone());
         let pending_purge = log.pending_purge.clone();
@@ -140,7 +140,7 @@ impl RaftNode {
             disk: config.disk.clone(),
             pending_purge,
             on_fatal: config.on_fatal.clone(),
-            limit: LogLimit::new(config.retained_log_bytes),
+            limit: LogLimit::new(config.retained_log_bytes, &config.limits),
         };
         let time = NodeClock::new(store, config.clock.clone());
         time.record_offsets().await.map_err(anyhow::Error::msg)?;

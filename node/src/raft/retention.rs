@@ -18,14 +18,12 @@ use super::storage::{PendingPurge, StateMachine};
 use super::transfer::receiver::TransferReceiver;
 use super::types::TypeConfig;
 use crate::disk::{DiskGuard, Keeps};
+use crate::fixed_limits::FixedLimits;
 
 /// Time between two checks. Entries that are written in between can make the log longer than its limit.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Size of the log that is kept although all followers have it. If 1/20 of the live values on the disk is more,
-/// that much is kept. So a follower that is slightly behind when the leader changes needs no snapshot.
-const SPARE_BYTES_MIN: u64 = 32 << 20;
-/// Divisor of the live values: see [`SPARE_BYTES_MIN`].
+/// Divisor of the live values: see [`FixedLimits::spare_log_bytes`].
 const SPARE_DIVISOR: u64 = 20;
 /// Default of `raft.retained_log_bytes`.
 pub(crate) const RETAINED_BYTES_DEFAULT: u64 = 1 << 30;
@@ -39,25 +37,30 @@ pub(crate) const RETAINED_BYTES_DEFAULT: u64 = 1 << 30;
 /// ```
 pub(super) struct LogLimit {
     retained_bytes: u64,
+    /// True if the operator has chosen `retained_bytes`, which then limits the length.
+    limits_length: bool,
+    spare_bytes: u64,
     /// Garbage in the log, and the last flushed entry when it was counted.
     garbage: Option<(Option<Position>, LogGarbage)>,
 }
 
 impl LogLimit {
-    pub(super) fn new(retained_bytes: u64) -> Self {
-        Self { retained_bytes, garbage: None }
+    pub(super) fn new(setting_bytes: u64, limits: &FixedLimits) -> Self {
+        let limits_length = setting_bytes != RETAINED_BYTES_DEFAULT;
+        let retained_bytes = if limits_length { setting_bytes } else { limits.log_garbage_bytes };
+        Self { retained_bytes, limits_length, spare_bytes: limits.spare_log_bytes, garbage: None }
     }
 
     /// Returns the last entry that may be purged, if any. Followers need the entries from `first_needed` on.
     fn last_purgeable(&mut self, store: &Store, disk: &DiskGuard, first_needed: u64) -> Option<Position> {
         let is_disk_low = disk.gives_up(Keeps::LogForMembers);
-        let bytes_max = self.retained_bytes.min(if is_disk_low { SPARE_BYTES_MIN } else { u64::MAX });
+        let bytes_max = self.retained_bytes.min(if is_disk_low { self.spare_bytes } else { u64::MAX });
         // Followers have the entries before `first_needed`. Keep some of them nevertheless.
         let local_share = store.local_live_bytes() / SPARE_DIVISOR;
         let not_needed =
-            store.purge_candidate_below(first_needed, SPARE_BYTES_MIN.max(local_share).min(bytes_max));
+            store.purge_candidate_below(first_needed, self.spare_bytes.max(local_share).min(bytes_max));
         let too_long = store.purge_candidate(bytes_max);
-        if too_long <= not_needed || is_disk_low || self.retained_bytes != RETAINED_BYTES_DEFAULT {
+        if too_long <= not_needed || is_disk_low || self.limits_length {
             return not_needed.max(too_long);
         }
         let (free_bytes, _) = disk.bytes();

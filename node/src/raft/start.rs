@@ -61,8 +61,8 @@ pub struct NodeConfig {
     pub retained_log_bytes: u64,
     /// Maximum rate at which a leader sends snapshots, in bytes per second; 0: unlimited.
     pub snapshot_bytes_per_second_max: u64,
-    /// Limits of one round of a transfer. A simulation lowers them, so that its transfers have several rounds.
-    pub round_limits: kv_lsm::transfer::RoundLimits,
+    /// Limits that no setting changes.
+    pub limits: crate::FixedLimits,
     /// Called when Raft has failed for good; the process must then end.
     pub on_fatal: OnFatal,
     /// True if a restarted leader resumes its term. Unsafe: only a simulation sets it. See the rules in

@@ -65,7 +65,7 @@ pub(crate) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
     NodeConfig {
         join: None,
         snapshot_bytes_per_second_max: 0,
-        round_limits: Default::default(),
+        limits: Default::default(),
         node_id: 1,
         members: BTreeMap::from([(1, "127.0.0.1:1".into())]),
         directory_number: 1,
@@ -78,7 +78,7 @@ pub(crate) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
         retained_log_bytes: u64::MAX,
         on_fatal: Arc::new(|_| {}),
         resume_term: false,
-        disk: DiskGuard::new(empty_reserve),
+        disk: DiskGuard::new(empty_reserve, &Default::default()),
         features: FEATURES,
     }
 }

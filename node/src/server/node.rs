@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{Cluster, ColdSettings, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
+use crate::fixed_limits::FixedLimits;
 use crate::gateway::{Gateway, Inside};
 use crate::process::{self, ExitError};
 use crate::raft::features::{FEATURES, Feature, SESSIONS};
@@ -44,8 +45,8 @@ pub struct NodeEnvironment {
     pub resume_term: bool,
     /// See [`NodeConfig::features`](crate::raft::NodeConfig::features).
     pub features: &'static [Feature],
-    /// See [`NodeConfig::round_limits`](crate::raft::NodeConfig::round_limits).
-    pub round_limits: kv_lsm::transfer::RoundLimits,
+    /// Limits that no setting changes.
+    pub limits: FixedLimits,
     /// Object storage for cold files. If it is `None`, [`run_in`](super::run_in) opens that of `cold.url`.
     pub objects: Option<Arc<dyn Objects>>,
 }
@@ -62,7 +63,7 @@ impl NodeEnvironment {
             on_fatal: Arc::new(process::exit_on_fatal_error),
             resume_term: false,
             features: FEATURES,
-            round_limits: Default::default(),
+            limits: FixedLimits::default(),
             objects: None,
         }
     }
@@ -132,7 +133,7 @@ impl RunningNode {
                 return Err(error);
             }
         };
-        let disk = DiskGuard::new(reserve_file);
+        let disk = DiskGuard::new(reserve_file, &world.limits);
         disk.measure(&store);
         let address = settings.advertise.as_ref().map_or_else(|| address.to_owned(), ToString::to_string);
         let config = NodeConfig {
@@ -150,7 +151,7 @@ impl RunningNode {
             on_fatal: world.on_fatal.clone(),
             resume_term: world.resume_term,
             features: world.features,
-            round_limits: world.round_limits,
+            limits: world.limits.clone(),
             disk: disk.clone(),
             join: settings.join.as_ref().map(|join| Join {
                 addresses: join.0.iter().map(ToString::to_string).collect(),
@@ -379,7 +380,8 @@ async fn open_store(
         StoreIdentity { cluster_id, node_id: settings.node_id, incarnation: rand::random() };
     let on_fatal = world.on_fatal.clone();
     let cannot_write: OnFatal = Arc::new(move |why: &str| on_fatal(&process::cannot_write(why)));
-    let (path, mut options) = (dir.path().to_path_buf(), engine_options(settings, cannot_write));
+    let path = dir.path().to_path_buf();
+    let mut options = engine_options(settings, &world.limits, cannot_write);
     if let Some(objects) = &world.objects {
         options.cold = cold_options(&settings.cold, objects.clone(), home);
     }
@@ -425,7 +427,7 @@ fn cluster_id(cluster: &Cluster) -> [u8; 16] {
     xxhash_rust::xxh3::xxh3_128(members.join(",").as_bytes()).to_le_bytes()
 }
 
-fn engine_options(settings: &Settings, on_fatal: OnFatal) -> Options {
+fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal: OnFatal) -> Options {
     let engine = &settings.engine;
     let Options { compression, table_compression_level, .. } = Options::default();
     let gc = GcOptions {
@@ -433,7 +435,7 @@ fn engine_options(settings: &Settings, on_fatal: OnFatal) -> Options {
         garbage_ratio_min: engine.gc_garbage_percent_min as f64 / 100.0,
         age_min: Duration::from_millis(engine.gc_age_ms),
         bytes_per_second_max: engine.gc_bytes_per_second_max,
-        ..GcOptions::default()
+        ..limits.gc.clone()
     };
     Options {
         gc,

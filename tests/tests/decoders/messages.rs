@@ -11,7 +11,9 @@ use kv_api::transport::frame::OutFrame;
 use kv_api::transport::message::{
     Prepared, ToClient, ToServer, cancel, decode_to_client, decode_to_server, reply, request,
 };
-use kvnode::raft::peer::{PeerRequest, PeerResponse};
+use kv_lsm::VersionList;
+use kv_lsm::transfer::FillRecord;
+use kvnode::raft::peer::{PeerRequest, PeerResponse, TransferStep};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tarpc::ServerError;
@@ -108,6 +110,14 @@ fn check_peer_request(input: &Bytes) -> bool {
         }
         PeerRequest::SnapshotPage { page, .. } => {
             page.records.iter().cloned().for_each(|record| drop(record.unpack()));
+        }
+        PeerRequest::TransferStep {
+            step: TransferStep::Survey(page) | TransferStep::Versions(page), ..
+        } => {
+            drop(VersionList::try_from(page.clone()));
+        }
+        PeerRequest::TransferStep { step: TransferStep::Values(records), .. } => {
+            records.iter().cloned().for_each(|record| drop(FillRecord::try_from(record)));
         }
         _ => {}
     })

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kv_api::members::MemberChange;
 use kv_client::Client;
 use kv_tests::{Cluster, Node, next_node, programs};
 use rand::rngs::StdRng;
@@ -83,7 +84,7 @@ async fn restarted_node_receives_a_snapshot_during_writes() {
 }
 
 /// Catches: a transfer that sends values which the node has; one that begins again after a kill of either side; progress
-/// that the operator cannot see.
+/// that the operator cannot see; `healthy`, or the removal of another voter, while the node confirms no writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() {
     const MIB: u64 = 1 << 20;
@@ -125,6 +126,7 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
         }
     };
     tokio::time::timeout(PURGE_DEADLINE, is_shown).await.unwrap();
+    assert_needed_voters_are_protected(&cluster, away).await;
     let [.., left] = progress(&cluster, |[_, sent, _]| sent >= 8 * MIB).await;
     let leader = cluster.leader().await;
     for id in [away, leader] {
@@ -140,6 +142,20 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
     };
     tokio::time::timeout(PURGE_DEADLINE, is_installed).await.unwrap();
     cluster.terminate_as_equals().await;
+}
+
+/// Checks that each node reports the voter `behind`, and that the other follower cannot be removed meanwhile.
+async fn assert_needed_voters_are_protected(cluster: &Cluster, behind: u64) {
+    let admin = cluster.client().admin();
+    for address in cluster.addresses.values() {
+        let problems = admin.clone().on(address).cluster_health().await.unwrap().problems;
+        assert!(problems.iter().any(|problem| problem.node == Some(behind)), "{address}: {problems:?}");
+    }
+    let leader = cluster.leader().await;
+    let id = cluster.ids().into_iter().find(|id| ![leader, behind].contains(id)).unwrap();
+    let dry_run = true;
+    let refusal = admin.change_members(&MemberChange::Remove { id }, dry_run).await.unwrap_err().to_string();
+    assert!(refusal.contains(&format!("[{behind}] confirm no writes")), "{refusal}");
 }
 
 /// Waits until a node reports reused, sent and left bytes of a transfer that meet the condition, and returns them.

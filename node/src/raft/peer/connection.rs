@@ -350,8 +350,8 @@ struct Seen {
     /// End of the last request that was slow.
     last_slow: Option<Instant>,
     refusal: Option<AppendRefusals>,
-    /// Progress of the transfer or snapshot that the member is receiving, if any.
-    transfer: Option<TransferFigures>,
+    /// Begin and progress of the transfer or snapshot that the member is receiving, if any.
+    transfer: Option<(Instant, TransferFigures)>,
 }
 
 #[derive(Debug)]
@@ -386,14 +386,21 @@ impl Contact {
         seen.refusal = Some(AppendRefusals { since, had_entries, why: why.to_owned() });
     }
 
-    /// Records the progress of the snapshot that the member is receiving; `None`: there is none.
-    pub(crate) fn set_transfer(&self, progress: Option<TransferFigures>) {
+    /// Records the begin and the progress of the snapshot that the member is receiving; `None`: there is none.
+    pub(crate) fn set_transfer(&self, progress: Option<(Instant, TransferFigures)>) {
         self.0.lock().transfer = progress;
     }
 
     /// Returns the progress of the snapshot that the member is receiving, if any.
     pub(crate) fn transfer(&self) -> Option<TransferFigures> {
-        self.0.lock().transfer
+        // The time goes on while a transfer stalls, so its rate falls.
+        let (began, figures) = self.0.lock().transfer?;
+        Some(TransferFigures { elapsed_ms: began.elapsed().as_millis() as u64, ..figures })
+    }
+
+    /// Returns false while the member refuses entries, or receives a transfer or snapshot.
+    pub(crate) fn confirms_writes(&self) -> bool {
+        self.refusal().is_none() && self.transfer().is_none()
     }
 
     /// Returns why the member refuses requests, if it has done so for [`REFUSES_AFTER`].

@@ -20,7 +20,7 @@ pub(crate) use connection::{CallError, Contact, Contacts, PeerConnection, peer_c
 pub(crate) use deferral::Deferral;
 pub(crate) use network::Peers;
 pub(crate) use snapshot::{SnapshotReceiver, SnapshotTransfers};
-pub use wire::{Peer, PeerRequest, PeerResponse, StatusReport, WireVote};
+pub use wire::{Peer, PeerRequest, PeerResponse, StatusReport, TransferStep, WireVote};
 
 use super::admission::Admission;
 

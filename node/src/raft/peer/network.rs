@@ -266,6 +266,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let has_entries = true;
         match sent {
             Ok(Some(answered)) => {
+                tracing::info!(node = member, seconds = report.elapsed().as_secs(), "a transfer has ended");
                 log_hold.keep_until_caught_up();
                 contact.record_accepted(has_entries);
                 Ok(SnapshotResponse::new(vote_of_member(answered, &vote, *member)))

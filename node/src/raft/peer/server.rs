@@ -340,9 +340,13 @@ impl Peer for PeerService {
 
     async fn space_for_snapshot(self, _: Context, envelope: Envelope, bytes: u64) -> Answer<()> {
         let (disk, store) = (self.parts.core.peers().disk.clone(), self.parts.core.store().clone());
+        // A snapshot does not wait for GC.
+        let freeable_bytes = 0;
         let checking = async {
-            let checked =
-                crate::tasks::run_blocking(move || disk.check_space_for_snapshot(&store, bytes)).await;
+            let checked = crate::tasks::run_blocking(move || {
+                disk.check_space_for_snapshot(&store, bytes, freeable_bytes)
+            })
+            .await;
             checked.map_err(|panic| panic.to_string())?.map_err(|no_space| no_space.to_string())
         };
         self.answer_leader(envelope, checking).await
@@ -533,7 +537,7 @@ impl Responder {
         &self,
         ending: impl Future<Output = Result<(SnapshotHead, kv_lsm::StateImport), String>>,
     ) -> Result<WireVote, String> {
-        let _receiving = self.core.health().mark_receiving_snapshot();
+        let receiving = self.core.health().mark_receiving_snapshot();
         let (head, received) = ending.await?;
         let (vote, at) = (from_wire_vote(head.vote), Position::from(head.at));
         // Refuse a snapshot that contradicts its vote or the committed entries. Some of them may have been
@@ -553,6 +557,8 @@ impl Responder {
         let answer = answer.map_err(|error| error.to_string())?;
         if answer.vote == vote {
             self.contents.forget_comparison();
+            drop(receiving);
+            self.core.health().mark_snapshot_installed();
         }
         Ok(to_wire_vote(&answer.vote))
     }

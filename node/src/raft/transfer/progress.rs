@@ -71,8 +71,9 @@ pub(crate) struct ProgressReport {
 impl ProgressReport {
     pub(crate) fn begin(contact: Contact) -> Self {
         let figures = TransferFigures { is_comparing: true, ..TransferFigures::default() };
-        contact.set_transfer(Some(figures));
-        Self { contact, began: Instant::now(), figures }
+        let began = Instant::now();
+        contact.set_transfer(Some((began, figures)));
+        Self { contact, began, figures }
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
@@ -98,8 +99,7 @@ impl ProgressReport {
     pub(crate) fn advance(&mut self, bytes: u64) {
         self.figures.sent_bytes += bytes;
         self.figures.left_bytes = self.figures.left_bytes.saturating_sub(bytes);
-        self.figures.elapsed_ms = self.elapsed().as_millis() as u64;
-        self.contact.set_transfer(Some(self.figures));
+        self.contact.set_transfer(Some((self.began, self.figures)));
     }
 }
 
@@ -113,7 +113,8 @@ impl Drop for ProgressReport {
 mod tests {
     use super::*;
 
-    /// Catches: values of an earlier round that count as reused; a rate that begins anew with each round.
+    /// Catches: values of an earlier round that count as reused; a rate that begins anew with each round, or stays
+    /// while the transfer stalls.
     #[tokio::test(start_paused = true)]
     async fn progress_continues_through_the_rounds() {
         const MIB: u64 = 1 << 20;
@@ -132,6 +133,8 @@ mod tests {
             contact.transfer().unwrap().to_string(),
             "it has received 200 of 1040 MiB, at 2 MiB/s, and reuses 50 MiB; the rest takes about 7 min"
         );
+        tokio::time::advance(Duration::from_secs(100)).await;
+        assert_eq!(contact.transfer().unwrap().seconds_left(), Some(840));
         drop(report);
         assert_eq!(contact.transfer(), None);
     }

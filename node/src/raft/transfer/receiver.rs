@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_lsm::transfer::{FillRecord, IncomingTransfer, RoundTotals};
+use kv_lsm::transfer::{FillRecord, IncomingTransfer, RoundTotals, freeable_bytes};
 use kv_lsm::{StateImport, Store, StoreError, VersionList};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
-use crate::disk::DiskGuard;
+use crate::disk::{DiskGuard, Keeps};
 use crate::raft::peer::wire::{SnapshotHead, StepAnswer, TransferEnd, TransferStep, VersionPageWithMetadata};
 use crate::tasks::run_blocking;
 
@@ -98,6 +98,10 @@ impl TransferReceiver {
                     incoming.save().map_err(failure)?;
                     return Ok(StepAnswer::Wait(low.to_string()));
                 }
+                // Otherwise the values would come faster than GC frees, and end backups and scans.
+                if self.disk.gives_up(Keeps::LogForMembers) && self.store.frees_disk_space() {
+                    return Ok(StepAnswer::Wait("GC is making room for the values".into()));
+                }
                 let records = records.into_iter().map(FillRecord::try_from).collect::<Result<_, _>>();
                 incoming.store_values(records.map_err(|error| error.to_string())?).map_err(failure)?;
             }
@@ -110,11 +114,12 @@ impl TransferReceiver {
 
     /// The node never drops its old state for the new one: it would answer other members with keys that it only lacks.
     fn check_space(&self, lacking_bytes: u64) -> Result<(), String> {
-        self.disk.check_space_for_snapshot(&self.store, lacking_bytes).map_err(|no_space| {
+        let freeable_bytes = freeable_bytes(&self.store).map_err(failure)?;
+        self.disk.check_space_for_snapshot(&self.store, lacking_bytes, freeable_bytes).map_err(|no_space| {
             match self.store.has_data() {
                 true => format!(
-                    "{no_space}, or empty its data directory and run `kvadmin cluster replace-node {}`",
-                    self.node
+                    "{no_space}, or empty its data directory and run `kvadmin cluster replace-node {node} {node} ADDRESS`",
+                    node = self.node
                 ),
                 false => no_space.to_string(),
             }
@@ -142,7 +147,8 @@ impl TransferReceiver {
     pub(crate) async fn distrust(&self, index: u64) -> Result<(), String> {
         self.with_round(move |receiver, round| {
             *round = None;
-            kv_lsm::transfer::distrust(&receiver.store, index).map_err(|error| error.public_text())
+            kv_lsm::transfer::distrust(&receiver.store, index)
+                .map_err(|error| text_of(&error, StoreError::public_text))
         })
         .await
     }
@@ -180,6 +186,54 @@ fn save(ended: Option<Round>) {
 
 /// Returns the text that the leader shows in `cluster health`.
 fn failure(error: StoreError) -> String {
-    tracing::warn!(%error, "cannot store the transfer");
-    format!("cannot store the transfer: {}", error.public_text())
+    tracing::warn!(error = text_of(&error, ToString::to_string), "cannot store the transfer");
+    format!("cannot store the transfer: {}", text_of(&error, StoreError::public_text))
+}
+
+/// The usual text of a cancellation speaks of GC.
+fn text_of(error: &StoreError, usual: fn(&StoreError) -> String) -> String {
+    if let StoreError::Cancelled(why) = error { why.clone() } else { usual(error) }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_lsm::{Db, Environment, Options, ScanRange};
+    use kv_vfs::{MemVfs, Reserve, SystemClock, ThreadExecutor};
+
+    use super::*;
+    use crate::FixedLimits;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Catches: the advice to replace a node whose GC can make the room; a refusal without its figures or its command.
+    #[test]
+    fn garbage_counts_as_room_for_the_missed_values() {
+        let disk = MemVfs::new();
+        let (clock, executor) = (Arc::new(SystemClock::default()), Arc::new(ThreadExecutor));
+        let environment = Environment { vfs: Arc::new(disk.clone()), clock, executor };
+        let mut options = Options { segment_bytes: 4 * MIB..=4 * MIB, ..Options::default() };
+        options.compression.level = None;
+        // Automatic GC leaves all garbage alone.
+        options.gc.age_min = Duration::from_secs(3_600);
+        let db = Db::open_in(&environment, "/data", options).unwrap();
+        for number in 0..240_u8 {
+            db.put([number], vec![number; 128 << 10]).unwrap();
+        }
+        (0..240_u8).step_by(5).for_each(|number| db.delete([number]).map(drop).unwrap());
+        db.compact_range(&ScanRange::default()).unwrap();
+        let store = db.store();
+        store.purge(store.flushed().unwrap()).unwrap();
+        disk.set_space(store.disk_space().unwrap().reserve_bytes + 100 * MIB);
+        let guard =
+            DiskGuard::new(Reserve::open(Arc::new(disk), "/RESERVE".into(), 0), &FixedLimits::default());
+        let receiver = TransferReceiver::new(3, store.clone(), guard);
+
+        assert_eq!(receiver.check_space(103 * MIB), Ok(()));
+        db.gc_pause();
+        let refusal = receiver.check_space(103 * MIB).unwrap_err();
+        for part in ["needs 103 MiB", "136 MiB must stay free", "`kvadmin cluster replace-node 3 3 ADDRESS`"]
+        {
+            assert!(refusal.contains(part), "{refusal}");
+        }
+    }
 }

@@ -22,6 +22,7 @@ pub(super) struct DiskTraffic {
     /// Bytes of segments that have passed under the head.
     pub passed_bytes: u64,
     pub table_read_bytes: u64,
+    /// Bytes written to tables and segments.
     pub written_bytes: u64,
 }
 
@@ -117,7 +118,7 @@ impl MeteredFile {
     fn access(&self, offset: u64, bytes: usize, is_write: bool) {
         let DiskHead { traffic, at: (file, end) } = &mut *self.head.lock();
         let bytes = bytes as u64;
-        if is_write {
+        if is_write && (self.is_table || self.is_segment) {
             traffic.written_bytes += bytes;
         } else if self.is_table {
             traffic.table_read_bytes += bytes;

@@ -162,30 +162,21 @@ impl ScaleModel<'_> {
         leader.purge()?;
         let away = self.open("away", scaled_options())?;
         let missed = leader.store.live_bytes() as f64 / 101.0;
-        let space_before = away.store.stats()?.disk_bytes;
+        let space_before = self.data_bytes("away")?;
         let (staged, traffic) = self.disk.measure(|| {
             let (round, sent_bytes) = LocalRound::until_filled(&leader.store, &away.store, round_limits())?;
             Ok::<_, StoreError>((round.adopt(|| {})?, sent_bytes))
         });
         let (staged, sent_bytes) = staged?;
-        let extra_bytes = away.store.stats()?.disk_bytes - space_before;
+        let extra_bytes = self.data_bytes("away")? - space_before;
         staged.install(&away.store)?;
         let tables = away.store.tables().iter().map(|table| table.bytes).sum::<u64>() as f64;
-        let manifest = self.manifest_bytes("away")? as f64;
-        let beyond_tables = |bytes: u64, fixed: f64| (bytes as f64 - fixed).max(0.0) / missed;
+        let beyond_tables = |bytes: u64| (bytes as f64 - tables) / missed;
         self.note("absence: values sent for each missed one", sent_bytes as f64 / missed, Goal::AtMost(1.05));
-        let written = beyond_tables(traffic.written_bytes, tables + manifest);
-        self.note(
-            "absence: written besides tables and manifest, for each missed byte",
-            written,
-            Goal::AtMost(1.3),
-        );
-        let extra = beyond_tables(extra_bytes, tables + manifest);
-        self.note(
-            "absence: space besides tables and manifest, for each missed byte",
-            extra,
-            Goal::AtMost(1.3),
-        );
+        let written = beyond_tables(traffic.written_bytes);
+        self.note("absence: written besides the tables, for each missed byte", written, Goal::AtMost(1.3));
+        let extra = beyond_tables(extra_bytes);
+        self.note("absence: space besides the tables, for each missed byte", extra, Goal::AtMost(1.3));
         assert_same_keys(&leader.store, &away.store)?;
         drop(away);
         self.remove("away")?;
@@ -285,12 +276,13 @@ impl ScaleModel<'_> {
         Ok(())
     }
 
-    fn manifest_bytes(&self, name: &str) -> Result<u64, StoreError> {
+    /// Returns the length of all files but the manifest, which is not scaled down.
+    fn data_bytes(&self, name: &str) -> Result<u64, StoreError> {
         let files = self.vfs.list(&self.dir.join(name))?;
         let is_manifest = |name: &str| {
             matches!(kv_manifest::names::parse(name), Some(kv_manifest::names::FileName::Manifest(_)))
         };
-        Ok(files.iter().filter(|file| is_manifest(&file.name)).map(|file| file.len).sum())
+        Ok(files.iter().filter(|file| !is_manifest(&file.name)).map(|file| file.len).sum())
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
@@ -305,7 +297,11 @@ fn keys_of(segments: Range<u64>) -> impl Iterator<Item = Bytes> {
 
 fn round_limits() -> RoundLimits {
     let real = RoundLimits::default();
-    RoundLimits { values_max: real.values_max / KEYS_DIVISOR, bytes_max: real.bytes_max / BYTES_DIVISOR }
+    RoundLimits {
+        values_max: real.values_max / KEYS_DIVISOR,
+        bytes_max: real.bytes_max / BYTES_DIVISOR,
+        ..real
+    }
 }
 
 /// Compares all keys and revisions, and reads each thousandth value of `copy`, which verifies it.

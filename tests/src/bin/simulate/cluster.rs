@@ -17,10 +17,10 @@ use kv_lsm::transfer::RoundLimits;
 use kv_vfs::Vfs;
 use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
-use kvnode::datadir;
 use kvnode::process::Code;
 use kvnode::raft::features::FEATURES;
 use kvnode::server::{NodeEnvironment, RunningNode};
+use kvnode::{FixedLimits, datadir};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -82,6 +82,12 @@ pub struct Cluster {
     /// True if the scenario judges the exits of nodes with working disks: see [`Cluster::take_exit`].
     pub expects_damage: bool,
     exits: DamageExits,
+    /// Limits of the nodes that start from now on.
+    pub limits: FixedLimits,
+    /// Their setting `raft.retained_log_bytes`; `None`: that of the scenario.
+    pub retained_log_bytes: Option<u64>,
+    /// Size of each disk after its next repair; `None`: more than a run writes.
+    pub disk_bytes: Option<u64>,
 }
 
 struct Machine {
@@ -136,6 +142,12 @@ impl Cluster {
             has_objects: true,
             expects_damage: false,
             exits: DamageExits::default(),
+            limits: FixedLimits {
+                round: RoundLimits { values_max: ROUND_VALUES_MAX, ..RoundLimits::default() },
+                ..FixedLimits::default()
+            },
+            retained_log_bytes: None,
+            disk_bytes: None,
         }
     }
 
@@ -289,6 +301,9 @@ impl Cluster {
         };
         let mut settings = settings(id, &own, members_flag);
         settings.raft.lease_reads = self.lease_reads;
+        settings.raft.retained_log_bytes =
+            self.retained_log_bytes.unwrap_or(settings.raft.retained_log_bytes);
+        let limits = self.limits.clone();
         let objects = objects().filter(|_| self.has_objects);
         let exits = self.expects_damage.then(|| self.exits.clone());
         let machine = self.machine(id);
@@ -301,7 +316,7 @@ impl Cluster {
             dialer: Arc::new(dialer),
             resume_term,
             features: FEATURES,
-            round_limits: RoundLimits { values_max: ROUND_VALUES_MAX, ..RoundLimits::default() },
+            limits,
             objects,
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
@@ -475,8 +490,12 @@ impl Cluster {
     /// node ends.
     pub fn repair_disk(&mut self, id: Host) {
         self.end_if_disk_failed(id);
+        let disk_bytes = self.disk_bytes;
         let machine = self.machine(id);
         machine.disk.mend();
+        if let Some(bytes) = disk_bytes {
+            machine.disk.fill(bytes.saturating_sub(machine.disk.used_bytes()));
+        }
         machine.step_time.set_quick();
     }
 

@@ -83,6 +83,11 @@ impl Disk {
         self.disk.set_space(free);
     }
 
+    /// Returns the space that all files take.
+    pub fn used_bytes(&self) -> u64 {
+        self.disk.space(Path::new("/")).map_or(0, |space| space.total - space.available)
+    }
+
     /// Flips a bit in about half of the files whose paths contain one of these texts. Returns the number of files.
     pub fn flip_bits(&self, rng: &Rng, kinds: &[&str]) -> usize {
         let flip = |path: &PathBuf| {

@@ -12,8 +12,15 @@ use super::{MalformedMessage, PARTS_MAX, VersionPageWithMetadata, WireValue};
 pub enum TransferStep {
     /// Asks which values of these versions the receiver lacks.
     Survey(VersionPageWithMetadata),
-    /// Ends the survey. The numbers are those of [`kv_lsm::transfer::RoundTotals`].
-    EndSurvey { reused_bytes: u64, lacking_bytes: u64, round_bytes: u64 },
+    /// Ends the survey. The numbers are lengths of value records.
+    EndSurvey {
+        /// Values that the receiver has.
+        reused_bytes: u64,
+        /// Values that it lacks.
+        lacking_bytes: u64,
+        /// Lacking values that this round sends.
+        round_bytes: u64,
+    },
     /// Brings lacking values.
     Values(#[serde(deserialize_with = "values")] Vec<WireFillRecord>),
     /// Ends a round that has left out some values. The receiver makes the others durable.
