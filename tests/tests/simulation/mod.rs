@@ -121,6 +121,17 @@ fn flipped_bits_are_repaired_under_load() {
     );
 }
 
+/// Catches: a transfer that never ends, or is refused although GC can make its room; a backup that fills the disk; deleted
+/// data that stays.
+#[test]
+#[ignore = "each seed takes minutes, and needs a release build"]
+fn weeks_meet_their_goals() {
+    let results = run_all(seeds(), &["--weeks"]);
+    results.iter().filter_map(|(_, result)| result.as_ref().ok()).for_each(|figures| println!("{figures}"));
+    let failures: Vec<String> = results.into_iter().filter_map(|(_, result)| result.err()).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
 /// Catches: a repair that drops a version which the replay of an addition, a condition or a touch reads; a node that exits
 /// because a join reads a damaged block; damage that stays because of cold files, or because nodes differ in their settings.
 #[test]

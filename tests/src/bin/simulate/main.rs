@@ -18,7 +18,8 @@
 //! - `--damage`: see [`damage`];
 //! - `--cold`: see [`cold`];
 //! - `--ranges`: see [`ranges`];
-//! - `--two-sites`: see [`sites`].
+//! - `--two-sites`: see [`sites`];
+//! - `--weeks`: see [`weeks`].
 //!
 //! With `--own-settings`, the nodes differ in their settings, as they always do with `--damage`.
 //!
@@ -56,6 +57,7 @@ mod trace;
 mod uploads;
 mod values;
 mod watchers;
+mod weeks;
 mod workload;
 
 use std::process::ExitCode;
@@ -85,8 +87,8 @@ fn main() -> ExitCode {
             "usage: simulate SEED [--kill-leader | --kill-leader-and-resume | --cut-off-leader | --hold-lock | \
              --stop-leaders | --restore-copies | --first-member-misses-bootstrap | --late-member-misses-bootstrap | \
              --bootstrap-twice | --lose-first-bootstrap | --lose-new-member | --two-sites | --count | \
-             --lose-answers | --upload | --outcomes | --watch | --flip-bits | --damage | --cold | --ranges] \
-             [--own-settings] [--show]"
+             --lose-answers | --upload | --outcomes | --watch | --flip-bits | --damage | --cold | --ranges | \
+             --weeks] [--own-settings] [--show]"
         );
         return ExitCode::from(2);
     };
@@ -149,6 +151,9 @@ fn main() -> ExitCode {
         runtime.block_on(cold::use_object_store(seed));
     } else if given("--ranges") {
         runtime.block_on(ranges::move_under_faults(seed));
+    } else if given("--weeks") {
+        machine::end_after(weeks::REAL_TIME_MAX);
+        runtime.block_on(weeks::run(seed));
     } else if given("--two-sites") {
         runtime.block_on(sites::write_through_a_tunnel(seed));
     } else {

@@ -30,13 +30,17 @@ pub fn show() {
 
 /// Collects what the nodes log, also if nothing is shown: without it, the requests of tarpc have other lengths.
 pub fn start_log() {
-    let level = if SHOWN.load(Ordering::Relaxed) { "kvnode=info" } else { "kvnode=warn" };
+    let level = if SHOWN.load(Ordering::Relaxed) {
+        "kvnode=info"
+    } else {
+        "kvnode=warn,kvnode::raft::peer::network=info"
+    };
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogWriter);
     log.with_timer(SimulatedTime).with_ansi(false).init();
 }
 
-/// Returns how often the nodes have logged this text. Only warnings and errors count in each run.
+/// Returns how often the nodes have logged this text. Only warnings, errors and the ends of transfers count in each run.
 pub fn count_in_log(text: &str) -> u64 {
     String::from_utf8_lossy(&LOG.lock()).matches(text).count() as u64
 }

@@ -67,6 +67,7 @@ impl AsyncWrite for Connection {
         };
         if let Poll::Ready(Ok(sent)) = polled {
             let ((from, to), bytes) = (writes.direction(), bytes.get(..sent).unwrap_or_default());
+            net.count_sent(to, sent);
             let hash = xxh3_64(bytes);
             note!("net {from} -> {to}: {sent} bytes {hash:016x}");
             match echo {

@@ -57,6 +57,8 @@ struct State {
     /// Maximum latency of a packet, in microseconds.
     latency_us_max: u64,
     echoes: Echoes,
+    /// Bytes that were sent to each machine.
+    bytes_to: BTreeMap<Host, u64>,
 }
 
 impl Net {
@@ -116,6 +118,15 @@ impl Net {
 
     fn rate(&self, direction: (Host, Host)) -> Option<u64> {
         self.0.state.lock().rates.get(&direction).copied()
+    }
+
+    /// Returns the bytes that all others have sent to a machine.
+    pub fn bytes_to(&self, host: Host) -> u64 {
+        self.0.state.lock().bytes_to.get(&host).copied().unwrap_or(0)
+    }
+
+    fn count_sent(&self, to: Host, bytes: usize) {
+        *self.0.state.lock().bytes_to.entry(to).or_default() += bytes as u64;
     }
 
     /// Ends all cuts and bandwidth limits.
