@@ -1,5 +1,6 @@
 """Runs the loads on the systems in turn, within a time limit."""
 
+import contextlib
 import os
 import subprocess
 import tempfile
@@ -51,14 +52,20 @@ def run_system(system: System, loads: list[str], options: Namespace, deadline: f
         system.close()
 
 
+@contextlib.contextmanager
+def run_folders(options: Namespace) -> Iterator[Folders]:
+    """Makes the folder of a run, with the load generator."""
+    with tempfile.TemporaryDirectory(prefix="objects-") as root:
+        compiler, source = os.environ.get("CC", "cc"), Path(__file__).with_name("load.c")
+        subprocess.run([compiler, "-O2", "-pthread", "-o", f"{root}/load", source, "-lcrypto"], check=True)
+        yield Folders(Path(root), options.programs, options.peers)
+
+
 def run(options: Namespace) -> Iterator[Row]:
     """Yields all results."""
     start, loads = time.monotonic(), list(options.loads)
     deadline = start + options.minutes * 60 - RESERVE_SECONDS
-    with tempfile.TemporaryDirectory(prefix="objects-") as root:
-        folders, source = Folders(Path(root), options.programs, options.peers), Path(__file__).with_name("load.c")
-        compiler = os.environ.get("CC", "cc")
-        subprocess.run([compiler, "-O2", "-pthread", "-o", f"{root}/load", source, "-lcrypto"], check=True)
+    with run_folders(options) as folders:
         for number in range(options.rounds):
             is_slow = number > 0 and start + (time.monotonic() - start) / number * options.rounds > deadline
             if is_slow and "stream" in loads and len(loads) > 1:

@@ -109,10 +109,14 @@ class System:
     marker: str | None = "<Key>"
     measures_puts = True
     writes_direct = False
+    # Further environment variables of its servers.
+    settings: ClassVar[dict[str, str]] = {}
 
     def __init__(self, nodes: int, folders: Folders) -> None:
         self.nodes, self.folders, self.folder = nodes, folders, folders.root / "data"
         self.processes: list[subprocess.Popen[bytes]] = []
+        # Command line and environment of each process.
+        self.commands: list[tuple[list[str], dict[str, str]]] = []
         self.ports: list[int] = []
         self.next_port = PORT_BASE
         # Access key, secret and region, if requests are signed.
@@ -139,18 +143,28 @@ class System:
         return self.folder.joinpath(*map(str, names))
 
     def spawn(self, *command: object, **environment: str) -> None:
-        with self.path(f"log{len(self.processes)}").open("w") as log:
-            process = subprocess.Popen(
-                list(map(str, command)),
+        self.commands.append((list(map(str, command)), self.environment | self.settings | environment))
+        self.processes.append(self.launch(len(self.processes)))
+
+    def launch(self, number: int) -> subprocess.Popen[bytes]:
+        command, environment = self.commands[number]
+        with self.path(f"log{number}").open("a") as log:
+            return subprocess.Popen(
+                command,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 cwd=self.folder,
-                env=self.environment | environment,
+                env=environment,
                 start_new_session=True,
                 preexec_fn=die_with_parent,
             )
-        self.processes.append(process)
+
+    def kill(self, number: int) -> None:
+        process = self.processes[number]
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGKILL)  # its own group, which holds the workers of nginx
+        process.wait()
 
     def call(
         self,
@@ -201,11 +215,9 @@ class System:
         self.generate(Requests("put", f"ready{port}", 4 * KIB, ops_max=1, port=port))
 
     def close(self) -> None:
-        for process in self.processes:
-            if process.poll() is None:
-                os.killpg(process.pid, signal.SIGKILL)  # its own group, which holds the workers of nginx
-            process.wait()
-        self.processes, self.next_port = [], PORT_BASE
+        for number in range(len(self.processes)):
+            self.kill(number)
+        self.processes, self.commands, self.next_port = [], [], PORT_BASE
         shutil.rmtree(self.folder, ignore_errors=True)
         sync_file_system(self.folders.root)
 

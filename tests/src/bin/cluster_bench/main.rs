@@ -2,23 +2,26 @@
 //! ratios.
 //!
 //! ```text
-//! cargo build --release -p kvnode -p kv-tests && target/release/cluster_bench slow-follower
+//! cargo build --release -p kvnode -p kvadmin -p kv-tests && target/release/cluster_bench slow-follower
 //! ```
 //! - `slow-follower`: puts of 4 KiB by 16 clients, without and with 200 ms added to every sync of a follower;
 //! - `leader-loss`: how long no write is acknowledged after SIGKILL and after SIGTERM to the leader;
 //! - `snapshot [DIR]`: puts while a node receives a snapshot of 8 GiB. The data of this node is in `DIR`, which
 //!   can be on another disk;
-//! - `slow-link`: values of 64 MiB with 5 MB/s between the nodes, and short reads and writes beside them.
+//! - `slow-link`: values of 64 MiB with 5 MB/s between the nodes, and short reads and writes beside them;
+//! - `steady-writes`: absences, a replaced node and a backup, while 10 MB/s overwrite 2 GiB. Fails if one misses its goal.
 //!
 //! The data goes to the directory for temporary files (`TMPDIR`); each node syncs as it does in production.
 #![expect(clippy::unwrap_used, reason = "a measurement that cannot go on has failed")]
 #![expect(clippy::print_stdout, reason = "prints the results")]
 
+mod churn;
 mod leader_loss;
 mod load;
 mod slow_follower;
 mod slow_link;
 mod snapshot;
+mod steady_writes;
 mod summary;
 
 use std::path::PathBuf;
@@ -45,7 +48,11 @@ async fn main() -> anyhow::Result<()> {
             preface()?;
             slow_link::measure().await;
         }
-        _ => bail!("say what to measure: slow-follower, leader-loss, snapshot or slow-link"),
+        Some("steady-writes") => {
+            preface()?;
+            steady_writes::measure().await?;
+        }
+        _ => bail!("say what to measure: slow-follower, leader-loss, snapshot, slow-link or steady-writes"),
     }
     Ok(())
 }
@@ -53,7 +60,7 @@ async fn main() -> anyhow::Result<()> {
 /// Returns the path of a program that was built together with this one.
 fn sibling(name: &str) -> PathBuf {
     let path = std::env::current_exe().unwrap().with_file_name(name);
-    assert!(path.exists(), "{} is not there: build kvnode and kv-tests first", path.display());
+    assert!(path.exists(), "{} is not there: build kvnode, kvadmin and kv-tests first", path.display());
     path
 }
 
