@@ -7,7 +7,8 @@
 #
 # Nodes 1 and 2 get the new programs, then the old ones again. Then all three nodes get the new programs. While a
 # node is replaced, clients of both versions write. No call may fail, and no acknowledged write may be missing.
-# After each replacement, every node leads once, and the cluster elects a leader after one was killed.
+# After each replacement, every node leads once, and the cluster elects a leader after one was killed. While the versions
+# differ, a node of each loses its disk, and gets the data from a leader of the other. At the end, one more does.
 set -euo pipefail
 
 old=$(realpath "$1")
@@ -41,9 +42,10 @@ wait_for() {
     fail "timeout: $*"
 }
 
-# start NODE PROGRAMS
+# start NODE PROGRAMS. The log is short, so that an emptied node needs a snapshot or a transfer.
 start() {
-    "$2/kvnode" --data-dir "$dir/node$1" --node-id "$1" --listen "$(address "$1")" --http 127.0.0.1:0 \
+    KVNODE_RAFT_RETAINED_LOG_BYTES=64KiB KVNODE_ENGINE_LOG_FLUSH_BYTES=1MiB \
+        "$2/kvnode" --data-dir "$dir/node$1" --node-id "$1" --listen "$(address "$1")" --http 127.0.0.1:0 \
         --initial-cluster "$members" --insecure-plaintext >"$dir/$1.out" 2>>"$dir/$1.log" &
     process[$1]=$!
     programs[$1]=$2
@@ -93,9 +95,24 @@ bench() {
 # True if the file `new` has another number than this one.
 have_written() { [ "$(cat "$dir/new")" != "$1" ]; }
 
-# Replaces the programs of a node, like `replace`, while clients of both versions write. The clients name this node
-# last: nodes of commit 9768bfed drop requests that arrive while they stop, and a client begins with the first address.
-replace_under_load() {
+# lose_disk NODE LEADER: empties the data directory of NODE, and lets it get the data from LEADER.
+lose_disk() {
+    transfer "$2"
+    kill -KILL "${process[$1]}"
+    wait "${process[$1]}" 2>/dev/null || true
+    rm -r "$dir/node$1"
+    wait_for "$new/kvadmin" cluster replace-node "$1" "$1" "$(address "$1")"
+    start "$1" "${programs[$1]}"
+    wait_for is_healthy
+    "$new/kvadmin" manifest history --data-dir "$dir/node$1" >"$dir/manifest"
+    grep -q install "$dir/manifest" || fail "node $1 got the log, and no snapshot"
+}
+
+# under_load COMMAND NODE ...: runs the command while clients of both versions write. The clients name this node last:
+# nodes of commit 9768bfed drop requests that arrive while they stop, and a client begins with the first address.
+under_load() {
+    local command=$1
+    shift
     rm -f "$dir/stop"
     local KVADMIN_ENDPOINTS
     KVADMIN_ENDPOINTS=$(address $(($1 % 3 + 1))),$(address $((($1 + 1) % 3 + 1))),$(address "$1")
@@ -105,7 +122,7 @@ replace_under_load() {
     local count
     count=$(cat "$dir/new" 2>/dev/null || echo 0)
     wait_for have_written "$count"
-    replace "$@"
+    "$command" "$@"
     touch "$dir/stop"
     for writer in "${writers[@]}"; do wait "$writer" || fail "a call failed while node $1 was replaced"; done
     writers=()
@@ -135,9 +152,15 @@ for node in 1 2 3; do start "$node" "$old"; done
 wait_for is_healthy
 for step in "1 $new" "2 $new" "2 $old" "1 $old" "3 $new" "1 $new" "2 $new"; do
     read -r node to <<<"$step"
-    replace_under_load "$node" "$to"
+    under_load replace "$node" "$to"
     check_members "node $node with $to"
+    if [ "$node" = 3 ]; then
+        under_load lose_disk 3 1
+        under_load lose_disk 2 3
+        check_members "disks replaced between the versions"
+    fi
 done
+under_load lose_disk 1 2
 
 # Each acknowledged write is there, on each node.
 for node in 1 2 3; do
