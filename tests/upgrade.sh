@@ -130,6 +130,7 @@ under_load() {
 
 # Lets each node lead once, and checks that all nodes answer. Then kills the leader.
 check_members() {
+    local node
     for node in 1 2 3; do
         transfer "$node"
         "$old/kvadmin" put "leader/$node" "$1" >/dev/null
