@@ -130,14 +130,16 @@ def measure(system: Rebuilding, size: int, user_bytes: int) -> Rebuild:
     sync_file_system(system.folders.root)
     stored_bytes = file_bytes(system.other_folder())
     folder = system.replace()
-    started = first_values = time.monotonic()
+    started = first_values = woken = time.monotonic()
     while not system.is_whole(held_bytes := file_bytes(folder), stored_bytes):
         counted = time.monotonic()
         if counted - started > REBUILD_SECONDS_MAX:
             raise Failure(f"the node has {held_bytes} of {stored_bytes} bytes after {REBUILD_SECONDS_MAX} s")
         if held_bytes < MIB:
             first_values = counted
-        time.sleep(POLL_SECONDS)
+        # Counting many files must not take the processor from the rebuild.
+        time.sleep(max(POLL_SECONDS, 9 * (counted - woken)))
+        woken = time.monotonic()
     return Rebuild(first_values - started, time.monotonic() - first_values)
 
 
@@ -148,7 +150,7 @@ def parse_options() -> argparse.Namespace:
     add("--peers", type=Path, help="folder with minio and garage; default: PATH")
     add("--systems", type=some_of(SYSTEMS), default=",".join(SYSTEMS), help="default: %(default)s")
     add("--sizes", type=some_of(SIZES), default=",".join(SIZES), help="of the values; default: %(default)s")
-    add("--mib", type=int, default=1024, help="length of all values; default: %(default)s")
+    add("--mib", type=int, default=512, help="length of all values; default: %(default)s")
     add("--rounds", type=int, default=2, help="default: %(default)s")
     return parser.parse_args()
 
