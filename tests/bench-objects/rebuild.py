@@ -22,6 +22,7 @@ from rounds import run_folders
 from system import HOST, KIB, MIB, Failure, Requests, System, program, sync_file_system, until
 
 SIZES = {"64k": 64 * KIB, "4m": 4 * MIB}
+LOAD_BYTES = 64 * MIB
 POLL_SECONDS = 0.25
 REBUILD_SECONDS_MAX = 600
 
@@ -123,9 +124,11 @@ class Rebuild(NamedTuple):
 
 
 def measure(system: Rebuilding, size: int, user_bytes: int) -> Rebuild:
-    keys = user_bytes // size
-    if system.generate(Requests("put", "values", size, 16, ops_max=keys))["ops"] != keys:
-        raise Failure("the values were not stored in time; choose fewer with --mib")
+    # In several calls, because each has a time limit.
+    for start in range(0, user_bytes, LOAD_BYTES):
+        keys = max(1, min(LOAD_BYTES, user_bytes - start) // size)
+        if system.generate(Requests("put", f"values{start}", size, 16, ops_max=keys))["ops"] != keys:
+            raise Failure("the values were not stored in time")
     wait_until_idle(system.pids())
     sync_file_system(system.folders.root)
     stored_bytes = file_bytes(system.other_folder())
