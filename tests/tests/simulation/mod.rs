@@ -121,7 +121,7 @@ fn flipped_bits_are_repaired_under_load() {
     );
 }
 
-/// Catches: a transfer that never ends, or is refused although GC can make its room; a backup that fills the disk; deleted
+/// Catches: a transfer that never ends, or is refused although GC can free space for it; a backup that fills the disk; deleted
 /// data that stays.
 #[test]
 #[ignore = "each seed takes minutes, and needs a release build"]

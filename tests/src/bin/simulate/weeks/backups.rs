@@ -59,7 +59,8 @@ impl DailyBackups {
 
     async fn back_up(&mut self) -> Result<(), Error> {
         let backup = self.admin.begin_backup().await?.backup;
-        let (used_before, written_before) = (self.used_bytes(), self.writer.written_bytes());
+        let used_before = self.used_bytes();
+        let written_before = self.writer.written_bytes();
         let files = self.list(backup).await?;
         self.copies.retain(|_, (copied, _)| files.contains(copied));
         for file in files {
@@ -107,7 +108,8 @@ impl DailyBackups {
     }
 
     fn assert_intact(&self) {
-        let (disk, dir) = (MemVfs::new(), Path::new("/backup"));
+        let disk = MemVfs::new();
+        let dir = Path::new("/backup");
         for (name, (_, content)) in &self.copies {
             disk.write_file(&dir.join(name), content).expect("a file");
         }
