@@ -12,6 +12,7 @@
 mod backlog;
 mod decide;
 mod disk_usage;
+mod freeable;
 mod heal;
 pub(crate) mod job;
 pub(crate) mod parts;
@@ -33,6 +34,8 @@ pub use usage::{Eligibility, FileUsage};
 pub use decide::{VALUES_MAX, decide, garbage_ratio, priority};
 #[doc(hidden)]
 pub use disk_usage::{options_for_urgency, options_when_idle};
+#[doc(hidden)]
+pub use freeable::freeable_bytes;
 #[doc(hidden)]
 pub use parts::Live;
 #[doc(hidden)]

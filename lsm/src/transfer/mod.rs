@@ -23,12 +23,10 @@ mod fill;
 mod incoming;
 mod local;
 mod outgoing;
-mod room;
 pub(crate) mod staging;
 
 pub use choice::{RoundLimits, RoundTotals, ValueChoice};
 pub use fill::{FillRecord, ValueFill};
 pub use incoming::IncomingTransfer;
 pub use outgoing::{OutgoingTransfer, SurveyPage};
-pub use room::freeable_bytes;
 pub use staging::distrust;

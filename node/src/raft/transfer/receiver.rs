@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_lsm::transfer::{FillRecord, IncomingTransfer, RoundTotals, freeable_bytes};
+use kv_lsm::gc::freeable_bytes;
+use kv_lsm::transfer::{FillRecord, IncomingTransfer, RoundTotals};
 use kv_lsm::{StateImport, Store, StoreError, VersionList};
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::Instant;
 
 use crate::disk::{DiskGuard, Keeps};
@@ -21,7 +22,25 @@ pub(crate) struct TransferReceiver {
     node: u64,
     store: Arc<Store>,
     disk: DiskGuard,
-    round: Arc<Mutex<Option<Round>>>,
+    slot: Arc<Mutex<RoundSlot>>,
+}
+
+#[derive(Default)]
+struct RoundSlot {
+    round: Option<Round>,
+    /// Number of the last round that has failed, and the reason. Its sender may not know it yet.
+    failure: Option<(u64, String)>,
+}
+
+impl RoundSlot {
+    /// Returns the round with this number, or why it has ended.
+    fn running(&mut self, number: u64) -> Result<&mut Round, String> {
+        match (&mut self.round, &self.failure) {
+            (Some(round), _) if round.number == number => Ok(round),
+            (_, Some((failed, why))) if *failed == number => Err(why.clone()),
+            _ => Err(ENDED.into()),
+        }
+    }
 }
 
 struct Round {
@@ -35,14 +54,15 @@ struct Round {
 
 impl TransferReceiver {
     pub(crate) fn new(node: u64, store: Arc<Store>, disk: DiskGuard) -> Self {
-        Self { node, store, disk, round: Arc::default() }
+        Self { node, store, disk, slot: Arc::default() }
     }
 
     /// Starts a round, and ends an earlier one. Returns the number of the new round.
     pub(crate) async fn begin(&self, head: SnapshotHead) -> Result<u64, String> {
         // Random, so that it differs from the numbers of earlier rounds, even after a restart.
-        let (number, last_step_at) = (rand::random(), Instant::now());
-        self.with_round(move |receiver, round| {
+        let number = rand::random();
+        let last_step_at = Instant::now();
+        self.with_slot(move |receiver, RoundSlot { round, .. }| {
             save(round.take());
             let incoming = IncomingTransfer::begin(&receiver.store, head.at.into()).map_err(failure)?;
             *round = Some(Round { number, head, steps: (0, StepAnswer::Done), last_step_at, incoming });
@@ -52,6 +72,9 @@ impl TransferReceiver {
     }
 
     /// Does a step. An error ends the round; a lost connection does not.
+    ///
+    /// Values are answered before they are written, so that the next page travels meanwhile. The next step then waits for the
+    /// write, and gets its error.
     pub(crate) async fn step(
         &self,
         number: u64,
@@ -59,8 +82,9 @@ impl TransferReceiver {
         step: TransferStep,
     ) -> Result<StepAnswer, String> {
         let now = Instant::now();
-        self.with_round(move |receiver, slot| {
-            let round = slot.as_mut().filter(|round| round.number == number).ok_or(ENDED)?;
+        let (taken, is_taken) = oneshot::channel();
+        let done = self.with_slot(move |receiver, slot| {
+            let round = slot.running(number)?;
             round.last_step_at = now;
             let (done, last_answer) = &round.steps;
             if step_number.checked_add(1) == Some(*done) {
@@ -69,18 +93,28 @@ impl TransferReceiver {
             if step_number != *done {
                 return Err(format!("step {step_number} of the transfer has arrived instead of step {done}"));
             }
-            let answer = receiver.run_step(&mut round.incoming, step);
+            let answer = receiver.run_step(&mut round.incoming, step, taken);
             match &answer {
                 Ok(StepAnswer::Wait(_)) => {}
                 Ok(answer) => round.steps = (step_number + 1, answer.clone()),
-                Err(_) => *slot = None,
+                Err(why) => *slot = RoundSlot { round: None, failure: Some((number, why.clone())) },
             }
             answer
-        })
-        .await
+        });
+        tokio::select! {
+            biased;
+            Ok(()) = is_taken => Ok(StepAnswer::Done),
+            answer = done => answer,
+        }
     }
 
-    fn run_step(&self, incoming: &mut IncomingTransfer, step: TransferStep) -> Result<StepAnswer, String> {
+    /// Sends to `taken` when it begins to write values.
+    fn run_step(
+        &self,
+        incoming: &mut IncomingTransfer,
+        step: TransferStep,
+        taken: oneshot::Sender<()>,
+    ) -> Result<StepAnswer, String> {
         let versions = |page: VersionPageWithMetadata| VersionList::try_from(page).map(|list| list.versions);
         match step {
             TransferStep::Survey(page) => {
@@ -100,8 +134,9 @@ impl TransferReceiver {
                 }
                 // Otherwise the values would come faster than GC frees, and end backups and scans.
                 if self.disk.gives_up(Keeps::LogForMembers) && self.store.frees_disk_space() {
-                    return Ok(StepAnswer::Wait("GC is making room for the values".into()));
+                    return Ok(StepAnswer::Wait("GC is freeing space for the values".into()));
                 }
+                _ = taken.send(());
                 let records = records.into_iter().map(FillRecord::try_from).collect::<Result<_, _>>();
                 incoming.store_values(records.map_err(|error| error.to_string())?).map_err(failure)?;
             }
@@ -116,13 +151,11 @@ impl TransferReceiver {
     fn check_space(&self, lacking_bytes: u64) -> Result<(), String> {
         let freeable_bytes = freeable_bytes(&self.store).map_err(failure)?;
         self.disk.check_space_for_snapshot(&self.store, lacking_bytes, freeable_bytes).map_err(|no_space| {
-            match self.store.has_data() {
-                true => format!(
-                    "{no_space}, or empty its data directory and run `kvadmin cluster replace-node {node} {node} ADDRESS`",
-                    node = self.node
-                ),
-                false => no_space.to_string(),
+            if !self.store.has_data() {
+                return no_space.to_string();
             }
+            let node = self.node;
+            format!("{no_space}, or empty its data directory and run `kvadmin cluster replace-node {node} {node} ADDRESS`")
         })
     }
 
@@ -132,11 +165,15 @@ impl TransferReceiver {
         number: u64,
         end: TransferEnd,
     ) -> Result<(SnapshotHead, StateImport), String> {
-        self.with_round(move |_, slot| {
-            let round =
-                slot.take_if(|round| (round.number, round.steps.0) == (number, end.steps)).ok_or(ENDED)?;
+        self.with_slot(move |_, slot| {
+            let round = slot
+                .round
+                .take_if(|round| (round.number, round.steps.0) == (number, end.steps))
+                .ok_or(ENDED)?;
             let mut import = round.incoming.finish().map_err(failure)?;
-            end.log_checksum.into_iter().for_each(|checksum| import.set_log_checksum(checksum));
+            if let Some(checksum) = end.log_checksum {
+                import.set_log_checksum(checksum);
+            }
             import.set_sessions(&end.sessions).map_err(failure)?;
             Ok((round.head, import))
         })
@@ -145,8 +182,8 @@ impl TransferReceiver {
 
     /// Ends the round, and makes later ones reuse no value until this node has the entry `index`.
     pub(crate) async fn distrust(&self, index: u64) -> Result<(), String> {
-        self.with_round(move |receiver, round| {
-            *round = None;
+        self.with_slot(move |receiver, slot| {
+            slot.round = None;
             kv_lsm::transfer::distrust(&receiver.store, index)
                 .map_err(|error| text_of(&error, StoreError::public_text))
         })
@@ -156,22 +193,22 @@ impl TransferReceiver {
     /// Ends a round that makes no progress. Its values stay for the next one.
     pub(crate) async fn end_if_idle(&self) {
         // A round that is locked does a step.
-        let Ok(mut slot) = self.round.clone().try_lock_owned() else { return };
-        if slot.as_ref().is_some_and(|round| round.last_step_at.elapsed() > IDLE_MAX) {
+        let Ok(mut slot) = self.slot.clone().try_lock_owned() else { return };
+        if slot.round.as_ref().is_some_and(|round| round.last_step_at.elapsed() > IDLE_MAX) {
             tracing::warn!("the leader has stopped sending a transfer; the next one continues it");
-            _ = run_blocking(move || save(slot.take())).await;
+            _ = run_blocking(move || save(slot.round.take())).await;
         }
     }
 
     /// Runs `work` on a thread that may wait. It keeps the lock to its end, also if the connection is lost and this call is
     /// dropped.
-    async fn with_round<T: Send + 'static>(
+    async fn with_slot<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Self, &mut Option<Round>) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&Self, &mut RoundSlot) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let (receiver, mut round): (Self, OwnedMutexGuard<_>) =
-            (self.clone(), self.round.clone().lock_owned().await);
-        run_blocking(move || work(&receiver, &mut round)).await.map_err(|panic| panic.to_string())?
+        let receiver = self.clone();
+        let mut slot = self.slot.clone().lock_owned().await;
+        run_blocking(move || work(&receiver, &mut slot)).await.map_err(|panic| panic.to_string())?
     }
 }
 
@@ -196,44 +233,5 @@ fn text_of(error: &StoreError, usual: fn(&StoreError) -> String) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use kv_lsm::{Db, Environment, Options, ScanRange};
-    use kv_vfs::{MemVfs, Reserve, SystemClock, ThreadExecutor};
-
-    use super::*;
-    use crate::FixedLimits;
-
-    const MIB: u64 = 1 << 20;
-
-    /// Catches: the advice to replace a node whose GC can make the room; a refusal without its figures or its command.
-    #[test]
-    fn garbage_counts_as_room_for_the_missed_values() {
-        let disk = MemVfs::new();
-        let (clock, executor) = (Arc::new(SystemClock::default()), Arc::new(ThreadExecutor));
-        let environment = Environment { vfs: Arc::new(disk.clone()), clock, executor };
-        let mut options = Options { segment_bytes: 4 * MIB..=4 * MIB, ..Options::default() };
-        options.compression.level = None;
-        // Automatic GC leaves all garbage alone.
-        options.gc.age_min = Duration::from_secs(3_600);
-        let db = Db::open_in(&environment, "/data", options).unwrap();
-        for number in 0..240_u8 {
-            db.put([number], vec![number; 128 << 10]).unwrap();
-        }
-        (0..240_u8).step_by(5).for_each(|number| db.delete([number]).map(drop).unwrap());
-        db.compact_range(&ScanRange::default()).unwrap();
-        let store = db.store();
-        store.purge(store.flushed().unwrap()).unwrap();
-        disk.set_space(store.disk_space().unwrap().reserve_bytes + 100 * MIB);
-        let guard =
-            DiskGuard::new(Reserve::open(Arc::new(disk), "/RESERVE".into(), 0), &FixedLimits::default());
-        let receiver = TransferReceiver::new(3, store.clone(), guard);
-
-        assert_eq!(receiver.check_space(103 * MIB), Ok(()));
-        db.gc_pause();
-        let refusal = receiver.check_space(103 * MIB).unwrap_err();
-        for part in ["needs 103 MiB", "136 MiB must stay free", "`kvadmin cluster replace-node 3 3 ADDRESS`"]
-        {
-            assert!(refusal.contains(part), "{refusal}");
-        }
-    }
-}
+#[path = "receiver_tests.rs"]
+mod tests;

@@ -114,14 +114,16 @@ impl<'a> RoundSender<'a> {
         let target = self.target;
         let read = || target.read(&fill, |fill| fill.lock().next_page());
         let mut records = read().await?;
+        let mut has_stored_page = false;
         while !records.is_empty() {
             let bytes = records.iter().map(FillRecord::bytes).sum();
             let values = TransferStep::Values(records.into_iter().map(Into::into).collect());
             let (stored, next) = tokio::join!(self.step(PAGE_DEADLINE, values), read());
             stored?;
             // For the contact, values count as entries. A round without any must not end a refusal: it may fail again.
-            let has_entries = true;
-            target.contact.record_accepted(has_entries);
+            target.contact.record_accepted(has_stored_page);
+            // The member answers before it writes, so only the next answer shows that this page is stored.
+            has_stored_page = true;
             count(bytes);
             self.report.advance(bytes);
             self.pace.after(bytes).await?;

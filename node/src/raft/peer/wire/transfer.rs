@@ -34,7 +34,7 @@ pub enum TransferStep {
 /// Answer to a [`TransferStep`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepAnswer {
-    /// The step is done.
+    /// The step is done. Values may still be written; the next step then gets the error of that.
     Done,
     /// One bit for the value of each version of a survey, followed by one for each of its parts; the lowest bit of a byte
     /// comes first. 1: lacking.

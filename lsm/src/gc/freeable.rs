@@ -1,11 +1,11 @@
-//! Space that GC can still make for the values of a transfer.
+//! Disk space that GC can still free.
 
+use super::{FileDecision, Plan, Priority};
 use crate::error::StoreError;
-use crate::gc::{FileDecision, Plan, Priority};
 use crate::store::Store;
 
 /// Returns the bytes that urgent GC would free; 0 if it is off or paused. GC leaves garbage alone while the disk has space, so
-/// on a well-filled disk this is most of the room.
+/// on a well-filled disk this is most of the space that a transfer can use.
 ///
 /// # Errors
 /// The free disk space cannot be read.
