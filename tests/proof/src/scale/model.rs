@@ -1,19 +1,21 @@
 //! A store with the files and tables of 10 TB in values of 64 KiB, on 5 GB of disk.
 //!
 //! Lengths of files are divided by 2,048, numbers of keys by 11, and lengths of tables by 29. Each segment has a key of each
-//! table, as with random keys at full size. All workers run on the calling thread, so elapsed time is processor time.
+//! table, as with random keys at full size. All workers run on the calling thread, whose processor time is measured.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use kv_lsm::cold::waiting;
 use kv_lsm::gc::GcOptions;
 use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{Options, Store, StoreError, VerifiableFile};
-use kv_vfs::Vfs;
+use kv_vfs::{Patience, Vfs};
 use kv_vlog::{Op, UploadId};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::disk::MeteredDisk;
 use super::{Goal, Report, ScaleFigure, random_key};
@@ -87,10 +89,11 @@ pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_>) -> Re
     let mut model = ScaleModel { vfs: vfs.clone(), dir: dir.into(), disk, files, value, report };
     model.load()?;
     model.measure_rest()?;
+    model.measure_parts()?;
     model.measure_absence()?;
+    model.measure_cold_absence()?;
     model.measure_first_copy()?;
-    model.measure_gc()?;
-    model.measure_parts()
+    model.measure_gc()
 }
 
 impl ScaleModel<'_> {
@@ -183,11 +186,42 @@ impl ScaleModel<'_> {
         leader.store.close()
     }
 
+    /// The same absence of a member whose files are cold. It has a sixteenth of the files, because its object store is in memory.
+    fn measure_cold_absence(&mut self) -> Result<(), StoreError> {
+        let files = self.files / 16;
+        let leader = self.open("warm", loading_options())?;
+        self.write(&leader, keys_of(0..files))?;
+        leader.settle()?;
+        leader.store.linked_checkpoint(&self.dir.join("cold"))?;
+        self.write(&leader, keys_of(0..files).step_by(100))?;
+        leader.purge()?;
+
+        let process = TestProcess::new(());
+        let objects = process.objects();
+        let mut options = Options { cold: process.options().cold, ..scaled_options() };
+        options.gc.age_min = Duration::ZERO;
+        let away = SoleVoter::open(process, &self.disk.vfs(), &self.dir.join("cold"), options)?;
+        away.process.advance(Duration::from_secs(60));
+        let cold_files = away.store.cold_status().files as f64;
+        self.note("absence with cold files: files", cold_files, Goal::AtLeast((files * 9 / 10) as f64));
+        let requests_before = objects.requests();
+        transfer(&leader.store, &away.store, round_limits())?;
+        let requests = (objects.requests() - requests_before) as f64;
+        self.note("absence with cold files: requests to the object store", requests, Goal::AtMost(0.0));
+        waiting(Patience::Background, || assert_same_keys(&leader.store, &away.store))?;
+        drop((leader, away));
+        self.remove("warm")?;
+        self.remove("cold")
+    }
+
     /// The receiver is killed three times, and so is the sender.
     fn measure_first_copy(&mut self) -> Result<(), StoreError> {
         let (mut leader, mut new) =
             (self.open("leader", loading_options())?, self.open("new", scaled_options())?);
-        let (began, mut sent_bytes, mut total_bytes, mut batch_bytes) = (Instant::now(), 0, 0, 0);
+        let began = processor_seconds();
+        let mut sent_bytes = 0;
+        let mut total_bytes = 0;
+        let mut batch_bytes = 0;
         for kill in 0..6 {
             let mut round = LocalRound::begin(&leader.store, &new.store, round_limits())?;
             let totals = round.totals();
@@ -204,7 +238,7 @@ impl ScaleModel<'_> {
             }
         }
         sent_bytes += transfer(&leader.store, &new.store, round_limits())?;
-        self.note("first copy: seconds", began.elapsed().as_secs_f64(), Goal::None);
+        self.note("first copy: seconds of both sides", processor_seconds() - began, Goal::None);
         let batches = (sent_bytes - total_bytes) as f64 / batch_bytes as f64;
         self.note("first copy: batches sent twice, in 3 kills of each side", batches, Goal::AtMost(3.0));
         let files = |voter: &SoleVoter| voter.store.state().segments.len() as f64;
@@ -232,7 +266,10 @@ impl ScaleModel<'_> {
         let scaled = scaled_options();
         let gc = GcOptions { space_amplification_goal: 1.001, ..scaled.gc };
         let leader = self.open("leader", Options { gc, ..scaled })?;
-        let (mut read_bytes, mut pass_bytes, mut idle_seconds, began) = (0, 0, 0, Instant::now());
+        let began = processor_seconds();
+        let mut read_bytes = 0;
+        let mut pass_bytes = 0;
+        let mut idle_seconds = 0;
         while idle_seconds < 60 {
             let runs = leader.store.gc_stats().runs;
             let ((), traffic) = self.disk.measure(|| leader.process.advance(Duration::from_secs(1)));
@@ -243,7 +280,7 @@ impl ScaleModel<'_> {
         }
         let done = leader.store.gc_stats();
         self.note("GC: collected files", done.files as f64, Goal::AtLeast((self.files / 40) as f64));
-        self.note("GC: ms for each job", 1e3 * began.elapsed().as_secs_f64() / done.runs as f64, Goal::None);
+        self.note("GC: ms for each job", 1e3 * (processor_seconds() - began) / done.runs as f64, Goal::None);
         let references = read_bytes as f64 / pass_bytes as f64 * (self.files * STRIDES) as f64;
         let of_files = references / done.values as f64;
         self.note("GC: references read for each one of its files", of_files, Goal::AtMost(128.0));
@@ -318,8 +355,12 @@ fn assert_same_keys(original: &Store, copy: &Store) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Runs `work`. Returns its result, and its time in seconds.
+/// Runs `work`. Returns its result, and its processor time in seconds.
 fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
-    let began = Instant::now();
-    (work(), began.elapsed().as_secs_f64())
+    let began = processor_seconds();
+    (work(), processor_seconds() - began)
+}
+
+fn processor_seconds() -> f64 {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default().as_secs_f64()
 }
