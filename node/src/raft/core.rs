@@ -287,7 +287,20 @@ impl Core {
             other => other?,
         };
         let Some(index) = index.map(|at| at.index) else { return Ok(()) };
+        if self.store().applied().is_some_and(|applied| applied.index >= index) {
+            return Ok(());
+        }
+        // A transfer can take a day, and each read would wait for its deadline before the client asks another node.
+        self.check_has_data().map_err(KvError::Unavailable)?;
         self.wait_applied(index).await
+    }
+
+    /// Returns an error while this node receives a transfer or a snapshot.
+    pub(crate) fn check_has_data(&self) -> Result<(), String> {
+        if self.health.receives_snapshot() {
+            return Err(format!("node {} lacks data until its transfer has ended", self.node_id));
+        }
+        Ok(())
     }
 
     /// Returns once this node has applied the entry `index`, which must be committed.

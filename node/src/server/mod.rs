@@ -266,6 +266,8 @@ impl HealthSource for NodeHealth {
         if self.shutdown.is_triggered() {
             return Err("the node is stopping".into());
         }
+        // A load balancer must pass the node over, and a rolling restart must wait for it.
+        self.shared.raft.core().check_has_data()?;
         self.shared.raft.ready().map(drop)
     }
 

@@ -220,7 +220,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
         let call = self.0.into();
-        call.raft.read_barrier().await?;
+        backups::catch_up(&call).await?;
         if call.ranges.gate().has_other_groups() {
             return Err(kv_api::cause::texts::moved());
         }

@@ -70,17 +70,19 @@ impl OpenBackups {
     }
 }
 
+/// Waits until this node has all writes that were acknowledged before the call.
+pub(super) async fn catch_up(call: &ClientCall) -> Result<(), KvError> {
+    call.raft.read_barrier().await.map_err(|error| match call.raft.core().check_has_data() {
+        // With `Unavailable`, the client would try the same node again for hours.
+        Err(why) => KvError::Failed(format!("{why}: back up another node")),
+        Ok(()) => error,
+    })
+}
+
 /// Pins the files of the store. They contain all writes that were acknowledged before the call, also on a
 /// follower.
 pub(super) async fn begin(call: ClientCall) -> Result<PinnedBackup, KvError> {
-    call.raft.read_barrier().await.map_err(|error| match call.raft.core().health().receives_snapshot() {
-        // The client would try again for hours.
-        true => KvError::Failed(format!(
-            "node {} lacks data until its transfer has ended: back up another node",
-            call.raft.id()
-        )),
-        false => error,
-    })?;
+    catch_up(&call).await?;
     let files = run_job(&call, "pin of all files for a backup".into(), |shared| {
         shared.store.export_files().map(Arc::new)
     })

@@ -84,7 +84,8 @@ async fn restarted_node_receives_a_snapshot_during_writes() {
 }
 
 /// Catches: a transfer that sends values which the node has; one that begins again after a kill of either side; progress
-/// that the operator cannot see; `healthy`, or the removal of another voter, while the node confirms no writes.
+/// that the operator cannot see; `healthy`, or the removal of another voter, while the node confirms no writes; a read
+/// or a backup that waits for the end of the transfer.
 #[tokio::test(flavor = "multi_thread")]
 async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() {
     const MIB: u64 = 1 << 20;
@@ -127,6 +128,7 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
     };
     tokio::time::timeout(PURGE_DEADLINE, is_shown).await.unwrap();
     assert_needed_voters_are_protected(&cluster, away).await;
+    assert_receiver_answers(&cluster, away).await;
     let [.., left] = progress(&cluster, |[_, sent, _]| sent >= 8 * MIB).await;
     let leader = cluster.leader().await;
     for id in [away, leader] {
@@ -156,6 +158,19 @@ async fn assert_needed_voters_are_protected(cluster: &Cluster, behind: u64) {
     let dry_run = true;
     let refusal = admin.change_members(&MemberChange::Remove { id }, dry_run).await.unwrap_err().to_string();
     assert!(refusal.contains(&format!("[{behind}] confirm no writes")), "{refusal}");
+}
+
+/// Checks that a node which lacks data says so at once, and that its clients go to another node.
+async fn assert_receiver_answers(cluster: &Cluster, id: u64) {
+    let address = &cluster.addresses[&id];
+    let (status, why) = cluster.nodes[&id].http_get("/readyz");
+    assert!(status == 503 && why.contains("until its transfer has ended"), "{status} {why}");
+    // A node that only lags lets a read wait for 5 s.
+    let client =
+        Client::builder().endpoints([address]).build().unwrap().with_deadline(Duration::from_millis(4_900));
+    assert!(client.get(key(399)).await.unwrap().unwrap().bytes == value(399));
+    let refusal = client.admin().on(address).begin_backup().await.unwrap_err().to_string();
+    assert!(refusal.contains("back up another node"), "{refusal}");
 }
 
 /// Waits until a node reports reused, sent and left bytes of a transfer that meet the condition, and returns them.
