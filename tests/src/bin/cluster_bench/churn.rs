@@ -19,6 +19,8 @@ const KEYS: u32 = 36_400;
 const BYTES_PER_SECOND: u64 = 10_000_000;
 const PUTS_PER_DELETE: u32 = 9;
 const CLIENTS: u32 = 8;
+/// So many that deleting half of the keys takes less time than a backup.
+const DELETES_AT_ONCE: usize = 512;
 
 /// Running clients, and the keys that they have written.
 pub struct Churn {
@@ -66,7 +68,9 @@ impl Churn {
     /// Deletes half of the keys, which are then no longer written.
     pub async fn delete_half(&self) {
         self.keys.state.lock().end = KEYS / 2;
-        stream::iter(KEYS / 2..KEYS).for_each_concurrent(16, |number| self.keys.delete(number)).await;
+        stream::iter(KEYS / 2..KEYS)
+            .for_each_concurrent(DELETES_AT_ONCE, |number| self.keys.delete(number))
+            .await;
     }
 
     /// Stops the clients, and returns the errors of all calls.

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use kv_client::Admin;
 use kv_tests::{Cluster, Process, files, next_node};
 use tempfile::TempDir;
@@ -39,7 +39,8 @@ pub async fn measure() -> anyhow::Result<()> {
 
     let mut steady = SteadyCluster::start(Some("64MiB")).await?;
     let (transfers, sent_share) = steady.absence("a short log").await?;
-    ensure!(transfers == 1 && sent_share <= 1.1, "the node has received more than it missed");
+    ensure!(transfers == 1, "the node has needed {transfers} transfers instead of one");
+    ensure!(sent_share <= 1.1, "the node has received more than it missed");
     steady.end().await
 }
 
@@ -73,7 +74,7 @@ impl SteadyCluster {
     }
 
     /// Keeps a follower away. Returns the number of transfers, and the bytes that it received for each one that it lacked.
-    async fn absence(&mut self, name: &str) -> anyhow::Result<(usize, f64)> {
+    async fn absence(&mut self, name: &str) -> anyhow::Result<(u64, f64)> {
         let away = next_node(self.cluster.leader().await);
         self.catch_up(away).await?;
         self.cluster.kill(away);
@@ -86,8 +87,7 @@ impl SteadyCluster {
         self.catch_up(away).await?;
         let missed_bytes = lacking_bytes + self.churn.live_bytes_since(returned);
         let sent_share = (self.passed_to(away) - passed_before) as f64 / missed_bytes as f64;
-        let logs = self.cluster.nodes.values().map(|node| node.process.stderr());
-        let transfers = logs.map(|log| log.matches("a transfer has ended").count()).sum();
+        let transfers = self.transfers_to(away)?;
         println!(
             "absence of {ABSENCE:?} with {name}: up to date after {:.0?}, with {transfers} transfers. It has received \
              {sent_share:.2} times the {} MiB of live values that it missed",
@@ -138,6 +138,7 @@ impl SteadyCluster {
         command
             .args(["--endpoints", &endpoints, "backup", "create", "--init", "--rate", "64MiB"])
             .arg(&target);
+        let began = Instant::now();
         let mut backup = Process::spawn(&mut command);
         // It has pinned its files once it copies one.
         while backup.is_running() && files::bytes_written(backup.id()) < 1 << 20 {
@@ -147,7 +148,13 @@ impl SteadyCluster {
         let live_before = self.churn.live_bytes();
         self.churn.delete_half().await;
         let deleted_bytes = live_before - self.churn.live_bytes();
-        ensure!(backup.is_running(), "the backup has ended before the deletes: {}", backup.stderr());
+        if !backup.is_running() {
+            bail!(
+                "the backup has ended before the deletes, after {:.0?}: {}",
+                began.elapsed(),
+                backup.wait().expect_code(0)
+            );
+        }
         while backup.is_running() {
             sleep(POLL_INTERVAL).await;
         }
@@ -188,6 +195,13 @@ impl SteadyCluster {
         let newest = status.nodes.iter().map(|node| node.applied).max().unwrap_or(0);
         let is_close = status.nodes.iter().any(|node| node.id == id && node.applied + LAG_MAX >= newest);
         Ok(is_close && self.admin.cluster_health().await?.problems.is_empty())
+    }
+
+    /// Returns the number of transfers that a node has installed since its start.
+    fn transfers_to(&self, id: u64) -> anyhow::Result<u64> {
+        let (_, metrics) = self.cluster.nodes.get(&id).context("a running node")?.http_get("/metrics");
+        let name = r#"kvnode_request_seconds_count{service="peer",method="end_transfer",outcome="ok"} "#;
+        Ok(metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap_or("0").parse()?)
     }
 
     /// Returns the bytes that have passed on the connections of the others to a node.
