@@ -172,11 +172,14 @@ def main() -> None:
                         rebuild = measure(system, SIZES[size], options.mib * MIB)
                     print(size, name, rebuild, file=sys.stderr)
                     results.setdefault((size, name), []).append(rebuild)
-    lines = [["values", "system", "MB/s", "range", "seconds before the first value"]]
+    lines = [["values", "system", "MB/s", "range", "seconds before the first value", "MB/s with these"]]
     for (size, name), rebuilds in results.items():
         rates = sorted(options.mib * MIB / 1e6 / rebuild.copy_seconds for rebuild in rebuilds)
         delay = statistics.median(rebuild.delay_seconds for rebuild in rebuilds)
-        lines.append([size, name, text(statistics.median(rates)), f"{text(rates[0])}-{text(rates[-1])}", text(delay)])
+        seconds = statistics.median(rebuild.delay_seconds + rebuild.copy_seconds for rebuild in rebuilds)
+        spread = f"{text(rates[0])}-{text(rates[-1])}"
+        overall = options.mib * MIB / 1e6 / seconds
+        lines.append([size, name, text(statistics.median(rates)), spread, text(delay), text(overall)])
     print_table("User data that has its redundancy again:", lines)
 
 
