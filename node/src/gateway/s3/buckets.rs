@@ -47,252 +47,231 @@ fn no_such_bucket(bucket: &str) -> S3Error {
     S3Code::NoSuchBucket.because(format!("there is no bucket {bucket}: create it first"))
 }
 
-impl S3Call {
-    /// Refuses a call whose bucket does not exist, so that a misspelt name stores nothing.
-    pub(super) async fn require_bucket(&self, bucket: &str) -> Result<(), S3Error> {
-        let is_known =
-            self.api.buckets.has(bucket) && self.may(UserRole::Read, format!("{bucket}/").as_bytes());
-        if is_known || Box::pin(self.find_bucket(bucket)).await? {
-            Ok(())
-        } else {
-            Err(no_such_bucket(bucket))
-        }
-    }
+/// Refuses a call whose bucket does not exist, so that a misspelt name stores nothing.
+pub(super) async fn require_bucket(call: &S3Call, bucket: &str) -> Result<(), S3Error> {
+    let is_known = call.api.buckets.has(bucket) && call.may(UserRole::Read, format!("{bucket}/").as_bytes());
+    if is_known || Box::pin(find_bucket(call, bucket)).await? { Ok(()) } else { Err(no_such_bucket(bucket)) }
+}
 
-    /// Returns the error for an object that does not exist.
-    pub(super) async fn missing_object(&self, bucket: &str) -> S3Error {
-        self.require_bucket(bucket).await.err().unwrap_or_else(no_such_key)
-    }
+/// Returns the error for an object that does not exist.
+pub(super) async fn missing_object(call: &S3Call, bucket: &str) -> S3Error {
+    require_bucket(call, bucket).await.err().unwrap_or_else(no_such_key)
+}
 
-    /// Returns true if the bucket exists now. For a user whose prefix is within a bucket, it always does.
-    async fn find_bucket(&self, bucket: &str) -> Result<bool, S3Error> {
-        let marker = Bytes::from(format!("{bucket}/"));
-        let mut own_prefixes = self.user.iter().flat_map(|user| &user.prefixes);
-        if !self.may(UserRole::Read, &marker) && own_prefixes.any(|prefix| prefix.starts_with(&marker)) {
-            return Ok(true);
-        }
-        // Many deleted keys may follow the marker, and a list would look for the next key.
-        let first_key = async {
-            let browse = Browse::prefix(marker.clone()).limit(1);
-            Ok::<_, Error>(
-                self.client.exists(marker.clone()).await?
-                    || self.client.browse_stored(browse).try_next().await?.is_some(),
-            )
+/// Returns true if the bucket exists now. For a user whose prefix is within a bucket, it always does.
+async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
+    let marker = Bytes::from(format!("{bucket}/"));
+    let mut own_prefixes = call.user.iter().flat_map(|user| &user.prefixes);
+    if !call.may(UserRole::Read, &marker) && own_prefixes.any(|prefix| prefix.starts_with(&marker)) {
+        return Ok(true);
+    }
+    // Many deleted keys may follow the marker, and a list would look for the next key.
+    let first_key = async {
+        let browse = Browse::prefix(marker.clone()).limit(1);
+        Ok::<_, Error>(
+            call.client.exists(marker.clone()).await?
+                || call.client.browse_stored(browse).try_next().await?.is_some(),
+        )
+    };
+    let exists = tokio::select! {
+        biased;
+        exists = first_key => exists?,
+        true = find_in_any_group(call, &marker) => true,
+    };
+    match exists {
+        true => call.api.buckets.add(bucket),
+        false => call.api.buckets.remove(bucket),
+    }
+    Ok(exists)
+}
+
+/// Returns true if a bucket is in several groups, and one of them shows a key. That of the marker may be down.
+async fn find_in_any_group(call: &S3Call, marker: &[u8]) -> bool {
+    let Some(state) = call.api.shared.ranges.gate().state() else { return false };
+    tokio::time::sleep(MARKER_PATIENCE).await;
+    let has_key = |span| async move { call.client.count(Scan::all().within(span).limit(1)).await == Ok(1) };
+    let shares = state.shares_of(&KeySpan::prefix(marker));
+    let searches: FuturesUnordered<_> =
+        shares.into_values().map(|spans| stream::iter(spans).any(has_key)).collect();
+    searches.len() > 1 && searches.any(std::future::ready).await
+}
+
+pub(super) async fn head_bucket(call: &S3Call) -> Result<Response, S3Error> {
+    if !find_bucket(call, &call.request.bucket).await? {
+        return Err(no_such_bucket(&call.request.bucket));
+    }
+    let mut response = Response::default();
+    set(&mut response, HeaderName::from_static("x-amz-bucket-region"), "us-east-1");
+    Ok(response)
+}
+
+/// Succeeds if the bucket exists already, as in the region `us-east-1` of AWS.
+pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
+    let document = call.read_document(body, BodyRole::Document).await?;
+    if !document.is_empty() {
+        let is_region = |record: XmlRecord| match &*record.name {
+            "LocationConstraint" => Ok(()),
+            other => Err(unknown_element(other)),
         };
-        let exists = tokio::select! {
-            biased;
-            exists = first_key => exists?,
-            true = self.find_in_any_group(&marker) => true,
-        };
-        match exists {
-            true => self.api.buckets.add(bucket),
-            false => self.api.buckets.remove(bucket),
-        }
-        Ok(exists)
+        read_records(&document, "CreateBucketConfiguration", is_region)?;
     }
-
-    /// Returns true if a bucket is in several groups, and one of them shows a key. That of the marker may be down.
-    async fn find_in_any_group(&self, marker: &[u8]) -> bool {
-        let Some(state) = self.api.shared.ranges.gate().state() else { return false };
-        tokio::time::sleep(MARKER_PATIENCE).await;
-        let has_key =
-            |span| async move { self.client.count(Scan::all().within(span).limit(1)).await == Ok(1) };
-        let shares = state.shares_of(&KeySpan::prefix(marker));
-        let searches: FuturesUnordered<_> =
-            shares.into_values().map(|spans| stream::iter(spans).any(has_key)).collect();
-        searches.len() > 1 && searches.any(std::future::ready).await
+    let (bucket, marker) = (&call.request.bucket, call.request.key());
+    // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
+    let exists = find_bucket(call, bucket).await?;
+    if !exists && !is_valid_name(bucket) {
+        return Err(S3Code::InvalidBucketName.because(
+            "the name of a bucket has 3 to 63 lower-case letters, digits, hyphens and dots, with a letter or digit at \
+             each end and beside each dot, and is no IP address",
+        ));
     }
-
-    pub(super) async fn head_bucket(&self) -> Result<Response, S3Error> {
-        if !self.find_bucket(&self.request.bucket).await? {
-            return Err(no_such_bucket(&self.request.bucket));
+    // An existing bucket can do without its marker, whose group may be down.
+    if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker.clone()).await == Ok(false)
+    {
+        match call.client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await {
+            Ok(_) | Err(Error::Refused { .. }) => call.api.buckets.add(bucket),
+            Err(error) => return Err(error.into()),
         }
-        let mut response = Response::default();
-        set(&mut response, HeaderName::from_static("x-amz-bucket-region"), "us-east-1");
-        Ok(response)
     }
+    let mut response = Response::default();
+    set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));
+    Ok(response)
+}
 
-    /// Succeeds if the bucket exists already, as in the region `us-east-1` of AWS.
-    pub(super) async fn create_bucket(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
-        let document = self.read_document(body, BodyRole::Document).await?;
-        if !document.is_empty() {
-            let is_region = |record: XmlRecord| match &*record.name {
-                "LocationConstraint" => Ok(()),
-                other => Err(unknown_element(other)),
-            };
-            read_records(&document, "CreateBucketConfiguration", is_region)?;
+/// Also ends the unfinished uploads of the bucket.
+pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
+    let (bucket, marker) = (&call.request.bucket, call.request.key());
+    call.check_may_write(&marker)?;
+    let not_empty = || {
+        S3Code::BucketNotEmpty
+            .because(format!("the bucket has keys, which `kvadmin ls {bucket}/` lists: delete them first"))
+    };
+    let first =
+        call.client.browse_stored(Browse::prefix(marker.clone()).limit(2)).try_collect::<Vec<_>>().await?;
+    let newest = match &first[..] {
+        [] => return Err(no_such_bucket(bucket)),
+        // A native client may have stored a value there.
+        [only] if only.key == marker && only.value_bytes == 0 => only.revision,
+        _ => return Err(not_empty()),
+    };
+    let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
+    let write = AtomicWrite {
+        conditions: vec![is_only_key],
+        changes: vec![KeyChange::Delete { key: marker.clone() }],
+    };
+    // Before the delete, so that no upload of a new bucket with this name is among them.
+    let uploads_max = UploadSpace::of(&call.api.shared).multiparts_max as usize;
+    let uploads = Multipart::list(&call.client, Scan::prefix(call.request.key())).take(uploads_max);
+    let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
+    let deleted = match call.client.commit(Batch::from_write(write)).await {
+        // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
+        Err(error) if error.cause() == Some(Cause::SpansUnits) => {
+            call.client
+                .commit(Batch::new().check(marker.clone(), Expect::Revision(newest)).delete(marker))
+                .await
         }
-        let (bucket, marker) = (&self.request.bucket, self.request.key());
-        // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
-        let exists = self.find_bucket(bucket).await?;
-        if !exists && !is_valid_name(bucket) {
-            return Err(S3Code::InvalidBucketName.because(
-                "the name of a bucket has 3 to 63 lower-case letters, digits, hyphens and dots, with a letter or digit at \
-                 each end and beside each dot, and is no IP address",
-            ));
+        deleted => deleted,
+    };
+    call.api.buckets.remove(bucket);
+    match deleted {
+        Ok(_) => {
+            if let Err(error) = stream::iter(uploads)
+                .map(Ok)
+                .try_for_each_concurrent(ENDS_AT_ONCE, |name| call.client.end_upload(name))
+                .await
+            {
+                tracing::warn!(%error, "uploads of a deleted bucket remain until they expire");
+            }
+            Ok(empty_response(StatusCode::NO_CONTENT))
         }
-        // An existing bucket can do without its marker, whose group may be down.
-        if !exists
-            || self.may(UserRole::Write, &marker) && self.client.exists(marker.clone()).await == Ok(false)
+        Err(Error::Refused { .. }) if find_bucket(call, bucket).await? => Err(not_empty()),
+        Err(Error::Refused { .. }) => Err(no_such_bucket(bucket)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) async fn list_buckets(call: &S3Call) -> Result<Response, S3Error> {
+    let (limit, wanted) =
+        (call.request.page_limit("max-buckets", LISTED_MAX)?.max(1), call.request.parameter("prefix"));
+    let after =
+        call.request.parameter("continuation-token").map(decode_token).transpose()?.unwrap_or_default();
+    let wanted_start = wanted.unwrap_or_default().as_bytes();
+    let own = call.user.as_ref().map(|user| user.prefixes.clone()).filter(|prefixes| !prefixes.is_empty());
+    // The first markers, each with its write time. A name with a `/` comes from a prefix within the bucket.
+    let (mut found, mut listed) = (BTreeMap::<Bytes, u64>::new(), BTreeSet::new());
+    for prefix in own.unwrap_or_else(|| vec![Bytes::new()]) {
+        match prefix.iter().position(|byte| *byte == b'/') {
+            Some(slash) if slash + 1 < prefix.len() => _ = found.entry(prefix.slice(..=slash)).or_default(),
+            _ if prefix.starts_with(wanted_start) => _ = listed.insert(prefix),
+            _ if wanted_start.starts_with(&prefix) => _ = listed.insert(Bytes::copy_from_slice(wanted_start)),
+            _ => {}
+        }
+    }
+    let is_shown = |marker: &Bytes| {
+        let name = marker.strip_suffix(b"/").filter(|name| (1..=KNOWN_NAME_BYTES_MAX).contains(&name.len()));
+        let name =
+            name.and_then(|name| str::from_utf8(name).ok()).filter(|name| !name.contains(char::is_control));
+        name.is_some_and(|name| name.as_bytes().starts_with(wanted_start)) && **marker > *after.as_bytes()
+    };
+    found.retain(|marker, _| is_shown(marker));
+    for prefix in listed {
+        let is_marker = prefix.ends_with(b"/");
+        let browse = Browse::prefix(prefix.clone()).after(after.clone());
+        let mut entries =
+            call.client.browse_stored(if is_marker { browse.limit(1) } else { browse.delimiter("/") });
+        let mut count = 0;
+        while count <= limit
+            && let Some(entry) = entries.try_next().await?
         {
-            match self.client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await
-            {
-                Ok(_) | Err(Error::Refused { .. }) => self.api.buckets.add(bucket),
-                Err(error) => return Err(error.into()),
+            let marker = if is_marker { prefix.clone() } else { entry.key };
+            if is_shown(&marker) {
+                found.insert(marker, entry.written_at.unwrap_or(0));
+                count += 1;
             }
+            call.answer.cover(found.len() * KNOWN_NAME_BYTES_MAX)?;
         }
-        let mut response = Response::default();
-        set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));
-        Ok(response)
+        while found.len() > limit + 1 {
+            found.pop_last();
+        }
     }
+    let (mut xml, mut last) = (XmlWriter::new("ListAllMyBucketsResult"), String::new());
+    xml.owner("Owner").element("Buckets", |xml| {
+        for (marker, created) in found.iter().take(limit) {
+            last = String::from_utf8_lossy(marker).into_owned();
+            xml.element("Bucket", |xml| {
+                _ = xml.field("Name", last.trim_end_matches('/')).time("CreationDate", *created)
+            });
+        }
+    });
+    xml.optional("ContinuationToken", (found.len() > limit).then(|| encode_token(&last)))
+        .optional("Prefix", wanted);
+    xml.into_long_response(&call.answer)
+}
 
-    /// Also ends the unfinished uploads of the bucket.
-    pub(super) async fn delete_bucket(&self) -> Result<Response, S3Error> {
-        let (bucket, marker) = (&self.request.bucket, self.request.key());
-        self.check_may_write(&marker)?;
-        let not_empty = || {
-            S3Code::BucketNotEmpty.because(format!(
-                "the bucket has keys, which `kvadmin ls {bucket}/` lists: delete them first"
-            ))
-        };
-        let first = self
-            .client
-            .browse_stored(Browse::prefix(marker.clone()).limit(2))
-            .try_collect::<Vec<_>>()
-            .await?;
-        let newest = match &first[..] {
-            [] => return Err(no_such_bucket(bucket)),
-            // A native client may have stored a value there.
-            [only] if only.key == marker && only.value_bytes == 0 => only.revision,
-            _ => return Err(not_empty()),
-        };
-        let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
-        let write = AtomicWrite {
-            conditions: vec![is_only_key],
-            changes: vec![KeyChange::Delete { key: marker.clone() }],
-        };
-        // Before the delete, so that no upload of a new bucket with this name is among them.
-        let uploads_max = UploadSpace::of(&self.api.shared).multiparts_max as usize;
-        let uploads = Multipart::list(&self.client, Scan::prefix(self.request.key())).take(uploads_max);
-        let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
-        let deleted = match self.client.commit(Batch::from_write(write)).await {
-            // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
-            Err(error) if error.cause() == Some(Cause::SpansUnits) => {
-                self.client
-                    .commit(Batch::new().check(marker.clone(), Expect::Revision(newest)).delete(marker))
-                    .await
-            }
-            deleted => deleted,
-        };
-        self.api.buckets.remove(bucket);
-        match deleted {
-            Ok(_) => {
-                if let Err(error) = stream::iter(uploads)
-                    .map(Ok)
-                    .try_for_each_concurrent(ENDS_AT_ONCE, |name| self.client.end_upload(name))
-                    .await
-                {
-                    tracing::warn!(%error, "uploads of a deleted bucket remain until they expire");
-                }
-                Ok(empty_response(StatusCode::NO_CONTENT))
-            }
-            Err(Error::Refused { .. }) if self.find_bucket(bucket).await? => Err(not_empty()),
-            Err(Error::Refused { .. }) => Err(no_such_bucket(bucket)),
-            Err(error) => Err(error.into()),
+pub(super) async fn get_setting(call: &S3Call, setting: FixedSetting) -> Result<Response, S3Error> {
+    let (bucket, is_object) = (&call.request.bucket, !call.request.object.is_empty());
+    match is_object {
+        true if !call.client.exists(call.request.key()).await? => {
+            return Err(missing_object(call, bucket).await);
         }
+        true => {}
+        false => require_bucket(call, bucket).await?,
     }
-
-    pub(super) async fn list_buckets(&self) -> Result<Response, S3Error> {
-        let (limit, wanted) =
-            (self.request.page_limit("max-buckets", LISTED_MAX)?.max(1), self.request.parameter("prefix"));
-        let after =
-            self.request.parameter("continuation-token").map(decode_token).transpose()?.unwrap_or_default();
-        let wanted_start = wanted.unwrap_or_default().as_bytes();
-        let own =
-            self.user.as_ref().map(|user| user.prefixes.clone()).filter(|prefixes| !prefixes.is_empty());
-        // The first markers, each with its write time. A name with a `/` comes from a prefix within the bucket.
-        let (mut found, mut listed) = (BTreeMap::<Bytes, u64>::new(), BTreeSet::new());
-        for prefix in own.unwrap_or_else(|| vec![Bytes::new()]) {
-            match prefix.iter().position(|byte| *byte == b'/') {
-                Some(slash) if slash + 1 < prefix.len() => {
-                    _ = found.entry(prefix.slice(..=slash)).or_default()
-                }
-                _ if prefix.starts_with(wanted_start) => _ = listed.insert(prefix),
-                _ if wanted_start.starts_with(&prefix) => {
-                    _ = listed.insert(Bytes::copy_from_slice(wanted_start))
-                }
-                _ => {}
-            }
-        }
-        let is_shown = |marker: &Bytes| {
-            let name =
-                marker.strip_suffix(b"/").filter(|name| (1..=KNOWN_NAME_BYTES_MAX).contains(&name.len()));
-            let name = name
-                .and_then(|name| str::from_utf8(name).ok())
-                .filter(|name| !name.contains(char::is_control));
-            name.is_some_and(|name| name.as_bytes().starts_with(wanted_start)) && **marker > *after.as_bytes()
-        };
-        found.retain(|marker, _| is_shown(marker));
-        for prefix in listed {
-            let is_marker = prefix.ends_with(b"/");
-            let browse = Browse::prefix(prefix.clone()).after(after.clone());
-            let mut entries =
-                self.client.browse_stored(if is_marker { browse.limit(1) } else { browse.delimiter("/") });
-            let mut count = 0;
-            while count <= limit
-                && let Some(entry) = entries.try_next().await?
-            {
-                let marker = if is_marker { prefix.clone() } else { entry.key };
-                if is_shown(&marker) {
-                    found.insert(marker, entry.written_at.unwrap_or(0));
-                    count += 1;
-                }
-                self.answer.cover(found.len() * KNOWN_NAME_BYTES_MAX)?;
-            }
-            while found.len() > limit + 1 {
-                found.pop_last();
-            }
-        }
-        let (mut xml, mut last) = (XmlWriter::new("ListAllMyBucketsResult"), String::new());
-        xml.owner("Owner").element("Buckets", |xml| {
-            for (marker, created) in found.iter().take(limit) {
-                last = String::from_utf8_lossy(marker).into_owned();
-                xml.element("Bucket", |xml| {
-                    _ = xml.field("Name", last.trim_end_matches('/')).time("CreationDate", *created)
-                });
-            }
-        });
-        xml.optional("ContinuationToken", (found.len() > limit).then(|| encode_token(&last)))
-            .optional("Prefix", wanted);
-        xml.into_long_response(&self.answer)
+    let mut xml = XmlWriter::new(match setting {
+        FixedSetting::Location => "LocationConstraint",
+        FixedSetting::Versioning => "VersioningConfiguration",
+        FixedSetting::Acl => "AccessControlPolicy",
+        FixedSetting::Tagging if is_object => "Tagging",
+        FixedSetting::Tagging => return Err(S3Code::NoSuchTagSet.because("a bucket has no tags")),
+    });
+    if setting == FixedSetting::Tagging {
+        xml.field("TagSet", "");
+    } else if setting == FixedSetting::Acl {
+        let grantee =
+            r#"Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser""#;
+        let grant = |xml: &mut XmlWriter| _ = xml.owner(grantee).field("Permission", "FULL_CONTROL");
+        xml.owner("Owner").element("AccessControlList", |xml| _ = xml.element("Grant", grant));
     }
-
-    pub(super) async fn get_setting(&self, setting: FixedSetting) -> Result<Response, S3Error> {
-        let (bucket, is_object) = (&self.request.bucket, !self.request.object.is_empty());
-        match is_object {
-            true if !self.client.exists(self.request.key()).await? => {
-                return Err(self.missing_object(bucket).await);
-            }
-            true => {}
-            false => self.require_bucket(bucket).await?,
-        }
-        let mut xml = XmlWriter::new(match setting {
-            FixedSetting::Location => "LocationConstraint",
-            FixedSetting::Versioning => "VersioningConfiguration",
-            FixedSetting::Acl => "AccessControlPolicy",
-            FixedSetting::Tagging if is_object => "Tagging",
-            FixedSetting::Tagging => return Err(S3Code::NoSuchTagSet.because("a bucket has no tags")),
-        });
-        if setting == FixedSetting::Tagging {
-            xml.field("TagSet", "");
-        } else if setting == FixedSetting::Acl {
-            let grantee =
-                r#"Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser""#;
-            let grant = |xml: &mut XmlWriter| _ = xml.owner(grantee).field("Permission", "FULL_CONTROL");
-            xml.owner("Owner").element("AccessControlList", |xml| _ = xml.element("Grant", grant));
-        }
-        Ok(xml.into_response())
-    }
+    Ok(xml.into_response())
 }
 
 #[cfg(test)]

@@ -4,15 +4,22 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use bytes::Bytes;
 use kv_client::{Client, User, UserRole};
 
 use super::api::S3Api;
 use super::error::{S3Code, S3Error};
 use super::request::S3Request;
+use super::xml_reader::malformed;
 use crate::gateway::answer_memory::AnswerMemory;
+use crate::gateway::body::RequestBody;
+use crate::gateway::coding::BodyRole;
 use crate::gateway::signature::ChunkSigner;
 
-/// One request whose signature is verified. Each handler module adds its operations.
+/// Maximum length of an XML body.
+const DOCUMENT_BYTES_MAX: u32 = 8 << 20;
+
+/// One request whose signature is verified. Each handler is a function that gets it.
 pub(super) struct S3Call {
     pub api: Arc<S3Api>,
     pub client: Client,
@@ -44,6 +51,29 @@ impl S3Call {
             ))),
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn prepare_body(&mut self, body: &mut RequestBody, role: BodyRole) -> Result<(), S3Error> {
+        Ok(body.decode_as_s3(&self.request.headers, self.signer.take(), role)?)
+    }
+
+    /// Returns a whole XML body. Only a user who may write anything gets the memory.
+    pub(super) async fn read_document(
+        &mut self,
+        body: &mut RequestBody,
+        role: BodyRole,
+    ) -> Result<Bytes, S3Error> {
+        if self.user.as_ref().is_some_and(|user| user.role < UserRole::Write) {
+            self.check_may_write(&self.request.key())?;
+        }
+        self.prepare_body(body, role)?;
+        let too_long = || malformed(format!("it may have at most {DOCUMENT_BYTES_MAX} bytes"));
+        if body.length.is_some_and(|bytes| bytes > DOCUMENT_BYTES_MAX.into()) {
+            return Err(too_long());
+        }
+        Some(body.read(DOCUMENT_BYTES_MAX + 1).await?)
+            .filter(|all| all.len() <= DOCUMENT_BYTES_MAX as usize)
+            .ok_or_else(too_long)
     }
 }
 

@@ -13,12 +13,14 @@ use futures::{StreamExt as _, stream};
 use kv_client::{Attributes, Download, Ttl};
 use tokio::time::timeout;
 
+use super::buckets::missing_object;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, WriteConditions};
 use super::error::{S3Code, S3Error, outcome};
 use super::metadata::{ObjectInfo, attributes_of, check_attributes, write_part_checksum};
+use super::multipart::{asked_algorithm, named_upload, required_part_number, store_part};
 use super::request::{COPY_SOURCE, check_version, decode_text};
-use super::write::check_length;
+use super::write::{admit_write, check_length, store_object};
 use super::xml_writer::{DECLARATION, XmlWriter, response_with};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
@@ -77,148 +79,139 @@ fn of_source(error: S3Error) -> S3Error {
     error
 }
 
-impl S3Call {
-    async fn open_source(&self) -> Result<CopySource, S3Error> {
-        let invalid = || {
-            S3Code::InvalidArgument.because(format!("{COPY_SOURCE} must be BUCKET/KEY, encoded as in a URL"))
-        };
-        let text = self.request.header(COPY_SOURCE).unwrap_or_default();
-        let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
-        check_version(query.map(|query| query.strip_prefix("versionId=").ok_or_else(invalid)).transpose()?)?;
-        let path = decode_text(path).map_err(|_| invalid())?;
-        let path = path.strip_prefix('/').unwrap_or(&path);
-        let named = path.split_once('/').filter(|(bucket, object)| !bucket.is_empty() && !object.is_empty());
-        let ((bucket, _), key) = (named.ok_or_else(invalid)?, Bytes::from(path.to_owned()));
-        let Some(download) = FirstRead::Undecided.open(&self.client, key.clone()).await? else {
-            return Err(self.missing_object(bucket).await);
-        };
-        let object = ObjectInfo::new(download.stored_info());
-        if !ReadConditions::of_copy(&self.request.headers)?.is_wanted(&object)? {
-            return Err(S3Code::PreconditionFailed
-                .because("the source has not changed, and a condition demands that"));
-        }
-        Ok(CopySource { key, object, download })
-    }
-
-    /// Returns a range of the source as if a client sent it.
-    async fn body_from(&self, download: Download, range: Range<u64>) -> Result<RequestBody, S3Error> {
-        let (length, headers) = (range.end - range.start, HeaderMap::new());
-        let content = as_body(download.read(range, &self.api.resources.downloads).await?);
-        let mut body = RequestBody::new(&headers, content, self.api.resources.bodies.clone());
-        body.decode_as_s3(&headers, None, BodyRole::Object)?;
-        body.length = Some(length);
-        Ok(body)
-    }
-
-    pub(super) async fn copy_object(self, timer: &mut Option<Call>) -> Result<Response, S3Error> {
-        let replaced = match self.request.header("x-amz-metadata-directive") {
-            None | Some("COPY") => None,
-            Some("REPLACE") => Some(attributes_of(&self.request.headers)?),
-            Some(_) => {
-                return Err(
-                    S3Code::InvalidArgument.because("x-amz-metadata-directive must be COPY or REPLACE")
-                );
-            }
-        };
-        self.admit_write().await?;
-        let (source, request_id) = (self.open_source().await?, self.id.clone());
-        let changes_something = replaced.is_some()
-            || ["x-amz-storage-class", "x-amz-checksum-algorithm"]
-                .iter()
-                .any(|name| self.request.header(*name).is_some());
-        if source.key == self.request.key() && !changes_something {
-            let why =
-                "a copy of an object to itself must change something: send x-amz-metadata-directive: REPLACE";
-            return Err(S3Code::InvalidRequest.because(why));
-        }
-        let attributes =
-            replaced.unwrap_or_else(|| source.object.attributes.clone().with_digests(Bytes::new()));
-        check_attributes(&attributes)?;
-        let copying = async move { self.copy(source, attributes).await.map_err(of_source) };
-        answer_in_time(copying, request_id, timer).await
-    }
-
-    async fn copy(&self, source: CopySource, attributes: Attributes) -> Result<XmlWriter, S3Error> {
-        let (mut xml, algorithm) = (XmlWriter::new("CopyObjectResult"), self.asked_algorithm()?);
-        let CopySource { key, object, download } = source;
-        let mut conditions = WriteConditions::of(&self.request)?;
-        if key == self.request.key() {
-            conditions.source = Some(object.revision);
-            conditions.check(Some(&object))?;
-            if algorithm.is_none()
-                && let Some(etag) = self.replace_attributes(&object, &attributes).await?
-            {
-                xml.field("ETag", etag).time("LastModified", self.api.now());
-                object.digests.iter().for_each(|digests| digests.write_checksum(&mut xml));
-                return Ok(xml);
-            }
-        }
-        check_length(object.bytes)?;
-        let mut body = self.body_from(download, 0..object.bytes).await?;
-        let of_source =
-            object.digests.and_then(|digests| digests.checksum).map(|checksum| checksum.algorithm);
-        algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
-        let (digests, _) = self.store_object(&mut body, &attributes, &conditions).await?;
-        digests.write_checksum(
-            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.api.now()),
+async fn open_source(call: &S3Call) -> Result<CopySource, S3Error> {
+    let invalid =
+        || S3Code::InvalidArgument.because(format!("{COPY_SOURCE} must be BUCKET/KEY, encoded as in a URL"));
+    let text = call.request.header(COPY_SOURCE).unwrap_or_default();
+    let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
+    check_version(query.map(|query| query.strip_prefix("versionId=").ok_or_else(invalid)).transpose()?)?;
+    let path = decode_text(path).map_err(|_| invalid())?;
+    let path = path.strip_prefix('/').unwrap_or(&path);
+    let named = path.split_once('/').filter(|(bucket, object)| !bucket.is_empty() && !object.is_empty());
+    let ((bucket, _), key) = (named.ok_or_else(invalid)?, Bytes::from(path.to_owned()));
+    let Some(download) = FirstRead::Undecided.open(&call.client, key.clone()).await? else {
+        return Err(missing_object(call, bucket).await);
+    };
+    let object = ObjectInfo::new(download.stored_info());
+    if !ReadConditions::of_copy(&call.request.headers)?.is_wanted(&object)? {
+        return Err(
+            S3Code::PreconditionFailed.because("the source has not changed, and a condition demands that")
         );
-        Ok(xml)
     }
+    Ok(CopySource { key, object, download })
+}
 
-    /// Gives the request's object other attributes without a copy, and returns its ETag. Returns `None` if it is not
-    /// stored in parts, or has changed.
-    async fn replace_attributes(
-        &self,
-        object: &ObjectInfo,
-        attributes: &Attributes,
-    ) -> Result<Option<String>, S3Error> {
-        let encoded = object
-            .digests
-            .as_ref()
-            .map_or_else(|| attributes.encode(), |digests| digests.encode_with(attributes));
-        let key = self.request.key();
-        let Some(revision) =
-            self.client.touch_parts(&key, object.revision, Ttl::Never, Some(encoded)).await?
-        else {
-            return Ok(None);
-        };
-        if object.digests.is_some() {
-            return Ok(Some(object.quoted_etag()));
+/// Returns a range of the source as if a client sent it.
+async fn body_from(call: &S3Call, download: Download, range: Range<u64>) -> Result<RequestBody, S3Error> {
+    let (length, headers) = (range.end - range.start, HeaderMap::new());
+    let content = as_body(download.read(range, &call.api.resources.downloads).await?);
+    let mut body = RequestBody::new(&headers, content, call.api.resources.bodies.clone());
+    body.decode_as_s3(&headers, None, BodyRole::Object)?;
+    body.length = Some(length);
+    Ok(body)
+}
+
+pub(super) async fn copy_object(call: S3Call, timer: &mut Option<Call>) -> Result<Response, S3Error> {
+    let replaced = match call.request.header("x-amz-metadata-directive") {
+        None | Some("COPY") => None,
+        Some("REPLACE") => Some(attributes_of(&call.request.headers)?),
+        Some(_) => {
+            return Err(S3Code::InvalidArgument.because("x-amz-metadata-directive must be COPY or REPLACE"));
         }
-        // The ETag of a native value depends on the time that the leader has recorded.
-        let touched =
-            self.client.stored_info(key).await.ok().flatten().filter(|stored| stored.revision == revision);
-        let why = "the metadata were replaced, but the object has changed again, or cannot be read";
-        Ok(Some(ObjectInfo::new(&touched.ok_or_else(|| S3Code::InternalError.because(why))?).quoted_etag()))
+    };
+    admit_write(&call).await?;
+    let (source, request_id) = (open_source(&call).await?, call.id.clone());
+    let changes_something = replaced.is_some()
+        || ["x-amz-storage-class", "x-amz-checksum-algorithm"]
+            .iter()
+            .any(|name| call.request.header(*name).is_some());
+    if source.key == call.request.key() && !changes_something {
+        let why =
+            "a copy of an object to itself must change something: send x-amz-metadata-directive: REPLACE";
+        return Err(S3Code::InvalidRequest.because(why));
     }
+    let attributes = replaced.unwrap_or_else(|| source.object.attributes.clone().with_digests(Bytes::new()));
+    check_attributes(&attributes)?;
+    let copying = async move { copy(&call, source, attributes).await.map_err(of_source) };
+    answer_in_time(copying, request_id, timer).await
+}
 
-    pub(super) async fn upload_part_copy(self, timer: &mut Option<Call>) -> Result<Response, S3Error> {
-        let (upload, part) = (self.upload()?, self.required_part_number()?);
-        let CopySource { object, download, .. } = self.open_source().await?;
-        let range = match self.request.header("x-amz-copy-source-range").map(AskedRange::parse) {
-            None => 0..object.bytes,
-            Some(Some(AskedRange::Between(first, last))) if last < object.bytes => first..last + 1,
-            Some(Some(AskedRange::Between(_, last))) if last < u64::MAX => {
-                return Err(S3Error::outside_of(object.bytes));
-            }
-            Some(_) => {
-                return Err(
-                    S3Code::InvalidArgument.because("x-amz-copy-source-range must be bytes=FIRST-LAST")
-                );
-            }
-        };
-        check_length(range.end - range.start)?;
-        let request_id = self.id.clone();
-        let copying = async move {
-            let mut body = self.body_from(download, range).await?;
-            let digests = self.store_part(&upload, part, &mut body).await.map_err(of_source)?;
-            let mut xml = XmlWriter::new("CopyPartResult");
-            xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", self.api.now());
-            write_part_checksum(&mut xml, digests.checksum.as_ref());
-            Ok(xml)
-        };
-        answer_in_time(copying, request_id, timer).await
+async fn copy(call: &S3Call, source: CopySource, attributes: Attributes) -> Result<XmlWriter, S3Error> {
+    let (mut xml, algorithm) = (XmlWriter::new("CopyObjectResult"), asked_algorithm(call)?);
+    let CopySource { key, object, download } = source;
+    let mut conditions = WriteConditions::of(&call.request)?;
+    if key == call.request.key() {
+        conditions.source = Some(object.revision);
+        conditions.check(Some(&object))?;
+        if algorithm.is_none()
+            && let Some(etag) = replace_attributes(call, &object, &attributes).await?
+        {
+            xml.field("ETag", etag).time("LastModified", call.api.now());
+            object.digests.iter().for_each(|digests| digests.write_checksum(&mut xml));
+            return Ok(xml);
+        }
     }
+    check_length(object.bytes)?;
+    let mut body = body_from(call, download, 0..object.bytes).await?;
+    let of_source = object.digests.and_then(|digests| digests.checksum).map(|checksum| checksum.algorithm);
+    algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
+    let (digests, _) = store_object(call, &mut body, &attributes, &conditions).await?;
+    digests.write_checksum(
+        xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", call.api.now()),
+    );
+    Ok(xml)
+}
+
+/// Gives the request's object other attributes without a copy, and returns its ETag. Returns `None` if it is not
+/// stored in parts, or has changed.
+async fn replace_attributes(
+    call: &S3Call,
+    object: &ObjectInfo,
+    attributes: &Attributes,
+) -> Result<Option<String>, S3Error> {
+    let encoded = object
+        .digests
+        .as_ref()
+        .map_or_else(|| attributes.encode(), |digests| digests.encode_with(attributes));
+    let key = call.request.key();
+    let Some(revision) = call.client.touch_parts(&key, object.revision, Ttl::Never, Some(encoded)).await?
+    else {
+        return Ok(None);
+    };
+    if object.digests.is_some() {
+        return Ok(Some(object.quoted_etag()));
+    }
+    // The ETag of a native value depends on the time that the leader has recorded.
+    let touched =
+        call.client.stored_info(key).await.ok().flatten().filter(|stored| stored.revision == revision);
+    let why = "the metadata were replaced, but the object has changed again, or cannot be read";
+    Ok(Some(ObjectInfo::new(&touched.ok_or_else(|| S3Code::InternalError.because(why))?).quoted_etag()))
+}
+
+pub(super) async fn upload_part_copy(call: S3Call, timer: &mut Option<Call>) -> Result<Response, S3Error> {
+    let (upload, part) = (named_upload(&call)?, required_part_number(&call)?);
+    let CopySource { object, download, .. } = open_source(&call).await?;
+    let range = match call.request.header("x-amz-copy-source-range").map(AskedRange::parse) {
+        None => 0..object.bytes,
+        Some(Some(AskedRange::Between(first, last))) if last < object.bytes => first..last + 1,
+        Some(Some(AskedRange::Between(_, last))) if last < u64::MAX => {
+            return Err(S3Error::outside_of(object.bytes));
+        }
+        Some(_) => {
+            return Err(S3Code::InvalidArgument.because("x-amz-copy-source-range must be bytes=FIRST-LAST"));
+        }
+    };
+    check_length(range.end - range.start)?;
+    let request_id = call.id.clone();
+    let copying = async move {
+        let mut body = body_from(&call, download, range).await?;
+        let digests = store_part(&call, &upload, part, &mut body).await.map_err(of_source)?;
+        let mut xml = XmlWriter::new("CopyPartResult");
+        xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", call.api.now());
+        write_part_checksum(&mut xml, digests.checksum.as_ref());
+        Ok(xml)
+    };
+    answer_in_time(copying, request_id, timer).await
 }
 
 #[cfg(test)]

@@ -8,10 +8,12 @@ use axum::response::Response;
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 
+use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::conditions::WriteConditions;
 use super::error::{S3Code, S3Error};
 use super::request::{check_version, parse_number};
+use super::write::delete_if;
 use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
 use super::xml_writer::{XmlWriter, escaped_bytes_max};
 use crate::gateway::body::RequestBody;
@@ -53,158 +55,159 @@ struct DeleteDocument {
     bytes: usize,
 }
 
-impl S3Call {
-    /// If a key is denied, the answer has this error as an extension, for the audit log.
-    pub(super) async fn delete_objects(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
-        self.require_bucket(&self.request.bucket).await?;
-        let text = self.read_document(body, BodyRole::Document).await?;
-        let DeleteDocument { objects, is_quiet, bytes } = self.parse_deletes(&text)?;
-        drop(text);
-        let mut refusals = objects.iter().filter_map(|object| object.conditions.as_ref().err());
-        let denial = refusals.find(|error| error.is(S3Code::AccessDenied)).cloned();
-        let mut objects = self.delete_in_groups(objects, bytes).await?;
-        objects.retain(|object| !is_quiet || object.conditions.is_err());
-        let mut response = self.report_deletes(objects).await?;
-        if let Some(denial) = denial {
-            response.extensions_mut().insert(denial);
+/// If a key is denied, the answer has this error as an extension, for the audit log.
+pub(super) async fn delete_objects(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
+    require_bucket(call, &call.request.bucket).await?;
+    let text = call.read_document(body, BodyRole::Document).await?;
+    let DeleteDocument { objects, is_quiet, bytes } = parse_deletes(call, &text)?;
+    drop(text);
+    let mut refusals = objects.iter().filter_map(|object| object.conditions.as_ref().err());
+    let denial = refusals.find(|error| error.is(S3Code::AccessDenied)).cloned();
+    let mut objects = delete_in_groups(call, objects, bytes).await?;
+    objects.retain(|object| !is_quiet || object.conditions.is_err());
+    let mut response = report_deletes(call, objects).await?;
+    if let Some(denial) = denial {
+        response.extensions_mut().insert(denial);
+    }
+    Ok(response)
+}
+
+fn parse_deletes(call: &S3Call, text: &[u8]) -> Result<DeleteDocument, S3Error> {
+    let mut document = DeleteDocument { bytes: text.len(), ..DeleteDocument::default() };
+    let mut answer_bytes = 0;
+    read_records(text, "Delete", |record| {
+        match &*record.name {
+            "Quiet" => document.is_quiet = record.text.trim() == "true",
+            "Object" if document.objects.len() < DELETES_MAX => {
+                let object = object_to_delete(call, document.objects.len(), record)?;
+                answer_bytes += object.answer_bytes();
+                document.objects.push(object);
+            }
+            "Object" => return Err(malformed(format!("it may name at most {DELETES_MAX} objects"))),
+            other => return Err(unknown_element(other)),
         }
-        Ok(response)
-    }
+        if answer_bytes > ANSWER_BYTES_MAX {
+            return Err(S3Code::KeyTooLongError.because(format!(
+                "with these keys, the answer could have more than {ANSWER_BYTES_MAX} bytes: send fewer in one request"
+            )));
+        }
+        Ok(())
+    })?;
+    if document.objects.is_empty() { Err(malformed("it names no object")) } else { Ok(document) }
+}
 
-    fn parse_deletes(&self, text: &[u8]) -> Result<DeleteDocument, S3Error> {
-        let mut document = DeleteDocument { bytes: text.len(), ..DeleteDocument::default() };
-        let mut answer_bytes = 0;
-        read_records(text, "Delete", |record| {
-            match &*record.name {
-                "Quiet" => document.is_quiet = record.text.trim() == "true",
-                "Object" if document.objects.len() < DELETES_MAX => {
-                    let object = self.object_to_delete(document.objects.len(), record)?;
-                    answer_bytes += object.answer_bytes();
-                    document.objects.push(object);
-                }
-                "Object" => return Err(malformed(format!("it may name at most {DELETES_MAX} objects"))),
-                other => return Err(unknown_element(other)),
-            }
-            if answer_bytes > ANSWER_BYTES_MAX {
-                return Err(S3Code::KeyTooLongError.because(format!(
-                    "with these keys, the answer could have more than {ANSWER_BYTES_MAX} bytes: send fewer in one request"
-                )));
-            }
-            Ok(())
-        })?;
-        if document.objects.is_empty() { Err(malformed("it names no object")) } else { Ok(document) }
-    }
+fn object_to_delete(call: &S3Call, place: usize, mut record: XmlRecord) -> Result<ObjectToDelete, S3Error> {
+    // The empty key would be the marker of the bucket.
+    let name = record
+        .take("Key")
+        .filter(|name| !name.is_empty())
+        .ok_or_else(|| malformed("an object has no key"))?;
+    let conditions = WriteConditions {
+        matches: record.take("ETag"),
+        bytes: record.take("Size").map(|text| parse_number("Size", &text)).transpose()?,
+        modified: record.take("LastModifiedTime").map(|text| WriteConditions::time(&text)).transpose()?,
+        ..WriteConditions::default()
+    };
+    let version = record.take("VersionId").filter(|version| !version.is_empty());
+    record.check_is_used()?;
+    let allowed =
+        check_version(version.as_deref()).and_then(|()| call.check_may_write(&call.request.key_of(&name)));
+    Ok(ObjectToDelete { place, name, conditions: allowed.map(|()| conditions) })
+}
 
-    fn object_to_delete(&self, place: usize, mut record: XmlRecord) -> Result<ObjectToDelete, S3Error> {
-        // The empty key would be the marker of the bucket.
-        let name = record
-            .take("Key")
-            .filter(|name| !name.is_empty())
-            .ok_or_else(|| malformed("an object has no key"))?;
-        let conditions = WriteConditions {
-            matches: record.take("ETag"),
-            bytes: record.take("Size").map(|text| parse_number("Size", &text)).transpose()?,
-            modified: record.take("LastModifiedTime").map(|text| WriteConditions::time(&text)).transpose()?,
-            ..WriteConditions::default()
+/// Returns the objects in their order, each with its result.
+async fn delete_in_groups(
+    call: &S3Call,
+    objects: Vec<ObjectToDelete>,
+    body_bytes: usize,
+) -> Result<Vec<ObjectToDelete>, S3Error> {
+    let (allowed, mut ended): (Vec<_>, Vec<_>) =
+        objects.into_iter().partition(|object| object.conditions.is_ok());
+    let mut shares = BTreeMap::<_, Vec<_>>::new();
+    for object in allowed {
+        let group = call.api.resources.groups.group_of(&call.request.key_of(&object.name));
+        shares.entry(group).or_default().push(object);
+    }
+    let is_divided = shares.len() > 1;
+    let deleting = shares.into_values().map(|share| delete_share(call, share, body_bytes, is_divided));
+    for share in join_all(deleting).await {
+        ended.extend(share?);
+    }
+    ended.sort_by_key(|object| object.place);
+    Ok(ended)
+}
+
+/// Deletes the objects of one group: those without a condition in one write, and each other one in a write of its own.
+/// If `is_divided`, an error of the common write goes to its objects, and does not fail the request.
+async fn delete_share(
+    call: &S3Call,
+    share: Vec<ObjectToDelete>,
+    body_bytes: usize,
+    is_divided: bool,
+) -> Result<Vec<ObjectToDelete>, S3Error> {
+    let any_key = share.first().map(|object| call.request.key_of(&object.name)).unwrap_or_default();
+    let (mut plain, conditional): (Vec<_>, Vec<_>) =
+        share.into_iter().partition(|object| object.conditions.as_ref().is_ok_and(WriteConditions::is_empty));
+    let keys: Vec<_> = plain.iter().map(|object| call.request.key_of(&object.name)).collect();
+    let common_write = async {
+        call.api.resources.groups.with_body(&call.client, &any_key, body_bytes).await?;
+        if !keys.is_empty() {
+            call.client.delete_keys(stream::iter(keys).map(Ok)).await?;
+        }
+        Ok::<_, S3Error>(())
+    };
+    // Once the group has not answered, no further delete waits for it.
+    let outage = &OnceLock::new();
+    if let Err(error) = common_write.await {
+        if !is_divided {
+            return Err(error);
+        }
+        for object in &mut plain {
+            object.conditions = Err(error.clone());
+        }
+        if error.status().is_server_error() {
+            outage.get_or_init(|| error);
+        }
+    }
+    let deletes = stream::iter(conditional).map(|object| delete_conditional(call, object, outage));
+    plain.extend(deletes.buffered(DELETES_AT_ONCE).collect::<Vec<_>>().await);
+    Ok(plain)
+}
+
+async fn delete_conditional(
+    call: &S3Call,
+    object: ObjectToDelete,
+    outage: &OnceLock<S3Error>,
+) -> ObjectToDelete {
+    let deleted = match (object.conditions, outage.get()) {
+        (Ok(conditions), None) => delete_if(call, call.request.key_of(&object.name), conditions).await,
+        (Ok(_), Some(error)) => Err(error.clone()),
+        (Err(error), _) => Err(error),
+    };
+    if let Err(error) = &deleted
+        && error.status() == StatusCode::SERVICE_UNAVAILABLE
+    {
+        outage.get_or_init(|| error.clone());
+    }
+    ObjectToDelete { conditions: deleted.map(|_| WriteConditions::default()), ..object }
+}
+
+async fn report_deletes(call: &S3Call, objects: Vec<ObjectToDelete>) -> Result<Response, S3Error> {
+    let bytes = TAG_BYTES + objects.iter().map(ObjectToDelete::answer_bytes).sum::<usize>();
+    // Status 503 would say that nothing has happened.
+    call.answer.reserve(bytes).await.map_err(|_| {
+        S3Code::InternalError.because(
+            "objects may have been deleted, but there is no memory for the answer: try again, or raise \
+             `limits.in_flight_bytes_max`",
+        )
+    })?;
+    let mut xml = XmlWriter::new("DeleteResult");
+    xml.reserve(bytes);
+    for ObjectToDelete { name, conditions, .. } in objects {
+        match conditions {
+            Ok(_) => xml.element("Deleted", |xml| _ = xml.field("Key", name)),
+            Err(error) => xml.element("Error", |xml| error.write_fields(xml.field("Key", name))),
         };
-        let version = record.take("VersionId").filter(|version| !version.is_empty());
-        record.check_is_used()?;
-        let allowed = check_version(version.as_deref())
-            .and_then(|()| self.check_may_write(&self.request.key_of(&name)));
-        Ok(ObjectToDelete { place, name, conditions: allowed.map(|()| conditions) })
     }
-
-    /// Returns the objects in their order, each with its result.
-    async fn delete_in_groups(
-        &self,
-        objects: Vec<ObjectToDelete>,
-        body_bytes: usize,
-    ) -> Result<Vec<ObjectToDelete>, S3Error> {
-        let (allowed, mut ended): (Vec<_>, Vec<_>) =
-            objects.into_iter().partition(|object| object.conditions.is_ok());
-        let mut shares = BTreeMap::<_, Vec<_>>::new();
-        for object in allowed {
-            let group = self.api.resources.groups.group_of(&self.request.key_of(&object.name));
-            shares.entry(group).or_default().push(object);
-        }
-        let is_divided = shares.len() > 1;
-        let deleting = shares.into_values().map(|share| self.delete_share(share, body_bytes, is_divided));
-        for share in join_all(deleting).await {
-            ended.extend(share?);
-        }
-        ended.sort_by_key(|object| object.place);
-        Ok(ended)
-    }
-
-    /// Deletes the objects of one group: those without a condition in one write, and each other one in a write of its own.
-    /// If `is_divided`, an error of the common write goes to its objects, and does not fail the request.
-    async fn delete_share(
-        &self,
-        share: Vec<ObjectToDelete>,
-        body_bytes: usize,
-        is_divided: bool,
-    ) -> Result<Vec<ObjectToDelete>, S3Error> {
-        let any_key = share.first().map(|object| self.request.key_of(&object.name)).unwrap_or_default();
-        let (mut plain, conditional): (Vec<_>, Vec<_>) = share
-            .into_iter()
-            .partition(|object| object.conditions.as_ref().is_ok_and(WriteConditions::is_empty));
-        let keys: Vec<_> = plain.iter().map(|object| self.request.key_of(&object.name)).collect();
-        let common_write = async {
-            self.api.resources.groups.with_body(&self.client, &any_key, body_bytes).await?;
-            if !keys.is_empty() {
-                self.client.delete_keys(stream::iter(keys).map(Ok)).await?;
-            }
-            Ok::<_, S3Error>(())
-        };
-        // Once the group has not answered, no further delete waits for it.
-        let outage = &OnceLock::new();
-        if let Err(error) = common_write.await {
-            if !is_divided {
-                return Err(error);
-            }
-            for object in &mut plain {
-                object.conditions = Err(error.clone());
-            }
-            if error.status().is_server_error() {
-                outage.get_or_init(|| error);
-            }
-        }
-        let deletes = stream::iter(conditional).map(|object| self.delete_conditional(object, outage));
-        plain.extend(deletes.buffered(DELETES_AT_ONCE).collect::<Vec<_>>().await);
-        Ok(plain)
-    }
-
-    async fn delete_conditional(&self, object: ObjectToDelete, outage: &OnceLock<S3Error>) -> ObjectToDelete {
-        let deleted = match (object.conditions, outage.get()) {
-            (Ok(conditions), None) => self.delete_if(self.request.key_of(&object.name), conditions).await,
-            (Ok(_), Some(error)) => Err(error.clone()),
-            (Err(error), _) => Err(error),
-        };
-        if let Err(error) = &deleted
-            && error.status() == StatusCode::SERVICE_UNAVAILABLE
-        {
-            outage.get_or_init(|| error.clone());
-        }
-        ObjectToDelete { conditions: deleted.map(|_| WriteConditions::default()), ..object }
-    }
-
-    async fn report_deletes(&self, objects: Vec<ObjectToDelete>) -> Result<Response, S3Error> {
-        let bytes = TAG_BYTES + objects.iter().map(ObjectToDelete::answer_bytes).sum::<usize>();
-        // Status 503 would say that nothing has happened.
-        self.answer.reserve(bytes).await.map_err(|_| {
-            S3Code::InternalError.because(
-                "objects may have been deleted, but there is no memory for the answer: try again, or raise \
-                 `limits.in_flight_bytes_max`",
-            )
-        })?;
-        let mut xml = XmlWriter::new("DeleteResult");
-        xml.reserve(bytes);
-        for ObjectToDelete { name, conditions, .. } in objects {
-            match conditions {
-                Ok(_) => xml.element("Deleted", |xml| _ = xml.field("Key", name)),
-                Err(error) => xml.element("Error", |xml| error.write_fields(xml.field("Key", name))),
-            };
-        }
-        xml.into_long_response(&self.answer)
-    }
+    xml.into_long_response(&call.answer)
 }

@@ -24,9 +24,9 @@ macro_rules! codes {
         pub(super) enum S3Code { $($($code,)+)+ }
 
         impl S3Code {
-            pub(super) fn because(self, why: impl Display) -> S3Error {
+            fn name_and_status(self) -> (&'static str, StatusCode) {
                 match self {
-                    $($(Self::$code => S3Error::new(stringify!($code), StatusCode::$status, why),)+)+
+                    $($(Self::$code => (stringify!($code), StatusCode::$status),)+)+
                 }
             }
         }
@@ -46,6 +46,13 @@ codes! {
     NOT_IMPLEMENTED: NotImplemented;
     SERVICE_UNAVAILABLE: ServiceUnavailable SlowDown;
     INSUFFICIENT_STORAGE: InsufficientStorage;
+}
+
+impl S3Code {
+    pub(super) fn because(self, why: impl Display) -> S3Error {
+        let (name, status) = self.name_and_status();
+        S3Error::new(name, status, why)
+    }
 }
 
 /// Reason why an S3 request has failed.
@@ -92,7 +99,7 @@ impl S3Error {
     }
 
     pub(super) fn is(&self, code: S3Code) -> bool {
-        self.code == code.because("").code
+        self.code == code.name_and_status().0
     }
 
     pub(super) fn status(&self) -> StatusCode {

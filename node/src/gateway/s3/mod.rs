@@ -91,7 +91,9 @@ impl S3Connection {
             Ok::<_, S3Error>(response)
         };
         let answer = answer.await;
-        timer.into_iter().for_each(|timer| timer.end(outcome(&answer)));
+        if let Some(timer) = timer {
+            timer.end(outcome(&answer));
+        }
         if let Some(error) = answer.as_ref().map_or_else(Some, |response| response.extensions().get())
             && error.status() == StatusCode::FORBIDDEN
             && !self.has_logged_refusal.swap(true, Ordering::Relaxed)
@@ -116,25 +118,33 @@ impl S3Connection {
         use S3Operation::*;
         // In boxes, except for the most frequent operation: the future of each request is as large as the largest one.
         match call.request.operation {
-            GetObject => call.get_object().await,
-            GetObjectAttributes => Box::pin(call.answer.build(|| call.get_object_attributes())).await,
-            PutObject => Box::pin(call.put_object(body)).await,
-            CopyObject => Box::pin(call.copy_object(timer)).await,
-            DeleteObject => Box::pin(call.delete_object()).await,
-            DeleteObjects => Box::pin(call.delete_objects(body)).await,
-            ListObjects(form) => Box::pin(call.answer.build(|| call.list_objects(form))).await,
-            ListBuckets => Box::pin(call.answer.build(|| call.list_buckets())).await,
-            CreateBucket => BucketAudit::new(&call, &self.peer).of(Box::pin(call.create_bucket(body))).await,
-            DeleteBucket => BucketAudit::new(&call, &self.peer).of(Box::pin(call.delete_bucket())).await,
-            HeadBucket => Box::pin(call.head_bucket()).await,
-            GetSetting(setting) => Box::pin(call.get_setting(setting)).await,
-            CreateMultipartUpload => Box::pin(call.create_multipart_upload()).await,
-            UploadPart => Box::pin(call.upload_part(body)).await,
-            UploadPartCopy => Box::pin(call.upload_part_copy(timer)).await,
-            CompleteMultipartUpload => Box::pin(call.complete_multipart_upload(body)).await,
-            AbortMultipartUpload => Box::pin(call.abort_multipart_upload()).await,
-            ListParts => Box::pin(call.answer.build(|| call.list_parts())).await,
-            ListMultipartUploads => Box::pin(call.answer.build(|| call.list_multipart_uploads())).await,
+            GetObject => read::get_object(&call).await,
+            GetObjectAttributes => Box::pin(call.answer.build(|| read::get_object_attributes(&call))).await,
+            PutObject => Box::pin(write::put_object(&mut call, body)).await,
+            CopyObject => Box::pin(copy::copy_object(call, timer)).await,
+            DeleteObject => Box::pin(write::delete_object(&call)).await,
+            DeleteObjects => Box::pin(delete_objects::delete_objects(&mut call, body)).await,
+            ListObjects(form) => Box::pin(call.answer.build(|| lists::list_objects(&call, form))).await,
+            ListBuckets => Box::pin(call.answer.build(|| buckets::list_buckets(&call))).await,
+            CreateBucket => {
+                BucketAudit::new(&call, &self.peer)
+                    .of(Box::pin(buckets::create_bucket(&mut call, body)))
+                    .await
+            }
+            DeleteBucket => {
+                BucketAudit::new(&call, &self.peer).of(Box::pin(buckets::delete_bucket(&call))).await
+            }
+            HeadBucket => Box::pin(buckets::head_bucket(&call)).await,
+            GetSetting(setting) => Box::pin(buckets::get_setting(&call, setting)).await,
+            CreateMultipartUpload => Box::pin(multipart::create_multipart_upload(&call)).await,
+            UploadPart => Box::pin(multipart::upload_part(&mut call, body)).await,
+            UploadPartCopy => Box::pin(copy::upload_part_copy(call, timer)).await,
+            CompleteMultipartUpload => Box::pin(multipart::complete_multipart_upload(&mut call, body)).await,
+            AbortMultipartUpload => Box::pin(multipart::abort_multipart_upload(&call)).await,
+            ListParts => Box::pin(call.answer.build(|| multipart::list_parts(&call))).await,
+            ListMultipartUploads => {
+                Box::pin(call.answer.build(|| lists::list_multipart_uploads(&call))).await
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ use kv_api::uploads::{PARTS_MAX, UploadName, UploadTicket};
 use kv_client::{Attributes, Batch, Multipart, Revision};
 use md5::{Digest as _, Md5};
 
+use super::buckets::require_bucket;
 use super::call::{S3Call, empty_response};
 use super::conditions::WriteConditions;
 use super::error::{S3Code, S3Error, no_such_upload};
@@ -17,7 +18,7 @@ use super::metadata::{
     write_part_checksum,
 };
 use super::request::{LISTED_MAX, parse_number, url_encoded};
-use super::write::{check_length, digests_of};
+use super::write::{admit_write, check_length, digests_of};
 use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
 use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
@@ -151,260 +152,247 @@ fn choose(
     Ok(parts)
 }
 
-impl S3Call {
-    pub(super) fn upload(&self) -> Result<Multipart, S3Error> {
-        let id = self.request.parameter("uploadId").unwrap_or_default();
-        let both = u128::from_str_radix(id, 16).map_err(|_| no_such_upload())?;
-        let (number, token) = (multipart_number(both as u32), (both >> 32) as u64);
-        if upload_id(number, token) != id {
-            return Err(no_such_upload());
+pub(super) fn named_upload(call: &S3Call) -> Result<Multipart, S3Error> {
+    let id = call.request.parameter("uploadId").unwrap_or_default();
+    let both = u128::from_str_radix(id, 16).map_err(|_| no_such_upload())?;
+    let (number, token) = (multipart_number(both as u32), (both >> 32) as u64);
+    if upload_id(number, token) != id {
+        return Err(no_such_upload());
+    }
+    let key = call.request.key();
+    call.check_may_write(&key)?;
+    Ok(Multipart::new(&call.client, UploadTicket { name: UploadName { key, number }, token }))
+}
+
+pub(super) fn part_number(call: &S3Call) -> Result<Option<u16>, S3Error> {
+    call.request.number("partNumber")?.map(valid_part).transpose()
+}
+
+pub(super) fn required_part_number(call: &S3Call) -> Result<u16, S3Error> {
+    part_number(call)?.ok_or_else(|| S3Code::InvalidArgument.because("a part needs a partNumber"))
+}
+
+/// Returns the algorithm of the checksum that the node is asked to compute.
+pub(super) fn asked_algorithm(call: &S3Call) -> Result<Option<ChecksumAlgorithm>, S3Error> {
+    let known = |name| {
+        ChecksumAlgorithm::parse(name).ok_or_else(|| S3Error::not_implemented("this checksum algorithm"))
+    };
+    call.request.header(CHECKSUM_ALGORITHM).map(known).transpose()
+}
+
+pub(super) async fn create_multipart_upload(call: &S3Call) -> Result<Response, S3Error> {
+    let (request, attributes) = (&call.request, attributes_of(&call.request.headers)?);
+    let plan = match (asked_algorithm(call)?, request.header(CHECKSUM_TYPE)) {
+        (None, Some(_)) => {
+            return Err(S3Code::InvalidRequest.because(format!("{CHECKSUM_TYPE} needs {CHECKSUM_ALGORITHM}")));
         }
-        let key = self.request.key();
-        self.check_may_write(&key)?;
-        Ok(Multipart::new(&self.client, UploadTicket { name: UploadName { key, number }, token }))
+        (algorithm, kind) => algorithm.map(|algorithm| ChecksumPlan::new(algorithm, kind)).transpose()?,
+    };
+    admit_write(call).await?;
+    let record = plan.map_or_else(|| attributes.encode(), |plan| plan.encode_with(&attributes));
+    let upload = Multipart::begin(&call.client, request.key(), record).await?;
+    let mut xml = XmlWriter::new("InitiateMultipartUploadResult");
+    xml.field("Bucket", &request.bucket).field("Key", &request.object);
+    xml.field("UploadId", upload_id(upload.ticket().name.number, upload.ticket().token));
+    let mut response = xml.into_response();
+    if let Some(plan) = plan {
+        set(&mut response, HeaderName::from_static(CHECKSUM_ALGORITHM), plan.algorithm.name());
+        set(&mut response, HeaderName::from_static(CHECKSUM_TYPE), plan.kind());
     }
+    Ok(response)
+}
 
-    pub(super) fn part_number(&self) -> Result<Option<u16>, S3Error> {
-        self.request.number("partNumber")?.map(valid_part).transpose()
-    }
+pub(super) async fn upload_part(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
+    call.prepare_body(body, BodyRole::Object)?;
+    let (upload, part, mut response) =
+        (named_upload(call)?, required_part_number(call)?, Response::default());
+    store_part(call, &upload, part, body).await?.set_headers(&mut response);
+    response.headers_mut().remove(CHECKSUM_TYPE);
+    Ok(response)
+}
 
-    pub(super) fn required_part_number(&self) -> Result<u16, S3Error> {
-        self.part_number()?.ok_or_else(|| S3Code::InvalidArgument.because("a part needs a partNumber"))
-    }
-
-    /// Returns the algorithm of the checksum that the node is asked to compute.
-    pub(super) fn asked_algorithm(&self) -> Result<Option<ChecksumAlgorithm>, S3Error> {
-        let known = |name| {
-            ChecksumAlgorithm::parse(name).ok_or_else(|| S3Error::not_implemented("this checksum algorithm"))
-        };
-        self.request.header(CHECKSUM_ALGORITHM).map(known).transpose()
-    }
-
-    pub(super) async fn create_multipart_upload(&self) -> Result<Response, S3Error> {
-        let (request, attributes) = (&self.request, attributes_of(&self.request.headers)?);
-        let plan = match (self.asked_algorithm()?, request.header(CHECKSUM_TYPE)) {
-            (None, Some(_)) => {
-                return Err(
-                    S3Code::InvalidRequest.because(format!("{CHECKSUM_TYPE} needs {CHECKSUM_ALGORITHM}"))
-                );
-            }
-            (algorithm, kind) => algorithm.map(|algorithm| ChecksumPlan::new(algorithm, kind)).transpose()?,
-        };
-        self.admit_write().await?;
-        let record = plan.map_or_else(|| attributes.encode(), |plan| plan.encode_with(&attributes));
-        let upload = Multipart::begin(&self.client, request.key(), record).await?;
-        let mut xml = XmlWriter::new("InitiateMultipartUploadResult");
-        xml.field("Bucket", &request.bucket).field("Key", &request.object);
-        xml.field("UploadId", upload_id(upload.ticket().name.number, upload.ticket().token));
-        let mut response = xml.into_response();
-        if let Some(plan) = plan {
-            set(&mut response, HeaderName::from_static(CHECKSUM_ALGORITHM), plan.algorithm.name());
-            set(&mut response, HeaderName::from_static(CHECKSUM_TYPE), plan.kind());
-        }
-        Ok(response)
-    }
-
-    pub(super) async fn upload_part(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
-        self.prepare_body(body, BodyRole::Object)?;
-        let (upload, part, mut response) =
-            (self.upload()?, self.required_part_number()?, Response::default());
-        self.store_part(&upload, part, body).await?.set_headers(&mut response);
-        response.headers_mut().remove(CHECKSUM_TYPE);
-        Ok(response)
-    }
-
-    /// Makes a body a part. After an error, the part is what it was before.
-    pub(super) async fn store_part(
-        &self,
-        upload: &Multipart,
-        part: u16,
-        body: &mut RequestBody,
-    ) -> Result<ContentDigests, S3Error> {
-        let length = body
-            .length
-            .ok_or_else(|| S3Code::MissingContentLength.because("a part needs a Content-Length"))?;
-        check_length(length)?;
-        let (attempt, record) = upload.claim(part).await?;
-        match (ChecksumPlan::of_record(&record).1, body.checksum_algorithm()) {
-            (Some(plan), None) => body.compute(plan.algorithm),
-            (Some(plan), Some(sent)) if sent != plan.algorithm => {
-                let why = format!(
-                    "the upload was created with the checksum {}, not {}",
-                    plan.algorithm.name(),
-                    sent.name()
-                );
-                return Err(S3Code::InvalidRequest.because(why));
-            }
-            _ => {}
-        }
-        self.api.resources.writer.store_part(&attempt, body, length).await?;
-        let digests = digests_of(body)?;
-        attempt.complete(digests.encode_with(&Attributes::new())).await?;
-        Ok(digests)
-    }
-
-    pub(super) async fn complete_multipart_upload(
-        &mut self,
-        body: &mut RequestBody,
-    ) -> Result<Response, S3Error> {
-        let upload = self.upload()?;
-        self.require_bucket(&self.request.bucket).await?;
-        self.api.resources.groups.before_body(&self.client, &self.request.key(), body.length).await?;
-        let named = named_parts(&self.read_document(body, BodyRole::Completion).await?)?;
-        let digests = match self.join(&upload, &named).await {
-            Err(error) if error.is(S3Code::NoSuchUpload) || error.is(S3Code::PreconditionFailed) => {
-                // Another attempt may have succeeded, and so have ended the upload or broken the condition.
-                let completed = self.completed(&upload).await?;
-                completed.filter(|digests| digests.md5 == md5_of_parts(&named)).ok_or(error)?
-            }
-            joined => joined?,
-        };
-        if let Err(error) = upload.end().await {
-            tracing::warn!(%error, "unused parts remain until they expire");
-        }
-        let (request, mut xml) = (&self.request, XmlWriter::new("CompleteMultipartUploadResult"));
-        xml.field("Location", format!("/{}/{}", url_encoded(&request.bucket), url_encoded(&request.object)));
-        xml.field("Bucket", &request.bucket).field("Key", &request.object);
-        digests.write_checksum(xml.field("ETag", format!("\"{}\"", digests.etag())));
-        Ok(xml.into_response())
-    }
-
-    /// Returns the digests of the request's object, if this upload has made it.
-    async fn completed(&self, upload: &Multipart) -> Result<Option<ContentDigests>, S3Error> {
-        let object = self.client.stored_info(self.request.key()).await?;
-        let (digests, token) = (object.and_then(|it| ObjectInfo::new(&it).digests), upload.ticket().token);
-        Ok(digests.filter(|digests| digests.parts.as_ref().is_some_and(|parts| parts.token() == token)))
-    }
-
-    async fn join(&self, upload: &Multipart, named: &[NamedPart]) -> Result<ContentDigests, S3Error> {
-        let conditions = WriteConditions::of(&self.request)?;
-        let (mut received, mut next, mut record) = (BTreeMap::new(), Some(1), bytes::Bytes::new());
-        while let Some(first) = next {
-            let page = upload.receipts(first..=PART_NUMBER_MAX).await?;
-            // Only the named ones, so that the memory of the body covers them, too.
-            let parts = page
-                .parts
-                .into_iter()
-                .filter(|found| named.binary_search_by_key(&found.part, |named| named.number).is_ok())
-                .filter_map(|found| Some((found.part, ReceivedPart::new(found.receipt?)?)));
-            received.extend(parts);
-            (next, record) = (page.next, page.attributes);
-        }
-        let (parts, (attributes, plan)) = (choose(named, received)?, ChecksumPlan::of_record(&record));
-        let bytes: u64 = parts.iter().map(|part| part.receipt.bytes).sum();
-        if self.request.number("x-amz-mp-object-size")?.is_some_and(|expected| expected != bytes) {
-            return Err(S3Code::InvalidRequest
-                .because(format!("the parts have {bytes} bytes, not x-amz-mp-object-size")));
-        }
-        let (plan, checksum) = self.checksum_of(&parts, plan)?.unzip();
-        let of_parts = parts.iter().map(|part| {
-            (part.receipt.bytes, plan.and_then(|plan| part.digest(plan.algorithm)).unwrap_or_default())
-        });
-        let table =
-            PartTable::new(upload.ticket().token, plan.is_some_and(|plan| plan.is_composite), of_parts);
-        let digests = ContentDigests { md5: md5_of_parts(named), checksum, parts: Some(table) };
-        let join = upload.join(Batch::new(), parts.iter().map(|part| part.receipt.pieces).collect());
-        conditions
-            .commit(&self.client, &self.request.key(), join.described(digests.encode_with(&attributes)))
-            .await?;
-        Ok(digests)
-    }
-
-    /// Returns the checksum of the object, if its creation or its completion asks for one. Verifies that of the completion.
-    fn checksum_of(
-        &self,
-        parts: &[ReceivedPart],
-        plan: Option<ChecksumPlan>,
-    ) -> Result<Option<(ChecksumPlan, Checksum)>, S3Error> {
-        let invalid = |why: &str| S3Code::InvalidRequest.because(why);
-        let mut sent = ChecksumAlgorithm::ALL
-            .iter()
-            .filter_map(|algorithm| Some((*algorithm, self.request.header(algorithm.header())?)));
-        let (expected, kind) = (sent.next(), self.request.header(CHECKSUM_TYPE));
-        let plan = match (plan, expected) {
-            (None, None) => return Ok(None),
-            (None, Some((algorithm, _))) => ChecksumPlan::new(algorithm, kind)?,
-            (Some(plan), _) => plan,
-        };
-        if sent.next().is_some()
-            || expected.is_some_and(|(algorithm, _)| algorithm != plan.algorithm)
-            || kind.is_some_and(|kind| kind != plan.kind())
-        {
-            return Err(invalid("the completion names another checksum than the creation of the upload"));
-        }
-        let digests: Option<Vec<_>> =
-            parts.iter().map(|part| Some((part.digest(plan.algorithm)?, part.receipt.bytes))).collect();
-        let checksum = digests.and_then(|digests| match plan.is_composite {
-            true => Some(Checksum::of_parts(plan.algorithm, digests.into_iter().map(|(digest, _)| digest))),
-            false => Checksum::combine(plan.algorithm, digests.into_iter()),
-        });
-        let checksum = checksum.ok_or_else(|| {
-            invalid("a part lacks this checksum: name its algorithm when you create the upload")
-        })?;
-        let suffix = format!("-{}", parts.len());
-        if expected
-            .is_some_and(|(_, text)| text.strip_suffix(&suffix).unwrap_or(text) != checksum.to_base64())
-        {
-            return Err(
-                S3Code::BadDigest.because(format!("the parts have another {}", plan.algorithm.name()))
+/// Makes a body a part. After an error, the part is what it was before.
+pub(super) async fn store_part(
+    call: &S3Call,
+    upload: &Multipart,
+    part: u16,
+    body: &mut RequestBody,
+) -> Result<ContentDigests, S3Error> {
+    let length =
+        body.length.ok_or_else(|| S3Code::MissingContentLength.because("a part needs a Content-Length"))?;
+    check_length(length)?;
+    let (attempt, record) = upload.claim(part).await?;
+    match (ChecksumPlan::of_record(&record).1, body.checksum_algorithm()) {
+        (Some(plan), None) => body.compute(plan.algorithm),
+        (Some(plan), Some(sent)) if sent != plan.algorithm => {
+            let why = format!(
+                "the upload was created with the checksum {}, not {}",
+                plan.algorithm.name(),
+                sent.name()
             );
+            return Err(S3Code::InvalidRequest.because(why));
         }
-        Ok(Some((plan, checksum)))
+        _ => {}
     }
+    call.api.resources.writer.store_part(&attempt, body, length).await?;
+    let digests = digests_of(body)?;
+    attempt.complete(digests.encode_with(&Attributes::new())).await?;
+    Ok(digests)
+}
 
-    pub(super) async fn abort_multipart_upload(&self) -> Result<Response, S3Error> {
-        let upload = self.upload()?;
-        // No part has the number 0, so this reads only the record.
-        upload.receipts(0..=0).await?;
-        upload.end().await?;
-        // A completion may have come between these two calls. After an error here, the upload has ended nevertheless.
-        if self.completed(&upload).await.map_err(|error| S3Code::InternalError.because(error))?.is_some() {
-            return Err(no_such_upload());
+pub(super) async fn complete_multipart_upload(
+    call: &mut S3Call,
+    body: &mut RequestBody,
+) -> Result<Response, S3Error> {
+    let upload = named_upload(call)?;
+    require_bucket(call, &call.request.bucket).await?;
+    call.api.resources.groups.before_body(&call.client, &call.request.key(), body.length).await?;
+    let named = named_parts(&call.read_document(body, BodyRole::Completion).await?)?;
+    let digests = match join(call, &upload, &named).await {
+        Err(error) if error.is(S3Code::NoSuchUpload) || error.is(S3Code::PreconditionFailed) => {
+            // Another attempt may have succeeded, and so have ended the upload or broken the condition.
+            let completed = completed_digests(call, &upload).await?;
+            completed.filter(|digests| digests.md5 == md5_of_parts(&named)).ok_or(error)?
         }
-        Ok(empty_response(StatusCode::NO_CONTENT))
+        joined => joined?,
+    };
+    if let Err(error) = upload.end().await {
+        tracing::warn!(%error, "unused parts remain until they expire");
     }
+    let (request, mut xml) = (&call.request, XmlWriter::new("CompleteMultipartUploadResult"));
+    xml.field("Location", format!("/{}/{}", url_encoded(&request.bucket), url_encoded(&request.object)));
+    xml.field("Bucket", &request.bucket).field("Key", &request.object);
+    digests.write_checksum(xml.field("ETag", format!("\"{}\"", digests.etag())));
+    Ok(xml.into_response())
+}
 
-    pub(super) async fn list_parts(&self) -> Result<Response, S3Error> {
-        let (request, upload) = (&self.request, self.upload()?);
-        let (limit, marker) = (
-            request.page_limit("max-parts", LISTED_MAX)?,
-            request.number("part-number-marker")?.unwrap_or(0),
+/// Returns the digests of the request's object, if this upload has made it.
+async fn completed_digests(call: &S3Call, upload: &Multipart) -> Result<Option<ContentDigests>, S3Error> {
+    let object = call.client.stored_info(call.request.key()).await?;
+    let (digests, token) = (object.and_then(|it| ObjectInfo::new(&it).digests), upload.ticket().token);
+    Ok(digests.filter(|digests| digests.parts.as_ref().is_some_and(|parts| parts.token() == token)))
+}
+
+async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<ContentDigests, S3Error> {
+    let conditions = WriteConditions::of(&call.request)?;
+    let (mut received, mut next, mut record) = (BTreeMap::new(), Some(1), bytes::Bytes::new());
+    while let Some(first) = next {
+        let page = upload.receipts(first..=PART_NUMBER_MAX).await?;
+        // Only the named ones, so that the memory of the body covers them, too.
+        let parts = page
+            .parts
+            .into_iter()
+            .filter(|found| named.binary_search_by_key(&found.part, |named| named.number).is_ok())
+            .filter_map(|found| Some((found.part, ReceivedPart::new(found.receipt?)?)));
+        received.extend(parts);
+        (next, record) = (page.next, page.attributes);
+    }
+    let (parts, (attributes, plan)) = (choose(named, received)?, ChecksumPlan::of_record(&record));
+    let bytes: u64 = parts.iter().map(|part| part.receipt.bytes).sum();
+    if call.request.number("x-amz-mp-object-size")?.is_some_and(|expected| expected != bytes) {
+        return Err(
+            S3Code::InvalidRequest.because(format!("the parts have {bytes} bytes, not x-amz-mp-object-size"))
         );
-        let mut xml = XmlWriter::new("ListPartsResult");
-        let mut next = Some(marker.min(PART_NUMBER_MAX.into()) as u16 + 1);
-        let (mut count, mut last, mut plan, mut is_truncated) = (0, marker, None, false);
-        while !is_truncated && let Some(first) = next {
-            let page = upload.receipts(first..=PART_NUMBER_MAX).await?;
-            (next, plan) = (page.next, ChecksumPlan::of_record(&page.attributes).1);
-            for (number, part) in page
-                .parts
-                .into_iter()
-                .filter_map(|found| Some((found.part, ReceivedPart::new(found.receipt?)?)))
-            {
-                is_truncated = count == limit;
-                if is_truncated {
-                    break;
-                }
-                (count, last) = (count + 1, number.into());
-                self.answer.cover(xml.len())?;
-                xml.element("Part", |xml| {
-                    xml.field("PartNumber", number).time("LastModified", part.receipt.written_at);
-                    xml.field("ETag", format!("\"{}\"", part.digests.etag()))
-                        .field("Size", part.receipt.bytes);
-                    write_part_checksum(xml, part.digests.checksum.as_ref());
-                });
-            }
-        }
-        xml.field("Bucket", &request.bucket)
-            .field("Key", &request.object)
-            .optional("UploadId", request.parameter("uploadId"));
-        xml.field("PartNumberMarker", marker).field("NextPartNumberMarker", last).field("MaxParts", limit);
-        xml.field("IsTruncated", is_truncated)
-            .field("StorageClass", "STANDARD")
-            .owner("Owner")
-            .owner("Initiator");
-        xml.optional("ChecksumAlgorithm", plan.map(|plan| plan.algorithm.name()));
-        xml.optional("ChecksumType", plan.map(ChecksumPlan::kind));
-        xml.into_long_response(&self.answer)
     }
+    let (plan, checksum) = checksum_of(call, &parts, plan)?.unzip();
+    let of_parts = parts.iter().map(|part| {
+        (part.receipt.bytes, plan.and_then(|plan| part.digest(plan.algorithm)).unwrap_or_default())
+    });
+    let table = PartTable::new(upload.ticket().token, plan.is_some_and(|plan| plan.is_composite), of_parts);
+    let digests = ContentDigests { md5: md5_of_parts(named), checksum, parts: Some(table) };
+    let join = upload.join(Batch::new(), parts.iter().map(|part| part.receipt.pieces).collect());
+    conditions
+        .commit(&call.client, &call.request.key(), join.described(digests.encode_with(&attributes)))
+        .await?;
+    Ok(digests)
+}
+
+/// Returns the checksum of the object, if its creation or its completion asks for one. Verifies that of the completion.
+fn checksum_of(
+    call: &S3Call,
+    parts: &[ReceivedPart],
+    plan: Option<ChecksumPlan>,
+) -> Result<Option<(ChecksumPlan, Checksum)>, S3Error> {
+    let invalid = |why: &str| S3Code::InvalidRequest.because(why);
+    let mut sent = ChecksumAlgorithm::ALL
+        .iter()
+        .filter_map(|algorithm| Some((*algorithm, call.request.header(algorithm.header())?)));
+    let (expected, kind) = (sent.next(), call.request.header(CHECKSUM_TYPE));
+    let plan = match (plan, expected) {
+        (None, None) => return Ok(None),
+        (None, Some((algorithm, _))) => ChecksumPlan::new(algorithm, kind)?,
+        (Some(plan), _) => plan,
+    };
+    if sent.next().is_some()
+        || expected.is_some_and(|(algorithm, _)| algorithm != plan.algorithm)
+        || kind.is_some_and(|kind| kind != plan.kind())
+    {
+        return Err(invalid("the completion names another checksum than the creation of the upload"));
+    }
+    let digests: Option<Vec<_>> =
+        parts.iter().map(|part| Some((part.digest(plan.algorithm)?, part.receipt.bytes))).collect();
+    let checksum = digests.and_then(|digests| match plan.is_composite {
+        true => Some(Checksum::of_parts(plan.algorithm, digests.into_iter().map(|(digest, _)| digest))),
+        false => Checksum::combine(plan.algorithm, digests.into_iter()),
+    });
+    let checksum = checksum.ok_or_else(|| {
+        invalid("a part lacks this checksum: name its algorithm when you create the upload")
+    })?;
+    let suffix = format!("-{}", parts.len());
+    if expected.is_some_and(|(_, text)| text.strip_suffix(&suffix).unwrap_or(text) != checksum.to_base64()) {
+        return Err(S3Code::BadDigest.because(format!("the parts have another {}", plan.algorithm.name())));
+    }
+    Ok(Some((plan, checksum)))
+}
+
+pub(super) async fn abort_multipart_upload(call: &S3Call) -> Result<Response, S3Error> {
+    let upload = named_upload(call)?;
+    // No part has the number 0, so this reads only the record.
+    upload.receipts(0..=0).await?;
+    upload.end().await?;
+    // A completion may have come between these two calls. After an error here, the upload has ended nevertheless.
+    if completed_digests(call, &upload).await.map_err(|error| S3Code::InternalError.because(error))?.is_some()
+    {
+        return Err(no_such_upload());
+    }
+    Ok(empty_response(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn list_parts(call: &S3Call) -> Result<Response, S3Error> {
+    let (request, upload) = (&call.request, named_upload(call)?);
+    let (limit, marker) =
+        (request.page_limit("max-parts", LISTED_MAX)?, request.number("part-number-marker")?.unwrap_or(0));
+    let mut xml = XmlWriter::new("ListPartsResult");
+    let mut next = Some(marker.min(PART_NUMBER_MAX.into()) as u16 + 1);
+    let (mut count, mut last, mut plan, mut is_truncated) = (0, marker, None, false);
+    while !is_truncated && let Some(first) = next {
+        let page = upload.receipts(first..=PART_NUMBER_MAX).await?;
+        (next, plan) = (page.next, ChecksumPlan::of_record(&page.attributes).1);
+        for (number, part) in
+            page.parts.into_iter().filter_map(|found| Some((found.part, ReceivedPart::new(found.receipt?)?)))
+        {
+            is_truncated = count == limit;
+            if is_truncated {
+                break;
+            }
+            (count, last) = (count + 1, number.into());
+            call.answer.cover(xml.len())?;
+            xml.element("Part", |xml| {
+                xml.field("PartNumber", number).time("LastModified", part.receipt.written_at);
+                xml.field("ETag", format!("\"{}\"", part.digests.etag())).field("Size", part.receipt.bytes);
+                write_part_checksum(xml, part.digests.checksum.as_ref());
+            });
+        }
+    }
+    xml.field("Bucket", &request.bucket)
+        .field("Key", &request.object)
+        .optional("UploadId", request.parameter("uploadId"));
+    xml.field("PartNumberMarker", marker).field("NextPartNumberMarker", last).field("MaxParts", limit);
+    xml.field("IsTruncated", is_truncated)
+        .field("StorageClass", "STANDARD")
+        .owner("Owner")
+        .owner("Initiator");
+    xml.optional("ChecksumAlgorithm", plan.map(|plan| plan.algorithm.name()));
+    xml.optional("ChecksumType", plan.map(ChecksumPlan::kind));
+    xml.into_long_response(&call.answer)
 }

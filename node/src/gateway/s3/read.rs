@@ -7,10 +7,12 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use kv_client::ContentHeader;
 
+use super::buckets::missing_object;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, parse_time};
 use super::error::{S3Code, S3Error};
 use super::metadata::{ContentDigests, ObjectInfo, set_checksum, write_part_checksum};
+use super::multipart::part_number;
 use super::request::LISTED_MAX;
 use super::xml_writer::XmlWriter;
 use crate::gateway::get::{FirstRead, as_body, set_partial};
@@ -28,130 +30,119 @@ struct AnsweredBytes {
     checksum: Option<String>,
 }
 
-impl S3Call {
-    pub(super) async fn get_object(&self) -> Result<Response, S3Error> {
-        let (request, key) = (&self.request, self.request.key());
-        let (conditions, if_range) = (ReadConditions::of_read(&request.headers), request.header(IF_RANGE));
-        let (asked, part) = (request.header(RANGE).and_then(AskedRange::parse), self.part_number()?);
-        if asked.is_some() && part.is_some() {
+pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
+    let (request, key) = (&call.request, call.request.key());
+    let (conditions, if_range) = (ReadConditions::of_read(&request.headers), request.header(IF_RANGE));
+    let (asked, part) = (request.header(RANGE).and_then(AskedRange::parse), part_number(call)?);
+    if asked.is_some() && part.is_some() {
+        return Err(S3Code::InvalidRequest.because("a request can have a Range or a partNumber, not both"));
+    }
+    let first_read = match request.is_head {
+        true => FirstRead::Nothing,
+        false if conditions.is_empty() && if_range.is_none() && part.is_none() => FirstRead::Asked(asked),
+        false => FirstRead::Undecided,
+    };
+    let Some(download) = first_read.open(&call.client, key.clone()).await? else {
+        return Err(missing_object(call, &request.bucket).await);
+    };
+    let (object, mut response) = (ObjectInfo::new(download.stored_info()), Response::default());
+    response.headers_mut().reserve(HEADERS_USUAL);
+    object.set_cache_headers(&mut response);
+    if !conditions.is_wanted(&object)? {
+        *response.status_mut() = StatusCode::NOT_MODIFIED;
+        return Ok(response);
+    }
+    let is_current =
+        |version: &str| version == object.quoted_etag() || parse_time(version) == Some(object.modified);
+    let AnsweredBytes { range, checksum } = match (part, asked.filter(|_| if_range.is_none_or(is_current))) {
+        (Some(part), _) => part_of(&object, part, &mut response)?,
+        (None, Some(asked)) if asked.applies_to(object.bytes) => {
+            let range = Some(asked.within(object.bytes)).filter(|range| !range.is_empty());
+            AnsweredBytes {
+                range: Some(range.ok_or_else(|| S3Error::outside_of(object.bytes))?),
+                checksum: None,
+            }
+        }
+        (None, _) => whole(&object),
+    };
+    if request.header("x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED"))
+        && let Some(((plan, _), text)) =
+            object.digests.as_ref().and_then(ContentDigests::shown_checksum).zip(checksum)
+    {
+        set_checksum(&mut response, plan, &text);
+    }
+    object.set_content_headers(&mut response, &key);
+    set_overrides(call, &mut response)?;
+    range.iter().for_each(|range| set_partial(&mut response, range, object.bytes));
+    let range = range.unwrap_or(0..object.bytes);
+    set(&mut response, CONTENT_LENGTH, range.end - range.start);
+    response.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    let content =
+        download.read(if request.is_head { 0..0 } else { range }, &call.api.resources.downloads).await?;
+    *response.body_mut() = as_body(content);
+    Ok(response)
+}
+
+/// Sets the headers that parameters such as `response-content-type` name.
+fn set_overrides(call: &S3Call, response: &mut Response) -> Result<(), S3Error> {
+    for (name, text) in call.request.parameters_after("response-") {
+        let header = ContentHeader::ALL.iter().find(|header| header.name() == name);
+        let Some((header, value)) = header.zip(HeaderValue::from_str(text).ok()) else {
             return Err(
-                S3Code::InvalidRequest.because("a request can have a Range or a partNumber, not both")
+                S3Code::InvalidArgument.because(format!("response-{name} is no valid value of a header"))
             );
-        }
-        let first_read = match request.is_head {
-            true => FirstRead::Nothing,
-            false if conditions.is_empty() && if_range.is_none() && part.is_none() => FirstRead::Asked(asked),
-            false => FirstRead::Undecided,
         };
-        let Some(download) = first_read.open(&self.client, key.clone()).await? else {
-            return Err(self.missing_object(&request.bucket).await);
-        };
-        let (object, mut response) = (ObjectInfo::new(download.stored_info()), Response::default());
-        response.headers_mut().reserve(HEADERS_USUAL);
-        object.set_cache_headers(&mut response);
-        if !conditions.is_wanted(&object)? {
-            *response.status_mut() = StatusCode::NOT_MODIFIED;
-            return Ok(response);
-        }
-        let is_current =
-            |version: &str| version == object.quoted_etag() || parse_time(version) == Some(object.modified);
-        let AnsweredBytes { range, checksum } =
-            match (part, asked.filter(|_| if_range.is_none_or(is_current))) {
-                (Some(part), _) => part_of(&object, part, &mut response)?,
-                (None, Some(asked)) if asked.applies_to(object.bytes) => {
-                    let range = Some(asked.within(object.bytes)).filter(|range| !range.is_empty());
-                    AnsweredBytes {
-                        range: Some(range.ok_or_else(|| S3Error::outside_of(object.bytes))?),
-                        checksum: None,
-                    }
-                }
-                (None, _) => whole(&object),
-            };
-        if request.header("x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED"))
-            && let Some(((plan, _), text)) =
-                object.digests.as_ref().and_then(ContentDigests::shown_checksum).zip(checksum)
-        {
-            set_checksum(&mut response, plan, &text);
-        }
-        object.set_content_headers(&mut response, &key);
-        self.set_overrides(&mut response)?;
-        range.iter().for_each(|range| set_partial(&mut response, range, object.bytes));
-        let range = range.unwrap_or(0..object.bytes);
-        set(&mut response, CONTENT_LENGTH, range.end - range.start);
-        response.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-        let content =
-            download.read(if request.is_head { 0..0 } else { range }, &self.api.resources.downloads).await?;
-        *response.body_mut() = as_body(content);
-        Ok(response)
+        response.headers_mut().insert(HeaderName::from_static(header.name()), value);
     }
+    Ok(())
+}
 
-    /// Sets the headers that parameters such as `response-content-type` name.
-    fn set_overrides(&self, response: &mut Response) -> Result<(), S3Error> {
-        for (name, text) in self.request.parameters_after("response-") {
-            let header = ContentHeader::ALL.iter().find(|header| header.name() == name);
-            let Some((header, value)) = header.zip(HeaderValue::from_str(text).ok()) else {
-                return Err(
-                    S3Code::InvalidArgument.because(format!("response-{name} is no valid value of a header"))
-                );
-            };
-            response.headers_mut().insert(HeaderName::from_static(header.name()), value);
-        }
-        Ok(())
+pub(super) async fn get_object_attributes(call: &S3Call) -> Result<Response, S3Error> {
+    let request = &call.request;
+    let lists = request.headers.get_all("x-amz-object-attributes").iter();
+    let wanted: Vec<_> =
+        lists.flat_map(|list| list.to_str().unwrap_or("?").split(',')).map(str::trim).collect();
+    let known = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
+    if wanted.is_empty() || !wanted.iter().all(|name| known.contains(name)) {
+        let why = format!("the header x-amz-object-attributes must name some of {}", known.join(", "));
+        return Err(S3Code::InvalidArgument.because(why));
     }
-
-    pub(super) async fn get_object_attributes(&self) -> Result<Response, S3Error> {
-        let request = &self.request;
-        let lists = request.headers.get_all("x-amz-object-attributes").iter();
-        let wanted: Vec<_> =
-            lists.flat_map(|list| list.to_str().unwrap_or("?").split(',')).map(str::trim).collect();
-        let known = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
-        if wanted.is_empty() || !wanted.iter().all(|name| known.contains(name)) {
-            let why = format!("the header x-amz-object-attributes must name some of {}", known.join(", "));
-            return Err(S3Code::InvalidArgument.because(why));
-        }
-        let limit = request.page_limit("x-amz-max-parts", LISTED_MAX)?;
-        let marker = request.number("x-amz-part-number-marker")?.unwrap_or(0);
-        let Some(stored) = self.client.stored_info(request.key()).await? else {
-            return Err(self.missing_object(&request.bucket).await);
-        };
-        let (object, mut xml) = (ObjectInfo::new(&stored), XmlWriter::new("GetObjectAttributesResponse"));
-        xml.optional("ETag", wanted.contains(&"ETag").then_some(&object.etag));
-        xml.optional("StorageClass", wanted.contains(&"StorageClass").then_some("STANDARD"));
-        xml.optional("ObjectSize", wanted.contains(&"ObjectSize").then_some(object.bytes));
-        if let Some(digests @ ContentDigests { checksum: Some(_), .. }) = &object.digests
-            && wanted.contains(&"Checksum")
-        {
-            xml.element("Checksum", |xml| digests.write_checksum(xml));
-        }
-        if let Some(ContentDigests { parts: Some(table), checksum, .. }) = &object.digests
-            && wanted.contains(&"ObjectParts")
-        {
-            let parts = (1..).zip(table.iter(checksum.as_ref())?).filter(|(number, _)| *number > marker);
-            xml.element("ObjectParts", |xml| {
-                let mut last = marker;
-                for (number, (range, checksum)) in parts.take(limit) {
-                    last = number;
-                    xml.element("Part", |xml| {
-                        write_part_checksum(
-                            xml.field("PartNumber", number).field("Size", range.end - range.start),
-                            checksum.as_ref(),
-                        );
-                    });
-                }
-                xml.field("PartsCount", table.count())
-                    .field("MaxParts", limit)
-                    .field("PartNumberMarker", marker);
-                xml.field("NextPartNumberMarker", last).field("IsTruncated", last < table.count().into());
-            });
-        }
-        let mut response = xml.into_long_response(&self.answer)?;
-        set(
-            &mut response,
-            axum::http::header::LAST_MODIFIED,
-            crate::gateway::reply::http_date(object.modified),
-        );
-        Ok(response)
+    let limit = request.page_limit("x-amz-max-parts", LISTED_MAX)?;
+    let marker = request.number("x-amz-part-number-marker")?.unwrap_or(0);
+    let Some(stored) = call.client.stored_info(request.key()).await? else {
+        return Err(missing_object(call, &request.bucket).await);
+    };
+    let (object, mut xml) = (ObjectInfo::new(&stored), XmlWriter::new("GetObjectAttributesResponse"));
+    xml.optional("ETag", wanted.contains(&"ETag").then_some(&object.etag));
+    xml.optional("StorageClass", wanted.contains(&"StorageClass").then_some("STANDARD"));
+    xml.optional("ObjectSize", wanted.contains(&"ObjectSize").then_some(object.bytes));
+    if let Some(digests @ ContentDigests { checksum: Some(_), .. }) = &object.digests
+        && wanted.contains(&"Checksum")
+    {
+        xml.element("Checksum", |xml| digests.write_checksum(xml));
     }
+    if let Some(ContentDigests { parts: Some(table), checksum, .. }) = &object.digests
+        && wanted.contains(&"ObjectParts")
+    {
+        let parts = (1..).zip(table.iter(checksum.as_ref())?).filter(|(number, _)| *number > marker);
+        xml.element("ObjectParts", |xml| {
+            let mut last = marker;
+            for (number, (range, checksum)) in parts.take(limit) {
+                last = number;
+                xml.element("Part", |xml| {
+                    write_part_checksum(
+                        xml.field("PartNumber", number).field("Size", range.end - range.start),
+                        checksum.as_ref(),
+                    );
+                });
+            }
+            xml.field("PartsCount", table.count()).field("MaxParts", limit).field("PartNumberMarker", marker);
+            xml.field("NextPartNumberMarker", last).field("IsTruncated", last < table.count().into());
+        });
+    }
+    let mut response = xml.into_long_response(&call.answer)?;
+    set(&mut response, axum::http::header::LAST_MODIFIED, crate::gateway::reply::http_date(object.modified));
+    Ok(response)
 }
 
 fn whole(object: &ObjectInfo) -> AnsweredBytes {

@@ -6,20 +6,18 @@ use axum::response::Response;
 use bytes::Bytes;
 use kv_client::{Attributes, Batch, Revision, Ttl};
 
+use super::buckets::require_bucket;
 use super::call::{S3Call, empty_response};
 use super::conditions::WriteConditions;
 use super::error::{REVISION, S3Code, S3Error};
 use super::metadata::{ContentDigests, attributes_of};
 use super::request::OBJECT_BYTES_MAX;
-use super::xml_reader::malformed;
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
 
 /// Maximum length of a put, a part or a copy.
 const CONTENT_BYTES_MAX: u64 = 5 << 30;
-/// Maximum length of an XML body.
-const DOCUMENT_BYTES_MAX: u32 = 8 << 20;
 /// Length up to which a body is received without a look at the conditions. That would cost as much as the body.
 const SHORT_BYTES_MAX: u64 = 256 << 10;
 
@@ -40,104 +38,76 @@ pub(super) fn digests_of(body: &RequestBody) -> Result<ContentDigests, S3Error> 
         .ok_or_else(|| S3Code::IncompleteBody.because("the body was not read to its end"))
 }
 
-impl S3Call {
-    /// Refuses a write of the request's object that cannot succeed.
-    pub(super) async fn admit_write(&self) -> Result<(), S3Error> {
-        let bytes = self.request.object.len();
-        if bytes > OBJECT_BYTES_MAX {
-            let why = format!("the key has {bytes} bytes; at most {OBJECT_BYTES_MAX} are allowed");
-            return Err(S3Code::KeyTooLongError.because(why));
-        }
-        self.check_may_write(&self.request.key())?;
-        self.require_bucket(&self.request.bucket).await
+/// Refuses a write of the request's object that cannot succeed.
+pub(super) async fn admit_write(call: &S3Call) -> Result<(), S3Error> {
+    let bytes = call.request.object.len();
+    if bytes > OBJECT_BYTES_MAX {
+        let why = format!("the key has {bytes} bytes; at most {OBJECT_BYTES_MAX} are allowed");
+        return Err(S3Code::KeyTooLongError.because(why));
     }
+    call.check_may_write(&call.request.key())?;
+    require_bucket(call, &call.request.bucket).await
+}
 
-    pub(super) fn prepare_body(&mut self, body: &mut RequestBody, role: BodyRole) -> Result<(), S3Error> {
-        Ok(body.decode_as_s3(&self.request.headers, self.signer.take(), role)?)
+pub(super) async fn put_object(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
+    call.prepare_body(body, BodyRole::Object)?;
+    let headers = &call.request.headers;
+    // Otherwise a client that sends its body nevertheless would store an empty object.
+    if !headers.contains_key(CONTENT_LENGTH) && !headers.contains_key(TRANSFER_ENCODING) {
+        return Err(S3Code::MissingContentLength.because("a put needs a Content-Length or a chunked body"));
     }
+    check_length(body.length.unwrap_or(0))?;
+    let (attributes, conditions) = (attributes_of(headers)?, WriteConditions::of(&call.request)?);
+    admit_write(call).await?;
+    let (digests, revision) = store_object(call, body, &attributes, &conditions).await?;
+    let mut response = Response::default();
+    digests.set_headers(&mut response);
+    set(&mut response, REVISION, revision);
+    Ok(response)
+}
 
-    /// Returns a whole XML body. Only a user who may write anything gets the memory.
-    pub(super) async fn read_document(
-        &mut self,
-        body: &mut RequestBody,
-        role: BodyRole,
-    ) -> Result<Bytes, S3Error> {
-        if self.user.as_ref().is_some_and(|user| user.role < kv_client::UserRole::Write) {
-            self.check_may_write(&self.request.key())?;
-        }
-        self.prepare_body(body, role)?;
-        let too_long = || malformed(format!("it may have at most {DOCUMENT_BYTES_MAX} bytes"));
-        if body.length.is_some_and(|bytes| bytes > DOCUMENT_BYTES_MAX.into()) {
-            return Err(too_long());
-        }
-        Some(body.read(DOCUMENT_BYTES_MAX + 1).await?)
-            .filter(|all| all.len() <= DOCUMENT_BYTES_MAX as usize)
-            .ok_or_else(too_long)
+/// Makes a body the request's object, if the conditions hold at its end. After an error, no part of it remains.
+pub(super) async fn store_object(
+    call: &S3Call,
+    body: &mut RequestBody,
+    attributes: &Attributes,
+    conditions: &WriteConditions,
+) -> Result<(ContentDigests, Revision), S3Error> {
+    let (client, key) = (&call.client, call.request.key());
+    if !conditions.is_empty() && body.length.is_none_or(|bytes| bytes > SHORT_BYTES_MAX) {
+        conditions.look_up(client, &key).await?;
     }
+    call.api.resources.groups.before_body(client, &key, body.length).await?;
+    let content = call.api.resources.writer.upload(client, key.clone(), body).await;
+    let content = content.map_err(|error| S3Error::from(error).of_put())?;
+    let digests = digests_of(body);
+    let writing = async {
+        let digests = digests?;
+        // The bucket may have been deleted while the body arrived.
+        require_bucket(call, &call.request.bucket).await?;
+        let batch =
+            Batch::new().put_upload(content.upload(), Ttl::Never).described(digests.encode_with(attributes));
+        conditions.commit(client, &key, batch).await.map(|revision| (digests, revision))
+    };
+    let written = writing.await;
+    content.end(client, written.is_ok()).await;
+    written.map_err(S3Error::of_put)
+}
 
-    pub(super) async fn put_object(&mut self, body: &mut RequestBody) -> Result<Response, S3Error> {
-        self.prepare_body(body, BodyRole::Object)?;
-        let headers = &self.request.headers;
-        // Otherwise a client that sends its body nevertheless would store an empty object.
-        if !headers.contains_key(CONTENT_LENGTH) && !headers.contains_key(TRANSFER_ENCODING) {
-            return Err(
-                S3Code::MissingContentLength.because("a put needs a Content-Length or a chunked body")
-            );
-        }
-        check_length(body.length.unwrap_or(0))?;
-        let (attributes, conditions) = (attributes_of(headers)?, WriteConditions::of(&self.request)?);
-        self.admit_write().await?;
-        let (digests, revision) = self.store_object(body, &attributes, &conditions).await?;
-        let mut response = Response::default();
-        digests.set_headers(&mut response);
-        set(&mut response, REVISION, revision);
-        Ok(response)
-    }
+pub(super) async fn delete_object(call: &S3Call) -> Result<Response, S3Error> {
+    let (key, conditions) = (call.request.key(), WriteConditions::of(&call.request)?);
+    call.check_may_write(&key)?;
+    require_bucket(call, &call.request.bucket).await?;
+    let mut response = empty_response(StatusCode::NO_CONTENT);
+    set(&mut response, REVISION, delete_if(call, key, conditions).await?);
+    Ok(response)
+}
 
-    /// Makes a body the request's object, if the conditions hold at its end. After an error, no part of it remains.
-    pub(super) async fn store_object(
-        &self,
-        body: &mut RequestBody,
-        attributes: &Attributes,
-        conditions: &WriteConditions,
-    ) -> Result<(ContentDigests, Revision), S3Error> {
-        let (client, key) = (&self.client, self.request.key());
-        if !conditions.is_empty() && body.length.is_none_or(|bytes| bytes > SHORT_BYTES_MAX) {
-            conditions.look_up(client, &key).await?;
-        }
-        self.api.resources.groups.before_body(client, &key, body.length).await?;
-        let content = self.api.resources.writer.upload(client, key.clone(), body).await;
-        let content = content.map_err(|error| S3Error::from(error).of_put())?;
-        let digests = digests_of(body);
-        let writing = async {
-            let digests = digests?;
-            // The bucket may have been deleted while the body arrived.
-            self.require_bucket(&self.request.bucket).await?;
-            let batch = Batch::new()
-                .put_upload(content.upload(), Ttl::Never)
-                .described(digests.encode_with(attributes));
-            conditions.commit(client, &key, batch).await.map(|revision| (digests, revision))
-        };
-        let written = writing.await;
-        content.end(client, written.is_ok()).await;
-        written.map_err(S3Error::of_put)
-    }
-
-    pub(super) async fn delete_object(&self) -> Result<Response, S3Error> {
-        let (key, conditions) = (self.request.key(), WriteConditions::of(&self.request)?);
-        self.check_may_write(&key)?;
-        self.require_bucket(&self.request.bucket).await?;
-        let mut response = empty_response(StatusCode::NO_CONTENT);
-        set(&mut response, REVISION, self.delete_if(key, conditions).await?);
-        Ok(response)
-    }
-
-    pub(super) async fn delete_if(
-        &self,
-        key: Bytes,
-        conditions: WriteConditions,
-    ) -> Result<Revision, S3Error> {
-        let conditions = WriteConditions { accepts_missing: true, ..conditions };
-        conditions.commit(&self.client, &key, Batch::new().delete(key.clone())).await
-    }
+pub(super) async fn delete_if(
+    call: &S3Call,
+    key: Bytes,
+    conditions: WriteConditions,
+) -> Result<Revision, S3Error> {
+    let conditions = WriteConditions { accepts_missing: true, ..conditions };
+    conditions.commit(&call.client, &key, Batch::new().delete(key.clone())).await
 }
