@@ -54,7 +54,7 @@ const OF_FAILURE: [(&str, Cause); 10] = [
     ("the unfinished uploads of this user have ", Cause::TooManyUploadBytes),
     ("the upload is no longer there", Cause::UploadEnded),
     ("the cluster lacks a feature: ", Cause::FeatureOff),
-    ("this request needs the map of ranges", Cause::Moved),
+    (texts::NEEDS_MAP, Cause::Moved),
 ];
 
 /// Starts of the texts of [`KvError::Invalid`].
@@ -229,14 +229,15 @@ pub mod texts {
         format!("the cluster lacks a feature: {why}")
     }
 
+    /// Start of each text with [`Moved`](super::Cause::Moved). Clients of all versions recognise the cause by it.
+    pub const NEEDS_MAP: &str = "this request needs the map of ranges";
+
     /// Returns the error for a request that this group does not serve. Only users of older clients see it.
     #[must_use]
     pub fn moved() -> KvError {
-        KvError::Failed(
-            "this request needs the map of ranges, because its keys can be in several groups of nodes: upgrade the \
-             client, or use HTTP"
-                .into(),
-        )
+        KvError::Failed(format!(
+            "{NEEDS_MAP}, because its keys can be in several groups of nodes: upgrade the client, or use HTTP"
+        ))
     }
 
     /// Returns the text of an invalid request with [`SpansUnits`](super::Cause::SpansUnits). `keys` names them.

@@ -22,12 +22,12 @@ use tokio::time::Instant;
 
 use crate::{
     Client, Error,
-    endpoints::{Endpoint, Route},
     error::{AttemptFailure, mismatch},
-    retry::Repeat,
+    group::ClientInner,
+    group::endpoints::{Endpoint, Route},
+    group::retry::Repeat,
     routing::{PlacedRange, Sought},
-    shared::ClientInner,
-    usage::{collect_shares, sum_of},
+    scan::usage::{collect_shares, sum_of},
 };
 
 /// Closure that takes the result out of a response of this kind. It returns `None` for any other kind.

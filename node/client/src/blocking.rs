@@ -27,7 +27,7 @@ use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
 
 use crate::{
     Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, PutOptions, Scan, Transaction, Ttl, Value,
-    ValueStream, transaction::Conflicts, upload::READ_BYTES,
+    ValueStream, upload::READ_BYTES, write::transaction::Conflicts,
 };
 
 /// A client whose calls block until they are done. Cheap to clone. Panics if it is used by a thread that runs

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use kv_api::{
     Limits,
-    kv::{ByteRange, Consistency, KvRequest, KvResponse, Revision},
+    kv::{ByteRange, Consistency, KvRequest, Revision},
     ranges::{FIRST_GROUP, GroupId, StoreMap},
     transport::{Dialer, TcpDialer, Tls, TlsContext, TlsDialer},
     users::Token,
@@ -13,12 +13,16 @@ use tokio::time::Instant;
 
 use crate::{
     Error, IntoEndpoints,
-    endpoints::{Endpoint, Endpoints, Route, Size},
-    error::mismatch,
-    own_node::OwnNode,
-    retry::Repeat,
+    group::ClientInner,
+    group::call::{GroupCall, reply_of},
+    group::endpoints::{Endpoint, Endpoints, Route, Size},
+    group::own_node::OwnNode,
+    group::retry::Repeat,
+    object::{ObjectReader, ObjectWriter},
+    read::KeyReader,
     routing::{KeyRouter, Sought},
-    shared::ClientInner,
+    upload::UnfinishedUploads,
+    write::BatchWriter,
 };
 
 /// Default deadline of a call, without the time for long values; see [`Builder::deadline`].
@@ -185,16 +189,29 @@ impl Client {
     /// [`Error::Denied`]; otherwise see [`Client::get`].
     #[doc(hidden)]
     pub async fn check_token(&self) -> Result<(), Error> {
-        let until = self.until();
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.inner.connect(&endpoint, Size::Small, until).await?;
-            // Each user may make this call, and it reads no key.
-            match connection.call(KvRequest::Nodes {}, until).await? {
-                KvResponse::Nodes(nodes) => Ok(nodes.map(drop)?),
-                _ => Err(mismatch(&connection.endpoint)),
-            }
-        };
-        self.inner.run(&self.read_route(&self.inner), Repeat::Read, until, attempt).await
+        // Each user may make this call, and it reads no key.
+        let call = GroupCall::read(self.read_route(&self.inner), Size::Small, self.until());
+        call.send(&self.inner, |_| Ok(KvRequest::Nodes {}), reply_of!(Nodes)).await.map(drop)
+    }
+
+    pub(crate) fn reader(&self) -> KeyReader<'_> {
+        KeyReader::new(self)
+    }
+
+    pub(crate) fn writer(&self) -> BatchWriter<'_> {
+        BatchWriter::new(self)
+    }
+
+    pub(crate) fn object_reader(&self) -> ObjectReader<'_> {
+        ObjectReader::new(self)
+    }
+
+    pub(crate) fn object_writer(&self) -> ObjectWriter<'_> {
+        ObjectWriter::new(self)
+    }
+
+    pub(crate) fn unfinished_uploads(&self) -> UnfinishedUploads<'_> {
+        UnfinishedUploads::new(self)
     }
 
     /// Returns the deadline of a call that begins now, without the time for a long value.

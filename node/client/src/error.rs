@@ -169,7 +169,7 @@ impl Error {
 
     /// Returns the refusal of a group that does not serve the keys. The text of a node is for older clients.
     pub(crate) fn moved() -> Self {
-        Error::Failed("this request needs the map of ranges, which has changed".into())
+        Error::Failed(format!("{}, which has changed", kv_api::cause::texts::NEEDS_MAP))
     }
 
     pub(crate) fn is_moved(&self) -> bool {

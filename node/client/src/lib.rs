@@ -63,53 +63,33 @@
 mod admin;
 #[cfg(feature = "blocking")]
 pub mod blocking;
-mod browse;
 mod client;
-mod connection;
-mod content;
 mod download;
-mod endpoints;
 mod error;
-mod feed;
-mod feed_set;
-mod keys;
-mod mirror;
-mod multipart;
+mod group;
 #[doc(hidden)]
 pub mod object;
 mod old_names;
-mod once;
-mod open_version;
-mod own_node;
-mod part_sender;
-mod piece_plan;
-mod pieces;
-mod position;
-mod reads;
+mod read;
 pub mod recipes;
-mod retry;
 mod routing;
 mod scan;
-mod sessions;
-mod shared;
-mod short_calls;
-mod transaction;
 mod upload;
-mod usage;
 mod values;
 mod watch;
-mod writes;
+mod write;
 
 pub use admin::Admin;
-pub use browse::{Browse, BrowseEntry};
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
 #[doc(hidden)]
-pub use content::{PartReader, ValuePart};
-#[doc(hidden)]
 pub use download::Download;
 pub use download::ValueStream;
+#[doc(hidden)]
+pub use download::pieces::PieceMemory;
 pub use error::Error;
+#[doc(hidden)]
+pub use group::own_node::{OwnNode, RequestHandler};
 pub use kv_api::{
     Cause, KvError, Limit, Limits,
     admin::{
@@ -126,23 +106,22 @@ pub use kv_api::{
     users::{Token, User, UserRole},
     watch::{Change, ChangedValue, WatchPosition},
 };
-pub use mirror::Mirrored;
-#[doc(hidden)]
-pub use multipart::{Multipart, PartAttempt};
 #[doc(inline)]
 pub use object::Conversion;
-#[doc(hidden)]
-pub use own_node::{OwnNode, RequestHandler};
-#[doc(hidden)]
-pub use pieces::PieceMemory;
-pub use position::StorePosition;
+pub use scan::browse::{Browse, BrowseEntry};
 pub use scan::{Scan, prefix_end};
-pub use transaction::Transaction;
+#[doc(hidden)]
+pub use upload::content::{PartReader, ValuePart};
+#[doc(hidden)]
+pub use upload::multipart::{Multipart, PartAttempt};
 pub use upload::{PutOptions, Upload};
 pub use values::{
     Borrowed, CasOutcome, IntoBytes, IntoEndpoints, KeyInfo, OneText, Owned, ScanBounds, Ttl, Value,
 };
 pub use watch::Watch;
-pub use writes::Batch;
+pub use watch::mirror::Mirrored;
+pub use watch::position::StorePosition;
+pub use write::Batch;
+pub use write::transaction::Transaction;
 #[doc(hidden)]
-pub use {part_sender::PartWindow, upload::LeasedUpload};
+pub use {upload::LeasedUpload, upload::part_sender::PartWindow};

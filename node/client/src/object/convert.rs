@@ -34,71 +34,81 @@ impl Client {
     /// # Errors
     /// See [`Client::put_stream`].
     pub async fn convert_objects(&self, range: Scan, delete_unused: bool) -> Result<Conversion, Error> {
-        let (client, mut done) = (self.linearizable(), Conversion::default());
+        ObjectConverter { client: self.linearizable(), delete_unused, done: Conversion::default() }
+            .run(range)
+            .await
+    }
+}
+
+/// One run of [`Client::convert_objects`].
+struct ObjectConverter {
+    client: Client,
+    delete_unused: bool,
+    done: Conversion,
+}
+
+impl ObjectConverter {
+    async fn run(mut self, range: Scan) -> Result<Conversion, Error> {
         let mut rest = Scan::all().keys_only();
         (rest.from, rest.to) = (range.from, range.to);
         let converting = async {
             // A new scan for each object: an open one would keep all converted parts on the disk.
-            while let Some(part) = client.first_part(rest.clone()).await? {
+            while let Some(part) = self.first_part(rest.clone()).await? {
                 let key = part.key.slice_ref(object_of_part(&part.key).unwrap_or_default());
-                client.convert(&key, delete_unused, &mut done).await?;
+                self.convert(&key).await?;
                 let Some(end) = crate::prefix_end(&super::part_prefix(&key)) else { break };
                 rest.from = end.max(part.key);
             }
             Ok::<_, Error>(())
         };
         match converting.await {
-            Err(error) if done.converted > 0 || delete_unused && done.unused_parts > 0 => {
+            Err(error) if self.done.converted > 0 || self.delete_unused && self.done.unused_parts > 0 => {
                 Err(error.after_effect("a part of the range is converted"))
             }
-            ended => ended.map(|()| done),
+            ended => ended.map(|()| self.done),
         }
     }
 
     async fn first_part(&self, range: Scan) -> Result<Option<Item>, Error> {
         let is_part = |item: &Item| object_of_part(&item.key).is_some_and(|key| !key.is_empty());
-        Box::pin(self.walk(range).try_filter(|item| std::future::ready(is_part(item)))).try_next().await
+        Box::pin(self.client.walk(range).try_filter(|item| std::future::ready(is_part(item))))
+            .try_next()
+            .await
     }
 
-    async fn convert(&self, key: &Bytes, delete_unused: bool, done: &mut Conversion) -> Result<(), Error> {
-        let found = self.look_up(key, NEWEST).await?;
+    async fn convert(&mut self, key: &Bytes) -> Result<(), Error> {
+        let found = self.client.object_reader().look_up(key, NEWEST).await?;
         let version = found.as_ref().map_or(Expect::Absent, |(found, _)| Expect::Revision(found.revision));
-        let (object, limits) = (found.and_then(|(_, object)| object), self.limits_for(key).await?);
-        let mut unused = ObjectKey { client: self, limits: &limits, key }.parts(|_| true).await?;
+        let (object, limits) = (found.and_then(|(_, object)| object), self.client.limits_for(key).await?);
+        let mut unused = ObjectKey { client: &self.client, limits: &limits, key }.parts(|_| true).await?;
         unused.retain(|part| !object.as_ref().is_some_and(|object| object.has_part(&part.key)));
         let (parts, bytes) = (unused.len() as u64, unused.iter().map(|part| part.value_bytes).sum::<u64>());
-        if delete_unused {
-            self.delete_listed_parts(key, version, unused).await?;
+        if self.delete_unused {
+            self.client.object_writer().delete_listed_parts(key, version, unused).await?;
         }
-        done.unused_parts += parts;
-        done.unused_bytes += bytes;
+        self.done.unused_parts += parts;
+        self.done.unused_bytes += bytes;
         match object {
-            Some(object) => self.rewrite(key, version, &object, done).await,
+            Some(object) => self.rewrite(key, version, &object).await,
             None => Ok(()),
         }
     }
 
-    async fn rewrite(
-        &self,
-        key: &Bytes,
-        version: Expect,
-        object: &Object,
-        done: &mut Conversion,
-    ) -> Result<(), Error> {
-        done.waits_for = self.why_no_joins(key).await?;
-        if done.waits_for.is_some() {
+    async fn rewrite(&mut self, key: &Bytes, version: Expect, object: &Object) -> Result<(), Error> {
+        self.done.waits_for = self.client.unfinished_uploads().why_no_joins(key).await?;
+        if self.done.waits_for.is_some() {
             return Ok(());
         }
         let mut options = PutOptions::new().expect(version).length(object.bytes());
         options.is_last_try = true;
         let read_error = OnceLock::new();
         let content = object.read(0..object.bytes()).inspect_err(|error| drop(read_error.set(error.clone())));
-        let stored = self.put_stream_with(key.clone(), content, options).await;
+        let stored = self.client.put_stream_with(key.clone(), content, options).await;
         match stored.map_err(|error| read_error.into_inner().unwrap_or(error)) {
-            Ok(_) => done.converted += 1,
+            Ok(_) => self.done.converted += 1,
             Err(Error::Refused { .. }) => {}
             Err(error) if error.cause() == Some(Cause::Replaced) => {}
-            Err(Error::Corrupt(why)) => done.damaged.push((key.clone(), why)),
+            Err(Error::Corrupt(why)) => self.done.damaged.push((key.clone(), why)),
             Err(error) => return Err(error),
         }
         Ok(())

@@ -13,7 +13,7 @@ use super::parts::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_par
 use crate::{
     Cause, Client, Error, Scan, Value,
     client::{NEWEST, NO_BYTES},
-    pieces::{PieceMemory, PieceStream},
+    download::pieces::{PieceMemory, PieceStream},
 };
 
 /// Error message if a value was replaced while it was read.
@@ -28,15 +28,25 @@ const HEADER: Option<ByteRange> = Some(ByteRange { offset: 0, length: HEADER_BYT
 /// A range of what is stored at a key, and the object whose header that is.
 type Identified = Option<(Value, Option<Object>)>;
 
-impl Client {
-    /// Like [`Client::get_stored`], but joins the value if it is stored in parts.
+/// Reads of keys whose values may be objects.
+#[derive(Clone, Copy)]
+pub(crate) struct ObjectReader<'a> {
+    client: &'a Client,
+}
+
+impl<'a> ObjectReader<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        Self { client }
+    }
+
+    /// Like [`KeyReader::get_stored`], but joins the value if it is stored in parts.
     pub(crate) async fn get_joined(
-        &self,
+        self,
         key: Bytes,
         range: Option<ByteRange>,
         at_revision: Option<Revision>,
     ) -> Result<Option<Value>, Error> {
-        match self.get_stored(key.clone(), range, at_revision).await? {
+        match self.client.reader().get_stored(key.clone(), range, at_revision).await? {
             // In a box, because it is rare, and each read would copy its state.
             Some(found) if found.value_bytes == HEADER_BYTES as u64 => {
                 Box::pin(self.read_object(key, range, at_revision, found)).await
@@ -48,7 +58,7 @@ impl Client {
     /// Finds out whether `found`, which is a range of what is stored at `key`, is content or the header of an object.
     /// Returns a newer version if the key is written meanwhile.
     async fn identify(
-        &self,
+        self,
         key: &Bytes,
         range: Option<ByteRange>,
         at: Option<Revision>,
@@ -59,12 +69,14 @@ impl Client {
                 return Ok(Some((found, None)));
             }
             if found.bytes.len() != HEADER_BYTES {
-                let Some(head) = self.get_stored(key.clone(), HEADER, at).await? else { return Ok(None) };
+                let Some(head) = self.client.reader().get_stored(key.clone(), HEADER, at).await? else {
+                    return Ok(None);
+                };
                 found = head;
             }
             if found.value_bytes == HEADER_BYTES as u64 {
                 let object = Header::of(&found.bytes).map(|header| Object {
-                    client: self.clone(),
+                    client: self.client.clone(),
                     key: key.clone(),
                     header,
                     revision: at,
@@ -76,7 +88,9 @@ impl Client {
                     }
                     // The parts of an object are also missing after it was replaced.
                     Some(_) => {
-                        at.is_some() || self.linearizable().revision_of(key).await? == Some(found.revision)
+                        at.is_some()
+                            || self.client.linearizable().reader().revision_of(key).await?
+                                == Some(found.revision)
                     }
                 };
                 if is_content {
@@ -85,7 +99,8 @@ impl Client {
                     return Ok(Some((found, None)));
                 }
             }
-            let Some(newer) = self.linearizable().get_stored(key.clone(), range, at).await? else {
+            let Some(newer) = self.client.linearizable().reader().get_stored(key.clone(), range, at).await?
+            else {
                 return Ok(None);
             };
             found = newer;
@@ -95,14 +110,16 @@ impl Client {
 
     /// Returns the version of a key without its bytes, and its object if it is one. Reads no value that is longer than a
     /// header.
-    pub(crate) async fn look_up(&self, key: &Bytes, at: Option<Revision>) -> Result<Identified, Error> {
-        let Some(found) = self.get_stored(key.clone(), NO_BYTES, at).await? else { return Ok(None) };
+    pub(crate) async fn look_up(self, key: &Bytes, at: Option<Revision>) -> Result<Identified, Error> {
+        let Some(found) = self.client.reader().get_stored(key.clone(), NO_BYTES, at).await? else {
+            return Ok(None);
+        };
         self.identify(key, NO_BYTES, at, found).await
     }
 
     /// Returns the object of a key. A key that is invalid, forbidden or damaged has none, so that it does not make a call
     /// fail that concerns other keys.
-    pub(crate) async fn object_at(&self, key: &Bytes, at: Option<Revision>) -> Result<Option<Object>, Error> {
+    pub(crate) async fn object_at(self, key: &Bytes, at: Option<Revision>) -> Result<Option<Object>, Error> {
         match self.look_up(key, at).await {
             Err(error) if error.may_concern_one_call() => Ok(None),
             found => Ok(found?.and_then(|(_, object)| object)),
@@ -111,7 +128,7 @@ impl Client {
 
     /// Returns the content of the object if `found` is its header, and else `found`.
     async fn read_object(
-        &self,
+        self,
         key: Bytes,
         range: Option<ByteRange>,
         at_revision: Option<Revision>,
@@ -125,7 +142,7 @@ impl Client {
             };
             let value_bytes = object.bytes();
             let Range { start: from, end: to } = within(range, value_bytes);
-            let value_bytes_max = self.limits_for(&key).await?.value_bytes_max;
+            let value_bytes_max = self.client.limits_for(&key).await?.value_bytes_max;
             if to - from > u64::from(value_bytes_max) {
                 let why =
                     format!("the value has {value_bytes} bytes; read it with `get_stream`, or in parts");
@@ -137,7 +154,7 @@ impl Client {
                 Err(error) if error.cause() == Some(Cause::Replaced) && attempts < ATTEMPTS => attempts += 1,
                 Err(error) => return Err(error),
             }
-            let Some(newer) = self.get_stored(key.clone(), range, at_revision).await? else {
+            let Some(newer) = self.client.reader().get_stored(key.clone(), range, at_revision).await? else {
                 return Ok(None);
             };
             found = newer;
@@ -168,7 +185,7 @@ impl StoredForm {
         if found.value_bytes != HEADER_BYTES as u64 {
             return Ok(Self::Plain);
         }
-        Ok(match Box::pin(client.identify(key, HEADER, at, found.clone())).await? {
+        Ok(match Box::pin(client.object_reader().identify(key, HEADER, at, found.clone())).await? {
             Some((header, Some(object))) => Self::Object(header, object),
             Some((whole, None)) if whole.value_bytes == HEADER_BYTES as u64 => Self::LikeHeader(whole),
             _ => Self::Replaced,
@@ -203,7 +220,11 @@ impl Object {
         revision: Option<Revision>,
         found: &Value,
     ) -> Result<Option<Self>, Error> {
-        Ok(client.identify(key, NO_BYTES, revision, found.clone()).await?.and_then(|(_, object)| object))
+        Ok(client
+            .object_reader()
+            .identify(key, NO_BYTES, revision, found.clone())
+            .await?
+            .and_then(|(_, object)| object))
     }
 
     /// Returns false if the header, which has this revision, is only content that looks like one.
@@ -251,7 +272,7 @@ impl Object {
 
     async fn read_part(&self, part: u32, range: ByteRange) -> Result<Bytes, Error> {
         let key = part_key(&self.key, self.header.upload, part);
-        let found = self.client.get_stored(key.into(), Some(range), self.revision).await?;
+        let found = self.client.reader().get_stored(key.into(), Some(range), self.revision).await?;
         match found.map(|found| found.bytes).filter(|found| found.len() as u64 == range.length) {
             Some(found) => Ok(found),
             None if self.revision.is_none() && self.is_replaced().await? => {
@@ -262,7 +283,7 @@ impl Object {
     }
 
     async fn is_replaced(&self) -> Result<bool, Error> {
-        let now = self.client.get_stored(self.key.clone(), HEADER, NEWEST).await?;
+        let now = self.client.reader().get_stored(self.key.clone(), HEADER, NEWEST).await?;
         let Some(now) = now else { return Ok(true) };
         Ok(Header::of(&now.bytes).is_none_or(|header| header.upload != self.header.upload))
     }

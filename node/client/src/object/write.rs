@@ -13,10 +13,10 @@ use super::parts::{
     ContentCrc, HEADER_BYTES, Header, PART_KEY_EXTRA_BYTES, Plan, part_key, part_prefix, upload_of_part,
 };
 use crate::{
-    Batch, Client, Error, IntoBytes, Scan,
+    Batch, Client, Error, Scan,
     client::NEWEST,
-    content::{IN_FLIGHT_MAX, ValuePart},
-    keys::{DELETES_MAX, has_room},
+    upload::content::{IN_FLIGHT_MAX, ValuePart},
+    write::deletes::{DELETES_MAX, has_room},
 };
 
 /// Pause after an unknown outcome.
@@ -28,16 +28,26 @@ const REMEDY: &str = "`kvadmin compact --unfinished-uploads` deletes them";
 /// Maximum number of repeats of a write with unknown outcome.
 const REPEATS: u32 = 10;
 
-impl Client {
+/// Writes of keys whose values may be objects.
+#[derive(Clone, Copy)]
+pub(crate) struct ObjectWriter<'a> {
+    client: &'a Client,
+}
+
+impl<'a> ObjectWriter<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        Self { client }
+    }
+
     /// Stores parts of this length as an object, for a cluster that cannot join them.
     pub(crate) async fn put_object(
-        &self,
+        self,
         key: &Bytes,
         parts: impl Stream<Item = Result<ValuePart, Error>>,
         part_bytes: u32,
     ) -> Result<Revision, Error> {
-        let (limits, upload) = (self.limits_for(key).await?, rand::random());
-        let object = ObjectKey { client: self, limits: &limits, key };
+        let (limits, upload) = (self.client.limits_for(key).await?, rand::random());
+        let object = ObjectKey { client: self.client, limits: &limits, key };
         let stored = parts.enumerate().map(|(number, content)| object.store(upload, number, content));
         let stored: Vec<StoredPart> = match stored.buffered(IN_FLIGHT_MAX).try_collect().await {
             Ok(stored) => stored,
@@ -55,35 +65,16 @@ impl Client {
         object.commit(upload, plan, stored).await?.ok_or_else(collision)
     }
 
-    /// Deletes a key, also if its value is an [object](crate::object) with parts under other keys. Returns the revision
-    /// of the deletion. For all other values, [`delete`](Client::delete) does the same.
-    ///
-    /// # Errors
-    /// See [`Client::delete`].
-    pub async fn delete_object<F>(&self, key: impl IntoBytes<F>) -> Result<Revision, Error> {
-        self.delete_value(key.into_bytes(), None).await
-    }
-
-    /// [`delete_object`](Client::delete_object) with a condition.
-    ///
-    /// # Errors
-    /// See [`Client::commit`].
-    #[doc(hidden)]
-    pub async fn delete_value(&self, key: Bytes, expect: Option<Expect>) -> Result<Revision, Error> {
-        let batch = expect.into_iter().fold(Batch::new(), |batch, expect| batch.check(key.clone(), expect));
-        self.commit_over_object(&key, batch.delete(key.clone()), |_| Expect::Absent).await
-    }
-
     /// Commits a batch that puts or deletes `key`. If its value was an object, then deletes the parts. `version` returns
     /// the version that the key has after a batch with this revision.
     pub(crate) async fn commit_over_object(
-        &self,
+        self,
         key: &Bytes,
         batch: Batch,
         version: fn(Revision) -> Expect,
     ) -> Result<Revision, Error> {
         let parts = Box::pin(self.own_parts(key)).await?;
-        let revision = self.commit(batch).await?;
+        let revision = self.client.commit(batch).await?;
         // The write has happened, so a failure is no error.
         if let Err(error) = self.delete_listed_parts(key, version(revision), parts).await {
             tracing::warn!(%error, "parts of an old value remain: {REMEDY}");
@@ -93,14 +84,14 @@ impl Client {
 
     /// Returns the parts of the object of a key; none for any other value. Call this before the write that replaces the
     /// value, because only the header tells its parts from other keys. Fails only if the cluster does not answer.
-    async fn own_parts(&self, key: &Bytes) -> Result<Vec<Item>, Error> {
-        let (client, limits) = (&self.linearizable(), &self.limits_for(key).await?);
+    async fn own_parts(self, key: &Bytes) -> Result<Vec<Item>, Error> {
+        let (client, limits) = (&self.client.linearizable(), &self.client.limits_for(key).await?);
         let mut parts = match (ObjectKey { client, limits, key }).parts(|_| true).await {
             Err(error) if error.may_concern_one_call() => Vec::new(),
             parts => parts?,
         };
         if !parts.is_empty() {
-            let object = client.object_at(key, NEWEST).await?;
+            let object = client.object_reader().object_at(key, NEWEST).await?;
             parts.retain(|part| object.as_ref().is_some_and(|object| object.has_part(&part.key)));
         }
         Ok(parts)
@@ -109,7 +100,7 @@ impl Client {
     /// Deletes parts while their key has this version. Without this condition, an object that another writer has just
     /// completed could lose its parts.
     pub(super) async fn delete_listed_parts(
-        &self,
+        self,
         key: &Bytes,
         version: Expect,
         parts: Vec<Item>,
@@ -117,7 +108,7 @@ impl Client {
         if parts.is_empty() {
             return Ok(());
         }
-        let limits = &self.limits_for(key).await?;
+        let limits = &self.client.limits_for(key).await?;
         let (mut parts, mut is_first) = (parts.into_iter().map(|part| part.key).peekable(), true);
         while let Some(first) = parts.next() {
             let mut batch = Batch::new().check(key.clone(), version).delete(first);
@@ -126,7 +117,7 @@ impl Client {
             {
                 batch.push_delete(part);
             }
-            match self.write(batch).await {
+            match self.client.write(batch).await {
                 Ok(WriteReply::Done { .. }) => is_first = false,
                 Ok(WriteReply::Refused { .. }) => break,
                 Err(error) if is_first => return Err(error),

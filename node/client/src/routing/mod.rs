@@ -41,10 +41,10 @@ pub(crate) use self::{
 };
 use crate::{
     Error,
-    endpoints::{Endpoint, Route, Size},
     error::mismatch,
-    retry::Repeat,
-    shared::ClientInner,
+    group::ClientInner,
+    group::endpoints::{Endpoint, Route, Size},
+    group::retry::Repeat,
 };
 
 /// Deadline of a request for the map in the background.

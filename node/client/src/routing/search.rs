@@ -10,7 +10,7 @@ use std::{
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{KeyRouter, PlacedRange, Sought};
-use crate::{Error, retry::time_for_attempt};
+use crate::{Error, group::retry::time_for_attempt};
 
 /// Limit of the first pause. It doubles with each further one.
 const PAUSE_BASE: Duration = Duration::from_millis(4);

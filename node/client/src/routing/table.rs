@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapReply, MappedGroup, StoreMap, UnitRules};
 
-use crate::shared::ClientInner;
+use crate::group::ClientInner;
 
 /// Number of the home group while the client has no map.
 const HOME: GroupId = 0;

@@ -21,9 +21,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Client, Error, Scan, StorePosition,
-    feed::{ChangeFeed, FeedTasks, WAIT, pause_after},
-    position::{FEEDS_MAX, WatchProgress},
     routing::GroupSearch,
+    watch::feed::{ChangeFeed, FeedTasks, WAIT, pause_after},
+    watch::position::{FEEDS_MAX, WatchProgress},
 };
 
 /// Time for which a node keeps the call of a feed that could merge with a neighbour.

@@ -20,15 +20,14 @@ use kv_api::{
 
 use crate::{
     Attributes, Batch, Client, Error, PartReader, PartWindow, Scan, ValuePart,
-    content::PART_BYTES,
-    endpoints::{Endpoint, Size},
-    error::mismatch,
-    part_sender::{PartFailure, PartSender},
-    piece_plan::{OtherParts, PiecePlan},
-    retry::Repeat,
+    group::call::{GroupCall, reply_of},
+    group::endpoints::Size,
     routing::{PlacedRange, Sought},
     upload::before_join,
-    writes::upload_is_gone,
+    upload::content::PART_BYTES,
+    upload::part_sender::{PartFailure, PartSender},
+    upload::piece_plan::{OtherParts, PiecePlan},
+    write::upload_is_gone,
 };
 
 /// A multipart upload. It has no state of its own, so any client can continue it.
@@ -74,7 +73,7 @@ impl Multipart {
         range: Scan,
     ) -> impl Stream<Item = Result<OpenMultipart, Error>> + Send + use<> {
         let take = |response| if let KvResponse::Multiparts(reply) = response { Some(reply) } else { None };
-        client.uploads_in(
+        client.unfinished_uploads().uploads_in(
             range.span(),
             |request| KvRequest::Multiparts { request },
             take,
@@ -96,17 +95,10 @@ impl Multipart {
         let (Self { client, ticket }, (first, last)) = (self, parts.into_inner());
         let until = client.until();
         let call = |owner: Arc<PlacedRange>| async move {
-            let attempt = async |endpoint: Arc<Endpoint>| {
-                let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
-                match connection
-                    .call(KvRequest::Receipts { name: ticket.name.clone(), first, last }, until)
-                    .await?
-                {
-                    KvResponse::Receipts(page) => Ok(page?),
-                    _ => Err(mismatch(&connection.endpoint)),
-                }
-            };
-            owner.run(&client.read_route(&owner), Repeat::Read, until, attempt).await
+            let request = |_: &_| Ok(KvRequest::Receipts { name: ticket.name.clone(), first, last });
+            GroupCall::read(client.read_route(&owner), Size::Bulk, until)
+                .send(&owner, request, reply_of!(Receipts))
+                .await
         };
         let page: Option<ReceiptsPage> =
             client.router.follow(Sought::Key(&ticket.name.key), until, call).await?;

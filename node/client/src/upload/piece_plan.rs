@@ -15,7 +15,7 @@ use kv_api::{
     uploads::PARTS_MAX,
 };
 
-use crate::content::{CHUNK_BYTES, PART_BYTES, PARTS_USUAL};
+use crate::upload::content::{CHUNK_BYTES, PART_BYTES, PARTS_USUAL};
 
 /// Number of pieces that each part may have, whatever the others have.
 const OWN_NUMBERS: u64 = (PARTS_MAX - PARTS_USUAL) as u64 / PART_NUMBER_MAX as u64;

@@ -24,17 +24,18 @@ use tokio::time::Instant;
 
 use crate::{
     Client, Error, Scan,
-    endpoints::{Endpoint, Route, Size},
     error::{AttemptFailure, mismatch},
+    group::call::GroupCall,
+    group::endpoints::{Endpoint, Route, Size},
+    group::in_background,
+    group::retry::SILENCE_MAX,
     object::object_of_part,
-    retry::{Repeat, SILENCE_MAX},
     routing::{GroupSearch, PlacedRange, Sought},
-    shared::in_background,
 };
 
 /// Time for which a node keeps a call without a change. A node that has died silently is noticed so much later.
 pub(crate) const WAIT: Duration = Duration::from_secs(10);
-/// The same for the calls of a client beyond [`SHORT_WAITS_MAX`](crate::shared::SHORT_WAITS_MAX). Each call costs a node
+/// The same for the calls of a client beyond [`SHORT_WAITS_MAX`](crate::group::SHORT_WAITS_MAX). Each call costs a node
 /// as much as five short puts, and the answers to the first calls show that it lives.
 const LONG_WAIT: Duration = Duration::from_secs(50);
 /// Pause after a page with the newest changes, so that a busy range has pages with several.
@@ -138,15 +139,13 @@ impl ChangeFeed {
 
     async fn locate(&self, group: &PlacedRange, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, Error> {
         let (span, until) = (self.span(), self.client.until());
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = group.connect(&endpoint, Size::Small, until).await?;
-            match connection.call(KvRequest::Locate { span: span.clone(), after }, until).await? {
-                KvResponse::Locate(Err(error)) => Err(error.into()),
-                KvResponse::Locate(Ok(parts)) if is_division(&span, &parts) => Ok(parts),
-                _ => Err(mismatch(&connection.endpoint)),
-            }
+        let take = |response| match response {
+            KvResponse::Locate(Ok(parts)) if !is_division(&span, &parts) => None,
+            KvResponse::Locate(reply) => Some(reply),
+            _ => None,
         };
-        group.run(&self.client.read_route(group), Repeat::Read, until, attempt).await
+        let call = GroupCall::read(self.client.read_route(group), Size::Small, until);
+        call.send(group, |_| Ok(KvRequest::Locate { span: span.clone(), after }), take).await
     }
 
     /// Returns the newest position of the node at the first endpoint.

@@ -16,7 +16,7 @@ use crate::{
     Client, Error, IntoBytes, Scan, Ttl, Value,
     client::{NEWEST, NO_BYTES},
     object::{Header, object_of_part},
-    writes::{cannot_add, put},
+    write::{cannot_add, put},
 };
 
 /// Number of refusals after which a transaction asks for its turn.
@@ -47,7 +47,7 @@ impl<'a> Conflicts<'a> {
 
     /// Makes a write. If it is refused, returns `None` when it is time to read again.
     pub(crate) async fn submit(&mut self, write: &AtomicWrite) -> Result<Option<Revision>, Error> {
-        let answered = self.client.submit(write, self.turn).await?;
+        let answered = self.client.writer().submit(write, self.turn).await?;
         if let WriteReply::Done { revision } = answered.reply {
             return Ok(Some(revision));
         }
@@ -244,7 +244,7 @@ impl Transaction {
                 continue;
             };
             let key = item.key.slice_ref(key);
-            let object = self.client.object_at(&key, NEWEST).await?;
+            let object = self.client.object_reader().object_at(&key, NEWEST).await?;
             if object.is_some_and(|object| key == item.key || object.has_part(&item.key)) {
                 return Ok(Some(key));
             }
@@ -306,7 +306,7 @@ impl Transaction {
         for (key, written) in writes {
             // The leader takes the time to live from the revision in the condition.
             if matches!(written, Some((_, Ttl::Keep))) && !self.log.lock().reads.contains_key(&key) {
-                let found = self.client.get_stored(key.clone(), NO_BYTES, NEWEST).await?;
+                let found = self.client.reader().get_stored(key.clone(), NO_BYTES, NEWEST).await?;
                 self.log.lock().reads.entry(key.clone()).or_insert(found);
             }
             changes.push(match written {

@@ -25,13 +25,13 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     Error,
-    connection::{KvRpc, NodeConnection},
-    endpoints::{Endpoint, Route, Size},
     error::{AttemptFailure, mismatch},
-    retry::Repeat,
+    group::ClientInner,
+    group::connection::{KvRpc, NodeConnection},
+    group::endpoints::{Endpoint, Route, Size},
+    group::retry::Repeat,
     routing::{KeyRouter, PlacedRange, Sought},
-    sessions::SessionLease,
-    shared::ClientInner,
+    write::sessions::SessionLease,
 };
 
 /// Reason why a node has issued no sessions.

@@ -28,8 +28,8 @@ use tokio::time::sleep;
 
 use crate::{
     Client, Error, Scan,
-    feed::{ChangeFeed, FeedTasks, PAGE_INTERVAL, WAIT, pause_after},
     routing::GroupSearch,
+    watch::feed::{ChangeFeed, FeedTasks, PAGE_INTERVAL, WAIT, pause_after},
 };
 
 /// Pause after an error. Also the time between two questions whether a key has expired that is due.
@@ -72,25 +72,7 @@ impl Client {
     ///
     /// The stream ends only with an error that waiting does not mend, such as [`Error::Denied`] or [`Error::ForeignCluster`].
     pub fn mirror(&self, range: Scan) -> BoxStream<'static, Result<Mirrored, Error>> {
-        let state = MirrorState {
-            value_bytes_max: range.value_bytes_max.filter(|_| !range.keys_only),
-            ..MirrorState::default()
-        };
-        let has_limit = range.limit.is_some();
-        let whole = ChangeFeed::new(self, range, None, None);
-        let mirror = Mirror { whole, state, idle: Vec::new(), running: FeedTasks::default(), search: None };
-        let next = move |mut mirror: Mirror| async move {
-            if has_limit {
-                return Err(Error::Invalid("a mirror cannot have a limit".into()));
-            }
-            loop {
-                if let Some(event) = mirror.state.events.pop_front() {
-                    return Ok(Some((event, mirror)));
-                }
-                mirror.step().await?;
-            }
-        };
-        stream::try_unfold(mirror, next).boxed()
+        Mirror::stream(self, range)
     }
 }
 
@@ -128,6 +110,28 @@ enum RangeStep {
 }
 
 impl Mirror {
+    fn stream(client: &Client, range: Scan) -> BoxStream<'static, Result<Mirrored, Error>> {
+        let state = MirrorState {
+            value_bytes_max: range.value_bytes_max.filter(|_| !range.keys_only),
+            ..MirrorState::default()
+        };
+        let has_limit = range.limit.is_some();
+        let whole = ChangeFeed::new(client, range, None, None);
+        let mirror = Self { whole, state, idle: Vec::new(), running: FeedTasks::default(), search: None };
+        let next = move |mut mirror: Self| async move {
+            if has_limit {
+                return Err(Error::Invalid("a mirror cannot have a limit".into()));
+            }
+            loop {
+                if let Some(event) = mirror.state.events.pop_front() {
+                    return Ok(Some((event, mirror)));
+                }
+                mirror.step().await?;
+            }
+        };
+        stream::try_unfold(mirror, next).boxed()
+    }
+
     async fn step(&mut self) -> Result<(), Error> {
         if self.idle.is_empty() && self.running.len() == 0 {
             self.arrange(None);

@@ -5,17 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
-    kv::{KvRequest, KvResponse},
+    kv::KvRequest,
     listing::{ListRequest, ListedKey, ListedPage},
 };
 
 use crate::{
-    Client, Download, Error, IntoBytes, KeyInfo,
+    Client, Download, Error, IntoBytes, KeyInfo, Limits,
     client::NEWEST,
-    endpoints::{Endpoint, Size},
-    error::mismatch,
+    group::call::{GroupCall, reply_of},
+    group::endpoints::Size,
     prefix_end,
-    retry::Repeat,
     routing::{PlacedRange, Sought},
 };
 
@@ -79,6 +78,26 @@ impl Browse {
         }
         Some(request)
     }
+
+    fn entries(self, client: Client) -> stream::BoxStream<'static, Result<ListedKey, Error>> {
+        let left = self.limit.unwrap_or(u64::MAX);
+        let page_entries = self.page_entries.unwrap_or(u32::MAX);
+        let pages = stream::try_unfold((self.first_request(), left), move |(request, left)| {
+            let client = client.clone();
+            async move {
+                let Some(request) = request.filter(|_| left > 0) else { return Ok::<_, Error>(None) };
+                let limit = left.min(page_entries.into()) as u32;
+                let request = ListRequest { limit, consistency: client.consistency, ..request };
+                let ListedPage { entries, next } = list_page(&client, &request).await?;
+                let rest = (
+                    next.map(|from| ListRequest { from, ..request }),
+                    left.saturating_sub(entries.len() as u64),
+                );
+                Ok(Some((stream::iter(entries).map(Ok), rest)))
+            }
+        });
+        pages.try_flatten().boxed()
+    }
 }
 
 impl Client {
@@ -123,48 +142,28 @@ impl Client {
         &self,
         browse: Browse,
     ) -> impl Stream<Item = Result<BrowseEntry, Error>> + Send + Unpin + use<> {
-        self.browse_stored(browse).map_ok(|entry| match entry.is_folder {
-            true => BrowseEntry::Folder(entry.key),
-            false => BrowseEntry::Key(entry.into()),
+        self.browse_stored(browse).map_ok(|entry| {
+            if entry.is_folder { BrowseEntry::Folder(entry.key) } else { BrowseEntry::Key(entry.into()) }
         })
     }
 
     /// [`browse`](Client::browse) with the entries as nodes send them.
     #[doc(hidden)]
     pub fn browse_stored(&self, browse: Browse) -> stream::BoxStream<'static, Result<ListedKey, Error>> {
-        let (client, left) = (self.clone(), browse.limit.unwrap_or(u64::MAX));
-        let page_entries = browse.page_entries.unwrap_or(u32::MAX);
-        let pages = stream::try_unfold((browse.first_request(), left), move |(request, left)| {
-            let client = client.clone();
-            async move {
-                let Some(request) = request.filter(|_| left > 0) else { return Ok::<_, Error>(None) };
-                let limit = left.min(page_entries.into()) as u32;
-                let request = ListRequest { limit, consistency: client.consistency, ..request };
-                let ListedPage { entries, next } = client.list_page(&request).await?;
-                let rest = (
-                    next.map(|from| ListRequest { from, ..request }),
-                    left.saturating_sub(entries.len() as u64),
-                );
-                Ok(Some((stream::iter(entries).map(Ok), rest)))
-            }
-        });
-        pages.try_flatten().boxed()
+        browse.entries(self.clone())
     }
+}
 
-    async fn list_page(&self, request: &ListRequest) -> Result<ListedPage, Error> {
-        let until = self.until();
-        let call = |owner: Arc<PlacedRange>| async move {
-            let attempt = async |endpoint: Arc<Endpoint>| {
-                let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
-                connection.limits.check_list(request)?;
-                match connection.call(KvRequest::List { request: request.clone() }, until).await? {
-                    KvResponse::List(page) => Ok(page?),
-                    _ => Err(mismatch(&connection.endpoint)),
-                }
-            };
-            owner.run(&self.read_route(&owner), Repeat::Read, until, attempt).await
+async fn list_page(client: &Client, request: &ListRequest) -> Result<ListedPage, Error> {
+    let until = client.until();
+    let call = |owner: Arc<PlacedRange>| async move {
+        let list = |limits: &Limits| {
+            limits.check_list(request).map(|()| KvRequest::List { request: request.clone() })
         };
-        // The node ends the page where its range ends.
-        self.router.follow(Sought::Key((&request.prefix).max(&request.from)), until, call).await
-    }
+        GroupCall::read(client.read_route(&owner), Size::Bulk, until)
+            .send(&owner, list, reply_of!(List))
+            .await
+    };
+    // The node ends the page where its range ends.
+    client.router.follow(Sought::Key((&request.prefix).max(&request.from)), until, call).await
 }

@@ -1,78 +1,54 @@
-//! Calls that read keys.
+//! Reads values that fit into memory: chooses request and connection by their lengths.
 
-use std::sync::Arc;
-
+use crate::{
+    Cause, Client, Error, Value,
+    client::{NEWEST, NO_BYTES, WHOLE},
+    download::open_version::OpenVersion,
+    error::mismatch,
+    group::endpoints::{Endpoint, Size},
+    group::retry::Repeat,
+    group::short_calls::SMALL_BYTES,
+    object::Header,
+    routing::{PlacedRange, Sought},
+};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
     kv::{ByteRange, GetReply, GetRequest, KvRequest, KvResponse, MultiGetRequest, Revision, ShortRead},
     limits::MULTI_GET_MAX,
 };
+use std::sync::Arc;
 use tokio::time::Instant;
-
-use crate::{
-    Cause, Client, Error, IntoBytes, Value,
-    client::{NEWEST, NO_BYTES, WHOLE},
-    endpoints::{Endpoint, Size},
-    error::mismatch,
-    object::Header,
-    open_version::OpenVersion,
-    retry::Repeat,
-    routing::{PlacedRange, Sought},
-    short_calls::SMALL_BYTES,
-};
 
 /// Maximum number of concurrent requests of one [`Client::multi_get`].
 const REQUESTS_MAX: usize = 32;
 
-impl Client {
-    /// Reads a value. Returns `None` if the key does not exist.
-    ///
-    /// The whole value must fit into memory, and have at most 511 MiB; an [object](crate#objects) at most
-    /// [`value_bytes_max`](crate::Limits). [`get_stream`](Client::get_stream) reads any value.
-    ///
-    /// # Errors
-    /// See [`Error`]; reads are repeated until the deadline.
-    pub async fn get<F>(&self, key: impl IntoBytes<F>) -> Result<Option<Value>, Error> {
-        self.read(key.into_bytes(), WHOLE, NEWEST).await
+/// Reads of one client.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyReader<'a> {
+    client: &'a Client,
+}
+
+impl<'a> KeyReader<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        Self { client }
     }
 
-    /// Reads a value as of a past revision: the state directly after the write with this revision, which may
-    /// be a write of any key. Returns `None` if the key did not exist then. The settings
-    /// `engine.keep_versions` and `engine.keep_age_ms` of the node determine which revisions it keeps.
-    ///
-    /// Writes of different keys that a program made at the same time can belong to one batch. The state then
-    /// includes all of them.
-    ///
-    /// ```no_run
-    /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
-    /// let before = client.put("config", "old").await?;
-    /// client.put("config", "new").await?;
-    /// assert_eq!(client.get_at("config", before).await?.unwrap().bytes, "old");
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// [`Error::Compacted`] if the node no longer keeps this revision, [`Error::Invalid`] if the revision
-    /// does not exist yet. Otherwise see [`Client::get`].
-    pub async fn get_at<F>(
-        &self,
-        key: impl IntoBytes<F>,
-        revision: Revision,
+    /// Reads a value, or a part of it. Joins an object, unless the client is raw.
+    pub(crate) async fn read(
+        self,
+        key: Bytes,
+        part: Option<ByteRange>,
+        at_revision: Option<Revision>,
     ) -> Result<Option<Value>, Error> {
-        self.read(key.into_bytes(), WHOLE, Some(revision)).await
+        if self.client.is_raw {
+            return self.get_stored(key, part, at_revision).await;
+        }
+        self.client.object_reader().get_joined(key, part, at_revision).await
     }
 
-    /// Reads several values. Returns them in the order of the keys. They do not belong to one snapshot.
-    ///
-    /// # Errors
-    /// The first error of a read; see [`Client::get`].
-    pub async fn multi_get<F, K: IntoBytes<F>>(
-        &self,
-        keys: impl IntoIterator<Item = K>,
-    ) -> Result<Vec<Option<Value>>, Error> {
-        let keys: Vec<_> = keys.into_iter().map(K::into_bytes).collect();
+    /// Reads several values, with few requests for the short ones.
+    pub(crate) async fn read_many(self, keys: Vec<Bytes>) -> Result<Vec<Option<Value>>, Error> {
         let groups: Vec<_> = keys.chunks(MULTI_GET_MAX).map(<[_]>::to_vec).collect();
         let answers = stream::iter(groups)
             .map(|keys| self.read_short(keys))
@@ -83,8 +59,13 @@ impl Client {
         stream::iter(values).buffered(REQUESTS_MAX).try_collect().await
     }
 
+    /// Returns the revision of a key; `None` if it does not exist.
+    pub(crate) async fn revision_of(self, key: &Bytes) -> Result<Option<Revision>, Error> {
+        Ok(self.get_stored(key.clone(), NO_BYTES, NEWEST).await?.map(|found| found.revision))
+    }
+
     /// Reads what is stored at a key. Omits the bytes of a value that is long, or in object storage.
-    pub(crate) async fn get_if_short(&self, key: &Bytes) -> Result<Option<Value>, Error> {
+    pub(crate) async fn get_if_short(self, key: &Bytes) -> Result<Option<Value>, Error> {
         match self.read_short(vec![key.clone()]).await?.pop() {
             Some(ShortRead::Found(reply)) => Ok(Some(self.value_of(reply))),
             Some(ShortRead::Missing) => Ok(None),
@@ -93,15 +74,15 @@ impl Client {
     }
 
     /// Returns an answer for each key, with few requests.
-    async fn read_short(&self, keys: Vec<Bytes>) -> Result<Vec<ShortRead>, Error> {
+    async fn read_short(self, keys: Vec<Bytes>) -> Result<Vec<ShortRead>, Error> {
         let mut answers = vec![None; keys.len()];
         while let Some((first, _)) = keys.iter().zip(&answers).find(|(_, answer)| answer.is_none()) {
-            let until = self.until();
+            let until = self.client.until();
             let call = |owner: Arc<PlacedRange>| {
                 let (numbers, request) = self.next_gets(&owner, &keys, &answers);
                 async move { Ok((numbers, self.fetch_many(&owner, &request, until).await?)) }
             };
-            let (numbers, read) = self.router.follow(Sought::Key(first), until, call).await?;
+            let (numbers, read) = self.client.router.follow(Sought::Key(first), until, call).await?;
             for (number, answer) in numbers.into_iter().zip(read) {
                 if let Some(place) = answers.get_mut(number) {
                     *place = Some(answer);
@@ -113,21 +94,21 @@ impl Client {
 
     /// Returns a request for the first key without an answer, and for further ones of its group, with their numbers.
     fn next_gets(
-        &self,
+        self,
         owner: &PlacedRange,
         keys: &[Bytes],
         answers: &[Option<ShortRead>],
     ) -> (Vec<usize>, MultiGetRequest) {
         let (mut numbers, mut request, mut bytes) = (Vec::new(), MultiGetRequest::default(), 0);
         for (number, (key, answer)) in keys.iter().zip(answers).enumerate() {
-            if answer.is_some() || !numbers.is_empty() && !self.router.is_at(Sought::Key(key), owner) {
+            if answer.is_some() || !numbers.is_empty() && !self.client.router.is_at(Sought::Key(key), owner) {
                 continue;
             }
             bytes += key.len() as u64;
             if bytes > SMALL_BYTES && !numbers.is_empty() {
                 break;
             }
-            let (key, consistency) = (key.clone(), self.consistency);
+            let (key, consistency) = (key.clone(), self.client.consistency);
             request.gets.push(GetRequest { key, consistency, range: WHOLE, at_revision: NEWEST });
             numbers.push(number);
         }
@@ -136,7 +117,7 @@ impl Client {
 
     /// Returns the answers to the first gets, at least one.
     async fn fetch_many(
-        &self,
+        self,
         owner: &PlacedRange,
         request: &MultiGetRequest,
         until: Instant,
@@ -156,36 +137,24 @@ impl Client {
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
-        owner.run(&self.read_route(owner), Repeat::Read, until, attempt).await
+        owner.run(&self.client.read_route(owner), Repeat::Read, until, attempt).await
     }
 
     /// Reads a value that was not read with others, or that may be the header of a value in parts.
-    async fn complete(&self, key: Bytes, answer: ShortRead) -> Result<Option<Value>, Error> {
+    async fn complete(self, key: Bytes, answer: ShortRead) -> Result<Option<Value>, Error> {
         match answer {
             ShortRead::Missing => Ok(None),
-            ShortRead::Found(reply) if self.is_raw || Header::of(&reply.value).is_none() => {
+            ShortRead::Found(reply) if self.client.is_raw || Header::of(&reply.value).is_none() => {
                 // A copy, because a slice would keep all values of the reply in memory.
                 Ok(Some(self.value_of(GetReply { value: Bytes::copy_from_slice(&reply.value), ..reply })))
             }
-            ShortRead::Found(_) | ShortRead::NotRead => self.get(key).await,
+            ShortRead::Found(_) | ShortRead::NotRead => self.client.get(key).await,
         }
-    }
-
-    async fn read(
-        &self,
-        key: Bytes,
-        part: Option<ByteRange>,
-        at_revision: Option<Revision>,
-    ) -> Result<Option<Value>, Error> {
-        if self.is_raw {
-            return self.get_stored(key, part, at_revision).await;
-        }
-        self.get_joined(key, part, at_revision).await
     }
 
     /// Reads what is stored at a key: for an object in parts, its header.
     pub(crate) async fn get_stored(
-        &self,
+        self,
         key: Bytes,
         part: Option<ByteRange>,
         at_revision: Option<Revision>,
@@ -196,84 +165,60 @@ impl Client {
         }
     }
 
-    async fn get_whole(&self, key: Bytes, at_revision: Option<Revision>) -> Result<Option<Value>, Error> {
+    async fn get_whole(self, key: Bytes, at_revision: Option<Revision>) -> Result<Option<Value>, Error> {
         // The length of this value is not known yet, so the deadline allows for the longest value
         // that was read so far.
-        let mut until = self.until_for(self.inner.value_sizes.longest());
-        let mut request = GetRequest { key, consistency: self.consistency, range: None, at_revision };
-        if self.inner.value_sizes.is_next_small() {
+        let mut until = self.client.until_for(self.client.inner.value_sizes.longest());
+        let mut request = GetRequest { key, consistency: self.client.consistency, range: None, at_revision };
+        if self.client.inner.value_sizes.is_next_small() {
             // Requests only the first 64 KiB. The answer also has the length of the whole value. A longer
             // value is requested again, on a bulk connection.
             request.range = Some(ByteRange { offset: 0, length: SMALL_BYTES });
-            until = self.until();
+            until = self.client.until();
             let value = self.fetch(&request, Size::Small, until).await?;
             let value_bytes = value.as_ref().map_or(0, |value| value.value_bytes);
             let is_whole = value.as_ref().is_none_or(|value| value.bytes.len() as u64 == value_bytes);
             if is_whole {
                 return Ok(value);
             }
-            until += self.extra_time_for(value_bytes);
+            until += self.client.extra_time_for(value_bytes);
             request.range = None;
         }
         self.fetch(&request, Size::Bulk, until).await
     }
 
-    /// Reads a part of a value, cut at the end of the value. Returns `None` if the key does not exist.
-    ///
-    /// # Errors
-    /// See [`Error`]; reads are repeated until the deadline.
-    pub async fn get_range<F>(
-        &self,
-        key: impl IntoBytes<F>,
-        offset: u64,
-        length: u64,
-    ) -> Result<Option<Value>, Error> {
-        self.read(key.into_bytes(), Some(ByteRange { offset, length }), NEWEST).await
-    }
-
-    /// Reads a part of a value as of a past revision: see [`Client::get_range`] and [`Client::get_at`].
-    ///
-    /// # Errors
-    /// See [`Client::get_at`].
-    pub async fn get_range_at<F>(
-        &self,
-        key: impl IntoBytes<F>,
-        revision: Revision,
-        offset: u64,
-        length: u64,
-    ) -> Result<Option<Value>, Error> {
-        self.read(key.into_bytes(), Some(ByteRange { offset, length }), Some(revision)).await
-    }
-
     async fn get_part(
-        &self,
+        self,
         key: Bytes,
         part: ByteRange,
         at_revision: Option<Revision>,
     ) -> Result<Option<Value>, Error> {
         let size = Size::of(part.length);
-        let request = GetRequest { key, consistency: self.consistency, range: Some(part), at_revision };
-        self.fetch(&request, size, self.until_for(part.length)).await
+        let request =
+            GetRequest { key, consistency: self.client.consistency, range: Some(part), at_revision };
+        self.fetch(&request, size, self.client.until_for(part.length)).await
     }
 
-    async fn fetch(&self, request: &GetRequest, size: Size, until: Instant) -> Result<Option<Value>, Error> {
+    async fn fetch(self, request: &GetRequest, size: Size, until: Instant) -> Result<Option<Value>, Error> {
         if size == Size::Bulk {
-            match Box::pin(OpenVersion::read_all(self, request, until)).await {
+            match Box::pin(OpenVersion::read_all(self.client, request, until)).await {
                 // The node has lost the version. One request gets the present one.
                 Err(error) if error.cause() == Some(Cause::Replaced) => {}
                 read => {
-                    read.iter().flatten().for_each(|found| self.inner.value_sizes.learn(found.value_bytes));
+                    read.iter()
+                        .flatten()
+                        .for_each(|found| self.client.inner.value_sizes.learn(found.value_bytes));
                     return read;
                 }
             }
         }
         let call = |owner| self.fetch_from(owner, request, size, until);
-        let found = self.router.follow(Sought::Key(&request.key), until, call).await?;
+        let found = self.client.router.follow(Sought::Key(&request.key), until, call).await?;
         Ok(found.map(|reply| self.value_of(reply)))
     }
 
     async fn fetch_from(
-        &self,
+        self,
         owner: Arc<PlacedRange>,
         request: &GetRequest,
         size: Size,
@@ -293,12 +238,12 @@ impl Client {
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
-        owner.run(&self.read_route(&owner), Repeat::Read, until, attempt).await
+        owner.run(&self.client.read_route(&owner), Repeat::Read, until, attempt).await
     }
 
-    fn value_of(&self, reply: GetReply) -> Value {
+    fn value_of(self, reply: GetReply) -> Value {
         let GetReply { value: bytes, revision, value_bytes, expires_at } = reply;
-        self.inner.value_sizes.learn(value_bytes);
+        self.client.inner.value_sizes.learn(value_bytes);
         Value { bytes, revision, value_bytes, expires_at }
     }
 }

@@ -1,5 +1,8 @@
 //! Reads one version of a key as a stream, whatever its length and form.
 
+pub(crate) mod open_version;
+pub(crate) mod pieces;
+
 use std::{
     fmt,
     future::ready,
@@ -20,9 +23,9 @@ use kv_api::{
 use crate::{
     Client, Error, IntoBytes, KeyInfo, Value,
     client::NEWEST,
+    download::open_version::{OpenVersion, is_whole, value_of},
+    download::pieces::{PieceMemory, PieceStream},
     object::{self, Object, StoredForm},
-    open_version::{OpenVersion, is_whole, value_of},
-    pieces::{PieceMemory, PieceStream},
 };
 
 /// Maximum number of bytes that come with the first answer of a stream. Unlike a piece, it gets no more time on a slow link.
@@ -43,6 +46,23 @@ pub struct ValueStream {
 }
 
 impl ValueStream {
+    async fn open(
+        client: &Client,
+        key: Bytes,
+        at: Option<Revision>,
+        range: Range<u64>,
+    ) -> Result<Option<Self>, Error> {
+        let Some(download) = Download::open(client, key, at, range.clone(), FIRST_BYTES_MAX).await? else {
+            return Ok(None);
+        };
+        let memory = PieceMemory::default();
+        // Callers expect the error for a missing part of an object from the stream.
+        match download.source {
+            Source::Object(_) => download.into_stream(range, &memory).map(Some),
+            _ => download.read(range, &memory).await.map(Some),
+        }
+    }
+
     /// Returns write time and attributes of this version.
     #[must_use]
     pub fn info(&self) -> KeyInfo {
@@ -103,7 +123,7 @@ impl Client {
         key: impl IntoBytes<F>,
         range: impl RangeBounds<u64>,
     ) -> Result<Option<ValueStream>, Error> {
-        self.stream(key.into_bytes(), NEWEST, offsets(range)).await
+        ValueStream::open(self, key.into_bytes(), NEWEST, offsets(range)).await
     }
 
     /// [`get_stream_range`](Client::get_stream_range) as of a past revision.
@@ -116,24 +136,7 @@ impl Client {
         revision: Revision,
         range: impl RangeBounds<u64>,
     ) -> Result<Option<ValueStream>, Error> {
-        self.stream(key.into_bytes(), Some(revision), offsets(range)).await
-    }
-
-    async fn stream(
-        &self,
-        key: Bytes,
-        at: Option<Revision>,
-        range: Range<u64>,
-    ) -> Result<Option<ValueStream>, Error> {
-        let Some(download) = Download::open(self, key, at, range.clone(), FIRST_BYTES_MAX).await? else {
-            return Ok(None);
-        };
-        let memory = PieceMemory::default();
-        // Callers expect the error for a missing part of an object from the stream.
-        match download.source {
-            Source::Object(_) => download.into_stream(range, &memory).map(Some),
-            _ => download.read(range, &memory).await.map(Some),
-        }
+        ValueStream::open(self, key.into_bytes(), Some(revision), offsets(range)).await
     }
 }
 

@@ -39,8 +39,8 @@ use tokio::{
 use crate::{
     Error,
     error::{AttemptFailure, ConnectFailure},
-    own_node::{OwnNode, RequestHandler},
-    sessions::SessionPool,
+    group::own_node::{OwnNode, RequestHandler},
+    write::sessions::SessionPool,
 };
 
 /// Maximum number of calls in flight on one connection. Further calls wait in the client. A node allows more,

@@ -30,11 +30,11 @@ use tokio::{
 
 use crate::{
     Cause, Client, Error, Value,
-    connection::{KvRpc, NodeConnection},
-    endpoints::{Endpoint, Route, Size},
+    download::pieces::{PieceMemory, PieceStream},
     error::{AttemptFailure, mismatch},
-    pieces::{PieceMemory, PieceStream},
-    retry::Repeat,
+    group::connection::{KvRpc, NodeConnection},
+    group::endpoints::{Endpoint, Route, Size},
+    group::retry::Repeat,
     routing::{PlacedRange, Sought},
 };
 

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Error,
-    endpoints::{CLOSED_MAX, Endpoint, Endpoints, Route},
     error::{AttemptFailure, ConnectFailure},
+    group::endpoints::{CLOSED_MAX, Endpoint, Endpoints, Route},
 };
 
 /// Time without any bytes from or to a node after which it counts as silent. A call that may be repeated then

@@ -20,8 +20,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     Error,
-    connection::{CallCounter, KvRpc, NodeConnection},
     error::{ABORTED, AttemptFailure},
+    group::connection::{CallCounter, KvRpc, NodeConnection},
 };
 
 /// Maximum length of a small value. Calls that send or receive more bytes use bulk connections.

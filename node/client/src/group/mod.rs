@@ -1,5 +1,12 @@
 //! State that all clones of a client share: the nodes and the connections to them.
 
+pub(crate) mod call;
+pub(crate) mod connection;
+pub(crate) mod endpoints;
+pub(crate) mod own_node;
+pub(crate) mod retry;
+pub(crate) mod short_calls;
+
 use std::{future::Future, sync::Arc, time::Duration};
 
 use kv_api::{
@@ -14,14 +21,14 @@ use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{
     Error,
-    connection::{
+    error::AttemptFailure,
+    group::connection::{
         AdminRpc, ConnectionGuard, DialOptions, KnownCluster, KvRpc, NodeConnection, Rpc, SharedConnection,
     },
-    endpoints::{Endpoint, Endpoints, Nodes, Route, Size},
-    error::AttemptFailure,
-    own_node::OwnNode,
-    retry::{self, Jitter, Repeat, SILENCE_MAX},
-    short_calls::{ShortWrites, ValueSizePredictor},
+    group::endpoints::{Endpoint, Endpoints, Nodes, Route, Size},
+    group::own_node::OwnNode,
+    group::retry::{Jitter, Repeat, SILENCE_MAX},
+    group::short_calls::{ShortWrites, ValueSizePredictor},
 };
 
 /// Time between two questions whether a silent leader was replaced.

@@ -1,5 +1,10 @@
 //! Follows the changes of a range of keys.
 
+mod feed;
+mod feed_set;
+pub(crate) mod mirror;
+pub(crate) mod position;
+
 use std::{
     fmt,
     pin::Pin,
@@ -13,7 +18,7 @@ use kv_api::{
     watch::{Change, WatchPosition},
 };
 
-use crate::{Client, Error, Scan, StorePosition, feed::ChangeFeed, feed_set::FeedSet};
+use crate::{Client, Error, Scan, StorePosition, watch::feed::ChangeFeed, watch::feed_set::FeedSet};
 
 /// Changes of a range, in order of their revisions: see [`Client::watch`]. The stream ends after the first error.
 #[must_use = "a watch begins when it is polled"]

@@ -26,9 +26,9 @@ use tokio::{
 
 use crate::{
     Batch, Client, Error,
-    content::{IN_FLIGHT_MAX, ValuePart},
+    group::in_background,
     routing::Sought,
-    shared::in_background,
+    upload::content::{IN_FLIGHT_MAX, ValuePart},
 };
 
 /// Time without a stored part after which a writer renews its lease, at the latest after twice this time.

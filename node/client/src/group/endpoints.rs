@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    connection::{AdminRpc, InUse, KvRpc, SharedConnection},
     error::AttemptFailure,
-    short_calls::{SMALL_BYTES, ShortReads},
+    group::connection::{AdminRpc, InUse, KvRpc, SharedConnection},
+    group::short_calls::{SMALL_BYTES, ShortReads},
 };
 
 /// Maximum number of addresses learned from nodes. A cluster has fewer nodes.

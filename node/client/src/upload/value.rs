@@ -1,0 +1,290 @@
+//! Stores one value: begins or continues an upload, sends the parts that it lacks, and joins them.
+
+use crate::{
+    Batch, Client, Error, Ttl,
+    upload::content::{PartReader, ValuePart, ValueParts},
+    upload::part_sender::{PartFailure, PartSender, PartWindow, SentParts},
+    write::{put, upload_is_gone},
+};
+use bytes::{Bytes, BytesMut};
+use futures::{Stream, TryStreamExt as _};
+use kv_api::{
+    KvError,
+    cause::texts,
+    kv::{Expect, Revision},
+    once::KeyChange,
+    uploads::{
+        LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, is_leased,
+        leased_number,
+    },
+};
+use std::{pin::pin, time::Duration};
+use tokio::time::{Instant, sleep};
+
+use super::{Content, LeasedUpload, PutOptions, Upload, unfinished::uploads_of};
+
+/// Time without a new part after which another writer continues an upload.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+/// The same for a writer that does not expect an earlier attempt. It does not wait, and leaves slow writers alone.
+const ABANDONED_TIME: Duration = Duration::from_secs(600);
+/// Time between two checks whether an upload is idle.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum time to find the earlier uploads of a key. Their records may be in object storage that does not answer.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Result of the first step of an upload.
+enum Started<R> {
+    /// The content is shorter than a part.
+    Short(ValuePart),
+    Stored(SentParts),
+    /// The cluster cannot join parts, for this reason.
+    Unsupported(String, ValueParts<R>),
+}
+
+/// The upload of one value.
+pub(super) struct ValueUpload<'a> {
+    client: &'a Client,
+    key: Bytes,
+    options: PutOptions,
+    /// Only a leased upload has one.
+    window: Option<&'a PartWindow>,
+}
+
+impl<'a> ValueUpload<'a> {
+    pub(super) fn new(client: &'a Client, key: Bytes, options: PutOptions) -> Self {
+        Self { client, key, options, window: None }
+    }
+
+    /// Returns an upload that ends even if this process dies, so that no other call continues it.
+    pub(super) fn leased(
+        client: &'a Client,
+        key: Bytes,
+        options: PutOptions,
+        window: &'a PartWindow,
+    ) -> Self {
+        Self { client, key, options: options.discard_on_error(), window: Some(window) }
+    }
+
+    /// Stores the content, and makes it the value of the key.
+    pub(super) async fn put(&self, reader: impl PartReader, attributes: Bytes) -> Result<Revision, Error> {
+        let PutOptions { ttl, expect, length, .. } = self.options;
+        let key = &self.key;
+        let mut batch = Batch::new();
+        // A wrong time to live or attribute must not cost a whole upload.
+        let ttl = ttl.unwrap_or(Ttl::Never);
+        kv_api::limits::check_ttl(kv_api::once::PutTtl::from(ttl).ms()).map_err(|error| match error {
+            KvError::TooLarge { limit, max, actual } => Error::TooLarge { limit, max, actual },
+            KvError::Invalid(why) => Error::Invalid(why),
+            other => Error::Invalid(other.to_string()),
+        })?;
+        kv_api::attributes::Attributes::decode(&attributes).map_err(Error::Invalid)?;
+        match expect {
+            Some(expect) => batch = batch.check(key.clone(), expect),
+            None if ttl == Ttl::Keep => {
+                return Err(Error::Invalid(
+                    "a put that keeps the time to live needs a condition on its key".into(),
+                ));
+            }
+            None => {}
+        }
+        let (content, _reservation) = match self.start(reader).await? {
+            Started::Short(part) if self.window.is_some() => {
+                return self.client.commit(batch.with(put(key.clone(), part.bytes, ttl))).await;
+            }
+            Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
+            Started::Stored(parts) => (Content::Parts(parts), None),
+            Started::Unsupported(why, parts) => {
+                let bytes_max = self.client.limits_for(key).await?.value_bytes_max.into();
+                let part_bytes = parts.part_bytes();
+                if (ttl, expect) == (Ttl::Never, None)
+                    && attributes.is_empty()
+                    && length.is_none_or(|length| length > bytes_max)
+                {
+                    return Box::pin(self.client.object_writer().put_object(
+                        key,
+                        parts.into_stream(),
+                        part_bytes,
+                    ))
+                    .await;
+                }
+                let Some(value) = Box::pin(one_value(parts.into_stream(), bytes_max)).await? else {
+                    return Err(Error::Failed(format!(
+                        "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
+                    )));
+                };
+                (Content::Short(value), None)
+            }
+        };
+        let batch = batch
+            .put_upload(Upload { key: key.clone(), content: content.clone() }, ttl)
+            .described(attributes);
+        let written =
+            Box::pin(self.client.object_writer().commit_over_object(key, batch, Expect::Revision)).await;
+        if let Content::Parts(SentParts { ticket, has_surplus, .. }) = content {
+            match &written {
+                Ok(_) if !has_surplus => {}
+                // Another writer may have continued the upload.
+                Err(Error::Failed(_)) if self.window.is_none() => {}
+                Ok(_) => Box::pin(self.client.unfinished_uploads().end_if_possible(ticket.name)).await,
+                Err(error) => Box::pin(self.end_after(error, ticket.name)).await,
+            }
+        }
+        written
+    }
+
+    /// Stores the content, and leaves the key unchanged.
+    pub(super) async fn store(&self, reader: impl PartReader) -> Result<Upload, Error> {
+        let content = match self.start(reader).await? {
+            Started::Short(part) => Content::Short(part.bytes),
+            Started::Stored(parts) => Content::Parts(parts),
+            Started::Unsupported(why, _) => return Err(Error::Failed(why)),
+        };
+        Ok(Upload { key: self.key.clone(), content })
+    }
+
+    /// [`store`](Self::store) for a leased upload.
+    pub(super) async fn store_leased(&self, reader: impl PartReader) -> Result<LeasedUpload, Error> {
+        let (content, _reservation) = match self.start(reader).await? {
+            Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
+            Started::Stored(parts) => (Content::Parts(parts), None),
+            Started::Unsupported(why, _) => return Err(Error::Failed(texts::without_feature(&why))),
+        };
+        Ok(LeasedUpload { upload: Upload { key: self.key.clone(), content }, _reservation })
+    }
+
+    async fn start<R: PartReader>(&self, reader: R) -> Result<Started<R>, Error> {
+        let bytes_max = self.client.limits_for(&self.key).await?.value_bytes_max;
+        let mut parts =
+            ValueParts::begin(reader, self.options.length, bytes_max, self.window.is_none()).await?;
+        match parts.take_short() {
+            Some(whole) => Ok(Started::Short(whole)),
+            // In a box, because each short value would copy its state.
+            None => Box::pin(self.start_long(parts)).await,
+        }
+    }
+
+    /// Begins or continues an upload, and sends the parts that it lacks.
+    async fn start_long<R: PartReader>(&self, mut parts: ValueParts<R>) -> Result<Started<R>, Error> {
+        let key = &self.key;
+        // A condition that is false now must not cost a whole upload.
+        if let Some(expect) = self.options.expect {
+            let current = self.client.linearizable().reader().revision_of(key).await?;
+            if current.map_or(Expect::Absent, Expect::Revision) != expect {
+                return Err(Error::Refused { key: key.clone(), current });
+            }
+        }
+        let idle = if self.window.is_none() { self.idle_upload().await? } else { None };
+        let number = match (&idle, self.window) {
+            (Some(idle), _) => idle.name.number,
+            (None, Some(_)) => leased_number(self.client.inner.random()),
+            (None, None) => self.client.inner.random(),
+        };
+        let name = UploadName { key: key.clone(), number };
+        let ticket = match self
+            .client
+            .commit(Batch::new().with(KeyChange::BeginUpload { name: name.clone() }))
+            .await
+        {
+            Ok(token) => UploadTicket { name, token },
+            // Nodes of older versions refuse the write, or cannot decode it.
+            Err(error @ (Error::Failed(_) | Error::Protocol { .. } | Error::Unknown(_))) => {
+                let Ok(Some(why)) = self.client.unfinished_uploads().why_no_joins(key).await else {
+                    return Err(error);
+                };
+                parts.make_even().await?;
+                return Ok(match parts.take_short() {
+                    Some(whole) => Started::Short(whole),
+                    None => Started::Unsupported(why, parts),
+                });
+            }
+            Err(error) => return Err(before_join(error)),
+        };
+        let known = if idle.is_some() {
+            self.client.unfinished_uploads().stored_parts(&ticket.name).await?
+        } else {
+            Vec::new()
+        };
+        let numbers = 0..if self.window.is_some() { LEASE_PART } else { PARTS_MAX };
+        let sender = PartSender::new(self.client.clone(), ticket.clone(), numbers, self.window.cloned());
+        match sender.send_all(parts.into_stream(), &known).await {
+            Ok(stored) => Ok(Started::Stored(stored)),
+            // The upload may belong to another writer now.
+            Err(PartFailure::Gone) => Err(upload_is_gone()),
+            Err(PartFailure::Other(error)) => {
+                self.end_after(&error, ticket.name).await;
+                Err(before_join(error))
+            }
+        }
+    }
+
+    /// Ends an upload that has failed with this error, unless another call may continue it.
+    async fn end_after(&self, error: &Error, name: UploadName) {
+        let is_final = error.may_concern_one_call() || matches!(error, Error::Refused { .. });
+        // Without an answer from the cluster, the caller would wait for a second deadline. The lease ends the upload.
+        let is_left_to_lease =
+            is_leased(name.number) && (error.is_unreachable() || matches!(error, Error::Deadline { .. }));
+        if (is_final || self.options.is_last_try) && !is_left_to_lease {
+            self.client.unfinished_uploads().end_if_possible(name).await;
+        }
+    }
+
+    /// Returns the newest upload of a key that has parts, if nobody writes it.
+    async fn idle_upload(&self) -> Result<Option<UnfinishedUpload>, Error> {
+        let request = uploads_of(&self.key);
+        let client = self
+            .client
+            .with_deadline(self.client.deadline.map_or(LOOKUP_TIME_MAX, |own| own.min(LOOKUP_TIME_MAX)));
+        let begun = Instant::now();
+        let mut first_seen = None;
+        loop {
+            let uploads = match client.unfinished_uploads().list_of_key(&request).await {
+                Ok(UploadsReply::Listed(uploads)) => uploads,
+                // A new upload needs none of the earlier ones.
+                Ok(UploadsReply::Off(_)) | Err(Error::Deadline { .. } | Error::Unreachable { .. }) => {
+                    return Ok(None);
+                }
+                Err(error) => return Err(error),
+            };
+            let newest = uploads
+                .into_iter()
+                .filter(|upload| upload.parts > 0 && !is_leased(upload.name.number))
+                .max_by_key(|upload| upload.revision);
+            let Some(newest) = newest.filter(|now| now.revision == *first_seen.get_or_insert(now.revision))
+            else {
+                return Ok(None);
+            };
+            if self.options.is_last_try {
+                return Ok((Duration::from_secs(newest.idle_seconds) >= ABANDONED_TIME).then_some(newest));
+            }
+            if Duration::from_secs(newest.idle_seconds).max(begun.elapsed()) >= IDLE_TIME {
+                return Ok(Some(newest));
+            }
+            sleep(IDLE_CHECK_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns the error of an upload whose join was not sent. A part may have been stored, but the key is unchanged.
+pub(crate) fn before_join(error: Error) -> Error {
+    match error {
+        Error::Deadline { last, .. } | Error::Unknown(last) => {
+            Error::Deadline { may_have_happened: false, last }
+        }
+        other => other,
+    }
+}
+
+/// Returns all parts as one value; `None` if they have more than `bytes_max` bytes.
+async fn one_value(
+    parts: impl Stream<Item = Result<ValuePart, Error>>,
+    bytes_max: u64,
+) -> Result<Option<Bytes>, Error> {
+    let (mut parts, mut value) = (pin!(parts), BytesMut::new());
+    while let Some(part) = parts.try_next().await? {
+        if (value.len() + part.bytes.len()) as u64 > bytes_max {
+            return Ok(None);
+        }
+        value.extend_from_slice(&part.bytes);
+    }
+    Ok(Some(value.freeze()))
+}

@@ -1,0 +1,196 @@
+//! Calls that read a key, and then write it.
+
+use bytes::Bytes;
+use kv_api::{
+    kv::{Revision, WriteReply},
+    once::{AtomicWrite, Condition, KeyChange},
+};
+
+use crate::{
+    Batch, CasOutcome, Client, Error, IntoBytes, Ttl, Value, client::NEWEST, group::short_calls::SMALL_BYTES,
+    object::Object, write::put, write::transaction::Conflicts,
+};
+
+impl Client {
+    /// Replaces a value by the result of `change`, which gets the current value, or `None` if the key does
+    /// not exist. Calls `change` again if another client has written the key meanwhile. Keeps the time
+    /// to live. Returns the new revision. For a counter, [`add`](Client::add) is much faster.
+    ///
+    /// ```no_run
+    /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
+    /// let one_more = |value: Option<&kv_client::Value>| {
+    ///     let count = value.and_then(|value| std::str::from_utf8(&value.bytes).ok()?.parse::<u64>().ok());
+    ///     (count.unwrap_or(0) + 1).to_string()
+    /// };
+    /// client.update("visits", one_more).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`Client::compare_and_set`].
+    pub async fn update<K, V, N: IntoBytes<V>>(
+        &self,
+        key: impl IntoBytes<K>,
+        change: impl FnMut(Option<&Value>) -> N,
+    ) -> Result<Revision, Error> {
+        self.update_with_ttl(key, Ttl::Keep, change).await
+    }
+
+    /// [`update`](Client::update) with another time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`].
+    ///
+    /// # Errors
+    /// See [`Client::compare_and_set`].
+    pub async fn update_with_ttl<K, V, N: IntoBytes<V>>(
+        &self,
+        key: impl IntoBytes<K>,
+        ttl: impl Into<Ttl>,
+        mut change: impl FnMut(Option<&Value>) -> N,
+    ) -> Result<Revision, Error> {
+        KeyUpdate::new(self, key.into_bytes()).replace(ttl.into(), |found| change(found).into_bytes()).await
+    }
+
+    /// Gives a key a new time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`]. Returns the new revision;
+    /// `None` if the key does not exist. Reads the value and writes it again, because its record contains the expiry.
+    /// The attributes stay. The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the value is an [object](crate#objects). Otherwise see [`Client::compare_and_set`].
+    pub async fn touch(&self, key: impl AsRef<[u8]>, ttl: impl Into<Ttl>) -> Result<Option<Revision>, Error> {
+        KeyUpdate::new(self, Bytes::copy_from_slice(key.as_ref())).touch(ttl.into()).await
+    }
+
+    /// Touches a joined value, and optionally replaces its encoded attributes. Returns `None` if the value is of another
+    /// kind, or no longer has this revision.
+    ///
+    /// # Errors
+    /// See [`Client::put`].
+    #[doc(hidden)]
+    pub async fn touch_parts(
+        &self,
+        key: &Bytes,
+        revision: Revision,
+        ttl: Ttl,
+        attributes: Option<Bytes>,
+    ) -> Result<Option<Revision>, Error> {
+        KeyUpdate::new(self, key.clone()).touch_parts(revision, ttl, attributes).await
+    }
+
+    /// Sets a key if its value is `expected`. The client reads the value, compares it, and writes only if the
+    /// key has not changed since; [`compare_and_set`](Client::compare_and_set) with a revision needs no read.
+    /// Keeps the time to live.
+    ///
+    /// # Errors
+    /// See [`Client::compare_and_set`].
+    pub async fn compare_value_and_set<K, V>(
+        &self,
+        key: impl IntoBytes<K>,
+        expected: impl AsRef<[u8]>,
+        value: impl IntoBytes<V>,
+    ) -> Result<CasOutcome, Error> {
+        KeyUpdate::new(self, key.into_bytes()).set_if_equal(expected.as_ref(), value.into_bytes()).await
+    }
+}
+
+/// A call that reads one key, and writes it on condition that it is unchanged. After a refusal, it reads again.
+struct KeyUpdate<'a> {
+    client: &'a Client,
+    key: Bytes,
+    conflicts: Conflicts<'a>,
+}
+
+impl<'a> KeyUpdate<'a> {
+    fn new(client: &'a Client, key: Bytes) -> Self {
+        Self { client, key, conflicts: Conflicts::new(client) }
+    }
+
+    async fn replace(
+        mut self,
+        ttl: Ttl,
+        mut change: impl FnMut(Option<&Value>) -> Bytes,
+    ) -> Result<Revision, Error> {
+        loop {
+            let found = self.client.get(self.key.clone()).await?;
+            let write = replacement(&self.key, found.as_ref(), change(found.as_ref()), ttl);
+            if let Some(revision) = self.conflicts.submit(&write).await? {
+                return Ok(revision);
+            }
+        }
+    }
+
+    async fn set_if_equal(mut self, expected: &[u8], value: Bytes) -> Result<CasOutcome, Error> {
+        loop {
+            let Some(found) = self.client.get(self.key.clone()).await? else {
+                return Ok(CasOutcome::Conflict { current: None });
+            };
+            if found.bytes != expected {
+                return Ok(CasOutcome::Conflict { current: Some(found.revision) });
+            }
+            if let Some(revision) =
+                self.conflicts.submit(&replacement(&self.key, Some(&found), value.clone(), Ttl::Keep)).await?
+            {
+                return Ok(CasOutcome::Done { revision });
+            }
+            // The key has changed, but perhaps to the same value: compare again.
+        }
+    }
+
+    async fn touch(mut self, ttl: Ttl) -> Result<Option<Revision>, Error> {
+        let raw = self.client.linearizable().raw();
+        let short_bytes = SMALL_BYTES.min(self.client.limits_for(&self.key).await?.value_bytes_max.into());
+        // A joined value needs no byte, and its first part may be in object storage.
+        while let Some(head) = raw.reader().get_if_short(&self.key).await? {
+            if head.value_bytes > short_bytes {
+                match self.touch_parts(head.revision, ttl, None).await? {
+                    Some(revision) => return Ok(Some(revision)),
+                    None if raw.reader().revision_of(&self.key).await? != Some(head.revision) => continue,
+                    None => {}
+                }
+            }
+            let is_whole = head.bytes.len() as u64 == head.value_bytes;
+            let Some(found) = (if is_whole { Some(head) } else { raw.get(self.key.clone()).await? }) else {
+                break;
+            };
+            if Object::behind(&raw, &self.key, NEWEST, &found).await?.is_some() {
+                let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
+                return Err(Error::Invalid(why.into()));
+            }
+            // If these belong to a newer version, the write is refused.
+            let attributes =
+                raw.stored_info(self.key.clone()).await?.map(|info| info.attributes).unwrap_or_default();
+            let Batch(write) =
+                Batch(replacement(&self.key, Some(&found), found.bytes.clone(), ttl)).described(attributes);
+            if let Some(revision) = self.conflicts.submit(&write).await? {
+                return Ok(Some(revision));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn touch_parts(
+        &self,
+        revision: Revision,
+        ttl: Ttl,
+        attributes: Option<Bytes>,
+    ) -> Result<Option<Revision>, Error> {
+        if !self.client.can_join_parts(self.key.clone()).await? {
+            return Ok(None);
+        }
+        let conditions = vec![Condition::unchanged(self.key.clone(), Some(revision))];
+        let mut write = AtomicWrite {
+            conditions,
+            changes: vec![KeyChange::Touch { key: self.key.clone(), ttl: ttl.into() }],
+        };
+        write
+            .changes
+            .extend(attributes.map(|attributes| KeyChange::Describe { key: self.key.clone(), attributes }));
+        let written = self.client.router.write(&write, None, self.client.until()).await?;
+        Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
+    }
+}
+
+/// Returns the write that sets a key if it is still as it was found.
+fn replacement(key: &Bytes, found: Option<&Value>, value: Bytes, ttl: Ttl) -> AtomicWrite {
+    let unchanged = Condition::unchanged(key.clone(), found.map(|found| found.revision));
+    AtomicWrite { conditions: vec![unchanged], changes: vec![put(key.clone(), value, ttl)] }
+}
