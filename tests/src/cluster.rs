@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use kv_client::Client;
+use kv_client::{Client, NodeStatus};
 
-use crate::{Detour, Distance, Launch, Link, NO_NODE, Node, PassedBytes, Process, Proxy, Signal, kvadmin};
+use crate::{
+    Detour, Distance, Launch, Link, NO_NODE, Node, PassedBytes, Process, Proxy, Signal, kvadmin, wait,
+};
 
 /// Numbers of the nodes.
 pub const IDS: std::ops::RangeInclusive<u64> = 1..=3;
@@ -21,8 +23,6 @@ pub fn next_node(id: u64) -> u64 {
 
 /// Deadline for a node's answer to a status request.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
-/// Time in which three new nodes must form a cluster.
-const BOOTSTRAP_DEADLINE: Duration = Duration::from_secs(90);
 
 /// Three nodes. Dropping the cluster kills them.
 #[derive(Debug)]
@@ -130,19 +130,12 @@ impl Cluster {
     #[must_use]
     pub fn start(mut self) -> Self {
         self.launch_all(self.ids());
-        let deadline = Instant::now() + BOOTSTRAP_DEADLINE;
+        let signs_of_start = ["{kind=\"joining\"", "\nkvnode_raft_leader_id 0\n"];
         for node in self.nodes.values() {
-            loop {
-                let metrics = node.http_get("/metrics").1;
-                if !["{kind=\"joining\"", "\nkvnode_raft_leader_id 0\n"]
-                    .iter()
-                    .any(|line| metrics.contains(line))
-                {
-                    break;
-                }
-                assert!(Instant::now() < deadline, "no bootstrap: {}", node.process.stderr());
-                std::thread::sleep(Duration::from_millis(50));
-            }
+            wait().block_until(
+                || node.http_get("/metrics").1,
+                |metrics| !signs_of_start.iter().any(|sign| metrics.contains(sign)),
+            );
         }
         self
     }
@@ -309,15 +302,40 @@ impl Cluster {
     /// Waits until a node answers that it leads, and returns its number. Of several such nodes, the one with
     /// the newest term counts.
     pub async fn leader(&self) -> u64 {
-        loop {
-            if let Some(leader) = self.leader_now().await {
-                return leader;
-            }
-        }
+        self.wait_for_leader(|_| true).await
     }
 
-    async fn leader_now(&self) -> Option<u64> {
+    /// Waits until another node than `old` leads, and returns its number.
+    pub async fn leader_after(&self, old: u64) -> u64 {
+        self.wait_for_leader(|leader| leader != old).await
+    }
+
+    /// Makes a node the leader. Tries again while it lacks entries, or there is an election.
+    pub async fn make_leader(&self, id: u64) {
+        let admin = self.client().admin();
+        wait().until(async || admin.transfer_leader(id).await, Result::is_ok).await.unwrap();
+    }
+
+    /// Returns the status that a node reports of itself.
+    pub async fn status_of(&self, id: u64) -> NodeStatus {
+        let status = self.client().admin().on(&self.addresses[&id]).cluster_status().await.unwrap();
+        status.nodes.into_iter().find(|node| node.id == id).unwrap()
+    }
+
+    /// Waits until a node has purged the entries before `index`.
+    pub async fn wait_for_purge(&self, id: u64, index: u64) {
+        wait().until(async || self.status_of(id).await, |status| status.first_log >= index).await;
+    }
+
+    async fn wait_for_leader(&self, is_wanted: impl Fn(u64) -> bool) -> u64 {
         let client = self.client().with_deadline(STATUS_DEADLINE);
+        wait()
+            .until(async || self.leader_now(&client).await, |leader| leader.is_some_and(&is_wanted))
+            .await
+            .unwrap()
+    }
+
+    async fn leader_now(&self, client: &Client) -> Option<u64> {
         let asked = self.nodes.keys().map(|id| {
             let admin = client.admin().on(&self.addresses[id]);
             async move { (*id, admin.cluster_status().await) }

@@ -1,9 +1,9 @@
 //! Result of a program that has ended.
 
+use std::fmt;
 use std::process::Output;
 
 /// Exit code and output of a program.
-#[derive(Debug)]
 pub struct ProcessResult {
     /// Exit code; `None` if a signal ended the program.
     pub code: Option<i32>,
@@ -13,7 +13,30 @@ pub struct ProcessResult {
     pub stderr: String,
 }
 
+impl fmt::Debug for ProcessResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { code, stdout, stderr } = self;
+        write!(
+            f,
+            "exit code {code:?}\nstandard output: {}\nstandard error: {stderr}",
+            String::from_utf8_lossy(stdout)
+        )
+    }
+}
+
 impl ProcessResult {
+    /// Returns true if the exit code is 0.
+    #[must_use]
+    pub fn is_success(&self) -> bool {
+        self.code == Some(0)
+    }
+
+    /// Returns true if standard output contains this text.
+    #[must_use]
+    pub fn prints(&self, text: &str) -> bool {
+        String::from_utf8_lossy(&self.stdout).contains(text)
+    }
+
     /// Returns standard output. Panics unless the exit code is `code`.
     #[track_caller]
     pub fn expect_code(self, code: i32) -> String {

@@ -15,6 +15,7 @@ mod process;
 mod programs;
 mod proxy;
 mod seed;
+mod wait;
 
 pub use cluster::{Cluster, IDS, next_node};
 pub use detour::Detour;
@@ -26,6 +27,7 @@ pub use process::{Process, Signal};
 pub use programs::{Programs, cargo, example, programs, test_program, unit_tests};
 pub use proxy::{Distance, Link, PassedBytes, Proxy};
 pub use seed::{number_from_env, seed};
+pub use wait::{StateWait, wait};
 
 /// Compiles the examples of `docs/client.md`.
 #[cfg(doctest)]

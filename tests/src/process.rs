@@ -11,7 +11,7 @@ use rustix::process::{Pid, kill_process};
 
 pub use rustix::process::Signal;
 
-use crate::ProcessResult;
+use crate::{ProcessResult, wait};
 
 /// Time without output after which a program counts as hung, and the test fails.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -72,6 +72,12 @@ impl Process {
     #[must_use]
     pub fn stderr(&self) -> String {
         String::from_utf8_lossy(&self.errors.lock().unwrap()).into_owned()
+    }
+
+    /// Waits until standard error contains this text.
+    #[track_caller]
+    pub fn wait_for_log(&self, text: &str) {
+        wait().block_until(|| self.stderr(), |log| log.contains(text));
     }
 
     /// Returns the process id.

@@ -1,6 +1,6 @@
 //! Each alert of `deploy/prometheus/alerts.yaml` fires when its reason occurs on real nodes.
 //!
-//! The test reads the metrics of healthy nodes, causes a fault, and reads the metrics again until they show
+//! Each test reads the metrics of healthy nodes, causes a fault, and reads the metrics again until they show
 //! the fault. From these values, it makes series for `promtool test rules`: half an hour without the fault,
 //! and then an hour with it. Without promtool, only the metrics are checked.
 
@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_client::{Bytes, Multipart};
 use kv_tests::{
     Cluster, Distance, IDS, Launch, Node, PassedBytes, Process, ProcessResult, files, kvadmin,
-    kvadmin_command, next_node,
+    kvadmin_command, next_node, report_skipped, wait,
 };
 
 use crate::cold;
@@ -107,15 +107,7 @@ impl Samples {
 /// Reads metrics until they satisfy `holds`.
 #[track_caller]
 fn read_until(read: impl Fn() -> Samples, holds: impl Fn(&Samples) -> bool) -> Samples {
-    let begun = Instant::now();
-    loop {
-        let samples = read();
-        if holds(&samples) {
-            return samples;
-        }
-        assert!(begun.elapsed() < PATIENCE, "the metrics do not show it: {samples:#?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait().block_until(read, holds)
 }
 
 impl Case {
@@ -525,31 +517,72 @@ fn restarts(dir: &Path) -> Vec<Case> {
     vec![Case { alert: "KvnodeRestarts", nodes: vec![ALONE], minutes: 4, seen }]
 }
 
+/// Catches: a new rule without a scenario.
+#[test]
+fn each_alert_has_a_scenario() {
+    let alerts = RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
+    let source = include_str!("alerts.rs");
+    let untested: Vec<_> = alerts.filter(|alert| !source.contains(&format!("\"{alert}\""))).collect();
+    assert!(untested.is_empty(), "{untested:?}");
+}
+
+#[test]
+fn alerts_about_disks_fire() {
+    assert_alerts_fire(disk);
+}
+
+#[test]
+fn alerts_about_clocks_fire() {
+    assert_alerts_fire(clock);
+}
+
+#[test]
+fn alerts_about_clusters_fire() {
+    assert_alerts_fire(cluster);
+}
+
+#[test]
+fn alerts_about_differing_data_fire() {
+    assert_alerts_fire(other_data);
+}
+
+#[test]
+fn alerts_about_certificates_fire() {
+    assert_alerts_fire(certificate);
+}
+
+#[test]
+fn alerts_about_object_storage_fire() {
+    assert_alerts_fire(object_storage);
+}
+
+#[test]
+fn alerts_about_restarts_fire() {
+    assert_alerts_fire(restarts);
+}
+
+#[test]
+fn alerts_about_uploads_fire() {
+    assert_alerts_fire(uploads);
+}
+
 /// Catches: a rule that does not fire on the metrics of a node with this fault, or that fires on those of a
 /// healthy node.
-#[test]
-fn each_alert_fires_when_its_reason_occurs() {
+fn assert_alerts_fire(scenario: fn(&Path) -> Vec<Case>) {
     let dir = tempfile::tempdir().unwrap();
-    let root = dir.path();
-    let groups: [fn(&Path) -> Vec<Case>; 8] =
-        [disk, clock, cluster, other_data, certificate, object_storage, restarts, uploads];
-    let cases: Vec<Case> = std::thread::scope(|scope| {
-        let running = groups.map(|group| scope.spawn(move || group(root)));
-        running.into_iter().flat_map(|group| group.join().unwrap()).collect()
-    });
-    let alerts: BTreeSet<_> =
-        RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
-    assert_eq!(cases.iter().map(|case| case.alert).collect::<BTreeSet<_>>(), alerts);
-
+    let cases = scenario(dir.path());
+    for Case { alert, .. } in &cases {
+        assert!(RULES.contains(&format!("- alert: {alert}\n")), "there is no rule {alert}");
+    }
     let tests: String = cases.iter().map(Case::to_yaml).collect();
     let tests = format!("rule_files: ['{RULES_FILE}']\nevaluation_interval: 1m\ntests:\n{tests}");
-    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("alerts.test.yaml");
+    let file = dir.path().join("alerts.test.yaml");
     files::write(&file, tests.as_bytes());
     let named = std::env::var_os("PROMTOOL");
     let promtool = named.as_deref().unwrap_or("promtool".as_ref());
     match Command::new(promtool).args(["test", "rules"]).arg(&file).output() {
         Err(error) if named.is_none() && error.kind() == ErrorKind::NotFound => {
-            eprintln!("rules not evaluated: there is no promtool (Debian: prometheus)");
+            report_skipped("the rules were not evaluated, because there is no promtool");
         }
         ran => {
             ProcessResult::from(ran.unwrap()).expect_code(0);

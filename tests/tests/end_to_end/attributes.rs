@@ -12,7 +12,7 @@ use kv_client::{
     Attributes, Batch, Browse, BrowseEntry, Bytes, Cause, Client, ContentHeader, Error, KeyInfo, Multipart,
     PartReader, PartWindow, PutOptions, Ttl, ValuePart,
 };
-use kv_tests::{Launch, Node, files};
+use kv_tests::{Launch, Node, files, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -205,9 +205,7 @@ async fn history_has_the_type_and_time_of_each_revision() {
     node.terminate().expect_code(0);
     let node = launch(dir.path()).start();
     // A flush forgets the times of all log entries but those of the last second.
-    while now() < written_at.as_u64().unwrap() + 2 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait().until(async || now(), |now| *now >= written_at.as_u64().unwrap() + 2).await;
     for line in ["put other 1", "flush"] {
         kvadmin(&node, line, 0);
     }

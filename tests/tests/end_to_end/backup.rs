@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kv_client::Client;
-use kv_tests::{Launch, NO_NODE, Node, Process, files, kvadmin, kvadmin_command, seed};
+use kv_tests::{Launch, NO_NODE, Node, Process, files, kvadmin, kvadmin_command, seed, wait};
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
 use serde_json::Value;
@@ -73,9 +73,9 @@ async fn a_backup_under_writes_continues_after_a_kill_and_has_one_revision() {
     let mut command = kvadmin_command(&node.listen);
     command.args(["backup", "create", backups.to_str().unwrap(), "--rate", "4MiB"]);
     let slow = Process::spawn(&mut command);
-    while !objects(&backups).iter().any(|path| files::read(path).len() > 500_000) {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait()
+        .until(async || objects(&backups), |paths| paths.iter().any(|path| files::read(path).len() > 500_000))
+        .await;
     assert_eq!(slow.kill().code, None, "the backup was complete before the kill");
     let created = create(&node, &backups);
     // The objects that the killed command has completed are not copied again.

@@ -9,7 +9,7 @@ use kv_api::kv::{Consistency, GetRequest, KvRequest, ScanRequest, WriteOp, Write
 use kv_api::transport::client::connect;
 use kv_api::transport::{BoxIo, Service, TcpDialer, message};
 use kv_client::{Error, Scan};
-use kv_tests::{Cluster, Launch, Node, files, programs};
+use kv_tests::{Cluster, Launch, Node, files, programs, wait};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -142,11 +142,11 @@ async fn the_snapshot_of_a_killed_client_is_released_soon() {
     let (request, whole_request) = (ScanRequest { limit: 1, ..ScanRequest::default() }, usize::MAX);
     let connection = ask(&node.listen, &KvRequest::Scan { request }, whole_request).await;
     let wait_for_snapshots = async |count: u64| {
-        let begun = Instant::now();
-        while !node.http_get("/metrics").1.contains(&format!("\nkvnode_snapshots {count}\n")) {
-            assert!(begun.elapsed() < Duration::from_secs(30), "not {count} snapshots");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let line = format!("\nkvnode_snapshots {count}\n");
+        wait()
+            .within(Duration::from_secs(30))
+            .until(async || node.http_get("/metrics").1, |metrics| metrics.contains(&line))
+            .await;
     };
     wait_for_snapshots(1).await;
     drop(connection);

@@ -11,7 +11,8 @@ use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_client::{CasOutcome, Client, Expect, Scan};
 use kv_tests::{
-    Cluster, IDS, Launch, Node, Signal, files, kvadmin, next_node, number_from_env, programs, seed,
+    Cluster, IDS, Launch, Node, ProcessResult, Signal, files, kvadmin, next_node, number_from_env, programs,
+    seed, wait,
 };
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -43,7 +44,7 @@ async fn wait_applied(cluster: &Cluster) {
     };
     let statuses = async || join_all(cluster.nodes.values().map(own_status)).await;
     let committed = statuses().await.iter().map(|status| status.committed).max().unwrap();
-    while statuses().await.iter().any(|status| status.applied < committed) {}
+    wait().until(statuses, |all| all.iter().all(|status| status.applied >= committed)).await;
 }
 
 /// Reads all keys again and again, from each node in turn. Returns the number of reads.
@@ -228,10 +229,9 @@ async fn leader_with_damage_sends_entries_and_snapshots() {
         client.put(number.to_string(), noise(number, 20_000)).await.unwrap();
     }
     // A node that leads may have read the entries already, and wait for a connection to send them.
-    let lead = async |id| while client.admin().transfer_leader(id).await.is_err() {};
-    lead(next_node(away)).await;
+    cluster.make_leader(next_node(away)).await;
     [3, 4, 20].iter().for_each(|number| damage_value(&cluster.data_dir(leader), &noise(*number, 20_000)));
-    lead(leader).await;
+    cluster.make_leader(leader).await;
     block_in_place(|| cluster.launch(away));
     wait_applied(&cluster).await;
     // A damaged group may have further entries, such as one that switches a feature on.
@@ -372,12 +372,11 @@ async fn node_that_differs_is_named_and_rebuilt_in_place() {
     let mut cluster = cluster.env(2, "KV_PLANTED_BUG", "node 2 stores deletes instead of puts").start();
     let endpoints = cluster.addresses.values().cloned().collect::<Vec<_>>().join(",");
     let run = |line: &str| block_in_place(|| kvadmin(&endpoints, line.split(' ')));
-    let lead = async |id| while cluster.client().admin().transfer_leader(id).await.is_err() {};
     run("delete key").expect_code(0);
-    lead(1).await;
+    cluster.make_leader(1).await;
     assert!(run("cluster compare").expect_code(0).contains(": equal"));
     run("put key value").expect_code(0);
-    lead(2).await;
+    cluster.make_leader(2).await;
     let compared = run("-o json cluster compare").json_with_code(3);
     assert_eq!(compared["differing"], serde_json::json!([2]), "{compared}");
     assert!(run("cluster health").expect_code(3).contains("run: kvadmin cluster rebuild-node 2"));
@@ -385,7 +384,7 @@ async fn node_that_differs_is_named_and_rebuilt_in_place() {
     run("cluster rebuild-node 7").fails_with_code(1, &["there is no node 7"]);
     run("cluster rebuild-node 2").expect_code(0);
     run("cluster compare").expect_code(0);
-    while run("cluster health").code != Some(0) {}
+    wait().until(async || run("cluster health"), ProcessResult::is_success).await;
 
     let leader = cluster.leader().await;
     block_in_place(|| cluster.kill(next_node(leader)));

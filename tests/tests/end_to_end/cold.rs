@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_client::{Change, Client, Mirrored, Scan};
-use kv_tests::{Cluster, Disk, IDS, Launch, NO_NODE, Node, files, kvadmin, next_node, programs};
+use kv_tests::{Cluster, Disk, IDS, Launch, NO_NODE, Node, files, kvadmin, next_node, programs, wait};
 use serde_json::Value;
 
 use crate::bit_rot::noise;
@@ -93,15 +93,7 @@ fn status(node: &Node) -> Value {
 
 #[track_caller]
 fn wait_for(node: &Node, holds: impl Fn(&Value) -> bool) -> Value {
-    let begun = Instant::now();
-    loop {
-        let now = status(node);
-        if holds(&now) {
-            return now;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{now:#}\n{}", node.process.stderr());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait().within(Duration::from_secs(60)).block_until(|| status(node), holds)
 }
 
 /// Waits until all files of a single node have moved, except for the open one.
@@ -430,8 +422,7 @@ async fn a_leader_that_lacks_the_cold_values_is_named_and_rebuilt() {
     let mut cluster =
         SETTINGS.into_iter().fold(cluster, |cluster, (key, value)| cluster.setting(key, value)).start();
     let (client, node) = (cluster.client(), &cluster.nodes[&1]);
-    let lead = async |id| while client.admin().transfer_leader(id).await.is_err() {};
-    lead(1).await;
+    cluster.make_leader(1).await;
     // With these, the values need two ranges.
     for number in 0..6 {
         client.put(format!("first{number}"), vec![0; 1 << 20]).await.unwrap();
@@ -440,7 +431,7 @@ async fn a_leader_that_lacks_the_cold_values_is_named_and_rebuilt() {
     for id in [1, 3] {
         wait_for_moves(&cluster.nodes[&id], 4 << 20, 3);
     }
-    lead(2).await;
+    cluster.make_leader(2).await;
     let compared = node.kvadmin(["-o", "json", "cluster", "compare"]).json_with_code(3);
     assert_eq!(compared["differing"], serde_json::json!([2]), "{compared}");
     assert_eq!(compared["differences"].as_array().unwrap().len(), 2, "{compared}");

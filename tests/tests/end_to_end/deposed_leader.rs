@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv_api::admin::NodeStatus;
 use kv_client::Client;
-use kv_tests::{Cluster, IDS, PassedBytes};
+use kv_tests::{Cluster, IDS, PassedBytes, wait};
 use tokio::task::JoinSet;
 
 /// Longer than any step takes on a busy machine.
@@ -15,15 +15,9 @@ fn client(cluster: &Cluster, id: u64) -> Client {
     Client::builder().endpoints([&cluster.addresses[&id]]).deadline(PATIENCE).build().unwrap()
 }
 
-async fn own_status(cluster: &Cluster, id: u64) -> NodeStatus {
-    let asked = client(cluster, id).admin().on(&cluster.addresses[&id]).cluster_status().await.unwrap();
-    asked.nodes.into_iter().find(|node| node.id == id).unwrap()
-}
-
 /// Waits until the node's own status satisfies `holds`.
 async fn wait_until(cluster: &Cluster, id: u64, holds: impl Fn(&NodeStatus) -> bool) {
-    let held = async { while !holds(&own_status(cluster, id).await) {} };
-    tokio::time::timeout(PATIENCE, held).await.unwrap();
+    wait().within(PATIENCE).until(async || cluster.status_of(id).await, holds).await;
 }
 
 /// The old leader receives late acknowledgements: they are for entries that it sent before it was deposed.
@@ -45,7 +39,7 @@ async fn late_acknowledgements_do_not_confirm_a_deposed_leader() {
 
     // Both followers store an entry, but their acknowledgements do not reach the leader.
     others.iter().for_each(|id| cluster.link(old, *id).set_passing(PassedBytes::Requests));
-    let (deposed, before) = (client(&cluster, old), own_status(&cluster, old).await);
+    let (deposed, before) = (client(&cluster, old), cluster.status_of(old).await);
     let writer = deposed.clone();
     let unanswered = tokio::spawn(async move { writer.put("other", "value").await });
     for id in &others {
@@ -55,15 +49,7 @@ async fn late_acknowledgements_do_not_confirm_a_deposed_leader() {
 
     // The others elect a new leader and accept a write.
     wait_until(&cluster, first, |status| status.term > before.term).await;
-    let elected = async {
-        loop {
-            let leader = cluster.leader().await;
-            if leader != old {
-                break leader;
-            }
-        }
-    };
-    let new = tokio::time::timeout(PATIENCE, elected).await.unwrap();
+    let new = cluster.leader_after(old).await;
     client(&cluster, new).put("key", "new").await.unwrap();
 
     // The old leader cannot confirm these reads yet. The stale read needs no confirmation: its answer shows

@@ -2,11 +2,11 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{TryStreamExt as _, stream};
 use kv_client::{Bytes, Cause, Client, Error, PutOptions, Ttl, ValueStream};
-use kv_tests::{Cluster, Disk, Launch, Node, Signal, programs};
+use kv_tests::{Cluster, Disk, Launch, Node, Signal, programs, wait};
 
 use crate::bit_rot::noise;
 
@@ -58,17 +58,12 @@ fn collect(node: &Node) {
 
 /// Waits until the node keeps so many versions. `meanwhile` runs before each check.
 fn wait_for_downloads(node: &Node, count: usize, meanwhile: impl Fn()) {
-    let (began, line) = (Instant::now(), format!(" {count}"));
-    loop {
+    let gauge = || {
         meanwhile();
         let metrics = node.http_get("/metrics").1;
-        let now = metrics.lines().find(|line| line.starts_with("kvnode_downloads_open")).unwrap();
-        if now.ends_with(&line) {
-            return;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "{now}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        metrics.lines().find(|line| line.starts_with("kvnode_downloads_open")).unwrap().to_owned()
+    };
+    wait().within(Duration::from_secs(60)).block_until(gauge, |line| line.ends_with(&format!(" {count}")));
 }
 
 /// Catches: a download that reads the current version for each piece; a version that stays after its download.
@@ -88,9 +83,7 @@ async fn download_outlasts_each_change_of_its_key() {
     client.put("overwritten", "new").await.unwrap();
     client.delete("deleted").await.unwrap();
     client.touch("expired", Ttl::from(Duration::from_secs(1))).await.unwrap();
-    while client.get_range("expired", 0, 0).await.unwrap().is_some() {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait().until(async || client.get_range("expired", 0, 0).await.unwrap(), Option::is_none).await;
     collect(&node);
     for (key, socket, native) in downloads {
         assert!(rest_of(socket) == value, "{key}");

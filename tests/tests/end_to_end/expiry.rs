@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use kv_client::{CasOutcome, Client, Error, Expect, Scan};
-use kv_tests::{Cluster, IDS, Launch, Node, kvadmin, next_node, programs};
+use kv_tests::{Cluster, IDS, Launch, Node, kvadmin, next_node, programs, wait};
 
 /// Longer than anything takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -30,12 +30,8 @@ impl ShortLived {
 
     /// Reads the key until it has expired. Panics if this happens too early or never.
     async fn wait_until_expired(&self, client: &Client) {
-        let gone = async {
-            while let Some(value) = client.get(self.key).await.unwrap() {
-                assert!(value.expires_at.is_some());
-            }
-        };
-        assert!(tokio::time::timeout(PATIENCE, gone).await.is_ok(), "{} does not expire", self.key);
+        let expiry = async || client.get(self.key).await.unwrap().map(|value| value.expires_at.unwrap());
+        wait().within(PATIENCE).until(expiry, Option::is_none).await;
         assert!(self.since.elapsed() >= SHORT, "{} expired after {:?}", self.key, self.since.elapsed());
     }
 }
@@ -167,8 +163,10 @@ async fn wall_clock_only_measures_the_time_for_which_a_machine_was_off() {
     node.process.ask("clock 7200");
     ShortLived::put(&client, "short", "v").await.wait_until_expired(&client).await;
     // The node shows the expiry by its own clock, as soon as it has noticed the jump.
-    let shown = async { while expires_at(&node).await.unwrap() < by_right_clock + 2 * HOUR_S - 5 {} };
-    tokio::time::timeout(PATIENCE, shown).await.expect("the expiry is shown by the new clock");
+    wait()
+        .within(PATIENCE)
+        .until(async || expires_at(&node).await.unwrap(), |shown| *shown >= by_right_clock + 2 * HOUR_S - 5)
+        .await;
     node.kill();
     // It jumps again while the process does not run.
     let node = start(1, 5 * HOUR_S);
@@ -186,10 +184,10 @@ async fn wall_clock_only_measures_the_time_for_which_a_machine_was_off() {
     node.terminate().expect_code(0);
     let node = start(4, 40 * 24 * HOUR_S);
     assert!(expires_at(&node).await.is_some());
-    let begun = Instant::now();
-    while !String::from_utf8_lossy(&node.kvadmin(["cluster", "health"]).stdout).contains("trust-clock") {
-        assert!(begun.elapsed() < PATIENCE, "the clock is not reported");
-    }
+    wait()
+        .within(PATIENCE)
+        .until(async || node.kvadmin(["cluster", "health"]), |health| health.prints("trust-clock"))
+        .await;
     node.kvadmin(["cluster", "trust-clock"]).expect_code(0);
     assert_eq!(expires_at(&node).await, None);
     node.terminate().expect_code(0);
@@ -212,8 +210,7 @@ async fn expired_values_become_garbage_without_reads() {
     // Counts only values in segments. The short value of `stays` is in a table.
     let live =
         async || -> u64 { admin.segments().await.unwrap().iter().map(|segment| segment.live_bytes).sum() };
-    let is_empty = async { while live().await > 0 {} };
-    tokio::time::timeout(PATIENCE, is_empty).await.expect("expired values become garbage");
+    wait().within(PATIENCE).until(live, |bytes| *bytes == 0).await;
     assert_eq!(keys(&client, Scan::all()).await, ["stays"]);
     node.terminate().expect_code(0);
 }

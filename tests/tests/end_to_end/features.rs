@@ -1,9 +1,8 @@
 //! Features that all members must support, and what they bring: the comparison of logs.
 
 use std::path::Path;
-use std::time::Duration;
 
-use kv_tests::{Cluster, Launch, NO_NODE, kvadmin};
+use kv_tests::{Cluster, Launch, NO_NODE, kvadmin, wait};
 use serde_json::Value;
 
 use crate::identity::put;
@@ -14,15 +13,11 @@ const OLD: (&str, &str) = ("KV_TESTS_FEATURES", "none");
 
 /// Runs `cluster health` until its document satisfies `holds`. Returns the document and the exit code.
 fn health_until(address: &str, holds: impl Fn(&Value) -> bool) -> (Value, Option<i32>) {
-    loop {
+    let look = || {
         let result = kvadmin(address, ["cluster", "health", "-o", "json"]);
-        let code = result.code;
-        let health: Value = serde_json::from_slice(&result.stdout).unwrap_or_default();
-        if health.is_object() && holds(&health) {
-            return (health, code);
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        (serde_json::from_slice::<Value>(&result.stdout).unwrap_or_default(), result.code)
+    };
+    wait().block_until(look, |(health, _)| health.is_object() && holds(health))
 }
 
 /// Returns true if the manifest in this data directory has a checksum of the log, which old programs cannot read.
@@ -61,10 +56,11 @@ async fn feature_waits_for_the_last_member_and_stays_on() {
         kvadmin(&cluster.addresses[&id], ["flush"]).expect_code(0);
         has_checksum(&cluster.data_dir(id))
     };
-    while ![1, 2, 3].into_iter().all(has_begun) {
+    let write_and_look = async || {
         put(&client, "third").await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        [1, 2, 3].map(has_begun)
+    };
+    wait().until(write_and_look, |begun| *begun == [true; 3]).await;
 
     // The feature stays on: neither a new node nor an old member can come without it.
     let joining = Launch::program(Path::new(FAULTY_NODE), &dir.path().join("4")).arg("--node-id=4");

@@ -1,9 +1,8 @@
 //! A node reports its problems, and exits if it cannot continue.
 
 use std::path::Path;
-use std::time::Duration;
 
-use kv_tests::{Cluster, IDS, Launch, kvadmin, programs};
+use kv_tests::{Cluster, IDS, Launch, kvadmin, programs, wait};
 
 /// Catches: a health check that relies on the last known leader; a log line for each failed attempt to
 /// reach a dead member.
@@ -19,12 +18,8 @@ async fn survivor_of_three_is_not_ready_and_says_why() {
     }
 
     let node = &cluster.nodes[&survivor];
-    let (status, reason) = loop {
-        match node.http_get("/readyz") {
-            (200, _) => tokio::time::sleep(Duration::from_millis(20)).await,
-            (status, reason) => break (status, reason),
-        }
-    };
+    let (status, reason) =
+        wait().until(async || node.http_get("/readyz"), |(status, _)| *status != 200).await;
     assert!(status == 503 && reason.contains("no quorum"), "{status}: {reason}");
     assert!(kvadmin(&node.listen, ["cluster", "status"]).expect_code(3).contains("no-quorum: "));
     let health = kvadmin(&node.listen, ["cluster", "health", "-o", "json"]).json_with_code(3);
@@ -35,9 +30,7 @@ async fn survivor_of_three_is_not_ready_and_says_why() {
     cluster.launch_all(IDS.filter(|id| *id != survivor));
     cluster.client().put("key", "value").await.unwrap();
     let node = &cluster.nodes[&survivor];
-    while node.http_get("/readyz").0 != 200 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait().until(async || node.http_get("/readyz"), |(status, _)| *status == 200).await;
     let log = node.process.stderr();
     for id in IDS.filter(|id| *id != survivor) {
         let line = format!("node {id} at {} is unreachable", cluster.addresses[&id]);

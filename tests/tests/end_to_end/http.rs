@@ -14,6 +14,7 @@ use kv_client::recipes::PrefixCache;
 use kv_client::{Bytes, Client, Error, Scan, Ttl};
 use kv_tests::{
     Cluster, IDS, Launch, Node, Process, ProcessResult, files, kvadmin, next_node, number_from_env, programs,
+    wait,
 };
 use serde_json::{Value, json};
 
@@ -204,10 +205,13 @@ async fn leader_and_follower_serve_values_with_tls_and_tokens() {
     let status = |id, token| site(id, token).put("/b", "", &["--cert", &own[0], "--key", &own[1]]).0;
     let lead = |id: u64| {
         // Before the first write, the nodes still name the leader of their last run.
-        while status(id, &writer) != 200 {}
+        wait().block_until(|| status(id, &writer), |status| *status == 200);
         let tls = ["--tls-ca", &ca, "--tls-cert", &own[0], "--tls-key", &own[1]];
         let transfer = ["cluster", "transfer-leader", &id.to_string()];
-        while kvadmin(&nodes[0].listen, tls.iter().chain(&transfer)).code != Some(0) {}
+        wait().block_until(
+            || kvadmin(&nodes[0].listen, tls.iter().chain(&transfer)),
+            ProcessResult::is_success,
+        );
     };
     lead(leader);
     // The follower itself requires no token, but the leader does.
@@ -486,7 +490,10 @@ fn slow_upload_outlasts_a_faster_one() {
     let (head, half) = (format!("PUT /a HTTP/1.1\r\ncontent-length: {}", 10 * MIB), vec![1; 5 * MIB]);
     let mut slow = request(&node, &head);
     slow.write_all(&half).unwrap();
-    while node.kvadmin(["-o=json", "uploads"]).json_with_code(0)[0]["parts"] != 1 {}
+    wait().block_until(
+        || node.kvadmin(["-o=json", "uploads"]).json_with_code(0),
+        |uploads| uploads[0]["parts"] == 1,
+    );
     for (mut socket, halves) in [(request(&node, &head), 2), (slow, 1)] {
         socket.write_all(&half.repeat(halves)).unwrap();
         assert!(std::io::read_to_string(socket).unwrap().starts_with("HTTP/1.1 200"));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kv_client::Client;
 use kv_tests::{
     Cluster, IDS, Launch, NO_NODE, Node, Process, ProcessResult, Signal, files, kvadmin, next_node, programs,
+    wait,
 };
 
 /// Number of keys that [`put`] writes for each name.
@@ -37,13 +38,7 @@ pub(crate) async fn check(client: &Client, names: &[&str]) {
 /// Waits until `cluster health` reports no problem.
 async fn wait_until_healthy(cluster: &Cluster) {
     let admin = client(cluster).admin();
-    loop {
-        let health = admin.cluster_health().await.unwrap();
-        if health.problems.is_empty() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait().until(async || admin.cluster_health().await.unwrap(), |health| health.problems.is_empty()).await;
 }
 
 /// Runs the kvadmin command that a message contains.
@@ -118,15 +113,18 @@ async fn address_of_another_cluster_is_no_replaced_disk() {
     ours.launch(1);
     ours.addresses.insert(3, right_address);
     // Node 1 becomes the leader, so it must connect to node 3 itself.
-    while kvadmin(&ours.addresses[&1], ["cluster", "transfer-leader", "1"]).code != Some(0) {}
+    wait()
+        .until(
+            async || kvadmin(&ours.addresses[&1], ["cluster", "transfer-leader", "1"]),
+            ProcessResult::is_success,
+        )
+        .await;
     // The node also tries the address that the cluster has recorded.
-    loop {
-        let health = kvadmin(&ours.addresses[&1], ["cluster", "health"]);
-        assert!(!String::from_utf8_lossy(&health.stdout).contains("replace-node"), "{health:?}");
-        if health.code == Some(0) {
-            break;
-        }
-    }
+    let is_healthy = |health: &ProcessResult| {
+        assert!(!health.prints("replace-node"), "{health:?}");
+        health.is_success()
+    };
+    wait().until(async || kvadmin(&ours.addresses[&1], ["cluster", "health"]), is_healthy).await;
     put(&client(&ours), "more").await;
     check(&client(&ours), &["ours", "more"]).await;
     check(&client(&theirs), &["theirs"]).await;
@@ -246,9 +244,9 @@ async fn log_from_before_the_first_write_replaces_no_later_entries() {
     cluster.launch(1);
     check(&client(&cluster), &["first"]).await;
     let admin = client(&cluster).admin();
-    while late.is_running() && !admin.cluster_health().await.unwrap().problems.is_empty() {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let problems =
+        async || if late.is_running() { admin.cluster_health().await.unwrap().problems } else { Vec::new() };
+    wait().until(problems, Vec::is_empty).await;
     // Node 3 can replace its entries, except those that it knows to be committed. If it has such entries, its
     // directory must be emptied.
     let ended = if late.is_running() { late.terminate() } else { late.wait() };
@@ -289,13 +287,10 @@ async fn late_member_and_new_addresses_need_no_command() {
     put(&all, "third").await;
     wait_until_healthy(&cluster).await;
     // The leader records the new addresses one after the other.
-    loop {
-        let status = all.admin().cluster_status().await.unwrap();
-        if IDS.clone().all(|id| status.nodes.iter().any(|node| node.addr == cluster.addresses[&id])) {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let has_all = |nodes: &Vec<kv_client::NodeStatus>| {
+        IDS.clone().all(|id| nodes.iter().any(|node| node.addr == cluster.addresses[&id]))
+    };
+    wait().until(async || all.admin().cluster_status().await.unwrap().nodes, has_all).await;
     cluster.terminate();
 }
 

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use kv_tests::{Launch, Process, files, kvadmin_command, seed};
+use kv_tests::{Launch, Process, files, kvadmin_command, seed, wait};
 use rand::rngs::StdRng;
 use rand::{Rng as _, RngCore as _, SeedableRng as _};
 
@@ -69,9 +69,11 @@ async fn a_tree_survives_import_kills_and_export() {
     let client = node.client();
     // The node is killed when about a quarter of the files are imported.
     let quarter = format!("tree/many/{:04}", SMALL_FILES / 4);
-    while client.get(quarter.clone()).await.unwrap().is_none() {
+    let is_imported = async || {
         assert!(import.is_running(), "{}", import.stderr());
-    }
+        client.exists(quarter.clone()).await.unwrap()
+    };
+    wait().until(is_imported, |exists| *exists).await;
     node.kill();
     assert!(import.is_running(), "the import ended before the kill: {}", import.stderr());
     let node = launch(&address).start();

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kv_tests::{Launch, NO_NODE, Node, kvadmin};
+use kv_tests::{Launch, NO_NODE, Node, kvadmin, wait};
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use serde_json::Value;
@@ -78,11 +78,14 @@ async fn overwrite(node: &Node) {
         }
         client.admin().flush().await.unwrap();
     }
-    let planned = async {
-        let low_space = false;
-        while client.admin().gc_status(low_space).await.unwrap().plan.is_none_or(|plan| plan.values < 10) {}
-    };
-    tokio::time::timeout(DEADLINE, planned).await.unwrap();
+    let low_space = false;
+    wait()
+        .within(DEADLINE)
+        .until(
+            async || client.admin().gc_status(low_space).await.unwrap().plan,
+            |plan| plan.as_ref().is_some_and(|plan| plan.values >= 10),
+        )
+        .await;
 }
 
 /// Runs GC. Checks that the planned and the actual bytes of each run differ by at most 2 %.

@@ -1,13 +1,8 @@
 //! All nodes keep the log for a node that is down, and purge it when no node needs it any more.
 
-use std::time::Duration;
-
 use kv_tests::{Cluster, next_node, programs};
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
-
-/// Maximum time that a purge may take on a busy machine. On an idle machine, it takes a second.
-const PURGE_DEADLINE: Duration = Duration::from_secs(120);
 
 /// Number of writes. Their entries take 117 MiB. When all nodes are up to date, they keep only 32 MiB of the
 /// log.
@@ -45,22 +40,13 @@ async fn restarted_node_gets_entries_from_a_new_leader_before_they_are_purged() 
     client.put("last", value(WRITES)).await.unwrap();
     // After a snapshot, the log would begin behind nearly all of the writes.
     assert!(
-        first_log_index(&cluster, outdated).await < WRITES / 2,
+        cluster.status_of(outdated).await.first_log < WRITES / 2,
         "the node received a snapshot, not the log"
     );
 
     cluster.launch(leader);
-    let purged = async {
-        for id in 1..=3 {
-            while first_log_index(&cluster, id).await < WRITES / 2 {}
-        }
-    };
-    tokio::time::timeout(PURGE_DEADLINE, purged).await.expect("the log is purged when no node needs it");
+    for id in 1..=3 {
+        cluster.wait_for_purge(id, WRITES / 2).await;
+    }
     cluster.terminate();
-}
-
-/// Index of the first entry in a node's log.
-async fn first_log_index(cluster: &Cluster, id: u64) -> u64 {
-    let status = cluster.client().admin().on(&cluster.addresses[&id]).cluster_status().await.unwrap();
-    status.nodes.into_iter().find(|node| node.id == id).unwrap().first_log
 }

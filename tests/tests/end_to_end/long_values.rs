@@ -11,7 +11,7 @@ use kv_api::admin::NodeStatus;
 use kv_api::uploads::UPLOADS_MAX;
 use kv_client::object::{Header, Plan, part_key};
 use kv_client::{Batch, Bytes, Client, Error, Expect, PutOptions, Scan, Ttl};
-use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, next_node, number_from_env, programs};
+use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, next_node, number_from_env, programs, wait};
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 use tokio::task::block_in_place;
@@ -107,16 +107,19 @@ async fn use_long_value(client: &Client, mut disturb: impl AsyncFnMut()) {
     );
     let replacing = put_if(Expect::Revision(revision));
     let disturbing = async {
-        while client.uploads(Scan::all()).await.unwrap().iter().all(|upload| upload.parts == 0) {}
+        wait()
+            .until(
+                async || client.uploads(Scan::all()).await.unwrap(),
+                |uploads| uploads.iter().any(|upload| upload.parts > 0),
+            )
+            .await;
         disturb().await;
     };
     tokio::join!(replacing, disturbing).0.unwrap();
     second.assert_is(client, "long").await;
 
     client.touch("long", Duration::from_secs(1)).await.unwrap().unwrap();
-    while client.exists("long").await.unwrap() {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait().until(async || client.exists("long").await.unwrap(), |exists| !exists).await;
     let batch = Batch::new().put_upload(client.upload("long", first.stream()).await.unwrap(), Ttl::Never);
     assert_eq!(listed(client).await, []);
     client.commit(batch.put("title", "first")).await.unwrap();
@@ -201,19 +204,18 @@ async fn long_value_survives_kills_snapshots_backups_and_repairs() {
     for Node { listen, .. } in cluster.nodes.values() {
         let admin = client.admin().on(listen);
         let has_purged = |node: &NodeStatus| node.addr == *listen && node.first_log > joined;
-        while !admin.cluster_status().await.unwrap().nodes.iter().any(has_purged) {
+        let write_and_look = async || {
             client.put_stream("filler", Content { seed: 3, bytes: 4 * MIB }.stream()).await.unwrap();
             admin.flush().await.unwrap();
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            admin.cluster_status().await.unwrap().nodes
+        };
+        wait().until(write_and_look, |nodes| nodes.iter().any(has_purged)).await;
     }
     block_in_place(|| cluster.launch(behind));
     let of_behind =
         Client::builder().endpoints([&cluster.addresses[&behind]]).deadline(Duration::from_secs(600));
     let of_behind = of_behind.build().unwrap();
-    while !of_behind.stale().exists("title").await.unwrap() {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait().until(async || of_behind.stale().exists("title").await.unwrap(), |exists| *exists).await;
     content.assert_is(&of_behind.stale(), "long").await;
 
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
@@ -307,9 +309,7 @@ async fn unfinished_uploads_are_limited() {
         client.upload("long", Content { bytes: 100 << 10, ..content }.stream()).await,
         "upload_bytes_max",
     );
-    while !client.uploads(Scan::all()).await.unwrap().is_empty() {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait().until(async || client.uploads(Scan::all()).await.unwrap(), Vec::is_empty).await;
     client.put_stream("fits", content.stream()).await.unwrap();
     node.terminate().expect_code(0);
 
@@ -356,9 +356,7 @@ async fn long_values_are_objects_until_all_members_can_join() {
     cluster.terminate_one(3);
     cluster = cluster.env(3, "KV_TESTS_FEATURES", "all");
     cluster.launch(3);
-    while !client.can_join_parts("object").await.unwrap() {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait().until(async || client.can_join_parts("object").await.unwrap(), |can| *can).await;
     content.assert_is(&client, "object").await;
     let done = client.convert_objects(Scan::all(), true).await.unwrap();
     assert_eq!((done.converted, done.unused_parts, stored_keys().await), (1, 1, 1));

@@ -3,9 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kv_tests::files::{device, disk_bytes};
+use kv_tests::wait;
 use kv_tests::{Launch, NO_NODE, Node, kvadmin};
 use serde_json::Value;
 
@@ -88,17 +89,15 @@ async fn statistics_match_the_contents_and_the_disk() {
     assert!(number_at(&verified, "/tables/tables") >= 1 && number_at(&verified, "/segments/records") > 0);
 
     // The metrics have the same figures, some seconds later.
-    let until = Instant::now() + Duration::from_secs(60);
-    loop {
-        let text = metrics(&node);
-        let written = text.contains(&format!("\nkvnode_user_bytes_total {user_bytes}\n"));
-        if written && text.contains(&format!("\nkvnode_level_entries{{level=\"6\"}} {}\n", KEYS + 2)) {
-            assert!(text.contains("\nkvnode_space_amplification "), "{text}");
-            break;
-        }
-        assert!(Instant::now() < until, "{text}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let lines = [
+        format!("\nkvnode_user_bytes_total {user_bytes}\n"),
+        format!("\nkvnode_level_entries{{level=\"6\"}} {}\n", KEYS + 2),
+    ];
+    let text = wait()
+        .within(Duration::from_secs(60))
+        .until(async || metrics(&node), |text| lines.iter().all(|line| text.contains(line)))
+        .await;
+    assert!(text.contains("\nkvnode_space_amplification "), "{text}");
     assert_eq!(node.terminate().code, Some(0));
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use kv_api::members::MemberRole;
 use kv_client::{Client, Error};
-use kv_tests::{Cluster, Launch, NO_NODE, Node, Signal, files, kvadmin, next_node, programs};
+use kv_tests::{
+    Cluster, Launch, NO_NODE, Node, ProcessResult, Signal, files, kvadmin, next_node, programs, wait,
+};
 
 use crate::identity::{check, put};
 
@@ -24,18 +26,13 @@ pub(crate) fn joining(dir: &Path, id: u64, through: &Node) -> Launch {
 
 /// Waits until these nodes have a vote, and no others.
 pub(crate) async fn wait_for_voters(client: &Client, ids: &[u64]) {
-    loop {
-        let members = client.admin().members().await.unwrap();
-        let voters: Vec<u64> = members
+    let are_voters = |members: &Vec<kv_client::Member>| {
+        members
             .iter()
-            .filter(|member| member.role == MemberRole::Voter)
-            .map(|member| member.id)
-            .collect();
-        if voters == ids && members.len() == ids.len() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+            .map(|member| (member.id, member.role))
+            .eq(ids.iter().map(|id| (*id, MemberRole::Voter)))
+    };
+    wait().until(async || client.admin().members().await.unwrap(), are_voters).await;
 }
 
 /// Catches: a client that does not learn the addresses of new nodes; a removed node that continues to run.
@@ -202,7 +199,7 @@ async fn endpoint_that_hangs_leaves_time_for_the_others() {
     // Two seconds are also the time limit for one connection. On a busy machine, even a working node may need
     // longer, so the command is repeated.
     for line in ["--timeout 2 put second 2", "--timeout 2 get second", "--timeout 2 cluster status"] {
-        while kvadmin(&endpoints.join(","), line.split(' ')).code != Some(0) {}
+        wait().block_until(|| kvadmin(&endpoints.join(","), line.split(' ')), ProcessResult::is_success);
     }
     cluster.nodes[&hanging].process.signal(Signal::CONT);
     cluster.terminate();
@@ -219,12 +216,9 @@ async fn node_that_runs_alone_is_not_taken_by_another_cluster() {
     put(&client(&alone), "alone").await;
     first.kvadmin(["cluster", "add-node", "3", &alone.listen]).expect_code(0);
     // The cluster continues to work, and reports the problem.
-    let health = loop {
-        let health = first.kvadmin(["cluster", "health"]);
-        if String::from_utf8_lossy(&health.stdout).contains("another bootstrap") {
-            break health;
-        }
-    };
+    let health = wait()
+        .until(async || first.kvadmin(["cluster", "health"]), |health| health.prints("another bootstrap"))
+        .await;
     assert_eq!(health.code, Some(3));
     for round in 0..20 {
         put(&client(&first), &format!("{round} ")).await;
@@ -249,9 +243,12 @@ async fn joined_node_can_change_its_address() {
     put(&all, "first").await;
     third.terminate().expect_code(0);
     let third = Launch::new(&dir.path().join("3")).arg("--node-id=3").start();
-    while !all.admin().members().await.unwrap().iter().any(|member| member.addr == third.listen) {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait()
+        .until(
+            async || all.admin().members().await.unwrap(),
+            |members| members.iter().any(|member| member.addr == third.listen),
+        )
+        .await;
     second.kill();
     put(&all, "second").await;
     check(&client(&third), &["first", "second"]).await;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kv_client::Error;
-use kv_tests::{Cluster, Launch, Node, programs};
+use kv_tests::{Cluster, Launch, Node, programs, wait};
 
 pub(crate) const RULES: &str = include_str!("../../../deploy/prometheus/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboard.json");
@@ -84,18 +84,11 @@ async fn rules_and_dashboard_use_only_metrics_that_a_node_has() {
     cluster.client().put("key", "value").await.unwrap();
     let node = &cluster.nodes[&cluster.leader().await];
     for (file, text) in [("alerts.yaml", RULES), ("dashboard.json", DASHBOARD)] {
-        let (used, begun) = (metrics(text), Instant::now());
+        let used = metrics(text);
         assert!(!used.is_empty(), "{file} uses no metrics");
         // The figures are some seconds old, and ratios are left out until there is something to divide.
-        loop {
-            let known = metrics(&node.http_get("/metrics").1);
-            let missing: Vec<_> = used.difference(&known).collect();
-            if missing.is_empty() {
-                break;
-            }
-            assert!(begun.elapsed() < Duration::from_secs(20), "{file} uses unknown metrics: {missing:?}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let unknown = async || &used - &metrics(&node.http_get("/metrics").1);
+        wait().within(Duration::from_secs(20)).until(unknown, |names| names.is_empty()).await;
     }
     cluster.terminate();
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kv_client::Client;
-use kv_tests::{Cluster, files, number_from_env, programs};
+use kv_tests::{Cluster, files, number_from_env, programs, wait};
 use tokio::task::block_in_place;
 
 /// Address of a name server that never answers.
@@ -74,13 +74,11 @@ async fn cluster_elects_a_leader_while_name_servers_are_silent() {
     files::write(&dir.path().join("hosts"), hosts.as_bytes());
     block_in_place(|| cluster.launch(leader));
     // The comparison fails until the node has caught up.
-    let (begun, admin) = (Instant::now(), client.admin());
-    let compared = loop {
-        match admin.compare_contents().await {
-            Ok(compared) => break compared,
-            Err(error) => assert!(begun.elapsed() < Duration::from_secs(60), "{error}"),
-        }
-    };
+    let compared = wait()
+        .within(Duration::from_secs(60))
+        .until(async || client.admin().compare_contents().await, Result::is_ok)
+        .await
+        .unwrap();
     assert!(compared.differing.is_empty(), "{compared:?}");
     block_in_place(|| drop(cluster));
 }

@@ -161,7 +161,7 @@ async fn work_stays_exact_while_nodes_are_killed_cut_off_and_replaced() {
         if kill % 4 == 2 {
             // The entries of the leader arrive, but it never learns that they are committed.
             cluster.limit(leader, PassedBytes::Requests, PassedBytes::Nothing);
-            while cluster.leader().await == leader {}
+            cluster.leader_after(leader).await;
             cluster.heal();
         }
         block_in_place(|| {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use kv_client::Client;
-use kv_tests::{Cluster, ProcessResult, files, kvadmin, number_from_env, programs, seed};
+use kv_tests::{Cluster, ProcessResult, files, kvadmin, number_from_env, programs, seed, wait};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -192,9 +192,7 @@ impl Restore {
         let before = applied().await;
         self.client.delete("no such key").await.unwrap();
         let has_advanced = async {
-            while applied().await.iter().zip(&before).any(|(now, before)| now <= before) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            wait().until(applied, |now| now.iter().zip(&before).all(|(now, before)| now > before)).await;
         };
         tokio::time::timeout(Duration::from_secs(2), has_advanced).await.is_ok()
     }

@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use kv_api::members::MemberChange;
 use kv_client::Client;
-use kv_tests::{Cluster, Node, next_node, programs};
+use kv_tests::{Cluster, Node, next_node, programs, wait};
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
-/// Maximum time that a purge may take on a busy machine. On an idle machine, it takes a second.
-const PURGE_DEADLINE: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const KIB: usize = 1 << 10;
 /// Long and short values, so that some stay in segments and some are in tables.
 const SIZES: [usize; 4] = [100, 2 * KIB, 40 * KIB, 300 * KIB];
@@ -57,10 +54,7 @@ async fn restarted_node_receives_a_snapshot_during_writes() {
     client.delete(key(deleted)).await.unwrap();
     // The purge does not wait for the node that is down, whose log ends after about 40 entries.
     let leader = cluster.leader().await;
-    let purged = async { while first_log_index(&cluster, leader).await < 300 {} };
-    tokio::time::timeout(PURGE_DEADLINE, purged)
-        .await
-        .expect("the log is purged beyond the last entry of the node that is down");
+    cluster.wait_for_purge(leader, 300).await;
 
     cluster.launch(follower);
     for number in 600..800 {
@@ -78,7 +72,7 @@ async fn restarted_node_receives_a_snapshot_during_writes() {
     cluster.kill(follower);
     cluster.launch(follower);
     assert!(follower_client.get(key(500)).await.unwrap().is_some_and(|found| found.bytes == value(500)));
-    assert!(first_log_index(&cluster, follower).await > 40, "the node received the log, not a snapshot");
+    assert!(cluster.status_of(follower).await.first_log > 40, "the node received the log, not a snapshot");
 
     cluster.terminate_as_equals().await;
 }
@@ -97,12 +91,8 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
     for number in 0..400 {
         client.put(format!("old{number}"), value(number)).await.unwrap();
     }
-    let feature_is_on = async {
-        while !client.admin().notices().await.unwrap().is_empty() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    tokio::time::timeout(PURGE_DEADLINE, feature_is_on).await.unwrap();
+    // A notice says that a feature is still off.
+    wait().until(async || client.admin().notices().await.unwrap(), Vec::is_empty).await;
     let away = next_node(cluster.leader().await);
     let away_client = Client::builder().endpoints([&cluster.addresses[&away]]).build().unwrap();
     away_client.get("old399").await.unwrap().unwrap();
@@ -111,22 +101,16 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
         client.put(key(number), value(number)).await.unwrap();
     }
     for id in cluster.ids().into_iter().filter(|id| *id != away) {
-        let purged = async { while first_log_index(&cluster, id).await < 700 {} };
-        tokio::time::timeout(PURGE_DEADLINE, purged).await.unwrap();
+        cluster.wait_for_purge(id, 700).await;
     }
 
     cluster.launch(away);
     let [reused, sent, left] = progress(&cluster, |[_, sent, _]| sent > 0).await;
     assert_eq!((reused / MIB, (sent + left) / MIB), (33, 33));
-    let is_shown = async {
-        let shows = |notice: &kv_api::admin::Problem| {
-            notice.kind == "transfer" && notice.message.contains("reuses 33 MiB")
-        };
-        while !client.admin().notices().await.unwrap().iter().any(shows) {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+    let shows = |notice: &kv_api::admin::Problem| {
+        notice.kind == "transfer" && notice.message.contains("reuses 33 MiB")
     };
-    tokio::time::timeout(PURGE_DEADLINE, is_shown).await.unwrap();
+    wait().until(async || client.admin().notices().await.unwrap(), |notices| notices.iter().any(shows)).await;
     assert_needed_voters_are_protected(&cluster, away).await;
     assert_receiver_answers(&cluster, away).await;
     let [.., left] = progress(&cluster, |[_, sent, _]| sent >= 8 * MIB).await;
@@ -137,12 +121,7 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
     cluster.launch_all([away, leader]);
     let [_, sent, left_after] = progress(&cluster, |[_, sent, _]| sent > 0).await;
     assert!(sent + left_after <= left + MIB, "{sent} + {left_after} bytes were left of {left}");
-    let is_installed = async {
-        while first_log_index(&cluster, away).await < 700 {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    tokio::time::timeout(PURGE_DEADLINE, is_installed).await.unwrap();
+    cluster.wait_for_purge(away, 700).await;
     cluster.terminate_as_equals().await;
 }
 
@@ -184,21 +163,6 @@ async fn progress(cluster: &Cluster, is_reached: impl Fn([u64; 3]) -> bool) -> [
         };
         Some([figure("reused")?, figure("sent")?, figure("left")?])
     };
-    let waiting = async {
-        loop {
-            if let Some(figures) =
-                cluster.nodes.values().filter_map(figures_of).find(|found| is_reached(*found))
-            {
-                return figures;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    tokio::time::timeout(PURGE_DEADLINE, waiting).await.unwrap()
-}
-
-/// Index of the first entry in a node's log.
-async fn first_log_index(cluster: &Cluster, id: u64) -> u64 {
-    let status = cluster.client().admin().on(&cluster.addresses[&id]).cluster_status().await.unwrap();
-    status.nodes.into_iter().find(|node| node.id == id).unwrap().first_log
+    let reached = async || cluster.nodes.values().filter_map(figures_of).find(|found| is_reached(*found));
+    wait().until(reached, Option::is_some).await.unwrap()
 }

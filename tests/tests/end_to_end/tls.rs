@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_api::transport::client::connect;
 use kv_api::transport::{
@@ -12,7 +12,7 @@ use kv_api::transport::{
 };
 use kv_client::{Client, Error, Tls, TlsError};
 use kv_tests::{
-    Cluster, IDS, Launch, NO_NODE, Node, ProcessResult, files, kvadmin, kvadmin_command, programs,
+    Cluster, IDS, Launch, NO_NODE, Node, ProcessResult, files, kvadmin, kvadmin_command, programs, wait,
 };
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -276,9 +276,7 @@ async fn node_reports_that_its_certificate_expires() {
     assert!(metrics.contains(&metric), "{metrics}");
     for state in ["the certificate of node 1 expires soon", "the certificate of node 1 has expired"] {
         let reported = async {
-            while !node.process.stderr().contains(state) {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+            node.process.wait_for_log(state);
         };
         tokio::time::timeout(Duration::from_secs(60), reported).await.unwrap();
     }
@@ -317,9 +315,7 @@ async fn expiry_of_the_ca_is_reported() {
     let metric = format!("\nkvnode_certificate_expiry_timestamp_seconds {expiry}\n");
     assert!(metrics.contains(&metric), "{metrics}");
     let reported = async {
-        while !node.process.stderr().contains("the CA of the certificate of node 1 expires soon") {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        node.process.wait_for_log("the CA of the certificate of node 1 expires soon");
     };
     tokio::time::timeout(Duration::from_secs(60), reported).await.unwrap();
     node.terminate().expect_code(0);
@@ -345,15 +341,10 @@ fn certificate_that_other_nodes_refuse_is_reported_while_connections_are_open() 
 
     let (refused, accepted) = (true, false);
     let wait_until_certificate_is = |expected: bool| {
-        let began = Instant::now();
-        loop {
-            let health = ours.kvadmin(&first.listen, &["cluster", "health", "-o", "json"]);
-            let health = String::from_utf8(health.stdout).unwrap();
-            if health.contains("\"problems\"") && health.contains("certificate-refused") == expected {
-                return;
-            }
-            assert!(began.elapsed() < Duration::from_secs(60), "{health}");
-        }
+        wait().within(Duration::from_secs(60)).block_until(
+            || ours.kvadmin(&first.listen, &["cluster", "health", "-o", "json"]),
+            |health| health.prints("\"problems\"") && health.prints("certificate-refused") == expected,
+        );
     };
     wait_until_certificate_is(accepted);
     copy(&other);
@@ -373,9 +364,7 @@ fn node_without_tls_is_told_how_to_join() {
     let first = start_tls_node(&certificates, &dir.path().join("data"));
     let second = Launch::new(&dir.path().join("2")).arg("--node-id=2");
     let second = second.arg(format!("--join={}", first.listen)).spawn();
-    while !second.stderr().contains("has not joined yet") {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    second.wait_for_log("has not joined yet");
     let log = second.kill().stderr;
     assert!(log.contains("start this node with --tls-cert") && !log.contains("Builder"), "{log}");
     first.terminate().expect_code(0);
@@ -418,17 +407,22 @@ async fn replaced_certificates_are_used_without_a_restart() {
     for name in ["node1.crt", "node1.key"] {
         files::write(&certificates.0.join(name), renewed.text(name).as_bytes());
     }
-    let replaced = async { while client.put("k", "v").await.is_err() {} };
-    tokio::time::timeout(Duration::from_secs(60), replaced).await.unwrap();
+    wait()
+        .within(Duration::from_secs(60))
+        .until(async || client.put("k", "v").await, Result::is_ok)
+        .await
+        .unwrap();
 
     files::write(&certificates.0.join("node1.crt"), b"damaged");
-    let warned = async {
-        while !node.process.stderr().contains("node1.crt has no certificate") {
-            let client = certificates.client([node.listen.clone()]);
-            assert_eq!(client.get("k").await.unwrap().unwrap().bytes, "v");
-        }
+    let connect_and_look = async || {
+        let client = certificates.client([node.listen.clone()]);
+        assert_eq!(client.get("k").await.unwrap().unwrap().bytes, "v");
+        node.process.stderr()
     };
-    tokio::time::timeout(Duration::from_secs(60), warned).await.unwrap();
+    wait()
+        .within(Duration::from_secs(60))
+        .until(connect_and_look, |log| log.contains("node1.crt has no certificate"))
+        .await;
     certificates.kvadmin(&node.listen, &["get", "k"]).expect_code(0);
     node.terminate().expect_code(0);
 }

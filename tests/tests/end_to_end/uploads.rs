@@ -2,11 +2,11 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::stream;
 use kv_client::{Bytes, Client, Scan, UnfinishedUpload};
-use kv_tests::{Cluster, Distance, Launch, Node, Proxy, next_node, programs};
+use kv_tests::{Cluster, Distance, Launch, Node, Proxy, next_node, programs, wait};
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 
@@ -70,15 +70,10 @@ async fn value(client: &Client, key: &str) -> Option<Vec<u8>> {
 }
 
 async fn wait_for_uploads(client: &Client, holds: impl Fn(&[UnfinishedUpload]) -> bool) {
-    let deadline = Instant::now() + WAIT_MAX;
-    loop {
-        let uploads = client.uploads(Scan::all()).await.unwrap();
-        if holds(&uploads) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{uploads:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait()
+        .within(WAIT_MAX)
+        .until(async || client.uploads(Scan::all()).await.unwrap(), |uploads| holds(uploads))
+        .await;
 }
 
 /// Catches: slow uploads that keep the memory from others, or are cut for it; bytes that are lost where a part ends early.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::{TryStreamExt as _, stream};
 use kv_client::{Batch, Bytes, Client, Error, Expect, Scan, Token};
-use kv_tests::{Cluster, IDS, Launch, ProcessResult, files, kvadmin, programs};
+use kv_tests::{Cluster, IDS, Launch, ProcessResult, files, kvadmin, programs, wait};
 use rustix::fs::Mode;
 
 use crate::membership::joining;
@@ -49,9 +49,7 @@ fn node_without_users_names_the_way_to_the_first_one() {
     let node = Launch::new(&data).setting("require_tokens", true).start();
     node.kvadmin(["user", "add", "root", "--role", "admin"])
         .fails_with_code(5, &["there are no users yet", way_out]);
-    while !node.process.stderr().contains("nobody can use it") {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    node.process.wait_for_log("nobody can use it");
     assert!(node.terminate().stderr.contains(way_out));
 
     let node = Launch::new(&data).start();
@@ -183,14 +181,11 @@ async fn administrator_adds_a_node_that_has_no_token() {
     let first = Launch::new(&data).setting("require_tokens", true).start();
 
     let second = joining(dir.path(), 2, &first).setting("require_tokens", true).spawn();
-    let command = loop {
-        let log = second.stderr();
-        if let Some((command, _)) = log.split_once("`kvadmin ").and_then(|(_, rest)| rest.split_once('`')) {
-            break command.to_owned();
-        }
-        assert!(!log.contains("refuses this node"), "{log}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    let command_in = |log: &str| Some(log.split_once("`kvadmin ")?.1.split_once('`')?.0.to_owned());
+    let log = wait()
+        .until(async || second.stderr(), |log| command_in(log).is_some() || log.contains("refuses this node"))
+        .await;
+    let command = command_in(&log).expect(&log);
     let args: Vec<&str> = command.split(' ').collect();
     assert_eq!(args[..3], ["cluster", "add-node", "2"]);
     let second_address = args[3];
@@ -233,9 +228,9 @@ async fn tokens_become_required_node_by_node_without_a_failed_call() {
     for id in IDS {
         cluster.terminate_one(id);
         cluster.launch(id);
-        while kvadmin_as(&endpoints, &file, &["cluster", "health"]).code != Some(0) {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        wait()
+            .until(async || kvadmin_as(&endpoints, &file, &["cluster", "health"]), ProcessResult::is_success)
+            .await;
         let address = &cluster.addresses[&id];
         let without_token = Client::builder().endpoints(address).build().unwrap();
         assert_denied(without_token.stale().get("key0").await, "requires a token");

@@ -10,7 +10,7 @@ use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::{Consistency, GetRequest, KvRequest, KvResponse};
 use kv_api::transport::Service;
 use kv_client::{Token, User, UserRole};
-use kv_tests::{Cluster, Launch, Node, PassedBytes, next_node};
+use kv_tests::{Cluster, Launch, Node, PassedBytes, next_node, wait};
 use reqwest::Method;
 
 use crate::any_calls::connection::{PATIENCE, ask, open};
@@ -95,9 +95,12 @@ async fn lagging_follower_shows_nothing_that_was_written_after_a_right_was_lost(
         at_revision: None,
     };
     let catch_up = async {
-        while calls_in_progress(follower) < s3_requests.len() + 2 * http_requests.len() + 1 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait()
+            .until(
+                async || calls_in_progress(follower),
+                |calls| *calls > s3_requests.len() + 2 * http_requests.len(),
+            )
+            .await;
     };
     let (of_s3, of_removed, of_narrowed, native, ()) = tokio::join!(
         join_all(s3_requests.map(|request| s3.ask(request))),

@@ -12,6 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kv_client::{Batch, Bytes, Change, Client, Error, Expect, Mirrored, Revision, Scan, WatchPosition};
 use kv_tests::{
     Cluster, IDS, Launch, Node, PassedBytes, Process, files, kvadmin_command, next_node, number_from_env,
+    wait,
 };
 use tokio::sync::watch;
 use tokio::task::{JoinSet, block_in_place};
@@ -32,9 +33,9 @@ async fn now(client: &Client) -> WatchPosition {
 /// Waits until this number of calls wait on the node.
 async fn wait_for_waiting(node: &Node, calls: u64) {
     let line = format!("\nkvnode_watch_waiting {calls}\n");
-    while !block_in_place(|| node.http_get("/metrics")).1.contains(&line) {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait()
+        .until(async || block_in_place(|| node.http_get("/metrics")).1, |metrics| metrics.contains(&line))
+        .await;
 }
 
 /// Applies events to `keys` until the mirror has reached `revision`.
@@ -306,7 +307,7 @@ async fn watchers_get_each_change_once_while_nodes_fail() {
             }),
             _ => {
                 cluster.limit(leader, PassedBytes::Nothing, PassedBytes::Nothing);
-                while cluster.leader().await == leader {}
+                cluster.leader_after(leader).await;
                 cluster.heal();
             }
         }

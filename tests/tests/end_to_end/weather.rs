@@ -10,7 +10,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use kv_client::{Client, Error};
-use kv_tests::{Cluster, Disk, IDS, Limit, Node, Signal, files, next_node, number_from_env, programs};
+use kv_tests::{
+    Cluster, Disk, IDS, Limit, Node, ProcessResult, Signal, files, next_node, number_from_env, programs, wait,
+};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::task::{JoinSet, block_in_place};
@@ -168,21 +170,24 @@ async fn damaged_value_is_fetched_from_another_node() {
         .expect("the value is on the disk");
     files::flip_bit(&segment, offset);
     // Stale reads go to each node in turn.
-    let until = Instant::now() + RECOVERY_MAX;
-    while !cluster.nodes[&ill].process.stderr().contains("a damaged value is replaced by a copy") {
-        assert!(Instant::now() < until, "no read has met the damage");
+    let read_and_look = async || {
         let found = client.stale().get("damaged").await.unwrap();
         assert!(found.is_some_and(|found| found.bytes == value), "another value");
-    }
+        cluster.nodes[&ill].process.stderr()
+    };
+    wait()
+        .within(RECOVERY_MAX)
+        .until(read_and_look, |log| log.contains("a damaged value is replaced by a copy"))
+        .await;
     // The next segments, after which the log no longer needs this one.
     for key in 0..40 {
         client.put(key.to_string(), value.clone()).await.unwrap();
     }
     block_in_place(|| cluster.nodes[&ill].kvadmin(["flush"])).expect_code(0);
-    let until = Instant::now() + RECOVERY_MAX;
-    while block_in_place(|| cluster.nodes[&ill].kvadmin(["verify"])).code != Some(0) {
-        assert!(Instant::now() < until, "the damaged file was not repaired");
-    }
+    wait()
+        .within(RECOVERY_MAX)
+        .until(async || block_in_place(|| cluster.nodes[&ill].kvadmin(["verify"])), ProcessResult::is_success)
+        .await;
     cluster.terminate_as_equals().await;
 }
 
@@ -263,10 +268,7 @@ async fn one_ill_machine_does_not_disturb_the_cluster() {
     client.put("first", "").await.unwrap();
     let chosen = std::env::var("KV_WEATHER").unwrap_or_default();
     for illness in Illness::ALL.into_iter().filter(|illness| format!("{illness:?}").contains(&chosen)) {
-        while cluster.leader().await != ILL {
-            // Fails if the node lacks entries, or if there is an election.
-            let _ = client.admin().transfer_leader(ILL).await;
-        }
+        cluster.make_leader(ILL).await;
         let load = Load::start(&cluster);
         tokio::time::sleep(Duration::from_secs(1)).await;
         let began = Instant::now();
@@ -289,15 +291,13 @@ async fn one_ill_machine_does_not_disturb_the_cluster() {
                 cluster.launch(ILL);
             });
         }
-        let until = Instant::now() + RECOVERY_MAX;
-        loop {
-            let health = block_in_place(|| cluster.nodes[&ILL].kvadmin(["cluster", "health"]));
-            if health.code == Some(0) {
-                break;
-            }
-            let found = String::from_utf8_lossy(&health.stdout);
-            assert!(Instant::now() < until, "{illness:?}: the node does not catch up: {}", found);
-        }
+        wait()
+            .within(RECOVERY_MAX)
+            .until(
+                async || block_in_place(|| cluster.nodes[&ILL].kvadmin(["cluster", "health"])),
+                ProcessResult::is_success,
+            )
+            .await;
         eprintln!("{illness:?}: {:?}, the process has ended: {has_ended}", began.elapsed());
     }
     // This also ends the nodes before their disk.

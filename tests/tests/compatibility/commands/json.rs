@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use kv_tests::{Launch, Node, files};
+use kv_tests::{Launch, Node, files, wait};
 use serde_json::Value;
 
 use super::metrics::assert_routes_and_metrics_stay;
@@ -230,11 +229,9 @@ fn run_script(node: &Node, dir: &Path, script: &[&str]) -> BTreeSet<String> {
             let upload = async { node.client().upload("unfinished", part).await };
             let _never_joined = tokio::runtime::Runtime::new().unwrap().block_on(upload).unwrap();
         }
-        let mut document = run(node, &args);
         // The plan is null until the log is purged, a moment later.
-        while *line == PLAN && document["plan"].is_null() {
-            document = run(node, &args);
-        }
+        let document =
+            wait().block_until(|| run(node, &args), |document| *line != PLAN || !document["plan"].is_null());
         if line.starts_with("recover collect") {
             files::write(&Path::new(dir).join("survey"), document.to_string().as_bytes());
         }
@@ -283,19 +280,11 @@ fn json_fields_of_cold_files_stay() {
         run(&node, &format!("put {key} {}", "v".repeat(30_000)));
     }
     run(&node, "flush");
-    let begun = Instant::now();
     let is_local = |file: &&Value| file["object"].is_null();
-    while run(&node, "cold status --files")["segment_files"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter(is_local)
-        .count()
-        > 1
-    {
-        assert!(begun.elapsed() < Duration::from_secs(60), "complete files have not moved");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait().block_until(
+        || run(&node, "cold status --files"),
+        |status| status["segment_files"].as_array().unwrap().iter().filter(is_local).count() <= 1,
+    );
     let found = run_script(&node, dir.path(), COLD_SCRIPT);
     nothing_is_missing("cold_json.txt", include_str!("cold_json.txt"), &found);
     node.terminate().expect_code(0);

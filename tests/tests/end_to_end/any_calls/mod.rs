@@ -28,7 +28,7 @@ use kv_api::members::MemberChange;
 use kv_api::ranges::{RangeCommand, UnitRule};
 use kv_api::transport::client::too_long;
 use kv_api::transport::{Service, context};
-use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, number_from_env, programs, seed};
+use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, number_from_env, programs, seed, wait};
 use parking_lot::Mutex;
 use tarpc::client::Channel;
 use tokio::net::TcpListener;
@@ -193,17 +193,18 @@ async fn collect_garbage(search: &SharedSearch, node: &Node) {
 
 /// Removes the members that do not run, and compares the others.
 async fn compare(node: &Node) {
-    let (admin, began) = (open(&node.listen, Service::ADMIN, None).await, Instant::now());
-    loop {
+    let admin = open(&node.listen, Service::ADMIN, None).await;
+    let compare = async || {
         remove_absent_members(node).await;
-        match ask(&admin, AdminRequest::CompareContents {}).await {
-            AdminResponse::CompareContents(Ok(report)) => {
-                return assert_eq!((report.nodes, report.differences), (vec![1, LEARNER], Vec::new()));
-            }
-            // The learner may still be busy with a snapshot.
-            other => assert!(began.elapsed() < PATIENCE, "{other:?}"),
-        }
-    }
+        ask(&admin, AdminRequest::CompareContents {}).await
+    };
+    // The learner may still be busy with a snapshot.
+    let answer = wait()
+        .within(PATIENCE)
+        .until(compare, |answer| matches!(answer, AdminResponse::CompareContents(Ok(_))))
+        .await;
+    let AdminResponse::CompareContents(Ok(report)) = answer else { unreachable!() };
+    assert_eq!((report.nodes, report.differences), (vec![1, LEARNER], Vec::new()));
 }
 
 async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64) {

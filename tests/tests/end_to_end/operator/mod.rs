@@ -3,11 +3,11 @@
 mod page;
 mod terminal;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kv_api::overview::Overview;
 use kv_client::Bytes;
-use kv_tests::{Cluster, IDS, Launch, Node, files, kvadmin, kvadmin_command, next_node, programs};
+use kv_tests::{Cluster, IDS, Launch, Node, files, kvadmin, kvadmin_command, next_node, programs, wait};
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 use serde_json::json;
@@ -20,18 +20,13 @@ fn noise(length: usize) -> Bytes {
 
 /// Returns the first `/status.json` of which `holds` is true.
 #[track_caller]
-fn status_when(node: &Node, mut holds: impl FnMut(&Overview) -> bool) -> Overview {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+fn status_when(node: &Node, holds: impl FnMut(&Overview) -> bool) -> Overview {
+    let overview = || {
         let (code, json) = node.http_get("/status.json");
         assert!(code == 200 && !json.contains("secret"), "{json}");
-        let overview = serde_json::from_str(&json).unwrap();
-        if holds(&overview) {
-            return overview;
-        }
-        assert!(Instant::now() < deadline, "{json}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        serde_json::from_str(&json).unwrap()
+    };
+    wait().within(Duration::from_secs(60)).block_until(overview, holds)
 }
 
 /// Catches: load or figures of other members that are missing; requests counted instead of operations; a lost node that
@@ -114,12 +109,11 @@ async fn stats_du_and_history_say_where_the_space_went() {
     node.kvadmin(["flush"]).expect_code(0);
     assert_eq!(in_mib("foreign"), 1);
     assert_eq!([in_mib("live"), in_mib("past"), in_mib("new"), in_mib("used")], [10, 4, 0, 0], "{}", parts());
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while parts().as_object().unwrap().values().map(|bytes| bytes.as_u64().unwrap()).sum::<u64>()
-        != files::disk_bytes(dir.path())
-    {
-        assert!(Instant::now() < deadline, "{}", parts());
-    }
+    let covers_disk = |parts: &serde_json::Value| {
+        parts.as_object().unwrap().values().map(|bytes| bytes.as_u64().unwrap()).sum::<u64>()
+            == files::disk_bytes(dir.path())
+    };
+    wait().within(Duration::from_secs(30)).block_until(parts, covers_disk);
     let stats = node.kvadmin(["stats"]).expect_code(0);
     assert!(stats.lines().next().unwrap().contains(" MiB on disk: 10 live, "), "{stats}");
     assert!(node.http_get("/metrics").1.contains("kvnode_disk_part_bytes{part=\"past\"} 4"));
@@ -200,7 +194,10 @@ fn interrupted_benchmark_prints_what_it_has_measured() {
         "2",
         "--clients=2000",
     ]));
-    while node.kvadmin(["scan", "--count"]).expect_code(0).trim().parse::<u64>().unwrap() < 2 {}
+    wait().block_until(
+        || node.kvadmin(["scan", "--count"]).expect_code(0).trim().parse::<u64>().unwrap(),
+        |keys| *keys >= 2,
+    );
     assert!(bench.terminate().expect_code(143).contains("ops/s"));
     node.terminate().expect_code(0);
 }

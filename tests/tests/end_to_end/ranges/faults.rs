@@ -156,9 +156,7 @@ async fn move_under_a_fault(groups: &mut Groups, number: u64, rng: &mut StdRng) 
         // The length of the partition. The longest ones exceed the limit of a freeze.
         sleep(Duration::from_millis(rng.random_range(0..7_000))).await;
     } else {
-        while cluster.leader().await == leader {
-            sleep(THINK).await;
-        }
+        cluster.leader_after(leader).await;
     }
     cluster.heal();
     if kind == 0 {

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, RangeCommand, StoreStatus, UnitRule};
 use kv_client::Client;
-use kv_tests::{Cluster, Node, programs};
+use kv_tests::{Cluster, Node, programs, wait};
 use tempfile::TempDir;
 
 /// Maximum time of a call, and of a wait for a state of the store.
@@ -109,15 +109,7 @@ impl Groups {
 
     /// Waits until the state of the store fulfils a condition, and returns it.
     async fn wait_until(&self, holds: impl Fn(&StoreStatus) -> bool) -> StoreStatus {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let status = self.status().await;
-            if holds(&status) {
-                return status;
-            }
-            assert!(Instant::now() < deadline, "the store stays in this state: {status:#?}");
-            tokio::time::sleep(POLL).await;
-        }
+        wait().within(PATIENCE).until(async || self.status().await, holds).await
     }
 
     /// Moves keys to a group, and waits until their earlier owners have deleted them. Repeats a move that was aborted.

@@ -3,7 +3,7 @@
 use kv_api::overview::{Overview, running_moves};
 use kv_api::ranges::{KeySpan, StoreStatus};
 use kv_client::{Batch, Cause};
-use kv_tests::{Disk, Node, Process, ProcessResult, files, kvadmin_command};
+use kv_tests::{Disk, Node, Process, ProcessResult, files, kvadmin_command, wait};
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
 use serde_json::Value;
@@ -138,12 +138,12 @@ async fn target_without_space_is_refused() {
     // The node measures its disk at intervals.
     let admin = first.client().admin();
     let noticing = async {
-        while !admin.store_status().await.unwrap().unwrap().groups[&2]
-            .as_ref()
-            .is_ok_and(|group| group.free_bytes == 0)
-        {
-            tokio::time::sleep(super::POLL).await;
-        }
+        wait()
+            .until(
+                async || admin.store_status().await.unwrap().unwrap(),
+                |status| status.groups[&2].as_ref().is_ok_and(|group| group.free_bytes == 0),
+            )
+            .await;
     };
     tokio::time::timeout(super::PATIENCE, noticing).await.unwrap();
     run(&first, "range move --prefix photos/ --to 2").fails_with_code(1, &["space"]);

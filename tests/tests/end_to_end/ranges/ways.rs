@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
 use kv_client::recipes::{Election, PrefixCache, WorkQueue};
 use kv_client::{Batch, Browse, Bytes, Cause, Client, Error, Mirrored, Scan, Ttl, User, UserRole, Watch};
-use kv_tests::Process;
+use kv_tests::{Process, wait};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -153,13 +153,12 @@ async fn transfers_and_scans_outlast_a_move() {
     let (mut sender, content) = futures::channel::mpsc::channel::<Result<_, Error>>(0);
     let moving = async {
         futures::SinkExt::send(&mut sender, Ok(long.slice(..9 << 20))).await.unwrap();
-        while client
-            .uploads(Scan::prefix("shop/b/sent"))
-            .await
-            .unwrap()
-            .iter()
-            .all(|upload| upload.parts == 0)
-        {}
+        wait()
+            .until(
+                async || client.uploads(Scan::prefix("shop/b/sent")).await.unwrap(),
+                |uploads| uploads.iter().any(|upload| upload.parts > 0),
+            )
+            .await;
         store.move_to(unit("b"), 1).await;
         futures::SinkExt::send(&mut sender, Ok(long.slice(9 << 20..))).await.unwrap();
         sender.close_channel();

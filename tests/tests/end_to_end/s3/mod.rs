@@ -9,7 +9,9 @@ use std::path::Path;
 
 use futures::future::join_all;
 use kv_client::{Attributes, Batch, ContentHeader, Ttl, User, UserRole};
-use kv_tests::{Cluster, IDS, Launch, NO_NODE, Node, Process, kvadmin_command, next_node, programs, seed};
+use kv_tests::{
+    Cluster, IDS, Launch, NO_NODE, Node, Process, kvadmin_command, next_node, programs, seed, wait,
+};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -272,7 +274,12 @@ async fn slow_put_does_not_bring_back_its_bucket() {
             (link.accept().await.unwrap().0, TcpStream::connect(&node.listen).await.unwrap());
         tokio::io::copy(&mut (&mut near).take(9 << 20), &mut far).await.unwrap();
         let client = node.client();
-        while client.uploads(kv_client::Scan::all()).await.unwrap().is_empty() {}
+        wait()
+            .until(
+                async || client.uploads(kv_client::Scan::all()).await.unwrap(),
+                |uploads| !uploads.is_empty(),
+            )
+            .await;
         s3.ask("DELETE /shop").await.ok();
         _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
     };

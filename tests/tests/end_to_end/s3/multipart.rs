@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use kv_client::Scan;
-use kv_tests::{Cluster, IDS, Launch, files, next_node, programs};
+use kv_tests::{Cluster, IDS, Launch, files, next_node, programs, wait};
 
 use super::client::{S3Answer, S3Client};
 use super::node_with_bucket;
@@ -67,12 +67,9 @@ async fn parts_arrive_through_all_nodes_in_any_order_and_are_written_once() {
 
     cluster.kill(leader);
     let survivor = &nodes[next_node(leader) as usize - 1];
-    etags.push(loop {
-        match send(survivor, 8, 7).await.unwrap() {
-            answer if answer.status >= 500 => continue,
-            answer => break answer.ok().etag(),
-        }
-    });
+    let answer =
+        wait().until(async || send(survivor, 8, 7).await.unwrap(), |answer| answer.status < 500).await;
+    etags.push(answer.ok().etag());
     let listed = survivor.ask(&format!("GET {upload}")).await.ok();
     assert_eq!(listed.fields("PartNumber"), ["1", "7", "8", "9", "10000"]);
     let seventh = etags.iter().position(|etag| etag == listed.fields("ETag")[1]).unwrap();

@@ -1,7 +1,7 @@
 //! Uploads that are slow, abandoned, ended or damaged, and their limits.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -9,7 +9,7 @@ use kv_api::multipart::{PiecePlace, RECEIPT};
 use kv_api::once::{AtomicWrite, KeyChange};
 use kv_api::uploads::{UPLOADS_MAX, UploadTicket};
 use kv_client::{Attributes, Batch, Bytes, Cause, Client, Multipart, Scan, Ttl, User, UserRole};
-use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, next_node, programs};
+use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, next_node, programs, wait};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -147,16 +147,10 @@ async fn put_whose_upload_has_ended_can_be_repeated() {
         node_with_bucket(Launch::new(dir.path()).setting("limits.value_bytes_max", "4KiB")).await;
     let client = node.client();
     let end_upload = async || {
-        let deadline = Instant::now() + WAIT_MAX;
-        loop {
-            if let Some(upload) =
-                client.uploads(Scan::all()).await.unwrap().pop().filter(|upload| upload.parts > 0)
-            {
-                return client.end_upload(upload.name).await.unwrap();
-            }
-            assert!(Instant::now() < deadline);
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let begun =
+            async || client.uploads(Scan::all()).await.unwrap().pop().filter(|upload| upload.parts > 0);
+        let upload = wait().within(WAIT_MAX).until(begun, Option::is_some).await.unwrap();
+        client.end_upload(upload.name).await.unwrap();
     };
     let put = put_with_pause(&node, "/shop/a", &[7; 20_000], 10_000, end_upload()).await;
     assert!(put.starts_with("HTTP/1.1 503"), "{put}");

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv_client::{Client, Scan};
-use kv_tests::{Cluster, IDS, Node, files, number_from_env, programs, seed};
+use kv_tests::{Cluster, IDS, Node, files, number_from_env, programs, seed, wait};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
@@ -173,9 +173,12 @@ async fn kill_leader(cluster: &mut Cluster, traffic: &Traffic, peaks: &mut Peaks
     block_in_place(|| cluster.launch(node));
     // As a load balancer would, this sends no requests to a node that lags.
     let written = gauge(&cluster.nodes[&cluster.leader().await], "kvnode_raft_commit_index");
-    while gauge(&cluster.nodes[&node], "kvnode_raft_commit_index") < written {
-        sleep(POLL_INTERVAL).await;
-    }
+    wait()
+        .until(
+            async || gauge(&cluster.nodes[&node], "kvnode_raft_commit_index"),
+            |committed| *committed >= written,
+        )
+        .await;
     traffic.running.lock().insert(node, address);
 }
 
