@@ -19,18 +19,21 @@ fn check(name: &str, argument: &str) {
 
 /// Catches: a rule by which members recognise each other that is not needed, or one that is missing.
 #[test]
+#[ignore = "compiles its model: `.ci/long` runs it"]
 fn rules_of_identity_are_sufficient_and_each_is_needed() {
     check("identity_model", "--rules");
 }
 
 /// Catches: the same for the rules by which a write takes effect once.
 #[test]
+#[ignore = "compiles its model: `.ci/long` runs it"]
 fn rules_of_sessions_are_sufficient_and_each_is_needed() {
     check("once_model", "200");
 }
 
 /// Catches: the same for the rules by which a range moves to another group.
 #[test]
+#[ignore = "compiles its model: `.ci/long` runs it"]
 fn rules_of_moves_are_sufficient_and_each_is_needed() {
     check("ranges_model", "--quick");
 }

@@ -99,14 +99,14 @@ fn assert_found(is_wanted: impl Fn(&Finder) -> bool) {
 
 /// Catches: a test that no longer reaches the code of its bug, or no longer checks the result.
 #[test]
-#[cfg_attr(not(debug_assertions), ignore = "only builds with debug assertions have planted bugs")]
+#[ignore = "takes minutes, and needs debug assertions: `.ci/long` runs it"]
 fn each_bug_is_found() {
     assert_found(|finder| !matches!(finder, Finder::LongProof(_)));
 }
 
 /// Catches: a general workload that has become too small to find a bug without the help of a scenario.
 #[test]
-#[ignore = "takes minutes, and needs debug assertions"]
+#[ignore = "takes minutes, and needs debug assertions: `.ci/long` runs it"]
 fn long_tests_find_their_bugs() {
     assert_found(|finder| matches!(finder, Finder::LongProof(_)));
 }
