@@ -6,8 +6,10 @@ use crate::store::StoreInner;
 
 /// A store with at most so many segments plans at each step.
 const FEW_SEGMENTS: usize = 1_000;
-/// Time between two plans, for each segment: at least, and at most. A plan takes about 2 µs for each.
-const PAUSE_PER_SEGMENT: (Duration, Duration) = (Duration::from_micros(40), Duration::from_millis(1));
+/// Time between two plans after a change, for each segment. A plan takes up to 8 µs for each.
+const PAUSE_AFTER_CHANGE: Duration = Duration::from_micros(40);
+/// The same without a change: five minutes at 10 TB.
+const PAUSE_AT_REST: Duration = Duration::from_millis(4);
 
 /// Everything that may change a plan soon, besides time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +56,7 @@ impl PlanSchedule {
     pub(super) fn take_turn(&mut self, inputs: PlanInputs, now: Duration) -> bool {
         let is_outdated = |last: &mut EmptyPlan| {
             let has_changed = last.has_waiting_files || last.inputs != inputs;
-            let pause = if has_changed { PAUSE_PER_SEGMENT.0 } else { PAUSE_PER_SEGMENT.1 };
+            let pause = if has_changed { PAUSE_AFTER_CHANGE } else { PAUSE_AT_REST };
             inputs.segments <= FEW_SEGMENTS || now >= last.at + pause * inputs.segments as u32
         };
         self.0.take_if(is_outdated);
@@ -83,7 +85,7 @@ mod tests {
         };
         let mut schedule = PlanSchedule::default();
         schedule.rest(last, Duration::ZERO, has_waiting_files);
-        (0..100).find(|seconds| {
+        (0..1_000).find(|seconds| {
             schedule.take_turn(PlanInputs { change_set, ..last }, Duration::from_secs(*seconds))
         })
     }
@@ -91,7 +93,7 @@ mod tests {
     #[test]
     fn a_large_store_plans_soon_only_after_a_change() {
         assert_eq!(pause(1_000, false, 1), Some(0));
-        assert_eq!(pause(75_000, false, 1), Some(75));
+        assert_eq!(pause(75_000, false, 1), Some(300));
         assert_eq!([pause(75_000, false, 2), pause(75_000, true, 1)], [Some(3); 2]);
     }
 }
