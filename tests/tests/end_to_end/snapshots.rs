@@ -113,14 +113,15 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
     wait().until(async || client.admin().notices().await.unwrap(), |notices| notices.iter().any(shows)).await;
     assert_needed_voters_are_protected(&cluster, away).await;
     assert_receiver_answers(&cluster, away).await;
-    let [.., left] = progress(&cluster, |[_, sent, _]| sent >= 8 * MIB).await;
+    let [.., left] = progress(&cluster, |[_, sent, _]| sent >= 12 * MIB).await;
     let leader = cluster.leader().await;
     for id in [away, leader] {
         cluster.kill(id);
     }
     cluster.launch_all([away, leader]);
     let [_, sent, left_after] = progress(&cluster, |[_, sent, _]| sent > 0).await;
-    assert!(sent + left_after <= left + MIB, "{sent} + {left_after} bytes were left of {left}");
+    // The kill loses the open segment, and a page of 4 MiB that was answered but not written yet.
+    assert!(sent + left_after <= left + 6 * MIB, "{sent} + {left_after} bytes were left of {left}");
     cluster.wait_for_purge(away, 700).await;
     cluster.terminate_as_equals().await;
 }
