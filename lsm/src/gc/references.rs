@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use kv_vfs::planted_bug;
 
-use super::decide::Candidate;
+use super::decide::{Candidate, SpaceLimits, garbage_ratio};
 use super::usage::{Eligibility, FileUsage};
 use crate::error::StoreError;
 use crate::store::StoreInner;
 use crate::store::manifest::SharedManifest;
 use crate::store::view::{Levels, Table};
 
-/// The cache covers the files with the most garbage: one of so many, but at least this number.
-const CACHED_SHARE: usize = 64;
+/// The cache covers the files with the most garbage: one of so many, but at least [`CACHED_FILES_MIN`].
+const CACHED_SHARE: usize = 16;
+const CACHED_FILES_MIN: usize = 64;
 /// Maximum number of live values in the files of the cache. Each takes 4 bytes.
 const CACHED_VALUES_MAX: u64 = 4 << 20;
 
@@ -32,7 +33,7 @@ pub(super) struct ReferenceCache {
 
 impl ReferenceCache {
     /// Makes the cache cover the files of the next job. If it does not yet, it begins anew with these and the next best files.
-    pub(super) fn cover(&mut self, files: &[u64], candidates: &[Candidate]) {
+    pub(super) fn cover(&mut self, files: &[u64], candidates: &[Candidate], limits: &SpaceLimits) {
         let usages = candidates.iter().map(|candidate| &candidate.usage);
         let complete = usages.filter(|usage| usage.standing == Eligibility::Complete);
         let (next, mut others): (Vec<&FileUsage>, Vec<_>) =
@@ -40,14 +41,15 @@ impl ReferenceCache {
         if next.iter().flat_map(|usage| &usage.segments).all(|segment| self.segments.contains(segment)) {
             return;
         }
-        let live_share = |usage: &FileUsage| usage.live_bytes as f64 / usage.file_bytes.max(1) as f64;
-        others.sort_by(|a, b| live_share(a).total_cmp(&live_share(b)));
+        // In the order in which jobs choose them. Each job with a file outside of the cache reads all references again.
+        others.sort_by(|a, b| garbage_ratio(b, limits).total_cmp(&garbage_ratio(a, limits)));
         let mut values = 0;
-        let best =
-            others.into_iter().take(CACHED_SHARE.max(candidates.len() / CACHED_SHARE)).take_while(|usage| {
+        let best = others.into_iter().take(CACHED_FILES_MIN.max(candidates.len() / CACHED_SHARE)).take_while(
+            |usage| {
                 values += usage.live_values;
                 values <= CACHED_VALUES_MAX
-            });
+            },
+        );
         let segments =
             next.into_iter().chain(best).flat_map(|usage| usage.segments.iter().copied()).collect();
         *self = Self { segments, tables: BTreeMap::new() };

@@ -187,7 +187,7 @@ impl Collector {
             return Ok(Step::After(gc.interval));
         };
         usage_tracker.set_collector_idle(false);
-        shared.gc_state.references.lock().cover(&plan.files, &report.candidates);
+        shared.gc_state.references.lock().cover(&plan.files, &report.candidates, &limits);
         Ok(self.begin_job(plan.files, decision.priority))
     }
 
@@ -466,7 +466,9 @@ impl Store {
                 self.shared.check()?;
                 continue;
             };
-            self.shared.gc_state.references.lock().cover(&plan.files, &report.candidates);
+            let StoreInner { tree, manifest, gc_state, .. } = &*self.shared;
+            let limits = tree.options.gc_limits(manifest.live_bytes(), tree.vfs.space(&tree.dir)?);
+            gc_state.references.lock().cover(&plan.files, &report.candidates, &limits);
             match self.collect(&plan.files) {
                 Ok(done) => {
                     cancelled = 0;
