@@ -2,12 +2,12 @@
 //! the object itself is a short header, which describes the parts.
 //!
 //! The client reads and lists objects like other values. It writes them only while a node runs such a version.
-//! [`Client::convert_objects`] makes them ordinary values.
+//! [`Client::convert_objects`](crate::Client::convert_objects) makes them ordinary values.
 //!
 //! Invariant: if a header exists, all its parts exist. The batch that writes a header checks that each part
 //! still has the revision of its write, and deletes the parts of the previous object. A writer that dies, or
 //! collides with another one, leaves at worst parts without a header. These are ordinary keys, which
-//! [`Client::convert_objects`] can delete.
+//! [`Client::convert_objects`](crate::Client::convert_objects) can delete.
 //!
 //! Any value may look like a header, and any key like that of a part. A value is a header only if it is valid, and if it
 //! has a part or was written after a condition for each part. A key is a part only if that header names its upload.

@@ -80,7 +80,7 @@ impl Batch {
         self.with(put(key, value, Ttl::Keep))
     }
 
-    /// Adds to a counter: see [`Client::add`]. [`Client::commit_with_sums`] returns the new value.
+    /// Adds to a counter: see [`Client::add`](crate::Client::add). [`Client::commit_with_sums`](crate::Client::commit_with_sums) returns the new value.
     #[must_use]
     pub fn add(self, key: impl AsRef<[u8]>, summand: i64) -> Self {
         self.with(KeyChange::Add { key: Bytes::copy_from_slice(key.as_ref()), summand })
