@@ -78,7 +78,7 @@ async fn restarted_node_receives_a_snapshot_during_writes() {
 }
 
 /// Catches: a transfer that sends values which the node has; one that begins again after a kill of either side; progress
-/// that the operator cannot see; `healthy`, or the removal of another voter, while the node confirms no writes; a read
+/// that the operator cannot see; `healthy`, or the removal of another voter, while the node confirms no writes. Also a read
 /// or a backup that waits for the end of the transfer.
 #[tokio::test(flavor = "multi_thread")]
 async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() {

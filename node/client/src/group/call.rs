@@ -24,7 +24,7 @@ macro_rules! reply_of {
 }
 pub(crate) use reply_of;
 
-/// Way of a request that needs nothing of a connection but its limits.
+/// Route, connection size, retry rule and deadline of one request.
 pub(crate) struct GroupCall {
     pub route: Route,
     pub size: Size,

@@ -79,7 +79,8 @@ impl ObjectConverter {
     async fn convert(&mut self, key: &Bytes) -> Result<(), Error> {
         let found = self.client.object_reader().look_up(key, NEWEST).await?;
         let version = found.as_ref().map_or(Expect::Absent, |(found, _)| Expect::Revision(found.revision));
-        let (object, limits) = (found.and_then(|(_, object)| object), self.client.limits_for(key).await?);
+        let object = found.and_then(|(_, object)| object);
+        let limits = self.client.limits_for(key).await?;
         let mut unused = ObjectKey { client: &self.client, limits: &limits, key }.parts(|_| true).await?;
         unused.retain(|part| !object.as_ref().is_some_and(|object| object.has_part(&part.key)));
         let (parts, bytes) = (unused.len() as u64, unused.iter().map(|part| part.value_bytes).sum::<u64>());

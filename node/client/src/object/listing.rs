@@ -107,7 +107,8 @@ impl Listing {
 
     /// Returns true if the key is a part of an object, or may have been one when the scan began.
     async fn is_part(&mut self, key: &Bytes) -> Result<bool, Error> {
-        let (Some(owner), at) = (object_of_part(key), self.rest.at_revision) else { return Ok(false) };
+        let Some(owner) = object_of_part(key) else { return Ok(false) };
+        let at = self.rest.at_revision;
         if self.owner.as_ref().is_none_or(|(known, _)| known != owner) {
             let owner = Bytes::copy_from_slice(owner);
             let object = self.client.object_reader().object_at(&owner, at).await?;

@@ -46,7 +46,8 @@ impl<'a> ObjectWriter<'a> {
         parts: impl Stream<Item = Result<ValuePart, Error>>,
         part_bytes: u32,
     ) -> Result<Revision, Error> {
-        let (limits, upload) = (self.client.limits_for(key).await?, rand::random());
+        let limits = self.client.limits_for(key).await?;
+        let upload = rand::random();
         let object = ObjectKey { client: self.client, limits: &limits, key };
         let stored = parts.enumerate().map(|(number, content)| object.store(upload, number, content));
         let stored: Vec<StoredPart> = match stored.buffered(IN_FLIGHT_MAX).try_collect().await {
@@ -85,7 +86,8 @@ impl<'a> ObjectWriter<'a> {
     /// Returns the parts of the object of a key; none for any other value. Call this before the write that replaces the
     /// value, because only the header tells its parts from other keys. Fails only if the cluster does not answer.
     async fn own_parts(self, key: &Bytes) -> Result<Vec<Item>, Error> {
-        let (client, limits) = (&self.client.linearizable(), &self.client.limits_for(key).await?);
+        let client = &self.client.linearizable();
+        let limits = &self.client.limits_for(key).await?;
         let mut parts = match (ObjectKey { client, limits, key }).parts(|_| true).await {
             Err(error) if error.may_concern_one_call() => Vec::new(),
             parts => parts?,

@@ -108,8 +108,13 @@ impl<'a> KeyReader<'a> {
             if bytes > SMALL_BYTES && !numbers.is_empty() {
                 break;
             }
-            let (key, consistency) = (key.clone(), self.client.consistency);
-            request.gets.push(GetRequest { key, consistency, range: WHOLE, at_revision: NEWEST });
+            let consistency = self.client.consistency;
+            request.gets.push(GetRequest {
+                key: key.clone(),
+                consistency,
+                range: WHOLE,
+                at_revision: NEWEST,
+            });
             numbers.push(number);
         }
         (numbers, request)

@@ -210,7 +210,8 @@ impl Drop for Pages {
         let is_first_page_on_its_way = self.release.is_none() && !self.fetch.is_empty();
         if is_first_page_on_its_way {
             // Its snapshot is not known before it arrives.
-            let (mut fetch, client) = (std::mem::take(&mut self.fetch), self.client.clone());
+            let mut fetch = std::mem::take(&mut self.fetch);
+            let client = self.client.clone();
             self.runtime.spawn(async move {
                 if let Some(Ok(Ok((page, node)))) = fetch.join_next().await
                     && let Some(cursor) = page.next

@@ -1,4 +1,4 @@
-//! What a receiver answers if its disk is low, or a page is damaged.
+//! Answers of a receiver whose disk is low, or that gets a damaged page.
 
 use bytes::Bytes;
 use kv_lsm::{Db, Environment, LogTime, Options, Position, ScanRange};

@@ -19,7 +19,7 @@ const KEYS: u32 = 36_400;
 const BYTES_PER_SECOND: u64 = 10_000_000;
 const PUTS_PER_DELETE: u32 = 9;
 const CLIENTS: u32 = 8;
-/// So many that deleting half of the keys takes less time than a backup.
+/// Number of concurrent deletes in `delete_half`, which must end before the backup does.
 const DELETES_AT_ONCE: usize = 512;
 
 /// Running clients, and the keys that they have written.
