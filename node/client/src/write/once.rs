@@ -251,7 +251,8 @@ impl OnceCall<'_> {
         connection.limits.check_atomic_write(self.write)?;
         let Some(pool) = &connection.sessions else { return Ok(Ending::NoSession(OLD_NODE.into())) };
         if self.state.lock().needs_session() {
-            if let Some(why) = pool.why_off() {
+            // A write that needs a session asks again, because the last member may just have been upgraded.
+            if let Some(why) = pool.why_off().filter(|_| self.write.to_plain().is_some()) {
                 return Ok(Ending::NoSession(why));
             }
             let taken = timeout_at(self.until, pool.take(self.client.numbers_by_clock)).await;
