@@ -45,6 +45,8 @@ const PACE_TIME: Duration = Duration::from_secs(4);
 const PACE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Time between two looks at the measured free space.
 const PUT_WAIT_STEP: Duration = Duration::from_millis(50);
+/// Rate at which a node that refuses puts still stores the entries that it has missed: 2 MB/s.
+const MISSED_BYTES_PER_MS: u64 = 2_000;
 /// Free inodes that puts need. Each flush and each GC job creates files.
 const PUT_FREE_FILES_MIN: u64 = 64;
 /// Free inodes that deletes need, those of the empty files in the data directory included.
@@ -167,11 +169,45 @@ impl DiskGuard {
     /// Returns true if the disk runs so low that the node must no longer keep this.
     #[must_use]
     pub fn gives_up(&self, kept: Keeps) -> bool {
-        let (available, put_free_min) = self.bytes();
+        let (available, _) = self.bytes();
+        available < self.free_bytes_to_keep(kept)
+    }
+
+    fn free_bytes_to_keep(&self, kept: Keeps) -> u64 {
+        let (_, put_free_min) = self.bytes();
         // GC needs time to free what is given up. So a large store begins at half of the space at which GC gets urgent.
         let first_limit = (self.0.urgent_bytes.load(Ordering::Relaxed) / 2).saturating_sub(put_free_min);
         let margin = first_limit.max(put_free_min) / Keeps::KINDS * (Keeps::KINDS - kept as u64);
-        available < put_free_min.saturating_add(margin)
+        put_free_min.saturating_add(margin)
+    }
+
+    /// Returns true if a node that catches up must let GC work before it stores `bytes` more. Missed data arrives faster
+    /// than GC frees. It would end backups and scans, and then take the space that GC needs for its copies.
+    pub(crate) fn must_wait_for_gc(&self, store: &Store, bytes: u64) -> bool {
+        let (available, _) = self.bytes();
+        available.saturating_sub(bytes) < self.free_bytes_to_keep(Keeps::LogForMembers)
+            && store.frees_disk_space()
+    }
+
+    /// Waits until GC has made space for `bytes` bytes of entries that this node has missed.
+    ///
+    /// # Errors
+    /// GC needs more time, so the leader must send them again.
+    pub(crate) async fn wait_for_gc(&self, store: &Store, bytes: u64) -> Result<(), String> {
+        let begun = Instant::now();
+        // GC finds the values that earlier entries have overwritten only after a flush and a compaction. These need time, too.
+        let paced_time = Duration::from_millis(bytes / MISSED_BYTES_PER_MS).min(PUT_WAIT_MAX);
+        let is_too_fast = || {
+            let (available, put_free_min) = self.bytes();
+            available.saturating_sub(bytes) < put_free_min && begun.elapsed() + PUT_WAIT_STEP < paced_time
+        };
+        while is_too_fast() || self.must_wait_for_gc(store, bytes) {
+            if begun.elapsed() >= PUT_WAIT_MAX {
+                return Err("GC is freeing space for the entries that this node has missed".into());
+            }
+            sleep(PUT_WAIT_STEP).await;
+        }
+        Ok(())
     }
 
     /// Returns true if the node must end a snapshot or scan, during which `written_bytes` were written.

@@ -171,6 +171,11 @@ impl PeerService {
         let writes = commands().filter(|(_, command)| !command.ops.is_empty());
         let write_bytes: u64 = writes.map(|(_, command)| Entry::log_bytes_of(&command.ops)).sum();
         let (disk, store) = (&self.parts.core.peers().disk, self.parts.core.store());
+        // No client waits for entries that a majority has already.
+        let committed = request.committed.map(|at| log_id(at.into()));
+        if write_bytes > 0 && entries.first().is_some_and(|first| Some(first.log_id) <= committed) {
+            disk.wait_for_gc(store, write_bytes).await?;
+        }
         let admitted = if entries.is_empty() {
             Ok(())
         } else if write_bytes == 0 {
@@ -186,7 +191,7 @@ impl PeerService {
             vote: from_wire_vote(request.vote),
             prev_log_id: request.previous.map(|at| log_id(at.into())),
             entries,
-            leader_commit: request.committed.map(|at| log_id(at.into())),
+            leader_commit: committed,
         })
     }
 

@@ -9,7 +9,7 @@ use kv_lsm::{StateImport, Store, StoreError, VersionList};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::Instant;
 
-use crate::disk::{DiskGuard, Keeps};
+use crate::disk::DiskGuard;
 use crate::raft::peer::wire::{SnapshotHead, StepAnswer, TransferEnd, TransferStep, VersionPageWithMetadata};
 use crate::tasks::run_blocking;
 
@@ -132,8 +132,9 @@ impl TransferReceiver {
                     incoming.save().map_err(failure)?;
                     return Ok(StepAnswer::Wait(low.to_string()));
                 }
-                // Otherwise the values would come faster than GC frees, and end backups and scans.
-                if self.disk.gives_up(Keeps::LogForMembers) && self.store.frees_disk_space() {
+                // A page is short, compared to the space that stays free.
+                let page_bytes = 0;
+                if self.disk.must_wait_for_gc(&self.store, page_bytes) {
                     return Ok(StepAnswer::Wait("GC is freeing space for the values".into()));
                 }
                 _ = taken.send(());
