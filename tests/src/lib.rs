@@ -1,20 +1,26 @@
-//! Harness of the end-to-end tests. Builds the real programs, runs them, and waits for their output instead
-//! of sleeping.
+//! Harness of the end-to-end tests: builds the real programs, runs them, and waits for their output instead
+//! of sleeping. Its clients, values and waits also serve the simulated scenarios.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 #![expect(clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 #![expect(clippy::panic, reason = "a test that cannot go on has failed")]
 
+pub mod calls;
 mod cluster;
 mod detour;
 mod ended;
 pub mod files;
+pub mod http;
 mod kvadmin;
 mod machine;
+mod metrics;
 mod node;
 mod process;
 mod programs;
 mod proxy;
+pub mod ranges;
+pub mod s3;
 mod seed;
+mod values;
 mod wait;
 
 pub use cluster::{Cluster, IDS, next_node};
@@ -22,11 +28,13 @@ pub use detour::Detour;
 pub use ended::ProcessResult;
 pub use kvadmin::{NO_NODE, kvadmin, kvadmin_command};
 pub use machine::{Disk, Limit, report_skipped};
-pub use node::{Launch, Node};
+pub use metrics::metric;
+pub use node::{Launch, Node, variable_of};
 pub use process::{Process, Signal};
-pub use programs::{Programs, cargo, example, programs, test_program, unit_tests};
+pub use programs::{Programs, cargo, example, program, programs, test_program, unit_tests};
 pub use proxy::{Distance, Link, PassedBytes, Proxy};
 pub use seed::{number_from_env, seed};
+pub use values::{LongValue, noise};
 pub use wait::{StateWait, wait};
 
 /// Compiles the examples of `docs/client.md`.

@@ -11,6 +11,12 @@ use kv_client::Client;
 
 use crate::{Process, ProcessResult, kvadmin, programs};
 
+/// Returns the environment variable of a setting such as `engine.compression`.
+#[must_use]
+pub fn variable_of(key: &str) -> String {
+    format!("KVNODE_{}", key.replace('.', "_").to_ascii_uppercase())
+}
+
 /// Builder of a node's command line and environment.
 #[derive(Debug)]
 pub struct Launch {
@@ -42,8 +48,7 @@ impl Launch {
     /// Sets a setting, by its name in the configuration file (`engine.compression`).
     #[must_use]
     pub fn setting(mut self, key: &str, value: impl Display) -> Self {
-        let variable = format!("KVNODE_{}", key.replace('.', "_").to_ascii_uppercase());
-        self.command.env(variable, value.to_string());
+        self.command.env(variable_of(key), value.to_string());
         self
     }
 

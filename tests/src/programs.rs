@@ -27,6 +27,12 @@ pub fn programs() -> &'static Programs {
     })
 }
 
+/// Builds a program of any crate, and returns its path.
+#[must_use]
+pub fn program(name: &str) -> PathBuf {
+    executable(&build(&["--bin", name]), name)
+}
+
 /// Builds an example of this crate and returns its path.
 #[must_use]
 pub fn example(name: &str) -> PathBuf {

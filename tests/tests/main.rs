@@ -6,4 +6,3 @@ mod file_names;
 mod layers;
 mod models;
 mod planted;
-mod simulation;

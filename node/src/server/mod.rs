@@ -304,36 +304,42 @@ impl HealthSource for NodeHealth {
         ];
         let mut metrics = Metrics::new(out);
         metrics.process(self.started_ms);
-        metrics.raft(&self.shared.raft);
         metrics.connections(&connections);
-        metrics.requests(&self.shared.requests);
-        let help = "Requests of clients without a token, see docs/security.md.";
-        metrics.counter("kvnode_requests_without_token_total", help, self.shared.requests_without_token());
-        let help = "1 if this node refuses clients without a token, else 0.";
-        metrics.gauge("kvnode_tokens_required", help, self.shared.requires_tokens().into());
         if let Some(expiry) = self.tls.as_ref().and_then(TlsContext::certificate_expiry) {
             let help = "Expiry of the certificate of this node, as a Unix timestamp in seconds.";
             metrics.gauge("kvnode_certificate_expiry_timestamp_seconds", help, expiry);
         }
-        metrics.scrubs(&self.shared.scrub_counts());
-        self.shared.watch_metrics(&mut metrics);
-        crate::service::download_metrics(&self.shared, &mut metrics);
-        self.shared.cold_metrics(&mut metrics);
-        metrics.disk(&self.shared.disk);
-        metrics.log(&self.shared.store);
-        if let Some(stats) = self.shared.stats() {
-            metrics.store(&stats);
-        }
-        let parts = self.shared.disk_parts();
-        let parts: Vec<_> = parts.iter().map(|(part, bytes)| (&**part, *bytes)).collect();
-        metrics.by_label(
-            "kvnode_disk_part_bytes",
-            "Disk usage of the data directory, by use.",
-            "gauge",
-            "part",
-            &parts,
-        );
+        add_node_metrics(&self.shared, &mut metrics);
     }
+}
+
+/// Adds the metrics that do not depend on the process and its sockets.
+#[doc(hidden)]
+pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
+    metrics.raft(&shared.raft);
+    metrics.requests(&shared.requests);
+    let help = "Requests of clients without a token, see docs/security.md.";
+    metrics.counter("kvnode_requests_without_token_total", help, shared.requests_without_token());
+    let help = "1 if this node refuses clients without a token, else 0.";
+    metrics.gauge("kvnode_tokens_required", help, shared.requires_tokens().into());
+    metrics.scrubs(&shared.scrub_counts());
+    shared.watch_metrics(metrics);
+    crate::service::download_metrics(shared, metrics);
+    shared.cold_metrics(metrics);
+    metrics.disk(&shared.disk);
+    metrics.log(&shared.store);
+    if let Some(stats) = shared.stats() {
+        metrics.store(&stats);
+    }
+    let parts = shared.disk_parts();
+    let parts: Vec<_> = parts.iter().map(|(part, bytes)| (&**part, *bytes)).collect();
+    metrics.by_label(
+        "kvnode_disk_part_bytes",
+        "Disk usage of the data directory, by use.",
+        "gauge",
+        "part",
+        &parts,
+    );
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ mod documents;
 mod public_items;
 mod readme;
 mod reserved_keys;
-#[path = "../end_to_end/s3/client.rs"]
-#[expect(dead_code, reason = "the end-to-end tests use the rest")]
-mod s3_client;
 mod s3_facts;
+
+// Under these names, `directories/record.sh` copies both into older versions.
+use kv_tests::{http, s3 as s3_client};

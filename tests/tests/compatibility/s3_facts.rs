@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::s3_client::S3Answer;
+use super::http::HttpAnswer;
 
 /// Returns names and values: status, headers, and the elements of a document or the hash of an object.
-pub fn facts_of(answer: &S3Answer) -> Vec<(String, String)> {
+pub fn facts_of(answer: &HttpAnswer) -> Vec<(String, String)> {
     let mut facts = vec![("status".to_owned(), answer.status.to_string())];
     let is_document = answer.header("content-type") == Some("application/xml");
     let is_object = answer.header("accept-ranges").is_some() && !is_document;
-    for name in answer.headers.keys() {
-        let value = answer.header(name.as_str()).unwrap();
+    for (name, value) in &answer.headers {
         let is_left_out = match name.as_str() {
             "content-length" => !is_object,
             // A default, which no client has stored, is not promised.
@@ -21,7 +20,7 @@ pub fn facts_of(answer: &S3Answer) -> Vec<(String, String)> {
             _ => false,
         };
         if !is_left_out {
-            facts.push((name.to_string(), value.to_owned()));
+            facts.push((name.clone(), value.clone()));
         }
     }
     if is_document {

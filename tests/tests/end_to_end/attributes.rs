@@ -1,16 +1,13 @@
-//! Write times, attributes and folders in the Rust client, over HTTP and in kvadmin.
+//! Write times and attributes in kvadmin.
 
-use std::io::Write as _;
-use std::net::TcpStream;
 use std::ops::RangeInclusive;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use futures::{Stream, TryStreamExt as _, stream};
-use kv_api::attributes::ATTRIBUTES_BYTES_MAX;
+use futures::{Stream, stream};
 use kv_client::{
-    Attributes, Batch, Browse, BrowseEntry, Bytes, Cause, Client, ContentHeader, Error, KeyInfo, Multipart,
-    PartReader, PartWindow, PutOptions, Ttl, ValuePart,
+    Attributes, Bytes, Cause, Client, ContentHeader, Error, KeyInfo, Multipart, PartReader, PartWindow,
+    PutOptions, ValuePart,
 };
 use kv_tests::{Launch, Node, files, wait};
 use serde_json::{Value, json};
@@ -63,127 +60,6 @@ fn now() -> u64 {
 #[track_caller]
 fn kvadmin(node: &Node, line: &str, code: i32) -> Value {
     node.kvadmin(line.split(' ').chain(["--json"])).json_with_code(code)
-}
-
-/// Returns head and body of the answer to a request such as `GET /a`.
-fn http(node: &Node, request: &str) -> (String, String) {
-    let mut socket = TcpStream::connect(&node.listen).unwrap();
-    write!(socket, "{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
-    let answer = std::io::read_to_string(socket).unwrap();
-    answer.split_once("\r\n\r\n").map(|(head, body)| (head.into(), body.into())).unwrap()
-}
-
-/// Catches: attributes that an upload or a touch loses, or that outlive their value.
-#[tokio::test(flavor = "multi_thread")]
-async fn attributes_belong_to_their_value() {
-    let ((_dir, _node, client), began) = (start(), now());
-    let photo = typed("image/png").with_metadata("Camera", "X100");
-    let upload = client.upload("joined", content(JOINED_BYTES)).await.unwrap();
-    let batch = Batch::new().put("short", "1").attributes(&photo).put("plain", "2");
-    client.commit(batch.put_upload(upload, Ttl::Never).attributes(&photo)).await.unwrap();
-    assert_eq!(info(&client, "plain").await.attributes, Attributes::new());
-    assert_eq!(client.info("missing").await.unwrap(), None);
-
-    for (key, bytes) in [("short", 1), ("joined", JOINED_BYTES)] {
-        let found = info(&client, key).await;
-        assert_eq!((&found.attributes, found.value_bytes), (&photo, bytes as u64), "{key}");
-        assert!((began..=now()).contains(&found.written_at.unwrap()), "{found:?}");
-        assert_eq!(client.get_stream(key).await.unwrap().unwrap().info(), found);
-
-        put(&client, key, bytes, with_etag("image/png")).await;
-        let revision = client.touch(key, Duration::from_secs(3600)).await.unwrap().unwrap();
-        let touched = info(&client, key).await;
-        assert_eq!((touched.revision, touched.expires_at.is_some()), (revision, true), "{key}");
-        // Programs do not see the ETag, so they cannot give it to other content.
-        assert_eq!(
-            (&touched.attributes, stored(&client, key).await),
-            (&photo, with_etag("image/png")),
-            "{key}"
-        );
-
-        client.put_stream(key, content(bytes)).await.unwrap();
-        assert_eq!(stored(&client, key).await, Bytes::new(), "{key}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn attributes_have_a_limit() {
-    let (_dir, _node, client) = start();
-    let of_length = |bytes: usize| Attributes::new().with_metadata("a", "x".repeat(bytes - 8));
-    let longest = of_length(ATTRIBUTES_BYTES_MAX);
-    assert_eq!(longest.encode().len(), ATTRIBUTES_BYTES_MAX);
-    client.commit(Batch::new().put("key", "1").attributes(&longest)).await.unwrap();
-    let too_long = Batch::new().put("key", "2").attributes(&of_length(ATTRIBUTES_BYTES_MAX + 1));
-    let error = client.commit(too_long).await.unwrap_err();
-    assert!(matches!(&error, Error::Invalid(why) if why.contains("at most 8192")), "{error}");
-    assert_eq!(info(&client, "key").await.attributes, longest);
-}
-
-async fn fill_folders(client: &Client) {
-    let keys = ["a", "b/", "b/1", "b/d/1", "b/d/2/3", "b/d0", "b/e/", "b/gone/1", "b/z", "c/1"];
-    client.commit(keys.into_iter().fold(Batch::new(), |batch, key| batch.put(key, "v"))).await.unwrap();
-    client.commit(Batch::new().delete("b/gone/1").put("b/1", "v").attributes(&typed("a/b"))).await.unwrap();
-}
-
-/// Catches: a folder that two pages both have, or that is listed after itself; a key that a page border skips.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_list_has_each_key_or_its_folder_once() {
-    let (_dir, _node, client) = start();
-    fill_folders(&client).await;
-    let names = async |browse: Browse| {
-        let names = client.browse(browse).map_ok(|entry| match entry {
-            BrowseEntry::Key(info) => info.key.escape_ascii().to_string(),
-            BrowseEntry::Folder(name) => format!("[{}]", name.escape_ascii()),
-        });
-        names.try_collect::<Vec<_>>().await.unwrap().join(" ")
-    };
-    for page_entries in [1, 2, 100] {
-        let below = |prefix: &'static str| Browse::prefix(prefix).page_entries(page_entries);
-        let folders = || below("b/").delimiter("/");
-        for (browse, expected) in [
-            (below("").delimiter("/"), "a [b/] [c/]"),
-            (below("b/d"), "b/d/1 b/d/2/3 b/d0"),
-            (folders(), "b/ b/1 [b/d/] b/d0 [b/e/] b/z"),
-            (folders().limit(3), "b/ b/1 [b/d/]"),
-            (folders().after("a").limit(1), "b/"),
-            (folders().after("b/1").limit(2), "[b/d/] b/d0"),
-            (folders().after("b/d/"), "b/d0 [b/e/] b/z"),
-            (folders().after("b/d/1"), "b/d0 [b/e/] b/z"),
-            (folders().after("c"), ""),
-        ] {
-            assert_eq!(names(browse.clone()).await, expected, "{browse:?}");
-        }
-    }
-    let listed = client.browse(Browse::prefix("b/1")).try_next().await.unwrap();
-    assert_eq!(listed, Some(BrowseEntry::Key(info(&client, "b/1").await)));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn http_has_write_times_and_folders() {
-    let (_dir, node, client) = start();
-    fill_folders(&client).await;
-    let written_at = info(&client, "b/1").await.written_at.unwrap();
-    let seconds = written_at % 86_400;
-    let time = format!(" {:02}:{:02}:{:02} GMT", seconds / 3600, seconds / 60 % 60, seconds % 60);
-    for request in ["GET /b/1", "HEAD /b/1"] {
-        let (head, _) = http(&node, request);
-        assert!(
-            head.lines().any(|line| line.starts_with("last-modified: ") && line.ends_with(&time)),
-            "{head}"
-        );
-        // A stored type could make a browser run the value as a page.
-        assert!(head.contains("content-type: application/octet-stream"), "{head}");
-    }
-
-    let page = |path: &str| http(&node, &format!("GET {path}")).1.parse::<Value>().unwrap();
-    let first = page("/b/?list&delimiter=/&limit=3");
-    let item = &first["items"][1];
-    assert_eq!((&item["key"], &item["content_type"]), (&json!("b/1"), &json!("a/b")));
-    assert_eq!((&item["written_at"], &first["folders"]), (&json!(written_at), &json!([{ "key": "b/d/" }])));
-    let second = page(first["next"].as_str().unwrap());
-    assert_eq!((&second["items"][0]["key"], &second["items"][1]["key"]), (&json!("b/d0"), &json!("b/z")));
-    assert_eq!((&second["folders"], &second["next"]), (&json!([{ "key": "b/e/" }]), &Value::Null));
-    assert!(http(&node, "GET /b/?list&delimiter=/&reverse").0.starts_with("HTTP/1.1 400"));
 }
 
 /// Catches: the content type of another revision; a write time that the node forgets with the times of its log.

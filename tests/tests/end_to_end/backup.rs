@@ -11,7 +11,8 @@ use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
 use serde_json::Value;
 
-use crate::bit_rot::{damage_value, noise};
+use crate::bit_rot::damage_value;
+use kv_tests::noise;
 
 /// Writes `count` keys with incompressible values.
 async fn fill(client: &Client, prefix: &str, count: usize, value_bytes: usize) {

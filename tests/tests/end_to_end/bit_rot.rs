@@ -11,8 +11,8 @@ use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_client::{CasOutcome, Client, Expect, Scan};
 use kv_tests::{
-    Cluster, IDS, Launch, Node, ProcessResult, Signal, files, kvadmin, next_node, number_from_env, programs,
-    seed, wait,
+    Cluster, IDS, Launch, Node, ProcessResult, Signal, files, kvadmin, next_node, noise, number_from_env,
+    programs, seed, wait,
 };
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -175,12 +175,6 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
 }
 
 /// Returns a value that does not compress.
-pub(crate) fn noise(number: u64, bytes: usize) -> Vec<u8> {
-    let mut value = vec![0; bytes];
-    StdRng::seed_from_u64(number).fill(&mut value[..]);
-    value
-}
-
 /// Flips a bit of this value in the segments of a data directory.
 pub(crate) fn damage_value(dir: &Path, value: &[u8]) {
     let part = &value[500..532];

@@ -10,8 +10,8 @@ use kv_client::{Change, Client, Mirrored, Scan};
 use kv_tests::{Cluster, Disk, IDS, Launch, NO_NODE, Node, files, kvadmin, next_node, programs, wait};
 use serde_json::Value;
 
-use crate::bit_rot::noise;
 use crate::identity::{copy, run_advised_command};
+use kv_tests::noise;
 
 const KEYS: usize = 48;
 /// Settings with which all complete files move at once.

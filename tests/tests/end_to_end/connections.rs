@@ -7,11 +7,10 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use kv_api::transport::preamble::greet;
 use kv_api::transport::{BoxIo, Dialer, Service, TcpDialer};
-use kv_tests::{Launch, Node, Signal, number_from_env};
+use kv_tests::{Launch, Node, Signal, metric, number_from_env};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::monitoring::value;
 use crate::tls::{Certificates, HOST, start_tls_node};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -98,7 +97,7 @@ async fn connections_beyond_the_limit_get_503_and_are_counted() {
     assert_eq!(join_all(beyond.iter_mut().map(status)).await, [503; 50]);
     node.kvadmin(["cluster", "status"]).expect_code(0);
     let page = node.http_get("/metrics").1;
-    let refused = |kind| value(&page, &format!("kvnode_connections_refused_total{{kind=\"{kind}\"}}"));
+    let refused = |kind| metric(&page, &format!("kvnode_connections_refused_total{{kind=\"{kind}\"}}"));
     assert_eq!(["clients", "pending"].map(refused), [50.0, 0.0]);
     drop((busy, beyond));
     assert!(node.terminate().stderr.contains("limits.connections_max"));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use kv_client::{CasOutcome, Client, Error, Expect, Scan};
-use kv_tests::{Cluster, IDS, Launch, Node, kvadmin, next_node, programs, wait};
+use kv_tests::{Launch, Node, wait};
 
 /// Longer than anything takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -95,52 +95,6 @@ async fn key_expires_on_time_also_across_a_restart() {
     node.terminate().expect_code(0);
 }
 
-/// Catches: a follower that uses its own clock; a new leader whose log time is behind that of the previous
-/// leader; a snapshot or a log that loses expiry times.
-#[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_agree_on_expired_keys_after_leader_changes() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
-    let all = patient_client(cluster.addresses.values().cloned());
-    let client_of = |id: u64, cluster: &Cluster| patient_client([cluster.addresses[&id].clone()]);
-    all.put_with_ttl("long", vec![1; 5_000], LONG).await.unwrap();
-    let long = all.get("long").await.unwrap().unwrap();
-
-    // This read goes to a follower, which gets the log time from the leader.
-    let first = cluster.leader().await;
-    let short_lived = ShortLived::put(&all, "read on a follower", "v").await;
-    short_lived.wait_until_expired(&client_of(next_node(first), &cluster)).await;
-
-    // The leader changes twice before the key expires: by a transfer, and by a kill.
-    let short_lived = ShortLived::put(&all, "while leadership moves", vec![2; 5_000]).await;
-    let second = next_node(first);
-    kvadmin(&cluster.addresses[&second], ["cluster", "transfer-leader", &second.to_string()]).expect_code(0);
-    cluster.kill(second);
-    short_lived.wait_until_expired(&all).await;
-    cluster.launch(second);
-
-    let short_lived = ShortLived::put(&all, "while no node runs", "v").await;
-    cluster.kill_all();
-    cluster.launch_all(IDS);
-    for id in IDS {
-        let client = client_of(id, &cluster);
-        short_lived.wait_until_expired(&client).await;
-        let found = client.get("long").await.unwrap().unwrap();
-        // Each node shows the time of expiry by its own clock, and records its difference to log time in steps.
-        let difference = found.expires_at.unwrap().abs_diff(long.expires_at.unwrap());
-        assert!(difference <= 10, "{difference} s on node {id}");
-        assert_eq!((found.revision, found.bytes), (long.revision, long.bytes.clone()), "on node {id}");
-        assert_eq!(keys(&client, Scan::all()).await, ["long"], "on node {id}");
-    }
-    let swapped = all.compare_and_set("while no node runs", Expect::Absent, "anew").await.unwrap();
-    assert!(matches!(swapped, CasOutcome::Done { .. }), "{swapped:?}");
-    for id in IDS {
-        assert!(client_of(id, &cluster).get("while no node runs").await.unwrap().is_some());
-    }
-
-    cluster.terminate_as_equals().await;
-}
-
 /// Catches: a lock that ends early because a clock is set right, or that lives on after the machine was off.
 #[tokio::test(flavor = "multi_thread")]
 async fn wall_clock_only_measures_the_time_for_which_a_machine_was_off() {
@@ -190,28 +144,6 @@ async fn wall_clock_only_measures_the_time_for_which_a_machine_was_off() {
         .await;
     node.kvadmin(["cluster", "trust-clock"]).expect_code(0);
     assert_eq!(expires_at(&node).await, None);
-    node.terminate().expect_code(0);
-}
-
-/// Catches: a leader that updates the log time only for reads. Without reads, compaction would never see
-/// that keys have expired.
-#[tokio::test(flavor = "multi_thread")]
-async fn expired_values_become_garbage_without_reads() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(&dir.path().join("data"));
-    let client = patient_client([node.listen.clone()]);
-    for number in 0..10 {
-        let value = vec![number; 100_000];
-        client.put_with_ttl(format!("{number}"), value, SHORT).await.unwrap();
-    }
-    client.put("stays", "v").await.unwrap();
-    let admin = client.admin().on(&node.listen);
-    admin.flush().await.unwrap();
-    // Counts only values in segments. The short value of `stays` is in a table.
-    let live =
-        async || -> u64 { admin.segments().await.unwrap().iter().map(|segment| segment.live_bytes).sum() };
-    wait().within(PATIENCE).until(live, |bytes| *bytes == 0).await;
-    assert_eq!(keys(&client, Scan::all()).await, ["stays"]);
     node.terminate().expect_code(0);
 }
 

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::path::Path;
 
-use kv_tests::{Launch, Node, programs};
+use kv_tests::{Launch, Node, noise, programs};
 
 const FILES_MAX: u32 = 256;
 const VALUES: usize = 400;
@@ -16,16 +16,6 @@ fn start(dir: &Path) -> Node {
         .arg(format!("--nofile={FILES_MAX}"))
         .arg(&programs().kvnode);
     limited.setting("engine.segment_bytes_min", "64KiB").setting("engine.segment_bytes_max", "64KiB").start()
-}
-
-/// Returns incompressible bytes.
-fn noise(seed: u64, length: usize) -> Vec<u8> {
-    let mut state = seed + 1;
-    let next = |_| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 56) as u8
-    };
-    (0..length).map(next).collect()
 }
 
 /// Catches: a file that stays open for each segment; idle connections that use up the file descriptors of

@@ -18,9 +18,9 @@ use kv_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::bit_rot::noise;
 use crate::cold;
 use crate::tls::Certificates;
+use kv_tests::noise;
 
 const MIB: usize = 1 << 20;
 

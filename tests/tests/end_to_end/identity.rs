@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use kv_client::Client;
 use kv_tests::{
-    Cluster, IDS, Launch, NO_NODE, Node, Process, ProcessResult, Signal, files, kvadmin, next_node, programs,
-    wait,
+    Cluster, Launch, NO_NODE, Node, Process, ProcessResult, Signal, files, kvadmin, next_node, programs, wait,
 };
 
 /// Number of keys that [`put`] writes for each name.
@@ -132,25 +131,6 @@ async fn address_of_another_cluster_is_no_replaced_disk() {
     theirs.terminate();
 }
 
-/// Catches: a cluster that records its members only at the first write. A member that is paused then would
-/// have no vote later.
-#[tokio::test(flavor = "multi_thread")]
-async fn member_that_is_paused_at_the_first_write_has_a_vote() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
-    let all = client(&cluster);
-    wait_until_healthy(&cluster).await;
-    let leader = cluster.leader().await;
-    let [outdated, lost] = [next_node(leader), next_node(next_node(leader))];
-    cluster.nodes[&outdated].process.signal(Signal::STOP);
-    put(&all, "first").await;
-    cluster.kill(lost);
-    cluster.nodes[&outdated].process.signal(Signal::CONT);
-    put(&all, "second").await;
-    check(&all, &["first", "second"]).await;
-    cluster.terminate();
-}
-
 /// Catches: a node with a new directory that applies old records of the members from the log, and refuses a
 /// leader whose directory was replaced later.
 #[tokio::test(flavor = "multi_thread")]
@@ -262,35 +242,6 @@ async fn log_from_before_the_first_write_replaces_no_later_entries() {
     put(&client(&cluster), "second").await;
     check(&client(&cluster), &["first", "second"]).await;
     cluster.launch(1);
-    cluster.terminate();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn late_member_and_new_addresses_need_no_command() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode);
-    cluster.launch_all([3, 1]);
-    put(&client(&cluster), "first").await;
-    cluster.launch(2);
-    wait_until_healthy(&cluster).await;
-    cluster.kill(1);
-    put(&client(&cluster), "second").await;
-    cluster.launch(1);
-
-    // The new `Cluster` has other addresses, and the same data directories.
-    cluster.kill_all();
-    let moved = Cluster::new(dir.path(), &programs().kvnode);
-    assert_ne!(moved.addresses, cluster.addresses);
-    let mut cluster = moved.start();
-    let all = client(&cluster);
-    check(&all, &["first", "second"]).await;
-    put(&all, "third").await;
-    wait_until_healthy(&cluster).await;
-    // The leader records the new addresses one after the other.
-    let has_all = |nodes: &Vec<kv_client::NodeStatus>| {
-        IDS.clone().all(|id| nodes.iter().any(|node| node.addr == cluster.addresses[&id]))
-    };
-    wait().until(async || all.admin().cluster_status().await.unwrap().nodes, has_all).await;
     cluster.terminate();
 }
 

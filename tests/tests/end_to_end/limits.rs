@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use kv_client::{Batch, Client, Error, Limit, Scan, WriteOutcome};
-use kv_tests::Node;
-use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use kv_tests::{Node, noise};
 
 // Default limits: bytes of a key, of a value and of a batch, operations of a batch, and time to live.
 const KEY_BYTES_MAX: usize = 64 << 10;
@@ -15,13 +13,6 @@ const VALUE_BYTES_MAX: usize = 64 << 20;
 const BATCH_BYTES_MAX: usize = 65 << 20;
 const OPS_MAX: usize = 65_535;
 const TTL_MAX: Duration = Duration::from_secs(50 * 365 * 86_400);
-
-/// Returns incompressible bytes.
-fn bytes(seed: u64, length: usize) -> Vec<u8> {
-    let mut bytes = vec![0; length];
-    StdRng::seed_from_u64(seed).fill_bytes(&mut bytes);
-    bytes
-}
 
 fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, name: Limit, most: u64) {
     let error = result.unwrap_err();
@@ -31,7 +22,7 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, name: Limit, mos
     );
 }
 
-/// Key that is checked several times. Its value is [`bytes`] of this seed and length.
+/// Key that is checked several times. Its value is [`noise`] of this seed and length.
 struct Kept {
     key: Vec<u8>,
     seed: u64,
@@ -44,7 +35,7 @@ fn kept() -> [Kept; 3] {
     let second_length = VALUE_BYTES_MAX / 2;
     let first_length = BATCH_BYTES_MAX - second_length - first.len() - second.len();
     [
-        Kept { key: bytes(1, KEY_BYTES_MAX), seed: 2, length: VALUE_BYTES_MAX },
+        Kept { key: noise(1, KEY_BYTES_MAX), seed: 2, length: VALUE_BYTES_MAX },
         Kept { key: first.into(), seed: 3, length: first_length },
         Kept { key: second.into(), seed: 4, length: second_length },
     ]
@@ -53,7 +44,7 @@ fn kept() -> [Kept; 3] {
 async fn check(client: &Client, when: &str) {
     for Kept { key, seed, length } in kept() {
         let found = client.get(key).await.unwrap().unwrap();
-        assert!(found.bytes == bytes(seed, length), "{when}: {length} bytes");
+        assert!(found.bytes == noise(seed, length), "{when}: {length} bytes");
     }
     let keys = client.scan(Scan::prefix("n/").keys_only()).try_collect::<Vec<_>>().await.unwrap();
     assert_eq!(keys.len(), OPS_MAX, "{when}");
@@ -65,13 +56,13 @@ async fn each_limit_works_at_its_value_and_refuses_one_more() {
     let node = Node::start(&dir.path().join("data"));
     let client = node.client();
     let [Kept { key, seed, length }, first, second] = kept();
-    client.put(key.clone(), bytes(seed, length)).await.unwrap();
-    assert_refused(client.put(key, bytes(seed, length + 1)).await, Limit::Value, VALUE_BYTES_MAX as u64);
-    assert_refused(client.put(bytes(1, KEY_BYTES_MAX + 1), "value").await, Limit::Key, KEY_BYTES_MAX as u64);
+    client.put(key.clone(), noise(seed, length)).await.unwrap();
+    assert_refused(client.put(key, noise(seed, length + 1)).await, Limit::Value, VALUE_BYTES_MAX as u64);
+    assert_refused(client.put(noise(1, KEY_BYTES_MAX + 1), "value").await, Limit::Key, KEY_BYTES_MAX as u64);
 
     let pair = |more: usize| {
-        let first_value = bytes(first.seed, first.length + more);
-        let second_value = bytes(second.seed, second.length);
+        let first_value = noise(first.seed, first.length + more);
+        let second_value = noise(second.seed, second.length);
         Batch::new().put(first.key.clone(), first_value).put(second.key.clone(), second_value)
     };
     assert_refused(client.write(pair(1)).await, Limit::BatchBytes, BATCH_BYTES_MAX as u64);
@@ -84,7 +75,7 @@ async fn each_limit_works_at_its_value_and_refuses_one_more() {
     client.put_with_ttl("for 50 years", "value", TTL_MAX).await.unwrap();
     let longer = client.put_with_ttl("for longer", "value", TTL_MAX + Duration::from_millis(1)).await;
     assert_refused(longer, Limit::Ttl, TTL_MAX.as_millis() as u64);
-    client.put("z/garbage", bytes(5, VALUE_BYTES_MAX)).await.unwrap();
+    client.put("z/garbage", noise(5, VALUE_BYTES_MAX)).await.unwrap();
     check(&client, "written").await;
     node.kill();
 

@@ -2,79 +2,22 @@
 //!
 //! `KV_LONG_MB` sets the length of the long value. From 4,000 MB on, most of its bytes are zeros.
 
-use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::admin::NodeStatus;
-use kv_api::uploads::UPLOADS_MAX;
-use kv_client::object::{Header, Plan, part_key};
 use kv_client::{Batch, Bytes, Client, Error, Expect, PutOptions, Scan, Ttl};
-use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, next_node, number_from_env, programs, wait};
-use rand::rngs::SmallRng;
-use rand::{RngCore as _, SeedableRng as _};
+use kv_tests::{
+    Cluster, Launch, LongValue, NO_NODE, Node, files, kvadmin, next_node, number_from_env, programs, wait,
+};
 use tokio::task::block_in_place;
 
 const MIB: u64 = 1 << 20;
 const PART_BYTES: u64 = PutOptions::PART_BYTES;
 
-/// Content that can be computed at any offset.
-#[derive(Clone, Copy)]
-struct Content {
-    seed: u64,
-    bytes: u64,
-}
-
-impl Content {
-    fn long(seed: u64) -> Self {
-        Self { seed, bytes: number_from_env("KV_LONG_MB", 70) * 1_000_000 }
-    }
-
-    /// Returns the bytes of a range, at most one MiB at a time.
-    fn pieces(self, range: Range<u64>) -> impl Iterator<Item = Bytes> + Send {
-        (range.start / MIB..range.end.div_ceil(MIB)).map(move |number| {
-            let mut piece = vec![0; MIB as usize];
-            let random_bytes = if self.bytes < 4_000_000_000 { piece.len() } else { 64 };
-            SmallRng::seed_from_u64(self.seed << 32 | number).fill_bytes(&mut piece[..random_bytes]);
-            let [start, end] =
-                [range.start, range.end].map(|at| at.saturating_sub(number * MIB).min(MIB) as usize);
-            Bytes::from(piece).slice(start..end)
-        })
-    }
-
-    fn stream(self) -> impl Stream<Item = Result<Bytes, &'static str>> + Send {
-        stream::iter(self.pieces(0..self.bytes).map(Ok))
-    }
-
-    /// Returns the first `bytes`, and then an error.
-    fn broken(self, bytes: u64) -> impl Stream<Item = Result<Bytes, &'static str>> + Send {
-        stream::iter(self.pieces(0..bytes).map(Ok).chain([Err("interrupted")]))
-    }
-
-    async fn assert_range(self, client: &Client, key: &str, range: Range<u64>) {
-        let mut value = client.get_stream_range(key.to_owned(), range.clone()).await.unwrap().unwrap();
-        assert_eq!(value.value_bytes, self.bytes);
-        let mut at = range.start;
-        while let Some(mut piece) = value.try_next().await.unwrap() {
-            let end = at + piece.len() as u64;
-            assert!(
-                self.pieces(at..end).all(|expected| piece.split_to(expected.len()) == expected),
-                "{key} at {at}"
-            );
-            at = end;
-        }
-        assert_eq!(at, range.end.min(self.bytes));
-    }
-
-    async fn assert_is(self, client: &Client, key: &str) {
-        let end = self.bytes;
-        for range in
-            [0..u64::MAX, PART_BYTES - 1..PART_BYTES + 1, end / 2..end / 2 + 9 * MIB, end - 1..end + 9]
-        {
-            self.assert_range(client, key, range.start.min(end)..range.end).await;
-        }
-    }
+fn long(seed: u64) -> LongValue {
+    LongValue { seed, bytes: number_from_env("KV_LONG_MB", 70) * 1_000_000 }
 }
 
 async fn listed(client: &Client) -> Vec<(Bytes, u64)> {
@@ -83,7 +26,7 @@ async fn listed(client: &Client) -> Vec<(Bytes, u64)> {
 
 /// Takes a long value through all that can happen to a key. `disturb` is called in the middle of two uploads.
 async fn use_long_value(client: &Client, mut disturb: impl AsyncFnMut()) {
-    let (first, second) = (Content::long(1), Content::long(2));
+    let (first, second) = (long(1), long(2));
     let error = client.put_stream("long", first.broken(first.bytes / 2)).await.unwrap_err();
     assert_eq!(error, Error::Content("interrupted".into()));
     assert_eq!(listed(client).await, []);
@@ -198,14 +141,14 @@ async fn long_value_survives_kills_snapshots_backups_and_repairs() {
     })
     .await;
     // The others purge their logs, so the node that is down needs a snapshot.
-    let (behind, content) = (killed.unwrap(), Content::long(1));
+    let (behind, content) = (killed.unwrap(), long(1));
     let other = cluster.addresses[&next_node(behind)].clone();
     let joined = client.get("title").await.unwrap().unwrap().revision >> 16;
     for Node { listen, .. } in cluster.nodes.values() {
         let admin = client.admin().on(listen);
         let has_purged = |node: &NodeStatus| node.addr == *listen && node.first_log > joined;
         let write_and_look = async || {
-            client.put_stream("filler", Content { seed: 3, bytes: 4 * MIB }.stream()).await.unwrap();
+            client.put_stream("filler", LongValue { seed: 3, bytes: 4 * MIB }.stream()).await.unwrap();
             admin.flush().await.unwrap();
             admin.cluster_status().await.unwrap().nodes
         };
@@ -256,7 +199,7 @@ fn start_with_short_parts(dir: &Path) -> Launch {
 async fn upload_has_one_writer_and_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = start_with_short_parts(dir.path()).start();
-    let (client, content) = (node.client(), Content { seed: 1, bytes: 50_000 });
+    let (client, content) = (node.client(), LongValue { seed: 1, bytes: 50_000 });
     let join = |upload| client.commit(Batch::new().put_upload(upload, Ttl::Never));
     let is_gone = |result: Result<u64, Error>| matches!(result, Err(Error::Failed(why)) if why.contains("no longer there"));
 
@@ -271,7 +214,7 @@ async fn upload_has_one_writer_and_leaves_nothing() {
     assert!(is_gone(join(aborted).await));
 
     let former = client.upload("continued", content.stream()).await.unwrap();
-    let shorter = Content { seed: 1, bytes: 10_000 };
+    let shorter = LongValue { seed: 1, bytes: 10_000 };
     client.put_stream("continued", shorter.stream()).await.unwrap();
     assert!(is_gone(join(former).await));
     shorter.assert_is(&client, "continued").await;
@@ -289,81 +232,6 @@ async fn upload_has_one_writer_and_leaves_nothing() {
     assert_eq!(live_values, 4, "a list with three parts");
 }
 
-/// Catches: unfinished uploads without a bound; limits that count finished or expired ones.
-#[tokio::test(flavor = "multi_thread")]
-async fn unfinished_uploads_are_limited() {
-    let dir = tempfile::tempdir().unwrap();
-    let launch = |name: &str| start_with_short_parts(&dir.path().join(name));
-    let fails_with = |result: Result<kv_client::Upload, Error>, text: &str| {
-        assert!(matches!(&result, Err(Error::Failed(why)) if why.contains(text)), "{result:?}");
-    };
-    let node = launch("bytes")
-        .setting("limits.upload_bytes_max", "40KiB")
-        .setting("limits.upload_ttl_ms", 3_000)
-        .start();
-    let (client, content) = (node.client(), Content { seed: 1, bytes: 40 << 10 });
-    for _ in 0..3 {
-        client.put_stream("fits", content.stream()).await.unwrap();
-    }
-    fails_with(
-        client.upload("long", Content { bytes: 100 << 10, ..content }.stream()).await,
-        "upload_bytes_max",
-    );
-    wait().until(async || client.uploads(Scan::all()).await.unwrap(), Vec::is_empty).await;
-    client.put_stream("fits", content.stream()).await.unwrap();
-    node.terminate().expect_code(0);
-
-    let node = launch("count").start();
-    let (client, one_part) =
-        (node.client().with_deadline(Duration::from_secs(60)), Content { seed: 1, bytes: 4 << 10 });
-    // The limit is reached while other uploads are about to begin.
-    let uploading =
-        stream::iter(0..UPLOADS_MAX + 64).map(|number| client.upload(number.to_string(), one_part.stream()));
-    let results: Vec<_> = uploading.buffer_unordered(32).collect().await;
-    let mut uploads: Vec<_> = results.into_iter().flatten().collect();
-    assert_eq!(uploads.len(), UPLOADS_MAX);
-    assert_eq!(client.uploads(Scan::all()).await.unwrap().len(), UPLOADS_MAX);
-    fails_with(client.upload("one more", one_part.stream()).await, "1000 unfinished uploads");
-    let join = |uploads: &[kv_client::Upload]| {
-        client.commit(
-            uploads.iter().fold(Batch::new(), |batch, upload| batch.put_upload(upload.clone(), Ttl::Never)),
-        )
-    };
-    uploads.truncate(17);
-    assert!(matches!(join(&uploads).await, Err(Error::Invalid(why)) if why.contains("at most 16")));
-    join(&uploads[..16]).await.unwrap();
-    client.put_stream("one more", one_part.stream()).await.unwrap();
-    node.terminate().expect_code(0);
-}
-
-/// Catches: a join that an older member cannot apply; an object that cannot be read or converted after the upgrade.
-#[tokio::test(flavor = "multi_thread")]
-async fn long_values_are_objects_until_all_members_can_join() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::new(dir.path(), Path::new(env!("CARGO_BIN_EXE_faulty_node")));
-    let mut cluster =
-        cluster.setting("limits.value_bytes_max", "4KiB").env(3, "KV_TESTS_FEATURES", "none").start();
-    let (client, content) = (cluster.client(), Content { seed: 1, bytes: 10_000 });
-    let stored_keys = async || client.walk(Scan::all().keys_only()).count().await;
-    client.put_stream("object", content.stream()).await.unwrap();
-    client.put(part_key(b"killed", 7, 0), "part of a killed writer").await.unwrap();
-    let with_ttl = PutOptions::new().ttl(Duration::from_secs(60));
-    let refused = client.put_stream_with("expiring", content.stream(), with_ttl).await;
-    assert!(matches!(&refused, Err(Error::Failed(why)) if why.contains("node 3")), "{refused:?}");
-    let waiting = client.convert_objects(Scan::all(), false).await.unwrap();
-    assert_eq!((waiting.converted, waiting.waits_for.is_some(), stored_keys().await), (0, true, 5));
-
-    cluster.terminate_one(3);
-    cluster = cluster.env(3, "KV_TESTS_FEATURES", "all");
-    cluster.launch(3);
-    wait().until(async || client.can_join_parts("object").await.unwrap(), |can| *can).await;
-    content.assert_is(&client, "object").await;
-    let done = client.convert_objects(Scan::all(), true).await.unwrap();
-    assert_eq!((done.converted, done.unused_parts, stored_keys().await), (1, 1, 1));
-    content.assert_is(&client, "object").await;
-    cluster.terminate_as_equals().await;
-}
-
 /// Catches: an upload that can never be continued, because one of its parts is damaged; an idle time that depends on
 /// today's settings.
 #[tokio::test(flavor = "multi_thread")]
@@ -374,7 +242,7 @@ async fn upload_is_continued_after_damage_and_a_change_of_settings() {
             .setting("engine.segment_bytes_max", "64KiB")
             .setting("engine.segment_bytes_min", "64KiB")
     };
-    let (node, content) = (launch().start(), Content { seed: 1, bytes: 300_000 });
+    let (node, content) = (launch().start(), LongValue { seed: 1, bytes: 300_000 });
     drop(node.client().upload("key", content.stream()).await.unwrap());
     node.terminate().expect_code(0);
     crate::bit_rot::damage_value(dir.path(), &content.pieces(4_096..8_192).next().unwrap());
@@ -383,40 +251,6 @@ async fn upload_is_continued_after_damage_and_a_change_of_settings() {
     assert!(client.uploads(Scan::all()).await.unwrap()[0].idle_seconds < 600);
     client.put_stream("key", content.stream()).await.unwrap();
     content.assert_is(&client, "key").await;
-    node.terminate().expect_code(0);
-}
-
-/// Catches: requests in advance that miss their deadline while the program does not read.
-#[tokio::test(flavor = "multi_thread")]
-async fn stream_outlasts_a_pause_of_its_reader() {
-    let dir = tempfile::tempdir().unwrap();
-    let (node, content) = (Node::start(dir.path()), Content { seed: 1, bytes: 30 * MIB });
-    node.client().put_stream("key", content.stream()).await.unwrap();
-    let deadline = Duration::from_secs(5);
-    let client = Client::builder().endpoints([&node.listen]).deadline(deadline).build().unwrap();
-    let mut value = client.get_stream("key").await.unwrap().unwrap();
-    let mut bytes = value.try_next().await.unwrap().unwrap().len();
-    // Begins the requests for the next pieces.
-    bytes += value.try_next().now_or_never().map_or(0, |piece| piece.unwrap().unwrap().len());
-    tokio::time::sleep(deadline + Duration::from_secs(1)).await;
-    assert_eq!(value.try_fold(bytes, async |bytes, piece| Ok(bytes + piece.len())).await, Ok(30 << 20));
-    node.terminate().expect_code(0);
-}
-
-/// Catches: a conversion that leaves its upload behind, or changes the key, when a part of the object is missing.
-#[tokio::test(flavor = "multi_thread")]
-async fn damaged_object_is_reported_and_leaves_no_upload() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = start_with_short_parts(dir.path()).start();
-    let (client, plan) = (node.client(), Plan { total_bytes: 3 * 4_096, part_bytes: 4_096, parts: 3 });
-    for number in 0..2 {
-        client.put(part_key(b"object", 7, number), vec![1; 4_096]).await.unwrap();
-    }
-    let revision = client.put("object", Header { upload: 7, plan, content_crc: 0 }.encode()).await.unwrap();
-    let done = client.convert_objects(Scan::all(), false).await.unwrap();
-    assert_eq!((done.converted, done.damaged.len()), (0, 1), "{done:?}");
-    assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
-    assert_eq!(client.raw().get("object").await.unwrap().unwrap().revision, revision);
     node.terminate().expect_code(0);
 }
 
@@ -430,7 +264,7 @@ fn blocking_client_writes_and_reads_with_readers() {
     let start = || Launch::new(&dir.path().join("data")).listen(&cluster.addresses[&1]).start();
     let node = start();
     let client = kv_client::blocking::Client::connect([&node.listen]).unwrap();
-    let value = Content::long(1).pieces(0..30 * MIB).collect::<Vec<_>>().concat();
+    let value = long(1).pieces(0..30 * MIB).collect::<Vec<_>>().concat();
     client.put_reader("key", &value[..], PutOptions::new().ttl(Duration::from_secs(600))).unwrap();
     let (mut reader, mut read) = (client.get_reader("key", 7..).unwrap().unwrap(), Vec::new());
     reader.read_to_end(&mut read).unwrap();

@@ -169,23 +169,6 @@ async fn clients_do_not_mix_a_recovered_cluster_with_the_old_majority() {
     cluster.terminate();
 }
 
-/// Catches: a read that waits for a hanging leader until the deadline of the read.
-#[tokio::test(flavor = "multi_thread")]
-async fn read_succeeds_while_the_leader_hangs() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
-    // This client has the default deadline.
-    let all = cluster.client();
-    put(&all, "first").await;
-    let leader = cluster.leader().await;
-    cluster.nodes[&leader].process.signal(Signal::STOP);
-    check(&all, &["first"]).await;
-    put(&all, "second").await;
-    cluster.nodes[&leader].process.signal(Signal::CONT);
-    check(&all, &["first", "second"]).await;
-    cluster.terminate();
-}
-
 /// Catches: a first endpoint that hangs and uses up a short deadline, so that no other node is asked.
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoint_that_hangs_leaves_time_for_the_others() {

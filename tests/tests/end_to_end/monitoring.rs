@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use kv_client::Error;
-use kv_tests::{Cluster, Launch, Node, programs, wait};
+use kv_tests::{Cluster, Launch, Node, metric, programs, wait};
 
 pub(crate) const RULES: &str = include_str!("../../../deploy/prometheus/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboard.json");
@@ -18,14 +18,6 @@ const KVADMIN_PAGE: &str = include_str!("../../../docs/kvadmin.md");
 pub(crate) fn metrics(text: &str) -> BTreeSet<String> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     words.filter(|word| word.starts_with("kvnode_")).map(str::to_owned).collect()
-}
-
-/// Returns the value of a sample, which is named with its labels.
-#[track_caller]
-pub(crate) fn value(page: &str, sample: &str) -> f64 {
-    let found = page.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
-    assert!(found.is_some(), "no {sample} in {page}");
-    found.unwrap().parse().unwrap()
 }
 
 /// Catches: requests that are missing in the metrics, or counted with another outcome.
@@ -49,30 +41,30 @@ async fn metrics_show_what_clients_did() {
     assert_eq!(status, 200);
     let requests = |service: &str, method: &str, outcome: &str| {
         let labels = format!("service=\"{service}\",method=\"{method}\",outcome=\"{outcome}\"");
-        value(&page, &format!("kvnode_request_seconds_count{{{labels}}}"))
+        metric(&page, &format!("kvnode_request_seconds_count{{{labels}}}"))
     };
     assert_eq!(requests("kv", "write", "ok"), 3.0);
     assert_eq!(requests("kv", "get", "ok"), 2.0);
     assert_eq!(requests("kv", "write", "invalid"), 1.0);
     assert_eq!(requests("admin", "compact", "ok"), 1.0);
-    assert!(value(&page, "kvnode_received_bytes_total{service=\"kv\"}") > 30_000.0);
-    assert!(value(&page, "kvnode_sent_bytes_total{service=\"kv\"}") > 10_000.0);
-    assert_eq!(value(&page, "kvnode_requests_in_progress{service=\"kv\"}"), 0.0);
+    assert!(metric(&page, "kvnode_received_bytes_total{service=\"kv\"}") > 30_000.0);
+    assert!(metric(&page, "kvnode_sent_bytes_total{service=\"kv\"}") > 10_000.0);
+    assert_eq!(metric(&page, "kvnode_requests_in_progress{service=\"kv\"}"), 0.0);
 
     // Each put waited for a sync of its own.
-    assert!(value(&page, "kvnode_log_sync_seconds_count") >= 3.0);
-    assert!(value(&page, "kvnode_log_sync_seconds_sum") > 0.0);
-    assert!(value(&page, "kvnode_log_group_bytes_count") >= 3.0);
-    assert_eq!(value(&page, "kvnode_raft_is_leader"), 1.0);
-    assert_eq!(value(&page, "kvnode_raft_leader_id"), 1.0);
-    assert!(value(&page, "kvnode_raft_leader_changes_total") >= 1.0);
-    assert!(value(&page, "kvnode_raft_commit_index") >= 3.0);
-    assert!(value(&page, "kvnode_connections{kind=\"clients\"}") >= 1.0);
-    assert_eq!(value(&page, "kvnode_connections{kind=\"http\"}"), 1.0);
-    assert!(value(&page, "kvnode_connections_accepted_total{kind=\"admin\"}") >= 1.0);
-    assert!(value(&page, "process_resident_memory_bytes") > 1e6);
-    assert!(value(&page, "process_open_fds") < value(&page, "process_max_fds"));
-    assert!(value(&page, "process_start_time_seconds") > 1.6e9);
+    assert!(metric(&page, "kvnode_log_sync_seconds_count") >= 3.0);
+    assert!(metric(&page, "kvnode_log_sync_seconds_sum") > 0.0);
+    assert!(metric(&page, "kvnode_log_group_bytes_count") >= 3.0);
+    assert_eq!(metric(&page, "kvnode_raft_is_leader"), 1.0);
+    assert_eq!(metric(&page, "kvnode_raft_leader_id"), 1.0);
+    assert!(metric(&page, "kvnode_raft_leader_changes_total") >= 1.0);
+    assert!(metric(&page, "kvnode_raft_commit_index") >= 3.0);
+    assert!(metric(&page, "kvnode_connections{kind=\"clients\"}") >= 1.0);
+    assert_eq!(metric(&page, "kvnode_connections{kind=\"http\"}"), 1.0);
+    assert!(metric(&page, "kvnode_connections_accepted_total{kind=\"admin\"}") >= 1.0);
+    assert!(metric(&page, "process_resident_memory_bytes") > 1e6);
+    assert!(metric(&page, "process_open_fds") < metric(&page, "process_max_fds"));
+    assert!(metric(&page, "process_start_time_seconds") > 1.6e9);
     node.terminate().expect_code(0);
 }
 

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::Duration;
 
-use futures::{FutureExt as _, TryStreamExt as _};
-use kv_client::recipes::{Lock, PrefixCache, WorkQueue};
-use kv_client::{Batch, Client, Error, Revision, Scan};
+use futures::FutureExt as _;
+use kv_client::recipes::Lock;
+use kv_client::{Batch, Client, Error, Revision};
 use kv_tests::{Cluster, Node, ProcessResult, example, number_from_env, programs};
 use rustix::process::Signal;
 use tokio::sync::watch;
@@ -93,45 +93,6 @@ async fn lock_has_one_holder_while_nodes_and_holders_are_killed_and_paused() {
         tokens.len(),
         tokens.values().collect::<BTreeSet<_>>().len()
     );
-}
-
-/// Catches: a lock that is not kept alive; a job that is lost with its worker, or done twice; a cache that keeps a key.
-#[tokio::test(flavor = "multi_thread")]
-async fn job_of_a_dead_worker_goes_to_another_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path());
-    let client = node.client();
-    let (queue, cache) =
-        (WorkQueue::new(&client, "queue/"), PrefixCache::open(&client, "queue/").await.unwrap());
-    let held = Lock::acquire(&client, "held", TTL * 3).await.unwrap();
-    queue.push("0").await.unwrap();
-    drop(queue.take(TTL * 4).await.unwrap());
-    let mut workers = JoinSet::new();
-    for queue in [queue.clone(), queue.clone(), queue.clone()] {
-        workers.spawn(async move {
-            for _ in 0..10 {
-                let job = queue.take(TTL * 10).await.unwrap();
-                let results = Batch::new().add([b"done/", &job.content[..]].concat(), 1);
-                job.finish(results).await.unwrap();
-            }
-        });
-    }
-    for number in 1..30 {
-        queue.push(number.to_string()).await.unwrap();
-    }
-    workers.join_all().await;
-    let done: Vec<_> =
-        client.scan(Scan::prefix("done/")).map_ok(|item| item.value.unwrap()).try_collect().await.unwrap();
-    assert_eq!(done, ["1"; 30]);
-    assert!(Lock::try_acquire(&client, "held", TTL).await.unwrap().is_none());
-    held.release().await.unwrap();
-
-    let long = vec![7; (1 << 20) + 1];
-    cache.wait_for(client.put("queue/long", long.clone()).await.unwrap()).await.unwrap();
-    assert_eq!(cache.get("queue/long").await, Ok(Some(long.into())));
-    drop(node.kill());
-    assert_eq!(cache.get("queue/next").await, Ok(Some("30".into())));
-    assert_eq!(cache.get(format!("queue/job/{:019}", 1)).await, Ok(None));
 }
 
 #[test]

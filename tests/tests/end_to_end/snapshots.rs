@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use kv_api::members::MemberChange;
 use kv_client::Client;
-use kv_tests::{Cluster, Node, next_node, programs, wait};
-use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use kv_tests::{Cluster, Node, next_node, noise, programs, wait};
 
 const KIB: usize = 1 << 10;
 /// Long and short values, so that some stay in segments and some are in tables.
@@ -20,9 +18,7 @@ fn key(number: usize) -> String {
 
 /// Returns an incompressible value, so that the log grows.
 fn value(number: usize) -> Vec<u8> {
-    let mut bytes = vec![0; SIZES[number % SIZES.len()]];
-    StdRng::seed_from_u64(number as u64).fill_bytes(&mut bytes);
-    bytes
+    noise(number as u64, SIZES[number % SIZES.len()])
 }
 
 fn with_short_log(dir: &Path) -> Cluster {
@@ -31,50 +27,6 @@ fn with_short_log(dir: &Path) -> Cluster {
         .setting("engine.log_flush_bytes", "1MiB")
         .setting("engine.segment_bytes_min", "1MiB")
         .setting("engine.segment_bytes_max", "1MiB")
-}
-
-/// Catches: a snapshot that lacks a key or restores a deleted one; entries after the snapshot that do not
-/// continue it; a purge that waits for the node that is down; an installation that is lost or incomplete
-/// after a crash.
-#[tokio::test(flavor = "multi_thread")]
-async fn restarted_node_receives_a_snapshot_during_writes() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = with_short_log(dir.path()).start();
-    let client = cluster.client();
-    for number in 0..40 {
-        client.put(key(number), value(number)).await.unwrap();
-    }
-    let follower = next_node(cluster.leader().await);
-    cluster.kill(follower);
-    for number in 40..600 {
-        client.put(key(number), value(number)).await.unwrap();
-    }
-    // No later write has the same key.
-    let deleted = 407;
-    client.delete(key(deleted)).await.unwrap();
-    // The purge does not wait for the node that is down, whose log ends after about 40 entries.
-    let leader = cluster.leader().await;
-    cluster.wait_for_purge(leader, 300).await;
-
-    cluster.launch(follower);
-    for number in 600..800 {
-        client.put(key(number), value(number)).await.unwrap();
-    }
-    // The node answers from its own data, which it has received from the leader.
-    let follower_client = Client::builder().endpoints([&cluster.addresses[&follower]]).build().unwrap();
-    // The last 400 writes, which are the newest ones of all keys.
-    for number in 400..800 {
-        let found = follower_client.get(key(number)).await.unwrap().map(|found| found.bytes.to_vec());
-        let expected = (number != deleted).then(|| value(number));
-        assert!(found == expected, "{}", key(number));
-    }
-    // The installation is durable: a crash right after it loses nothing.
-    cluster.kill(follower);
-    cluster.launch(follower);
-    assert!(follower_client.get(key(500)).await.unwrap().is_some_and(|found| found.bytes == value(500)));
-    assert!(cluster.status_of(follower).await.first_log > 40, "the node received the log, not a snapshot");
-
-    cluster.terminate_as_equals().await;
 }
 
 /// Catches: a transfer that sends values which the node has; one that begins again after a kill of either side; progress

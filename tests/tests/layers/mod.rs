@@ -87,7 +87,7 @@ fn members() -> Vec<(String, PathBuf)> {
 #[test]
 fn crates_import_downwards_only() {
     let members: Vec<String> = members().into_iter().map(|(name, _)| name).collect();
-    let known = LAYERS.iter().map(|(name, ..)| *name).chain(["kv-tests"]);
+    let known = LAYERS.iter().map(|(name, ..)| *name).chain(["kv-simulator", "kv-tests"]);
     assert_eq!(known.collect::<BTreeSet<_>>(), members.iter().map(String::as_str).collect());
     for (package, allowed, forbidden) in LAYERS {
         let found = dependencies(package);

@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use std::sync::LazyLock;
 
 use kv_proof::share::for_each;
-use kv_tests::{files, test_program, unit_tests};
+use kv_tests::{files, program, test_program, unit_tests};
 use kv_vfs::planted_bug::VARIABLE;
 use parking_lot::Mutex;
 
@@ -42,6 +42,7 @@ const TIMED_OUT: i32 = 124;
 static SCENARIOS: LazyLock<PathBuf> = LazyLock::new(|| test_program("scenarios"));
 static LSM: LazyLock<PathBuf> = LazyLock::new(|| test_program("lsm"));
 static NODE: LazyLock<PathBuf> = LazyLock::new(|| unit_tests("kvnode"));
+static SIMULATE: LazyLock<PathBuf> = LazyLock::new(|| program("simulate"));
 static PROOF: LazyLock<PathBuf> = LazyLock::new(|| test_program("proof"));
 
 impl Finder {
@@ -58,8 +59,7 @@ impl Finder {
             Self::Simulation(seeds, flags, message) => {
                 let mut outputs = String::new();
                 for seed in seeds.clone() {
-                    let output =
-                        run(Command::new(env!("CARGO_BIN_EXE_simulate")).arg(seed.to_string()).args(*flags));
+                    let output = run(Command::new(&*SIMULATE).arg(seed.to_string()).args(*flags));
                     if !output.status.success() && text(&output).contains(message) {
                         return Ok(());
                     }

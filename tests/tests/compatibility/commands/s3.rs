@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv_tests::{Launch, Node};
 
 use super::nothing_is_missing;
-use crate::compatibility::s3_client::{S3Client, encoded};
 use crate::compatibility::s3_facts::facts_of;
+use kv_tests::s3::{S3Client, encoded};
 
 /// Requests in the order in which they are sent. Parts are separated by ` | `: method and path, headers, and after `=`
 /// the body. `{NAME}` stands for the header or element of this name in the last answer that had one, and `{long}` for

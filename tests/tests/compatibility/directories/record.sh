@@ -33,8 +33,9 @@ if git -C "$here" merge-base --is-ancestor 2bea7820 "$commit"; then
 fi
 if git -C "$here" merge-base --is-ancestor 7dcde7b8 "$commit"; then
     cp "$here"/{record_objects,../s3_facts}.rs "$tree/tests/tests/directories/"
-    cp "$here/../../end_to_end/s3/client.rs" "$tree/tests/tests/directories/s3_client.rs"
-    printf 'mod %s;\n' record_objects s3_client s3_facts >>"$tree/tests/tests/directories/main.rs"
+    cp "$here/../../../src/http.rs" "$tree/tests/tests/directories/"
+    cp "$here/../../../src/s3.rs" "$tree/tests/tests/directories/s3_client.rs"
+    printf 'mod %s;\n' http record_objects s3_client s3_facts >>"$tree/tests/tests/directories/main.rs"
 fi
 cd "$tree"
 # One at a time, because the recordings use the same addresses.

@@ -8,7 +8,8 @@ use kv_api::uploads::{UploadName, UploadTicket};
 use kv_tests::{NO_NODE, Node, kvadmin};
 use tarpc::client::Channel;
 
-use super::connection::{ask, open};
+use kv_api::transport::TcpDialer;
+use kv_tests::calls::{ask, open};
 
 /// Makes writes, each in a new session.
 struct Writer {
@@ -22,7 +23,8 @@ impl Writer {
         // Waits for the election.
         node.client().put("first", "").await.unwrap();
         let grant = SessionGrant { issued: 0, random: [0; 8] };
-        let mut writer = Self { channel: open(&node.listen, Service::KV, None).await, grant, sessions: 0 };
+        let mut writer =
+            Self { channel: open(&TcpDialer, &node.listen, Service::KV, None).await, grant, sessions: 0 };
         if let OnceReply::Dead(grant) = writer.write(vec![add()]).await {
             writer.grant = grant;
         }

@@ -13,7 +13,6 @@
 mod arguments;
 mod calls;
 mod cases;
-pub mod connection;
 mod tally;
 
 use std::collections::VecDeque;
@@ -28,7 +27,9 @@ use kv_api::members::MemberChange;
 use kv_api::ranges::{RangeCommand, UnitRule};
 use kv_api::transport::client::too_long;
 use kv_api::transport::{Service, context};
-use kv_tests::{Cluster, Launch, NO_NODE, Node, files, kvadmin, number_from_env, programs, seed, wait};
+use kv_tests::{
+    Cluster, Launch, NO_NODE, Node, files, kvadmin, noise, number_from_env, programs, seed, wait,
+};
 use parking_lot::Mutex;
 use tarpc::client::Channel;
 use tokio::net::TcpListener;
@@ -36,8 +37,9 @@ use tokio::task::{JoinSet, block_in_place};
 
 use self::arguments::{ArgumentPools, FEW_OPS, OwnPlaces};
 use self::calls::{AnyCall, LEARNER, RULE, token};
-use self::connection::{PATIENCE, ask, open};
 use self::tally::{CallTally, outcome_of, start_of};
+use kv_api::transport::TcpDialer;
+use kv_tests::calls::{PATIENCE, ask, open};
 
 /// Maximum number of calls in a round.
 const ROUND_CALLS_MAX: u64 = 40_000;
@@ -118,9 +120,9 @@ async fn call<R: AnyCall>(search: &SharedSearch, channel: &Channel<R, R::Respons
 
 /// Makes so many calls, with about [`ADMIN_CALLS`] of operators at equal distances.
 async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
-    let admin = open(&node.listen, Service::ADMIN, None).await;
-    let without_token = open(&node.listen, Service::KV, None).await;
-    let with_token = open(&node.listen, Service::KV, Some(token())).await;
+    let admin = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
+    let without_token = open(&TcpDialer, &node.listen, Service::KV, None).await;
+    let with_token = open(&TcpDialer, &node.listen, Service::KV, Some(token())).await;
     let (next, mut callers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
     for _ in 0..CALLERS {
         let (search, next) = (search.clone(), next.clone());
@@ -144,15 +146,21 @@ async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
     }
 }
 
-/// Starts node 1, or the learner.
-fn start(search: &SharedSearch, dir: &Path, cluster: &Cluster, id: u64) -> Node {
-    let mut launch =
+/// Prepares node 1, or the learner.
+fn prepare(dir: &Path, cluster: &Cluster, id: u64) -> Launch {
+    let launch =
         Launch::new(&dir.join(id.to_string())).listen(&cluster.addresses[&id]).setting("node_id", id);
+    let launch = launch.setting("log_level", "warn").setting("cold.url", dir.join("objects").display());
     if id == LEARNER {
-        launch = launch.setting("join", &cluster.addresses[&1]).setting("learner", true);
+        launch.setting("join", &cluster.addresses[&1]).setting("learner", true)
+    } else {
+        launch
     }
+}
+
+/// Starts a node with random settings.
+fn start(search: &SharedSearch, launch: Launch) -> Node {
     let settings = SETTINGS.map(|(name, values)| (name, search.lock().pools.pick(values)));
-    launch = launch.setting("log_level", "warn").setting("cold.url", dir.join("objects").display());
     block_in_place(|| {
         settings.into_iter().fold(launch, |launch, (name, value)| launch.setting(name, value)).start()
     })
@@ -166,34 +174,39 @@ fn stop(mut node: Node, is_clean: bool) {
 }
 
 async fn remove_absent_members(node: &Node) {
-    let admin: Channel<_, AdminResponse> = open(&node.listen, Service::ADMIN, None).await;
+    let admin: Channel<_, AdminResponse> = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
     for id in [3, u64::MAX] {
         ask(&admin, AdminRequest::ChangeMembers { change: MemberChange::Remove { id }, dry_run: false })
             .await;
     }
 }
 
-/// Makes GC collect the files of the calls so far. A generated `GcRun` rarely does: automatic GC is faster, and backups and
-/// absent members keep files. A node that has just started alone has neither of these.
-async fn collect_garbage(search: &SharedSearch, node: &Node) {
-    let admin: Channel<_, AdminResponse> = open(&node.listen, Service::ADMIN, None).await;
-    ask(&admin, AdminRequest::GcPause { paused: true }).await;
-    let began = Instant::now();
-    let mut outcome = String::new();
-    while outcome != "Ok" {
-        assert!(began.elapsed() < PATIENCE, "GC collects nothing: {outcome}");
-        // Deletes fill the log whatever the limits of values are.
-        node.client().delete(vec![b'g'; 32 << 10]).await.unwrap();
+/// Makes GC collect files, in a run with the default limits. A generated `GcRun` rarely does: automatic GC is faster, and
+/// backups and absent members keep files.
+async fn collect_garbage(search: &SharedSearch, launch: Launch) {
+    let node = block_in_place(|| {
+        launch.setting("engine.gc", false).setting("engine.segment_bytes_min", "256KiB").start()
+    });
+    remove_absent_members(&node).await;
+    let admin: Channel<_, AdminResponse> = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
+    let mut number = 0;
+    let collect = async || {
+        // A purge drops a file without live values before GC sees it. So each file gets one.
+        number += 1;
+        node.client().put(format!("live{number}"), noise(number, 32 << 10)).await.unwrap();
+        node.client().put("garbage", noise(number, 256 << 10)).await.unwrap();
         ask(&admin, AdminRequest::Flush {}).await;
-        outcome = outcome_of(&ask(&admin, AdminRequest::GcRun {}).await);
-    }
+        outcome_of(&ask(&admin, AdminRequest::GcRun {}).await)
+    };
+    let outcome = wait().until(collect, |outcome| outcome == "Ok").await;
     search.lock().tally.count(AdminRequest::GcRun {}.kinds(), &outcome);
-    ask(&admin, AdminRequest::GcPause { paused: false }).await;
+    let is_clean = true;
+    stop(node, is_clean);
 }
 
 /// Removes the members that do not run, and compares the others.
 async fn compare(node: &Node) {
-    let admin = open(&node.listen, Service::ADMIN, None).await;
+    let admin = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
     let compare = async || {
         remove_absent_members(node).await;
         ask(&admin, AdminRequest::CompareContents {}).await
@@ -211,7 +224,10 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
     let checkpoints = search.lock().pools.places.checkpoints.clone();
     [dir, &dir.join("objects"), &checkpoints].into_iter().for_each(|dir| files::make_dir(dir, 0o700));
     for (run, (eighths, has_learner)) in (1..).zip(RUNS) {
-        let node = start(search, dir, cluster, 1);
+        if run == 2 {
+            collect_garbage(search, prepare(dir, cluster, 1)).await;
+        }
+        let node = start(search, prepare(dir, cluster, 1));
         // The first calls also switch features on, which a member that does not run would prevent.
         node.client().add("runs", 1).await.unwrap();
         if run == 1 {
@@ -221,12 +237,10 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
         }
         search.lock().pools.has_ranges = run > 1;
         if run == 2 {
-            remove_absent_members(&node).await;
-            collect_garbage(search, &node).await;
             let rule = UnitRule { prefix: RULE.into(), depth: 0, is_enforced: true };
             node.client().admin().change_ranges(RangeCommand::Allow(rule)).await.unwrap();
         }
-        let learner = has_learner.then(|| start(search, dir, cluster, LEARNER));
+        let learner = has_learner.then(|| start(search, prepare(dir, cluster, LEARNER)));
         make_calls(search, &node, calls.div_ceil(8) * eighths).await;
         if run == RUNS.len() {
             // In a short search, a rare success may be missing by chance.

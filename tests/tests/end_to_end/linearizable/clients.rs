@@ -12,8 +12,7 @@ use rand::{Rng as _, RngCore as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use super::history::{Call, Outcome, Record, Seen};
-use super::http::HttpClient;
-use crate::s3::client::S3Client;
+use kv_tests::http::HttpFailure;
 
 /// Number of keys. There are so few that the clients often use the same key at the same time.
 pub const KEYS: usize = 5;
@@ -82,6 +81,12 @@ pub struct CallError {
     pub why: String,
 }
 
+impl From<HttpFailure> for CallError {
+    fn from(failure: HttpFailure) -> Self {
+        Self { may_have_happened: matches!(failure, HttpFailure::NoAnswer(_)), why: format!("{failure:?}") }
+    }
+}
+
 impl From<Error> for CallError {
     fn from(error: Error) -> Self {
         Self { may_have_happened: error.may_have_happened(), why: error.to_string() }
@@ -106,8 +111,6 @@ pub struct Worker {
     /// would show them the leader, and then they would read there.
     readers: Vec<Client>,
     protocol: Protocol,
-    http: HttpClient,
-    s3: S3Client,
     nodes: Vec<String>,
     history: Vec<Record>,
 }
@@ -122,8 +125,7 @@ impl Worker {
         let writer = client(addresses.values(), WRITE_DEADLINE);
         let readers = addresses.values().map(|address| client([address], READ_DEADLINE)).collect();
         let (protocol, nodes) = (Protocol::Native, addresses.values().cloned().collect());
-        let (http, s3) = (HttpClient::new(), S3Client::new(kv_tests::NO_NODE));
-        Self { number, rng, shared, writer, readers, protocol, http, s3, nodes, history: Vec::new() }
+        Self { number, rng, shared, writer, readers, protocol, nodes, history: Vec::new() }
     }
 
     /// Makes all calls with this protocol. Those over HTTP and S3 go to any node.
@@ -189,10 +191,8 @@ impl Worker {
         let called = self.shared.now();
         let deadline = if call == Call::Get { READ_DEADLINE } else { WRITE_DEADLINE };
         let outcome = match (self.protocol, call) {
-            (Protocol::Http, _) => self.http.call(&self.nodes[node], &key_name(key), call, deadline).await,
-            (Protocol::S3, _) => {
-                super::s3::call(&self.s3, &self.nodes[node], &key_name(key), call, deadline).await
-            }
+            (Protocol::Http, _) => super::http::call(&self.nodes[node], &key_name(key), call, deadline).await,
+            (Protocol::S3, _) => super::s3::call(&self.nodes[node], &key_name(key), call, deadline).await,
             (Protocol::Native, Call::Get) => self.get(node, key).await.map_err(CallError::from),
             (Protocol::Native, _) => self.write(key, call).await.map_err(CallError::from),
         };

@@ -6,9 +6,10 @@ use kv_client::Revision;
 
 use super::clients::{CallError, bytes, number};
 use super::history::{Call, Outcome, Seen};
-use crate::s3::client::{S3Answer, S3Client};
+use kv_tests::http::HttpAnswer;
+use kv_tests::s3::S3Client;
 
-fn revision(answer: &S3Answer) -> Option<Revision> {
+fn revision(answer: &HttpAnswer) -> Option<Revision> {
     answer.header("kvnode-revision").map(|text| text.parse().unwrap())
 }
 
@@ -26,14 +27,8 @@ async fn etag_of(client: &S3Client, key: &str, version: Seen) -> Result<String, 
     }
 }
 
-pub async fn call(
-    client: &S3Client,
-    node: &str,
-    key: &str,
-    call: Call,
-    deadline: Duration,
-) -> Result<Outcome, CallError> {
-    let client = client.at(node, deadline);
+pub async fn call(node: &str, key: &str, call: Call, deadline: Duration) -> Result<Outcome, CallError> {
+    let client = S3Client::new(node).with_deadline(deadline);
     let (method, condition, body) = match call {
         Call::Get => ("GET", None, Vec::new()),
         Call::Delete => ("DELETE", None, Vec::new()),
@@ -46,11 +41,7 @@ pub async fn call(
         }
     };
     let headers = Vec::from_iter(condition.as_ref().map(|(name, value)| (*name, &**value)));
-    let failed = |error: reqwest::Error| CallError {
-        may_have_happened: !error.is_connect(),
-        why: format!("{error:?}"),
-    };
-    let answer = client.try_send(&format!("{method} /{key}"), &headers, body).await.map_err(failed)?;
+    let answer = client.try_send(&format!("{method} /{key}"), &headers, body).await?;
     match (answer.status, call) {
         (200, Call::Get) => Ok(Outcome::Found(Some(Seen {
             value: number(&answer.body),

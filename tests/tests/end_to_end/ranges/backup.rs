@@ -7,7 +7,8 @@ use kv_client::{Cause, Scan};
 use kv_tests::{NO_NODE, Node, Signal, kvadmin};
 
 use super::Groups;
-use super::operator::{json, noise, run};
+use super::operator::{json, run};
+use kv_tests::noise;
 
 /// Starts a store with `u/a/` in group 1, `u/b/` and `u/c/` in group 2, and `u/d/` in group 3. Creates its backup, and
 /// returns its location.
@@ -16,7 +17,7 @@ async fn store_with_backup() -> (Groups, String) {
     groups.allow("u/", 1).await;
     let write = async |name: &str, bytes: usize| {
         for (number, folder) in ["other", "u/a", "u/b", "u/c", "u/d"].iter().enumerate() {
-            groups.operator.put(format!("{folder}/{name}"), noise(bytes + number)).await.unwrap();
+            groups.operator.put(format!("{folder}/{name}"), noise(1, bytes + number)).await.unwrap();
         }
     };
     write("short", 10).await;

@@ -4,30 +4,28 @@ mod backup;
 mod faults;
 mod figures;
 mod operator;
-mod outages;
 mod ways;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
+use std::ops::Deref;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, RangeCommand, StoreStatus, UnitRule};
+use kv_api::ranges::{FIRST_GROUP, GroupId, RangeCommand};
 use kv_client::Client;
-use kv_tests::{Cluster, Node, programs, wait};
+use kv_tests::ranges::{StoreOperator, is_idle, owns};
+use kv_tests::{Cluster, Node, programs};
 use tempfile::TempDir;
 
 /// Maximum time of a call, and of a wait for a state of the store.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Time between two requests for the state of the store.
-const POLL: Duration = Duration::from_millis(50);
 
 /// Running clusters, numbered from 1. So are the nodes of each. Dropping this kills them, and deletes their data.
 struct Groups {
     clusters: BTreeMap<GroupId, Cluster>,
-    /// Client of the fixture's own calls. A test of users sets one with a token.
-    operator: Client,
+    operator: StoreOperator,
     /// Has the data directories, such as `group1/node1`.
     dir: TempDir,
 }
@@ -63,7 +61,7 @@ impl Groups {
                 clusters.into_iter().map(|cluster| scope.spawn(|| cluster.start())).collect();
             (FIRST_GROUP..).zip(starting.into_iter().map(|cluster| cluster.join().unwrap())).collect()
         });
-        Self { operator: client_of(&clusters[&FIRST_GROUP]), clusters, dir }
+        Self { operator: client_of(&clusters[&FIRST_GROUP]).into(), clusters, dir }
     }
 
     /// Adds all other clusters to the store of the first one.
@@ -87,59 +85,14 @@ impl Groups {
     fn cluster(&mut self, group: GroupId) -> &mut Cluster {
         self.clusters.get_mut(&group).unwrap()
     }
-
-    /// Runs a command that must succeed.
-    async fn change(&self, command: RangeCommand) {
-        assert_eq!(self.operator.admin().change_ranges(command.clone()).await, Ok(()), "{command:?}");
-    }
-
-    /// Adds an enforced rule. With depth 0, each key is a unit.
-    async fn allow(&self, prefix: &str, depth: u8) {
-        self.change(RangeCommand::Allow(UnitRule {
-            prefix: prefix.to_owned().into(),
-            depth,
-            is_enforced: true,
-        }))
-        .await;
-    }
-
-    async fn status(&self) -> StoreStatus {
-        self.operator.admin().store_status().await.unwrap().unwrap()
-    }
-
-    /// Waits until the state of the store fulfils a condition, and returns it.
-    async fn wait_until(&self, holds: impl Fn(&StoreStatus) -> bool) -> StoreStatus {
-        wait().within(PATIENCE).until(async || self.status().await, holds).await
-    }
-
-    /// Moves keys to a group, and waits until their earlier owners have deleted them. Repeats a move that was aborted.
-    async fn move_to(&self, span: KeySpan, group: GroupId) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let status = self.wait_until(is_idle).await;
-            if owns(&status, group, &span) {
-                return;
-            }
-            let started = self.operator.admin().change_ranges(RangeCommand::Move(span.clone(), group)).await;
-            assert!(
-                Instant::now() < deadline,
-                "{span} does not reach group {group}: {started:?}, {status:#?}"
-            );
-            if let Err(error) = started {
-                eprintln!("the move of {span} to group {group} does not start: {error}");
-                tokio::time::sleep(POLL * 10).await;
-            }
-        }
-    }
 }
 
-/// Returns true if all groups answer, and none takes part in a move.
-fn is_idle(status: &StoreStatus) -> bool {
-    status.groups.values().all(|group| group.as_ref().is_ok_and(|group| group.moving.is_none()))
-}
+impl Deref for Groups {
+    type Target = StoreOperator;
 
-fn owns(status: &StoreStatus, group: GroupId, span: &KeySpan) -> bool {
-    status.groups.get(&group).is_some_and(|group| group.as_ref().is_ok_and(|group| group.owned.covers(span)))
+    fn deref(&self) -> &StoreOperator {
+        &self.operator
+    }
 }
 
 fn client_of(cluster: &Cluster) -> Client {

@@ -3,9 +3,7 @@
 use kv_api::overview::{Overview, running_moves};
 use kv_api::ranges::{KeySpan, StoreStatus};
 use kv_client::{Batch, Cause};
-use kv_tests::{Disk, Node, Process, ProcessResult, files, kvadmin_command, wait};
-use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use kv_tests::{Disk, Node, Process, ProcessResult, files, kvadmin_command, noise, wait};
 use serde_json::Value;
 
 use super::{Groups, is_idle, owns};
@@ -19,12 +17,6 @@ pub(super) fn json(node: &Node, line: &str) -> Value {
     run(node, &format!("{line} -o json")).json_with_code(0)
 }
 
-pub(super) fn noise(bytes: usize) -> Vec<u8> {
-    let mut value = vec![0; bytes];
-    StdRng::seed_from_u64(bytes as u64).fill_bytes(&mut value);
-    value
-}
-
 /// Catches: a command of the manual that fails or lacks a step; a command that sees only the group of its endpoint; a drain
 /// that returns before the group can be removed.
 #[tokio::test(flavor = "multi_thread")]
@@ -33,7 +25,7 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     let (first, dir) = (groups.node(1), groups.dir.path().display().to_string());
     let tree = groups.dir.path().join("tree");
     for (name, bytes) in [("ann/1", 10), ("ann/2", 200_000), ("archive/1", 3_000), ("bob/1", 40)] {
-        files::write(&tree.join(name), &noise(bytes));
+        files::write(&tree.join(name), &noise(1, bytes));
     }
     json(first, &format!("import {dir}/tree --prefix photos/"));
     let revision = json(first, "get photos/ann/1")["revision"].take();
@@ -133,7 +125,7 @@ async fn target_without_space_is_refused() {
     json(&first, &format!("group add 2 {}", small.listen));
     json(&first, "range pause");
     json(&first, "range allow photos/ --enforce");
-    first.client().put("photos/1", noise(3 << 20)).await.unwrap();
+    first.client().put("photos/1", noise(1, 3 << 20)).await.unwrap();
     disk.fill_except(1 << 20);
     // The node measures its disk at intervals.
     let admin = first.client().admin();
@@ -158,7 +150,7 @@ async fn running_move_is_shown_and_can_be_aborted() {
     let first = groups.node(1);
     groups.allow("secret/", 0).await;
     for key in ["secret/a", "secret/b", "secret/c", "secret/d"] {
-        groups.operator.put(key, noise(3 << 20)).await.unwrap();
+        groups.operator.put(key, noise(1, 3 << 20)).await.unwrap();
     }
     json(first, "range limit 1MiB");
     let line = "range move --prefix secret/ --to 2";
@@ -181,7 +173,7 @@ async fn running_move_is_shown_and_can_be_aborted() {
 async fn source_goes_on_while_the_target_of_an_aborted_move_is_down() {
     let mut groups = Groups::start(3, 1).await;
     groups.allow("u/", 1).await;
-    groups.operator.put("u/a/1", noise(200_000)).await.unwrap();
+    groups.operator.put("u/a/1", noise(1, 200_000)).await.unwrap();
     json(groups.node(1), "range limit 1KiB");
     json(groups.node(1), "range move --prefix u/a/ --to 3 --no-wait");
     groups.wait_until(|now| now.groups[&3].as_ref().is_ok_and(|target| target.moving.is_some())).await;
@@ -211,7 +203,7 @@ async fn commands_name_the_group_that_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn move_that_falls_behind_is_a_problem() {
     let groups = Groups::start(2, 1).await;
-    let (first, value) = (groups.node(1), kv_client::Bytes::from(noise(1 << 20)));
+    let (first, value) = (groups.node(1), kv_client::Bytes::from(noise(1, 1 << 20)));
     groups.allow("u/", 0).await;
     groups.operator.put("u/0", value.clone()).await.unwrap();
     json(first, "range limit 1KiB");

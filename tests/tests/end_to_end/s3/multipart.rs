@@ -4,39 +4,11 @@ use futures::future::join_all;
 use kv_client::Scan;
 use kv_tests::{Cluster, IDS, Launch, files, next_node, programs, wait};
 
-use super::client::{S3Answer, S3Client};
 use super::node_with_bucket;
-use crate::bit_rot::noise;
+use kv_tests::noise;
+use kv_tests::s3::{S3Client, begin, complete};
 
 const PART_BYTES: usize = 5 << 20;
-
-/// Begins an upload, and returns its path with the id.
-pub(super) async fn begin(s3: &S3Client, path: &str) -> String {
-    let created = s3.send(&format!("POST {path}?uploads"), &[("x-amz-meta-by", "test")], "").await.ok();
-    format!("{path}?uploadId={}", created.fields("UploadId")[0])
-}
-
-pub(super) async fn complete(s3: &S3Client, upload: &str, parts: &[(u16, &str)]) -> S3Answer {
-    complete_if(s3, upload, parts, &[]).await
-}
-
-async fn complete_if(
-    s3: &S3Client,
-    upload: &str,
-    parts: &[(u16, &str)],
-    conditions: &[(&str, &str)],
-) -> S3Answer {
-    let part = |(number, etag): &(u16, &str)| {
-        format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>")
-    };
-    let parts: String = parts.iter().map(part).collect();
-    s3.send(
-        &format!("POST {upload}"),
-        conditions,
-        format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"),
-    )
-    .await
-}
 
 /// Catches: an upload that only its first node knows; a repeated part that mixes with the earlier one; a failed part that
 /// replaces a good one; parts that are copied when they are joined; pieces that stay.
@@ -134,65 +106,4 @@ async fn uploads_and_copies_work_beside_native_calls() {
     s3.ask(&format!("DELETE {aborted}")).await.ok();
     s3.ask(&format!("GET {aborted}")).await.fails(404, "NoSuchUpload");
     assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
-}
-
-/// Catches: a client whose repeated completion makes it believe that it has lost a race; an upload that outlasts its bucket.
-#[tokio::test(flavor = "multi_thread")]
-async fn completion_can_be_repeated_at_any_time_but_needs_its_bucket() {
-    let dir = tempfile::tempdir().unwrap();
-    let (node, s3) = node_with_bucket(Launch::new(dir.path())).await;
-    let (first, second) = (begin(&s3, "/shop/a").await, begin(&s3, "/shop/a").await);
-    let mut etag = String::new();
-    for upload in [&first, &second] {
-        etag = s3.send(&format!("PUT {upload}&partNumber=1"), &[], "same").await.ok().etag();
-    }
-    let (parts, absent) = ([(1, &*etag)], [("if-none-match", "*")]);
-    for answer in join_all((0..8).map(|_| complete_if(&s3, &first, &parts, &absent))).await {
-        answer.ok();
-    }
-    complete_if(&s3, &second, &parts, &absent).await.fails(412, "PreconditionFailed");
-    // A native client has written a key that S3 could not.
-    let long = "k".repeat(2_000);
-    node.client().put(format!("shop/{long}"), "").await.unwrap();
-    let both = format!("<Delete><Object><Key>a</Key></Object><Object><Key>{long}</Key></Object></Delete>");
-    s3.send("POST /shop?delete", &[], both).await.ok();
-    s3.ask("DELETE /shop").await.ok();
-    complete(&s3, &second, &parts).await.fails(404, "NoSuchBucket");
-    assert_eq!(node.client().uploads(Scan::all()).await, Ok(vec![]));
-}
-
-/// Catches: new metadata that bring back the content from before an acknowledged put or delete.
-#[tokio::test(flavor = "multi_thread")]
-async fn copy_of_an_object_to_itself_undoes_no_write() {
-    let dir = tempfile::tempdir().unwrap();
-    let (node, s3) = node_with_bucket(Launch::new(dir.path())).await;
-    let (client, copy) =
-        (node.client(), [("x-amz-copy-source", "shop/a"), ("x-amz-metadata-directive", "REPLACE")]);
-    for bytes in [100, 100, 100, 1 << 20, 1 << 20, PART_BYTES] {
-        for (write, expected) in [("PUT /shop/a", Some(0)), ("DELETE /shop/a", None)] {
-            s3.send("PUT /shop/a", &[], noise(1, bytes)).await.ok();
-            let (copied, written) = tokio::join!(s3.send("PUT /shop/a", &copy, ""), s3.ask(write));
-            written.ok();
-            assert!([200, 404, 409].contains(&copied.status), "{copied:?}");
-            assert_eq!(client.info("shop/a").await.unwrap().map(|info| info.value_bytes), expected);
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn either_the_completion_or_the_abort_of_an_upload_succeeds() {
-    let dir = tempfile::tempdir().unwrap();
-    let (_node, s3) = node_with_bucket(Launch::new(dir.path())).await;
-    for round in 0..40 {
-        let upload = begin(&s3, &format!("/shop/{round}")).await;
-        let etag = s3.send(&format!("PUT {upload}&partNumber=1"), &[], noise(1, 100)).await.ok().etag();
-        let (parts, abort) = ([(1, &*etag)], format!("DELETE {upload}"));
-        let (completed, aborted) = tokio::join!(complete(&s3, &upload, &parts), s3.ask(&abort));
-        let found = s3.ask(&format!("HEAD /shop/{round}")).await;
-        let statuses = [completed.status, aborted.status, found.status];
-        assert!(
-            [[200, 404, 200], [404, 204, 404]].contains(&statuses),
-            "{completed:?}, {aborted:?}, {found:?}"
-        );
-    }
 }

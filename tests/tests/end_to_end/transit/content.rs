@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 
-use crate::bit_rot::noise;
+use kv_tests::noise;
 
 const BLOCK_BYTES: u64 = 64 << 10;
 /// Three numbers of the version, and that of the block.

@@ -1,0 +1,34 @@
+//! Simulation of whole clusters with their network and disks, in one process, one thread and simulated time.
+//! The seed decides everything that happens.
+//!
+//! A short scenario is a test: see [`simulate`]. Long ones, whose seed chooses the faults, are in `runs`, and the
+//! program `simulate` runs them.
+//!
+//! Modules in reading order: `simulation`, `machine` (real time), `clocks` (what the machines take for it), `net`, `disk`,
+//! `exec` (engine workers), `pool`, `settings`, `check` and `checksums` (invariants), `cluster`, `workload` (clients),
+//! `history` (check of the answers), `faults`, `operator` (repairs after faults), `scenario` (what a test uses).
+
+mod check;
+mod checksums;
+mod clocks;
+mod cluster;
+mod disk;
+mod exec;
+mod faults;
+mod history;
+mod machine;
+mod net;
+mod operator;
+mod pool;
+mod rng;
+mod runs;
+mod scenario;
+mod settings;
+mod simulation;
+mod trace;
+mod values;
+mod workload;
+
+pub use faults::Fault;
+pub use runs::run_program;
+pub use scenario::{SimulatedCluster, World, simulate};

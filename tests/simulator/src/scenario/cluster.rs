@@ -1,0 +1,251 @@
+//! A cluster as a test sees it.
+#![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
+
+use std::fmt::Display;
+
+use kv_client::{Client, NodeStatus};
+use kv_tests::http::HttpClient;
+use kv_tests::s3::S3Client;
+use kv_tests::{metric, wait};
+use kvnode::FixedLimits;
+use kvnode::config::Settings;
+use kvnode::metrics::Metrics;
+use kvnode::server::add_node_metrics;
+use tokio::task::JoinSet;
+
+use super::World;
+use crate::cluster::Cluster;
+use crate::disk::{Backup, Disk};
+use crate::faults::{self, Fault};
+use crate::net::Host;
+use crate::rng::Rng;
+use crate::settings::NodeSettings;
+use crate::{check, operator};
+
+/// Nodes whose clocks are right. While they run, the invariants of Raft and of the data directories are checked.
+pub struct SimulatedCluster {
+    world: World,
+    machines: Cluster,
+    /// Chooses the details of faults.
+    rng: Rng,
+    checking: JoinSet<()>,
+}
+
+impl SimulatedCluster {
+    pub(super) fn new(world: World, base: Host, count: usize) -> Self {
+        let mut machines = Cluster::numbered_after(base, world.seed(), world.net().clone());
+        if count == 1 {
+            machines.begin_alone(machines.leader());
+        }
+        assert_eq!(machines.nodes().len(), count, "a new cluster has one or three nodes");
+        machines.settings = NodeSettings::of_kvnode();
+        machines.limits = FixedLimits::default();
+        machines.lease_reads = Settings::default().raft.lease_reads;
+        for id in machines.nodes() {
+            machines.clock(id).set_right();
+        }
+        let rng = Rng::new(world.seed() ^ base, "faults");
+        let mut checking = JoinSet::new();
+        checking.spawn(machines.watch().clone().run(machines.running().clone()));
+        Self { world, machines, rng, checking }
+    }
+
+    /// Sets a setting of all nodes, by its name in the configuration file.
+    #[must_use]
+    pub fn setting(mut self, key: &str, value: impl Display) -> Self {
+        self.set(&self.ids(), key, value);
+        self
+    }
+
+    /// Changes a setting of some nodes, from their next start on.
+    pub fn set(&mut self, nodes: &[Host], key: &str, value: impl Display) {
+        self.machines.settings.set(nodes, key, value);
+    }
+
+    /// Sets the limits that no setting changes, so that little data has the effects of much.
+    #[must_use]
+    pub fn limits(mut self, limits: FixedLimits) -> Self {
+        self.machines.limits = limits;
+        self
+    }
+
+    /// Makes a node act like a version without any features.
+    #[must_use]
+    pub fn outdated(mut self, id: Host) -> Self {
+        self.machines.outdated.insert(id);
+        self
+    }
+
+    /// Starts all nodes, and waits until each has its vote and knows a leader.
+    pub async fn start(mut self) -> Self {
+        self.machines.start_all().await;
+        for id in self.ids() {
+            let signs_of_start = ["{kind=\"joining\"", "\nkvnode_raft_leader_id 0\n"];
+            let has_started = |metrics: &String| !signs_of_start.iter().any(|sign| metrics.contains(sign));
+            wait().until(async || self.metrics(id), has_started).await;
+        }
+        self
+    }
+
+    /// Returns the numbers of all nodes, running or not.
+    #[must_use]
+    pub fn ids(&self) -> Vec<Host> {
+        self.machines.nodes()
+    }
+
+    /// Returns the address of a node.
+    #[must_use]
+    pub fn address(&self, id: Host) -> String {
+        self.machines.address(id)
+    }
+
+    /// Returns the addresses of all nodes.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        self.ids().into_iter().map(|id| self.address(id)).collect()
+    }
+
+    /// Returns a new client that has the addresses of all nodes.
+    #[must_use]
+    pub fn client(&self) -> Client {
+        self.world.client().endpoints(self.addresses()).build().expect("a client")
+    }
+
+    /// Returns a new client that has only the address of one node.
+    #[must_use]
+    pub fn client_of(&self, id: Host) -> Client {
+        self.world.client().endpoints([self.address(id)]).build().expect("a client")
+    }
+
+    /// Returns a client of a node's HTTP API.
+    #[must_use]
+    pub fn http(&self, id: Host) -> HttpClient {
+        HttpClient::new(&self.address(id)).through(self.world.dialer())
+    }
+
+    /// Returns an anonymous client of a node's S3 API.
+    #[must_use]
+    pub fn s3(&self, id: Host) -> S3Client {
+        self.http(id).into()
+    }
+
+    /// Waits until a node leads, and returns its number. Of several such nodes, the one with the newest term counts.
+    pub async fn leader(&self) -> Host {
+        wait().until(async || self.machines.leading(), Option::is_some).await.expect("a leader")
+    }
+
+    /// Waits until another node than `old` leads, and returns its number.
+    pub async fn leader_after(&self, old: Host) -> Host {
+        let other = async || self.machines.leading().filter(|id| *id != old);
+        wait().until(other, Option::is_some).await.expect("a leader")
+    }
+
+    /// Returns the status that a running node has of itself.
+    #[must_use]
+    pub fn status_of(&self, id: Host) -> NodeStatus {
+        self.machines.running().lock().get(&id).expect("a running node").raft.own_status()
+    }
+
+    /// Waits until a node has purged the entries before `index`.
+    pub async fn wait_for_purge(&self, id: Host, index: u64) {
+        wait().until(async || self.status_of(id), |status| status.first_log >= index).await;
+    }
+
+    /// Returns the value of a metric of a running node. `series` is its name, with all labels.
+    #[must_use]
+    #[track_caller]
+    pub fn metric(&self, id: Host, series: &str) -> f64 {
+        metric(&self.metrics(id), series)
+    }
+
+    fn metrics(&self, id: Host) -> String {
+        let node = self.machines.running().lock().get(&id).cloned().expect("a running node");
+        let mut page = String::new();
+        add_node_metrics(&node, &mut Metrics::new(&mut page));
+        page
+    }
+
+    /// Returns the disk of a node, to fill, copy or damage it.
+    pub fn disk(&mut self, id: Host) -> &Disk {
+        self.machines.disk(id)
+    }
+
+    /// Kills the process of a node.
+    pub fn kill(&mut self, id: Host) {
+        self.machines.kill(id);
+    }
+
+    /// Kills all nodes at once.
+    pub fn kill_all(&mut self) {
+        for id in self.ids() {
+            self.kill(id);
+        }
+    }
+
+    /// Stops a node cleanly.
+    pub async fn terminate(&mut self, id: Host) {
+        self.machines.stop_one(id).await;
+    }
+
+    /// Starts a node that does not run.
+    pub async fn launch(&mut self, id: Host) {
+        self.machines.start_again(id).await;
+    }
+
+    /// Starts all nodes that do not run.
+    pub async fn launch_all(&mut self) {
+        self.machines.start_all().await;
+    }
+
+    /// Restarts an [`outdated`](Self::outdated) node with all features.
+    pub async fn upgrade(&mut self, id: Host) {
+        self.terminate(id).await;
+        self.machines.outdated.remove(&id);
+        self.launch(id).await;
+    }
+
+    /// Gives a node another address, from its next start on.
+    pub fn change_address(&mut self, id: Host) {
+        self.machines.change_address(id);
+    }
+
+    /// Lets nothing pass between a node and the other nodes or the clients, until the network is healed.
+    pub fn isolate(&self, id: Host) {
+        for other in self.ids().into_iter().chain([World::CLIENTS]).filter(|other| *other != id) {
+            self.world.net().cut(id, other);
+            self.world.net().cut(other, id);
+        }
+    }
+
+    /// Empties the disk of a node, and does what an operator does until the node is a voter again.
+    pub async fn replace_disk(&mut self, id: Host) {
+        self.machines.empty_disk(id);
+        self.launch(id).await;
+        operator::bring_back_nodes(&mut self.machines, &self.rng).await;
+    }
+
+    /// Replaces the disks of all nodes by these copies, and starts the nodes with `--moved`.
+    pub async fn restore(&mut self, copies: &[Backup]) {
+        assert_eq!(copies.len(), self.ids().len(), "one copy for each node");
+        for (id, copy) in self.ids().into_iter().zip(copies) {
+            self.machines.restore(id, copy);
+            self.machines.declare_moved(id);
+        }
+        // What the nodes have applied before does not bind the restored cluster.
+        self.machines.watch().begin_again();
+        self.launch_all().await;
+    }
+
+    /// Injects these faults, so that they overlap, and waits. Then repairs everything, until all nodes are voters again.
+    pub async fn strike(&mut self, faults: &[Fault]) {
+        faults::strike(&mut self.machines, &self.rng, faults).await;
+        operator::bring_back_nodes(&mut self.machines, &self.rng).await;
+    }
+
+    /// Stops all nodes cleanly, which must all run. Checks that their directories are intact, and have the same contents.
+    pub async fn stop(mut self) {
+        check::converge(self.machines.running()).await;
+        self.checking.abort_all();
+        check::assert_same_contents(self.machines.stop().await);
+    }
+}

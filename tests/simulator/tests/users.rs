@@ -1,0 +1,208 @@
+//! Rights of users, over S3, HTTP and the client.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::kv::{Consistency, GetRequest, KvRequest, KvResponse};
+use kv_api::transport::Service;
+use kv_client::{Batch, Error, Scan, Token, User, UserRole};
+use kv_tests::calls::{ask, open};
+use kv_tests::{PassedBytes, next_node};
+use tokio::time::sleep;
+
+use crate::s3::node_with_bucket;
+use crate::watch::wait_for_waiting;
+use kv_simulator::simulate;
+
+pub fn user(name: &str, role: UserRole, prefix: &'static str) -> User {
+    User { name: name.into(), role, prefixes: vec![prefix.into()] }
+}
+
+/// Catches: a call that bypasses the prefixes or the role of its user, such as the source of a copy.
+#[test]
+fn access_keys_have_the_rights_of_their_users() {
+    simulate(async |world| {
+        let (mut node, anonymous) = node_with_bucket(world.nodes(1)).await;
+        let client = node.client();
+        client
+            .commit(Batch::new().put("shop/secret", "1").put("shop/img/a", "2").put("other/a", "3"))
+            .await
+            .unwrap();
+        let admin = client.admin();
+        let images = admin.add_s3_user(&user("images", UserRole::Write, "shop/img/")).await.unwrap().reveal();
+        let reader = admin.add_s3_user(&user("reader", UserRole::Read, "shop/")).await.unwrap().reveal();
+        let native = admin.add_user(&user("native", UserRole::Write, "shop/")).await.unwrap().reveal();
+        for refused in [user("root", UserRole::Admin, "shop/"), user("anonymous", UserRole::Read, "shop/")] {
+            assert!(matches!(admin.add_s3_user(&refused).await, Err(kv_client::Error::Invalid(_))));
+        }
+        anonymous
+            .send("GET /shop/secret", &[("origin", "http://evil.example")], "")
+            .await
+            .fails(403, "AccessDenied");
+        anonymous.send("GET /shop/secret", &[("host", "evil.example")], "").await.fails(403, "AccessDenied");
+        node.terminate(1).await;
+        assert!(!world.log().contains(&images[7..]), "a secret key is in the log");
+
+        node.set(&[1], "require_tokens", true);
+        node.launch(1).await;
+        anonymous.ask("GET /shop/secret").await.fails(403, "AccessDenied");
+        anonymous.as_user("native", &native).ask("GET /shop/secret").await.fails(403, "InvalidAccessKeyId");
+        anonymous.as_user("images", &reader).ask("GET /shop/img/a").await.fails(403, "SignatureDoesNotMatch");
+        let (images, reader) = (anonymous.as_user("images", &images), anonymous.as_user("reader", &reader));
+        for request in
+            ["PUT /shop", "HEAD /shop", "PUT /shop/img/b", "GET /shop?prefix=img%2F", "DELETE /shop/img/b"]
+        {
+            images.ask(request).await.ok();
+        }
+        for s3 in [&images, &reader] {
+            assert_eq!(s3.ask("GET /").await.ok().fields("Name"), ["shop"]);
+            for request in [
+                "GET /other/a",
+                "GET /other",
+                "PUT /other",
+                "PUT /shop/new",
+                "DELETE /shop",
+                "POST /shop/new?uploads",
+            ] {
+                s3.ask(request).await.fails(403, "AccessDenied");
+            }
+        }
+        for request in ["GET /shop", "GET /shop/secret", "GET /shop?uploads", "GET /shop/secret?tagging"] {
+            images.ask(request).await.fails(403, "AccessDenied");
+        }
+        images
+            .send("PUT /shop/img/c", &[("x-amz-copy-source", "shop/secret")], "")
+            .await
+            .fails(403, "AccessDenied");
+        let both = "<Delete><Object><Key>secret</Key></Object><Object><Key>img/a</Key></Object></Delete>";
+        let deleted = images.send("POST /shop?delete", &[], both).await.ok();
+        assert_eq!(
+            (deleted.fields("Deleted"), deleted.fields("Code")),
+            (vec!["<Key>img/a</Key>"], vec!["AccessDenied"])
+        );
+        assert_eq!(reader.ask("GET /shop").await.ok().fields("Key"), ["secret"]);
+        let log = world.log();
+        assert!(
+            log.lines().any(|line| line.contains("access denied") && line.contains("S3.DeleteObjects")),
+            "{log}"
+        );
+    });
+}
+
+/// Catches: a follower that checks a right before its read barrier, and so shows a removed user what was written later.
+#[test]
+fn lagging_follower_shows_nothing_that_was_written_after_a_right_was_lost() {
+    simulate(async |world| {
+        let cluster = world.nodes(3).start().await;
+        let leader = cluster.leader().await;
+        let follower = next_node(leader);
+        let client = cluster.client_of(leader);
+        let user = |name, prefix| user(name, UserRole::Write, prefix);
+        let removed = client.admin().add_s3_user(&user("removed", "shop/")).await.unwrap();
+        let narrowed = client.admin().add_user(&user("narrowed", "shop/")).await.unwrap();
+        let s3 = cluster.s3(follower).as_user("removed", &removed.reveal());
+        s3.ask("PUT /shop").await.ok();
+        let channel =
+            open(&*world.dialer(), &cluster.address(follower), Service::KV, Some(removed.clone())).await;
+
+        // The follower still reaches the leader, but gets no entries.
+        world.net().limit(leader, follower, PassedBytes::Nothing);
+        for name in ["removed", "narrowed"] {
+            assert!(client.admin().remove_user(name).await.unwrap());
+        }
+        let admin = open(&*world.dialer(), &cluster.address(leader), Service::ADMIN, None).await;
+        let again = AdminRequest::AddUser { user: user("narrowed", "shop/other/"), token: narrowed.hash() };
+        assert!(matches!(ask(&admin, again).await, AdminResponse::AddUser(Ok(()))));
+        // So long that it follows its reply.
+        client.put("shop/secret", vec![7; 2 << 20]).await.unwrap();
+
+        let s3_requests =
+            ["GET /shop/secret", "HEAD /shop/secret", "GET /shop?list-type=2", "GET /shop?uploads"];
+        let http_requests =
+            ["GET /shop/secret", "GET /shop/?list", "GET /shop/?list&delimiter=/", "GET /shop/?watch"];
+        let statuses = async |token: &Token| {
+            let bearer = format!("Bearer {}", token.reveal());
+            let headers = [("authorization", &*bearer)];
+            let http = cluster.http(follower);
+            let answers = join_all(http_requests.map(|request| http.send(request, &headers, ""))).await;
+            Vec::from_iter(answers.iter().map(|answer| answer.status))
+        };
+        let get = GetRequest {
+            key: "shop/secret".into(),
+            consistency: Consistency::Linearizable,
+            range: None,
+            at_revision: None,
+        };
+        let catch_up = async {
+            // Long enough for all requests to arrive, and too short for them to give up.
+            sleep(Duration::from_millis(400)).await;
+            let waiting = cluster.metric(follower, "kvnode_requests_in_progress{service=\"kv\"}");
+            assert!(
+                waiting >= (s3_requests.len() + 2 * http_requests.len()) as f64,
+                "{waiting} calls wait for the follower"
+            );
+            world.net().heal();
+        };
+        let (of_s3, of_removed, of_narrowed, native, ()) = tokio::join!(
+            join_all(s3_requests.map(|request| s3.ask(request))),
+            statuses(&removed),
+            statuses(&narrowed),
+            ask(&channel, KvRequest::Get { request: get }),
+            catch_up,
+        );
+        let of_s3: Vec<_> = of_s3.iter().map(|answer| answer.status).collect();
+        assert_eq!([of_s3, of_removed, of_narrowed], [[403; 4], [401; 4], [403; 4]]);
+        assert!(matches!(native, KvResponse::Get(Err(_))), "the removed user has read the value");
+    });
+}
+
+/// Catches: a body that takes memory before its token is checked. A node that wants the body answers with 100 first.
+#[test]
+fn token_is_checked_before_a_body_is_read() {
+    simulate(async |world| {
+        let mut node = world.nodes(1).start().await;
+        let token = node.client().admin().add_user(&user("ann", UserRole::Write, "a")).await.unwrap();
+        node.terminate(1).await;
+        node.set(&[1], "require_tokens", true);
+        node.launch(1).await;
+        let known = format!("Bearer {}", token.reveal());
+        let unknown = format!("Bearer kvnode_{}", "0".repeat(64));
+        let long = ("content-length", "1048576");
+        for (token, expected) in
+            [(("x", "y"), 401), (("authorization", &*unknown), 401), (("authorization", &*known), 100)]
+        {
+            let headers = [("content-type", "application/json"), ("expect", "100-continue"), long, token];
+            assert_eq!(
+                node.http(1).begin("POST /?batch", &headers).await.status().await,
+                Some(expected),
+                "{token:?}"
+            );
+        }
+        // A node that reads these bodies finds that they end early.
+        for length in [long, ("transfer-encoding", "chunked")] {
+            let mut put = node.http(1).begin("PUT /a", &[("authorization", &unknown), length]).await;
+            put.end_sending().await;
+            assert_eq!(put.status().await, Some(401), "{length:?}");
+        }
+    });
+}
+
+/// Catches: a watcher that sees other keys than its user may read, or goes on after the user was removed.
+#[test]
+fn watch_ends_with_the_right_of_its_user() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let token =
+            node.client().admin().add_user(&user("ann", UserRole::Read, "ann/")).await.unwrap().reveal();
+        let ann = world.client().endpoints(node.addresses()).token(token).build().unwrap();
+        assert!(matches!(ann.watch(Scan::all(), None).next().await, Some(Err(Error::Denied(_)))));
+        assert!(matches!(ann.mirror(Scan::prefix("an")).next().await, Some(Err(Error::Denied(_)))));
+        let watching = tokio::spawn(async move { ann.watch(Scan::prefix("ann/"), None).next().await });
+        wait_for_waiting(&node, 1).await;
+        assert!(node.client().admin().remove_user("ann").await.unwrap());
+        node.client().put("ann/secret", "").await.unwrap();
+        assert!(matches!(watching.await.unwrap(), Some(Err(Error::Denied(_)))));
+    });
+}
