@@ -300,7 +300,10 @@ impl Store {
         let view = self.shared.tree.view();
         let fullness = self.shared.tree.memtable_fullness(&view);
         let pressure = self.shared.pressure(&view, fullness);
-        if self.is_level0_full(&view) {
+        let is_level0_full = self.is_level0_full(&view);
+        // The view would keep each file that GC and compactions free while this write waits for them.
+        drop(view);
+        if is_level0_full {
             self.count_stop(|store| store.wait_while(|view| store.is_level0_full(view)))?;
         }
         if fullness >= 1.0 {

@@ -1,10 +1,12 @@
 //! Disk usage while all keys are overwritten, and the throttling of writes for value GC.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::gc::{FileDecision, GcOptions, IneligibleReason, Priority};
 use kv_lsm::{Options, ScanRange};
-use kv_vfs::{MemVfs, Vfs};
+use kv_vfs::{Executor as _, Latch, MemVfs, OpKind, Step, Vfs, Worker};
+use parking_lot::Mutex;
 
 use super::node::*;
 use super::support::*;
@@ -91,6 +93,51 @@ fn throttled_writes(pauses: bool) -> u64 {
 fn writes_are_throttled_only_while_gc_can_free_space() {
     assert!(throttled_writes(false) > 1);
     assert_eq!(throttled_writes(true), 1, "throttled while GC is paused");
+}
+
+fn step_each_worker_once(world: &World) {
+    struct LastWorker(Arc<Latch>);
+    impl Worker for LastWorker {
+        fn step(&mut self) -> Step {
+            self.0.open();
+            Step::Done
+        }
+    }
+    let executor = world.executor.as_ref().unwrap();
+    let stepped = Arc::new(Latch::default());
+    executor.spawn("last", Box::new(LastWorker(stepped.clone())));
+    executor.wait(&stepped);
+}
+
+/// Catches: a write that keeps the state of the store while it waits for GC. All files that GC collects meanwhile would stay,
+/// and their copies would fill the disk.
+#[test]
+fn gc_frees_its_files_while_a_write_waits_for_it() {
+    let (disk, world) = memory();
+    let gc =
+        GcOptions { space_amplification_goal: 1.01, space_amplification_max: 1.02, ..GcOptions::default() };
+    let node = world.open_with(options_with(gc)).unwrap();
+    node.store.gc_pause();
+    (0..KEYS).for_each(|number| put(&node, number, 0));
+    (0..KEYS).step_by(2).for_each(|number| put(&node, number, 1));
+    node.store.compact_range(&ScanRange::default()).unwrap();
+    node.store.gc_resume();
+    // GC makes its first plan, which begins the throttling.
+    step_each_worker_once(&world);
+    let changes = Arc::new(Mutex::new(Vec::new()));
+    let seen = changes.clone();
+    disk.before_each(move |pending| {
+        if pending.op().path.extension().is_some_and(|name| name == "seg") {
+            seen.lock().push(pending.op().kind);
+        }
+    });
+    node.write(&[(key(0), Some(value(0, 4 * BYTES)))]).unwrap();
+    assert_eq!(node.store.stall_stats().slowed_for_space, 1);
+    assert!(node.store.gc_stats().runs > 2, "the write has not waited for several jobs");
+    let changes = changes.lock();
+    let first_freed = changes.iter().position(|kind| matches!(kind, OpKind::Remove | OpKind::Rename));
+    let last_written = changes.iter().rposition(|kind| *kind == OpKind::Write);
+    assert!(first_freed.is_some() && first_freed < last_written, "{changes:?}");
 }
 
 /// Catches: a plan with a file that a running compaction keeps. GC would cancel the plan and make the same one

@@ -62,9 +62,9 @@ fn end_on_panic(command: String) {
     }));
 }
 
-/// Returns the start of a command that runs a target of this crate with the same profile and planted bug.
+/// Returns the start of a command for Cargo, with the same profile and planted bug.
 pub fn cargo(verb: &str) -> String {
     let bug = std::env::var("KV_PLANTED_BUG").map_or(String::new(), |bug| format!("KV_PLANTED_BUG='{bug}' "));
     let release = if cfg!(debug_assertions) { "" } else { " --release" };
-    format!("{bug}cargo {verb}{release} -p kv-simulator")
+    format!("{bug}cargo {verb}{release}")
 }

@@ -83,7 +83,7 @@ pub fn run_program(args: &[String]) -> ExitCode {
         settings::vary_by_node(seed);
     }
     let repeated: Vec<&str> = args.iter().map(String::as_str).filter(|arg| *arg != SHOW).collect();
-    let command = format!("{} -- {} {SHOW}", cargo("run"), repeated.join(" "));
+    let command = format!("{} -p kv-simulator -- {} {SHOW}", cargo("run"), repeated.join(" "));
     Simulation { seed, log_filter: trace::FEW_MESSAGES, command }.run(async || run(seed).await);
     ExitCode::SUCCESS
 }

@@ -44,7 +44,9 @@ const STACK_BYTES: usize = 64 << 20;
 pub fn simulate(scenario: impl AsyncFnOnce(World) + Send + 'static) {
     let test = name_of_test(type_name_of_val(&scenario));
     let seed = number_from_env("KV_SEED", 1);
-    let command = format!("KV_SEED={seed} {SHOW}=1 {} -- --exact {test}", cargo("test"));
+    // With `--package`, Cargo would build the dependencies again, with other features.
+    let command =
+        format!("KV_SEED={seed} {SHOW}=1 {} --workspace --test simulated -- --exact {test}", cargo("test"));
     if std::env::var_os(IS_OWN_PROCESS).is_none() {
         return run_in_own_process(test, &command);
     }

@@ -187,6 +187,8 @@ async fn collect_garbage(search: &SharedSearch, launch: Launch) {
     let node = block_in_place(|| {
         launch.setting("engine.gc", false).setting("engine.segment_bytes_min", "256KiB").start()
     });
+    // The members can change only after the node has been elected.
+    node.client().add("runs", 1).await.unwrap();
     remove_absent_members(&node).await;
     let admin: Channel<_, AdminResponse> = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
     let mut number = 0;
