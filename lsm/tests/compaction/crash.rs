@@ -12,6 +12,7 @@ use kv_vfs::{MemVfs, OpKind, PendingOperation, Survival, Vfs};
 use parking_lot::Mutex;
 
 use super::world::*;
+use crate::dice::Dice;
 
 /// Contents that can exist after a crash: all acknowledged writes, with or without the write in progress
 /// (`begun`).
@@ -72,7 +73,7 @@ fn workload(world: &World, options: &Options, known: &Mutex<Known>, seed: u64) -
     for step in 0..260 {
         // One to four changes. A quarter of them are deletes (`None`). Only values of 250 bytes go to segments.
         let changes: Vec<_> = (0..1 + dice.below(4))
-            .map(|_| (key(dice.below(120)), (dice.below(4) > 0).then(|| dice.value(&[3, 60, 250]))))
+            .map(|_| (key(dice.below(120)), (dice.below(4) > 0).then(|| dice.value_of(&[3, 60, 250]))))
             .collect();
         write_durably(&db, known, &changes);
         match step % 70 {

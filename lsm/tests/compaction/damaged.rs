@@ -9,7 +9,8 @@ use kv_lsm::{Db, Expect, Options, ScanRange};
 use kv_vfs::OpKind;
 use kv_vfs::fault::{Fault, Rule, Times};
 
-use super::world::{Contents, Dice, World, check_shape, contents, key, small, write};
+use super::world::{Contents, World, check_shape, contents, key, small, write};
+use crate::dice::Dice;
 
 const KEYS: u64 = 2_000;
 /// Lengths of the values, in bytes. Only the longest ones are stored in segments.
@@ -76,7 +77,7 @@ fn damage_and_continue(seed: u64, position: f64) -> usize {
     let db = world.open(&options);
     let mut model = Model { contents: BTreeMap::new(), lost: BTreeSet::new() };
     for numbers in (0..KEYS).collect::<Vec<_>>().chunks(100) {
-        let put = |number: &u64| (key(*number), Some(dice.value(&LENGTHS)));
+        let put = |number: &u64| (key(*number), Some(dice.value_of(&LENGTHS)));
         model.write(&db, numbers.iter().map(put).collect());
     }
     db.compact_range(&ScanRange::default()).unwrap();
@@ -95,7 +96,7 @@ fn damage_and_continue(seed: u64, position: f64) -> usize {
         let open = db.get_or_insert_with(|| world.open(&options));
         for _ in 0..5 {
             // A quarter of the changes are deletes (`None`).
-            let change = |_| (key(dice.below(KEYS)), (dice.below(4) > 0).then(|| dice.value(&LENGTHS)));
+            let change = |_| (key(dice.below(KEYS)), (dice.below(4) > 0).then(|| dice.value_of(&LENGTHS)));
             let changes: BTreeMap<_, _> = (0..40).map(change).collect();
             model.write(open, changes.into_iter().collect());
         }

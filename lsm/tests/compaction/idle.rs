@@ -10,6 +10,7 @@ use kv_manifest::{Edit, Manifest};
 use kv_vfs::Vfs;
 
 use super::world::*;
+use crate::dice::Dice;
 
 /// Value of `idle_after` with which a store never counts as idle.
 const NEVER: Duration = Duration::from_secs(1 << 30);
@@ -51,7 +52,7 @@ fn an_idle_store_is_flushed_and_compacted() {
     for n in 0..19 * KEYS {
         // First each key once, then random keys.
         let number = if n < KEYS { n } else { dice.below(KEYS) };
-        write(&db, &[(key(number), Some(dice.value(&[BYTES])))]);
+        write(&db, &[(key(number), Some(dice.value_of(&[BYTES])))]);
     }
     let live = KEYS * BYTES as u64;
     world.run_until_idle();
@@ -62,7 +63,7 @@ fn an_idle_store_is_flushed_and_compacted() {
     for _ in 0..5 {
         world.advance(idle_after - Duration::from_secs(1));
         assert!(!is_flushed(), "not idle yet");
-        write(&db, &[(key(0), Some(dice.value(&[BYTES])))]);
+        write(&db, &[(key(0), Some(dice.value_of(&[BYTES])))]);
     }
     world.advance(idle_after - Duration::from_millis(1));
     assert!(!is_flushed(), "not idle yet");
@@ -83,7 +84,7 @@ fn overwrites_are_compacted_while_writing_though_tables_are_small() {
     let db = world.open(&Options { idle_after: NEVER, ..large() });
     const KEYS: u64 = 50;
     for _ in 0..60 * KEYS {
-        write(&db, &[(key(dice.below(KEYS)), Some(dice.value(&[4000])))]);
+        write(&db, &[(key(dice.below(KEYS)), Some(dice.value_of(&[4000])))]);
     }
     world.run_until_idle();
     let (live, bytes) = (KEYS * 4000, db.store().tables().iter().map(|table| table.bytes).sum::<u64>());
@@ -101,7 +102,7 @@ fn deleted_keys_are_erased_before_the_deadline() {
         let options = Options { erase_within: Some(within), idle_after: NEVER, ..large() };
         let mut db = world.open(&options);
         for number in 0..1000 {
-            write(&db, &[(key(number), Some(dice.value(&[500])))]);
+            write(&db, &[(key(number), Some(dice.value_of(&[500])))]);
         }
         db.store().compact_range(&ScanRange::default()).unwrap();
         for number in 0..20 {
@@ -118,7 +119,7 @@ fn deleted_keys_are_erased_before_the_deadline() {
         world.advance(within / 2);
         // Writes of other keys must not delay the deadline.
         for number in 2000..2003 {
-            write(&db, &[(key(number), Some(dice.value(&[500])))]);
+            write(&db, &[(key(number), Some(dice.value_of(&[500])))]);
         }
         world.advance(within / 2);
         let tombstones: u64 = db.store().tables().iter().map(|table| table.tombstones).sum();
@@ -134,7 +135,7 @@ fn without_a_deadline_a_tombstone_stays_for_a_minute() {
     let (world, mut dice) = (World::stepped(), Dice(2));
     let db = world.open(&Options { idle_after: NEVER, ..large() });
     for number in 0..1000 {
-        write(&db, &[(key(number), Some(dice.value(&[500])))]);
+        write(&db, &[(key(number), Some(dice.value_of(&[500])))]);
     }
     db.store().compact_range(&ScanRange::default()).unwrap();
     write(&db, &[(key(7), None)]);
@@ -151,7 +152,7 @@ fn versions_are_dropped_after_their_snapshot_is_closed() {
     let (world, mut dice) = (World::stepped(), Dice(4));
     let db = world.open(&large());
     for number in 0..400 {
-        write(&db, &[(key(number), Some(dice.value(&[2000])))]);
+        write(&db, &[(key(number), Some(dice.value_of(&[2000])))]);
     }
     let snapshot = db.snapshot();
     for number in 0..400 {
@@ -172,7 +173,7 @@ fn an_idle_store_is_compacted_when_its_last_snapshot_is_closed() {
     let idle_after = Duration::from_secs(30);
     let db = world.open(&Options { idle_after, ..large() });
     let mut write_all =
-        || (0..400).for_each(|number| write(&db, &[(key(number), Some(dice.value(&[2000])))]));
+        || (0..400).for_each(|number| write(&db, &[(key(number), Some(dice.value_of(&[2000])))]));
     write_all();
     let snapshot = db.snapshot();
     write_all();
@@ -193,7 +194,7 @@ fn the_tables_of_a_range_are_compacted_to_the_deepest_level() {
     let db = world.open(&options);
     for first in [0, 500] {
         for number in first..first + 200 {
-            write(&db, &[(key(number), Some(dice.value(&[10])))]);
+            write(&db, &[(key(number), Some(dice.value_of(&[10])))]);
         }
         db.store().flush().unwrap();
     }
@@ -218,7 +219,7 @@ fn a_compaction_that_fails_returns_an_error() {
     let (world, mut dice) = (World::threaded(), Dice(4));
     let db = world.open(&large());
     for number in 0..100 {
-        write(&db, &[(key(number % 10), Some(dice.value(&[10])))]);
+        write(&db, &[(key(number % 10), Some(dice.value_of(&[10])))]);
     }
     db.store().flush().unwrap();
     let table = db.store().tables()[0].id;
@@ -242,7 +243,7 @@ fn writes_are_slowed_down_and_then_stopped() {
     let db = world.open(&options);
     assert_eq!(db.store().stall_stats(), kv_lsm::StallStats::default());
     for number in 0..4000 {
-        write(&db, &[(key(dice.below(number + 1)), Some(dice.value(&[1000])))]);
+        write(&db, &[(key(dice.below(number + 1)), Some(dice.value_of(&[1000])))]);
         let level0 = db.store().tables().iter().filter(|table| table.level == 0).count();
         assert!(level0 <= level0_max, "{level0} tables of level 0");
     }
@@ -261,7 +262,7 @@ fn a_directory_with_two_levels_can_still_be_used() {
     let (world, mut dice, mut model) = (World::stepped(), Dice(9), Contents::new());
     let fill = |db: &Db, model: &mut Contents, dice: &mut Dice| {
         for _ in 0..400 {
-            let (key, value) = (key(dice.below(300)), dice.value(&[50, 1500]));
+            let (key, value) = (key(dice.below(300)), dice.value_of(&[50, 1500]));
             write(db, &[(key.clone(), Some(value.clone()))]);
             model.insert(key, value);
         }

@@ -12,6 +12,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 use super::world::*;
+use crate::dice::Dice;
 
 /// Collects the log lines about compaction jobs, separately for each thread that calls [`log_of`].
 struct Log;
@@ -119,7 +120,7 @@ fn overwrite_with_workers(compactions_max: usize) {
     let (world, mut dice) = (World::stepped(), Dice(11));
     let db = world.open(&Options { compactions_max, ..small() });
     for _ in 0..3000 {
-        let (key, value) = (key(dice.below(2000)), dice.value(&[100, 300]));
+        let (key, value) = (key(dice.below(2000)), dice.value_of(&[100, 300]));
         write(&db, &[(key, Some(value))]);
     }
     db.close().unwrap();
@@ -132,7 +133,7 @@ fn fill_level_0() {
     let base = Options { base_bytes: 1 << 40, table_bytes: 1 << 20, compactions_max: 3, ..small() };
     let db = world.open(&Options { memtable_bytes_max: 16 << 20, ..base.clone() });
     for first in (0..KEYS).step_by(1000) {
-        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(dice.value(&[5])))).collect();
+        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(dice.value_of(&[5])))).collect();
         write(&db, &changes);
     }
     db.compact_range(&ScanRange::default()).unwrap();
@@ -142,7 +143,7 @@ fn fill_level_0() {
     for _ in 0..80 {
         let mut batch = WriteBatch::default();
         // More entries than `memtable_entries_max`, so each batch causes a flush.
-        (0..9).for_each(|_| _ = batch.put(&key(dice.below(KEYS)), dice.value(&[7])));
+        (0..9).for_each(|_| _ = batch.put(&key(dice.below(KEYS)), dice.value_of(&[7])));
         // Waits for the sync. Background work runs only during that time.
         db.write(batch).unwrap();
     }

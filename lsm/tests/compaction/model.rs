@@ -6,6 +6,7 @@ use std::time::Duration;
 use kv_lsm::{Options, ScanRange, Snapshot};
 
 use super::world::*;
+use crate::dice::Dice;
 
 const KEYS: u64 = 300;
 
@@ -54,7 +55,7 @@ impl Run {
     /// Returns a random change, and applies it to the model.
     fn change(&mut self) -> (bytes::Bytes, Option<bytes::Bytes>) {
         let key = key(self.dice.below(KEYS));
-        let value = (self.dice.below(4) > 0).then(|| self.dice.value(&[0, 7, 100, 900, 1100, 3000]));
+        let value = (self.dice.below(4) > 0).then(|| self.dice.value_of(&[0, 7, 100, 900, 1100, 3000]));
         match &value {
             Some(value) => drop(self.model.insert(key.clone(), value.clone())),
             None => drop(self.model.remove(&key)),

@@ -3,13 +3,14 @@
 use kv_lsm::{CompactionStats, Options, ScanRange, WriteBatch};
 
 use super::world::*;
+use crate::dice::Dice;
 
 /// Overwrites random keys, so that many compactions run. Returns their statistics.
 fn churn(options: Options) -> CompactionStats {
     let (world, mut dice, mut model) = (World::stepped(), Dice(3), Contents::new());
     let db = world.open(&options);
     for _ in 0..3000 {
-        let (key, value) = (key(dice.below(2000)), dice.value(&[100, 300]));
+        let (key, value) = (key(dice.below(2000)), dice.value_of(&[100, 300]));
         write(&db, &[(key.clone(), Some(value.clone()))]);
         model.insert(key, value);
         if dice.below(20) == 0 {
@@ -40,7 +41,7 @@ fn a_large_compaction_is_split_into_parts_that_are_recorded_together() {
     let mut model = Contents::new();
     for round in 0..2 {
         for number in 0..1000 {
-            let value = dice.value(&[100]);
+            let value = dice.value_of(&[100]);
             write(&db, &[(key(number), Some(value.clone()))]);
             model.insert(key(number), value);
         }
@@ -64,7 +65,7 @@ fn parallel_parts_keep_the_versions_that_snapshots_see() {
     let (mut model, mut pinned) = (Contents::new(), Vec::new());
     for _ in 0..6 {
         for number in 0..400 {
-            let value = (dice.below(5) > 0).then(|| dice.value(&[100]));
+            let value = (dice.below(5) > 0).then(|| dice.value_of(&[100]));
             write(&db, &[(key(number), value.clone())]);
             match value {
                 Some(value) => drop(model.insert(key(number), value)),
@@ -95,7 +96,7 @@ fn level_0_is_merged_within_itself_during_a_long_compaction() {
     let base = Options { base_bytes: 1 << 40, table_bytes: 1 << 20, compactions_max: 2, ..small() };
     let db = world.open(&Options { memtable_bytes_max: 16 << 20, ..base.clone() });
     for first in (0..KEYS).step_by(1000) {
-        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(dice.value(&[5])))).collect();
+        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(dice.value_of(&[5])))).collect();
         write(&db, &changes);
         model.extend(changes.into_iter().filter_map(|(key, value)| Some((key, value?))));
     }
@@ -109,7 +110,7 @@ fn level_0_is_merged_within_itself_during_a_long_compaction() {
     for _ in 0..80 {
         let mut batch = WriteBatch::default();
         for _ in 0..9 {
-            let (key, value) = (key(dice.below(KEYS)), dice.value(&[7]));
+            let (key, value) = (key(dice.below(KEYS)), dice.value_of(&[7]));
             model.insert(key.clone(), value.clone());
             batch.put(&key, value);
         }

@@ -92,22 +92,6 @@ pub fn small() -> Options {
     }
 }
 
-/// Deterministic random numbers.
-pub struct Dice(pub u64);
-
-impl Dice {
-    pub fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % end
-    }
-
-    /// Returns random bytes, with one of these lengths.
-    pub fn value(&mut self, lengths: &[usize]) -> Bytes {
-        let length = lengths[self.below(lengths.len() as u64) as usize];
-        (0..length).map(|_| self.below(256) as u8).collect::<Vec<_>>().into()
-    }
-}
-
 pub fn key(number: u64) -> Bytes {
     format!("key{number:05}").into()
 }

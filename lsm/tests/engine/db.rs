@@ -15,6 +15,8 @@ use kv_lsm::{
 use kv_vfs::{RealVfs, SystemClock, ThreadExecutor};
 use kv_vlog::{Expect, Vote};
 
+use crate::dice::Dice;
+
 fn small() -> Options {
     Options {
         memtable_bytes_max: 32 << 10,
@@ -25,20 +27,7 @@ fn small() -> Options {
     }
 }
 
-/// Deterministic random numbers.
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self, below: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % below
-    }
-
-    fn value(&mut self) -> Bytes {
-        let len = [0, 5, 900, 1500, 20_000][self.next(5) as usize];
-        (0..len).map(|_| self.next(256) as u8).collect::<Vec<_>>().into()
-    }
-}
+const LENGTHS: [usize; 5] = [0, 5, 900, 1500, 20_000];
 
 fn contents(db: &Db) -> BTreeMap<Bytes, Bytes> {
     let items = db.scan(ScanRange::default()).unwrap().map(Result::unwrap);
@@ -54,12 +43,12 @@ fn answers_like_a_map_through_flushes_compactions_kills_and_restarts() {
         let db = Db::open(dir.path(), small()).unwrap();
         assert_eq!(contents(&db), model, "round {round}");
         for _ in 0..600 {
-            let key = Bytes::from(format!("key{:03}", dice.next(150)));
-            if dice.next(4) == 0 {
+            let key = Bytes::from(format!("key{:03}", dice.below(150)));
+            if dice.below(4) == 0 {
                 db.delete(&key).unwrap();
                 model.remove(&key);
             } else {
-                let value = dice.value();
+                let value = dice.value_of(&LENGTHS);
                 db.put(&key, value.clone()).unwrap();
                 model.insert(key, value);
             }

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError};
 use kv_vfs::{MemVfs, Reserve, ReserveVfs, Survival, SystemClock, ThreadExecutor, Vfs};
 
+use crate::dice::noise;
+
 const DIR: &str = "/data";
 const KEYS: u32 = 120;
 const RESERVE_BYTES: u64 = 2 << 20;
@@ -20,12 +22,7 @@ fn key(number: u32) -> Vec<u8> {
 
 /// Returns a value that cannot be compressed.
 fn value(number: u32) -> Vec<u8> {
-    let mut state = u64::from(number) + 1;
-    let next = |_| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 56) as u8
-    };
-    (0..40_000).map(next).collect()
+    noise(u64::from(number) + 1, 40_000)
 }
 
 fn open(disk: &MemVfs) -> (Db, Arc<Reserve>) {

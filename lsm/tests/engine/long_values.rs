@@ -14,19 +14,13 @@ use kv_vfs::{Survival, Vfs};
 use kv_vlog::{PART_PREFIX, PARTS_MAX};
 
 use super::world::{DIR, World, keys};
+use crate::dice::noise;
 
 const PART_BYTES: usize = 10_000;
 
 fn options() -> Options {
     let gc = GcOptions { automatic: false, ..GcOptions::default() };
     Options { part_bytes: PART_BYTES as u64, segment_bytes: 64 << 10..=64 << 10, gc, ..Options::default() }
-}
-
-fn noise(seed: u64, length: usize) -> Vec<u8> {
-    let numbers = std::iter::successors(Some(seed), |n| {
-        Some(n.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1))
-    });
-    numbers.skip(1).map(|number| (number >> 56) as u8).take(length).collect()
 }
 
 /// Empty reader that calls a function.

@@ -14,6 +14,8 @@ use kv_vfs::{ManualClock, RealVfs, SteppedExecutor, Vfs};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::dice::{Dice, noise};
+
 fn small() -> Options {
     Options {
         memtable_bytes_max: 32 << 10,
@@ -29,17 +31,13 @@ fn write_rounds(db: &Db, rounds: std::ops::Range<u32>) {
     for round in rounds {
         for n in 0..120u32 {
             let key = format!("key{:03}", n * 7 % 120);
-            let mut noise = u64::from(round * 1000 + n) | 1;
-            let mut byte = || {
-                noise = noise.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-                (noise >> 56) as u8
-            };
+            let seed = u64::from(round * 1000 + n) | 1;
             let len = [3, 400, 1500, 6000][(n % 4) as usize];
             let mut batch = WriteBatch::default();
             match (n + round) % 9 {
                 0 => batch.delete(key.as_bytes()),
                 1 => batch.put(key.as_bytes(), vec![7; len]),
-                _ => batch.put(key.as_bytes(), (0..len).map(|_| byte()).collect::<Vec<_>>()),
+                _ => batch.put(key.as_bytes(), noise(seed, len)),
             };
             batch.durability(if n % 20 == 19 { Durability::Sync } else { Durability::Batched });
             db.write(batch).unwrap();
@@ -348,18 +346,14 @@ fn damage_is_reported_or_harmless() {
     let dir = closed_directory();
     let intact = assert_intact(dir.path());
     let files = listing(dir.path());
-    let mut dice = 1u64;
-    let mut roll = |below: u64| {
-        dice = dice.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (dice >> 33) % below.max(1)
-    };
+    let mut dice = Dice(1);
     for round in 0..300 {
-        let (file, len, _) = &files[roll(files.len() as u64) as usize];
+        let (file, len, _) = &files[dice.below(files.len() as u64) as usize];
         if *len == 0 || file.ends_with("LOCK") {
             continue;
         }
         let damaged = copy(dir.path());
-        let (target, at) = (damaged.path().join(file.file_name().unwrap()), roll(*len));
+        let (target, at) = (damaged.path().join(file.file_name().unwrap()), dice.below(*len));
         if round % 4 == 0 {
             truncate(&target, at)
         } else {

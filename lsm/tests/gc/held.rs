@@ -9,9 +9,9 @@ use kv_lsm::key::InternalValue;
 use kv_lsm::{Db, HeldValue, Options, ScanItem, ScanRange, Store};
 use kv_manifest::names;
 
-use super::dice::Dice;
 use super::node::*;
 use super::support::*;
+use crate::dice::Dice;
 
 /// A held value, with the bytes that it must have, and the files in which they were.
 struct Download {

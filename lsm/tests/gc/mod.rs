@@ -30,5 +30,4 @@ mod support;
 mod sweep;
 mod worker;
 
-use crate::model::dice;
 use crate::snapshot::{crash_helpers, node};

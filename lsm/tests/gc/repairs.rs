@@ -9,6 +9,7 @@ use kv_vlog::Vote;
 
 use super::node::*;
 use super::support::*;
+use crate::dice::Dice;
 
 /// Catches: a damaged value that stays an error although another replica has it; a copy of another version, or a damaged
 /// one, that is accepted; a file that stays damaged.
@@ -115,9 +116,9 @@ fn tables_are_repaired_with_versions_of_a_replica() {
         }
         node.store.flush().unwrap();
         world.run_background_work();
-        let mut random = seed;
+        let mut dice = Dice(seed);
         for (path, bytes) in tables(&disk) {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            let random = dice.roll();
             if (random >> 33) % 3 == 0 {
                 disk.corrupt(&path, (random >> 40) % bytes.len() as u64, 1).unwrap();
             }
@@ -225,9 +226,9 @@ fn damage_anywhere_in_the_segments_is_repaired() {
             .unwrap();
         node.store.log().wait_durable().unwrap();
         world.run_background_work();
-        let mut random = seed;
+        let mut dice = Dice(seed);
         for file in disk.list(dir()).unwrap() {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            let random = dice.roll();
             let is_segment = matches!(names::parse(&file.name), Some(names::FileName::Segment(_)));
             // The header of a segment is only read when the store is opened.
             let at = 4096 + (random >> 40) % file.len.saturating_sub(4096).max(1);

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use kv_lsm::{Bookmark, Iter, IterOptions, ScanRange};
 
-use super::dice::Dice;
 use super::map::{Contents, in_range, is_equal};
+use crate::dice::Dice;
 
 /// Expected position of an iterator.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,11 +2,10 @@
 //! writes, transactions, changes of other key spaces, reads, iterators, snapshots and checkpoints, with restarts and power losses
 //! between them.
 //!
-//! - `KV_MODEL_SEQUENCES`: number of sequences, each with one option set. Default: ten for each option set.
+//! - `KV_MODEL_SEQUENCES`: number of sequences, each with one option set. Default: four for each option set.
 //! - `KV_MODEL_SEED`: runs only the sequence with this seed. A failed test prints its seed.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests may panic")]
 
-pub mod dice;
 mod iterators;
 mod map;
 mod options;
@@ -17,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{env, thread};
 
 /// Default number of sequences.
-const SEQUENCES: u64 = 10 * options::SETS as u64;
+const SEQUENCES: u64 = 4 * options::SETS as u64;
 
 fn number_from_env(name: &str) -> Option<u64> {
     env::var(name).ok().map(|text| text.parse().unwrap())

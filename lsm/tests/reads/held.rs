@@ -8,14 +8,15 @@ use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 use parking_lot::Mutex;
 
 use super::world::{open_with, small};
+use crate::dice::Dice;
 
 const CHUNK: u64 = 256 << 10;
 
 /// Returns bytes without repetitions. Only those in the chunks for which `compresses` is true can be compressed.
 fn content(bytes: u64, compresses: impl Fn(u64) -> bool) -> Bytes {
-    let mut state = bytes;
+    let mut dice = Dice(bytes);
     let word = |number: u64| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        let state = dice.roll();
         let random = state ^ state >> 32;
         (if compresses(number * 8 / CHUNK) { random & 0xff } else { random }).to_le_bytes()
     };

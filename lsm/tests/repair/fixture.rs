@@ -16,6 +16,8 @@ use kv_manifest::{ManifestDump, SegmentKind, SegmentMeta};
 use kv_vfs::{ManualClock, RealVfs, SteppedExecutor, Vfs};
 use tempfile::TempDir;
 
+use crate::dice::noise;
+
 pub fn small() -> Options {
     Options {
         memtable_bytes_max: 32 << 10,
@@ -128,15 +130,10 @@ pub fn write_rounds(db: &Db, rounds: std::ops::Range<u32>, versions: &mut BTreeM
         // Later rounds leave some keys as they are.
         for n in (0..120u32).filter(|n| round < 5 || n % 4 < 2) {
             let key = Bytes::from(format!("key{:03}", n * 7 % 120));
-            let mut noise = u64::from(round * 1000 + n) | 1;
-            let mut byte = || {
-                noise = noise.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-                (noise >> 56) as u8
-            };
+            let seed = u64::from(round * 1000 + n) | 1;
             let len = [3, 6000, 400, 1500][(n % 4) as usize];
             let mut batch = WriteBatch::default();
-            let value: Vec<u8> =
-                if (n + round) % 9 == 1 { vec![7; len] } else { (0..len).map(|_| byte()).collect() };
+            let value: Vec<u8> = if (n + round) % 9 == 1 { vec![7; len] } else { noise(seed, len) };
             let is_delete = (n + round) % 9 == 0;
             if is_delete {
                 batch.delete(&key)

@@ -11,6 +11,8 @@ use kv_lsm::{Batch, Db, Environment, Expect, Fork, ForkReaders, Options, ScanRan
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue, Vote};
 
+use crate::dice::Dice;
+
 pub const DIR: &str = "/old";
 const KEYS: u64 = 24;
 
@@ -50,27 +52,11 @@ pub fn options() -> Options {
     }
 }
 
-pub struct Dice(pub u64);
+/// Lengths of a value for a table, and of one for a segment.
+const LENGTHS: [usize; 2] = [40, 1_500];
 
-impl Dice {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % end
-    }
-
-    fn key(&mut self) -> Bytes {
-        format!("key{:02}", self.below(KEYS)).into()
-    }
-
-    fn value(&mut self, length: usize) -> Bytes {
-        (0..length).map(|_| self.below(256) as u8).collect()
-    }
-
-    /// Returns a value for a table, or one for a segment.
-    fn any_value(&mut self) -> Bytes {
-        let length = [40, 1_500][self.below(2) as usize];
-        self.value(length)
-    }
+fn any_key(dice: &mut Dice) -> Bytes {
+    format!("key{:02}", dice.below(KEYS)).into()
 }
 
 impl History {
@@ -137,7 +123,7 @@ impl History {
 }
 
 fn write_embedded(db: &Db, dice: &mut Dice, contents: &mut Contents) {
-    let key = dice.key();
+    let key = any_key(dice);
     let value = match dice.below(10) {
         0..3 => {
             db.delete(&key).unwrap();
@@ -145,12 +131,12 @@ fn write_embedded(db: &Db, dice: &mut Dice, contents: &mut Contents) {
             return;
         }
         3 => {
-            let value = dice.value(9_000);
+            let value = dice.bytes(9_000);
             db.put_from(&key, &value[..]).unwrap();
             value
         }
         4 => {
-            let value = dice.any_value();
+            let value = dice.value_of(&LENGTHS);
             if db.commit(Batch::new().check(&key, Expect::Absent).put(&key, value.clone())).is_err() {
                 return assert!(contents.contains_key(&key));
             }
@@ -162,7 +148,7 @@ fn write_embedded(db: &Db, dice: &mut Dice, contents: &mut Contents) {
             return;
         }
         _ => {
-            let value = dice.any_value();
+            let value = dice.value_of(&LENGTHS);
             db.put(&key, value.clone()).unwrap();
             value
         }
@@ -192,12 +178,16 @@ pub fn write_node(store: &Store, dice: &mut Dice, contents: &mut Contents) {
     };
     if dice.below(8) == 0 {
         // A new leader replaces this entry.
-        append(at, &[&dice.key()[..], b" never committed"].concat().into(), Some(&dice.any_value()));
+        append(
+            at,
+            &[&any_key(dice)[..], b" never committed"].concat().into(),
+            Some(&dice.value_of(&LENGTHS)),
+        );
         at.term += 1;
         log.save_vote(Vote { term: at.term, node: Some(2), committed: true }, Box::new(|_| {})).unwrap();
         log.truncate(at.index, Box::new(|_| {})).unwrap();
     }
-    let (key, value) = (dice.key(), (dice.below(10) >= 3).then(|| dice.any_value()));
+    let (key, value) = (any_key(dice), (dice.below(10) >= 3).then(|| dice.value_of(&LENGTHS)));
     append(at, &key, value.as_ref());
     log.set_committed(at.index + 1);
     let (bytes_max, with_values) = (0, false);

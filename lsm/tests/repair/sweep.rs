@@ -14,6 +14,7 @@ use kv_manifest::{Edit, LoggedChangeSet, dump_manifest, names};
 use kv_vfs::{MemVfs, Vfs};
 
 use super::histories::*;
+use crate::dice::Dice;
 
 /// One in this many pairs is tried by default.
 const PAIRS_STEP: usize = 11;

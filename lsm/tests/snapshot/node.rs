@@ -14,6 +14,8 @@ use kv_manifest::cross_check;
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue};
 
+use crate::dice::Dice;
+
 pub type Contents = BTreeMap<Bytes, Bytes>;
 /// Change of a key: its new value, or `None` for a delete.
 pub type Change = (Bytes, Option<Bytes>);
@@ -47,12 +49,11 @@ pub fn options() -> Options {
 
 /// Returns a value that differs for each seed. Values of odd seeds can be compressed, others cannot.
 pub fn value(seed: u64, length: usize) -> Bytes {
-    let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+    let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let repeats = if seed.is_multiple_of(2) { 1 } else { 64 };
     let mut bytes = Vec::with_capacity(length + repeats);
     while bytes.len() < length {
-        x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        bytes.extend(std::iter::repeat_n((x >> 56) as u8, repeats));
+        bytes.extend(std::iter::repeat_n(dice.byte(), repeats));
     }
     bytes.truncate(length);
     bytes.into()

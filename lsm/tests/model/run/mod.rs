@@ -15,7 +15,7 @@ use kv_vfs::{
     Clock, ManualClock, MemVfs, Patience, SteppedExecutor, Survival, SystemClock, ThreadExecutor, Vfs,
 };
 
-use crate::model::dice::Dice;
+use crate::dice::Dice;
 use crate::model::iterators::{self, Walked};
 use crate::model::map::{Contents, Model, State, in_range, is_equal};
 use crate::model::options;

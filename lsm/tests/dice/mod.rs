@@ -2,7 +2,14 @@
 
 use bytes::Bytes;
 
-pub struct Dice(u64);
+/// Returns bytes that cannot be compressed.
+pub fn noise(seed: u64, length: usize) -> Vec<u8> {
+    let mut dice = Dice(seed);
+    (0..length).map(|_| dice.byte()).collect()
+}
+
+/// Linear congruential generator, with its state. Its high bits are the most random ones.
+pub struct Dice(pub u64);
 
 impl Dice {
     pub fn new(seed: u64) -> Self {
@@ -14,9 +21,27 @@ impl Dice {
         dice
     }
 
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
+        self.0
+    }
+
+    pub fn below(&mut self, bound: u64) -> u64 {
+        (self.roll() >> 33) % bound
+    }
+
+    pub fn byte(&mut self) -> u8 {
+        (self.roll() >> 56) as u8
+    }
+
+    pub fn bytes(&mut self, length: usize) -> Bytes {
+        (0..length).map(|_| self.below(256) as u8).collect()
+    }
+
+    /// Returns random bytes, with one of these lengths.
+    pub fn value_of(&mut self, lengths: &[usize]) -> Bytes {
+        let length = lengths[self.below(lengths.len() as u64) as usize];
+        self.bytes(length)
     }
 
     /// Returns true once in `times` calls on average.
