@@ -62,7 +62,13 @@ fn files_are_values_too() {
 
     with_stdin(&node, &["put", "long", "-"], &[8; 3500]).stdout(0);
     assert_eq!(kvadmin(&node, ["get", "long"]).bytes(0), [8; 3500]);
-    // The fake cannot join parts.
+    assert_eq!(kvadmin(&node, ["get", "long", "--offset", "990", "--length", "1020"]).bytes(0), [8; 1020]);
+    with_stdin(&node, &["put", "joined", "-", "--if-absent", "--ttl", "30"], &[8; 1001]).stdout(0);
+    assert_ne!(with_stdin(&node, &["put", "joined", "-", "--if-absent"], &[9; 1001]).code, 0);
+    assert_eq!(node.value("joined").unwrap(), [8; 1001][..]);
+    assert_eq!(node.state().uploads.count(), 0);
+
+    node.state().cannot_join = true;
     let error = with_stdin(&node, &["put", "new", "-", "--if-absent"], &[8; 1001]).failure(1);
     assert!(error.contains("a condition") && error.contains("1000 bytes"), "{error}");
     with_stdin(&node, &["put", "new", "-", "--if-absent"], &[8; 1000]).stdout(0);
@@ -73,8 +79,8 @@ fn files_are_values_too() {
 /// Catches: a `get` that returns the header of a file in parts; parts that remain after their key is
 /// deleted.
 #[test]
-fn a_file_of_any_length_is_one_value() {
-    let node = Node::start(small_limits());
+fn a_file_that_is_stored_as_an_object_is_one_value() {
+    let node = Node::with_objects();
     let dir = tempfile::tempdir().unwrap();
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     let content: Vec<u8> = (0..2500_u32).map(|n| (n % 251) as u8).collect();

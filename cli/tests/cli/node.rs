@@ -2,6 +2,7 @@
 
 mod admin;
 mod kv;
+mod uploads;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv_api::admin::{Admin, AdminRequest};
-use kv_api::kv::{Kv, KvRequest, Revision, WriteOp};
+use kv_api::kv::{Check, Expect, Kv, KvRequest, Revision, WriteOp, WriteReply, WriteRequest};
 use kv_api::members::MemberChange;
 use kv_api::once::SessionGrant;
 use kv_api::ranges::{RangeCommand, StoreStatus};
@@ -22,6 +23,8 @@ use tarpc::ServerError;
 use tarpc::server::Serve as _;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
+
+use self::uploads::Uploads;
 
 /// Small limits, so that small files are stored in parts.
 pub fn small_limits() -> Limits {
@@ -44,6 +47,9 @@ pub struct State {
     revision: Revision,
     /// If true, the node cannot decode requests for lists with attributes, for users of S3, and for ranges.
     pub is_old: bool,
+    /// If true, the node refuses uploads, so clients store a long value as an object: in keys of its own.
+    pub cannot_join: bool,
+    pub uploads: Uploads,
     pub limits: Limits,
     pub leaderless: bool,
     /// Requested changes of the members, each with its `dry_run`.
@@ -196,6 +202,13 @@ impl Node {
         Self { address, state, runtime: Some(runtime) }
     }
 
+    /// Starts a node with [`small_limits`] that cannot join parts, as during an upgrade.
+    pub fn with_objects() -> Self {
+        let node = Self::start(small_limits());
+        node.state().cannot_join = true;
+        node
+    }
+
     /// Breaks all connections, and starts again at the same address after `pause`.
     pub fn restart(&mut self, pause: Duration) {
         self.stop();
@@ -234,6 +247,36 @@ impl Node {
 }
 
 impl State {
+    fn write(&mut self, request: &WriteRequest) -> Result<WriteReply, KvError> {
+        for (number, Check { key, expect }) in (0..).zip(&request.checks) {
+            let current = self.map.get(key).map(|(revision, _)| *revision);
+            let holds = match expect {
+                Expect::Absent => current.is_none(),
+                Expect::Revision(revision) => current == Some(*revision),
+            };
+            if !holds {
+                return Ok(WriteReply::Refused { check: number, current });
+            }
+        }
+        let revision = self.revision + 1;
+        for op in &request.ops {
+            match op {
+                WriteOp::Put { key, value, .. } => self.put(key.clone(), value.clone()),
+                WriteOp::Delete { key } => {
+                    self.revision += 1;
+                    self.map.remove(key);
+                }
+            }
+        }
+        // If the test has set a `Meddler`, this other writer may write now.
+        self.meddle(&request.ops);
+        if self.unknown_writes > 0 {
+            self.unknown_writes -= 1;
+            return Err(KvError::Unknown("as the test wants".into()));
+        }
+        Ok(WriteReply::Done { revision })
+    }
+
     fn put(&mut self, key: Bytes, value: Bytes) {
         self.revision += 1;
         self.user_bytes += (key.len() + value.len()) as u64;

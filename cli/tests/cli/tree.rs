@@ -1,7 +1,8 @@
 //! Tests of `import` and `export`.
 //! `stdout(0)`, `json(0)` and `failure(1)` also check the exit code, which is their argument.
 //!
-//! With `small_limits()`, a value has at most 1,000 bytes. Longer files are stored in parts of this length.
+//! With `small_limits()`, a value has at most 1,000 bytes. Longer files are joined from parts of this length, or
+//! stored as objects on a node that cannot join.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -73,7 +74,7 @@ fn dirs() -> Dirs {
     Dirs { _parent: dir, from, to }
 }
 
-/// Returns the keys of all parts of a file.
+/// Returns the keys of all parts of an object.
 fn parts(node: &Node, file: &str) -> Vec<Bytes> {
     let prefix = [file.as_bytes(), b"\0part\0"].concat();
     node.keys().into_iter().filter(|key| key.starts_with(&prefix)).collect()
@@ -81,7 +82,22 @@ fn parts(node: &Node, file: &str) -> Vec<Bytes> {
 
 #[test]
 fn a_tree_comes_back_byte_for_byte() {
-    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let node = Node::start(small_limits());
+    import_and_export_a_tree(&node);
+    assert_eq!(parts(&node, "p/large").len(), 0);
+    let uploads = &node.state().uploads;
+    assert_eq!((uploads.joined.iter().max(), uploads.count()), (Some(&18), 0));
+}
+
+#[test]
+fn a_tree_of_objects_comes_back_byte_for_byte() {
+    let node = Node::with_objects();
+    import_and_export_a_tree(&node);
+    assert_eq!(parts(&node, "p/large").len(), 18, "the parts of the first import are deleted");
+}
+
+fn import_and_export_a_tree(node: &Node) {
+    let dirs = dirs();
     for (name, bytes) in [
         (&b"empty"[..], 0),
         (b"limit", 1000),
@@ -96,7 +112,7 @@ fn a_tree_comes_back_byte_for_byte() {
     ] {
         write(&dirs.from, name, &content(bytes, 1));
     }
-    // The fake cannot join parts, so a long file is an object, whose header begins with `KVPARTS`.
+    // The header of an object begins with `KVPARTS`.
     write(&dirs.from, b"magic", b"KVPARTS1 is how a header of 40 bytes is.");
     write(&dirs.from, b"magic2", &[b"KVPARTS2".to_vec(), content(1500, 5)].concat());
     std::fs::create_dir(dirs.from.join("nothing")).unwrap();
@@ -105,7 +121,7 @@ fn a_tree_comes_back_byte_for_byte() {
     let expected = files_without(&dirs.from, &["link", "socket"]);
 
     for _ in 0..2 {
-        let run = import(&node, &dirs.from, "p/");
+        let run = import(node, &dirs.from, "p/");
         for message in
             ["nothing: skipped: empty directory", "link: skipped: symbolic link", "socket: skipped: pipe"]
         {
@@ -117,22 +133,21 @@ fn a_tree_comes_back_byte_for_byte() {
         assert_eq!((&summary["skipped"], &summary["failed"]), (&skipped, &json!(0)));
         let total: usize = expected.values().map(Vec::len).sum();
         assert_eq!(summary["bytes"], json!(total));
-        assert_eq!(parts(&node, "p/large").len(), 18, "old parts are deleted");
     }
-    assert!(parts(&node, "p/magic").is_empty());
+    assert!(parts(node, "p/magic").is_empty());
     node.put("q", "not below the prefix");
 
-    let summary = export(&node, &dirs.to, &["--prefix", "p/"]).json(0);
+    let summary = export(node, &dirs.to, &["--prefix", "p/"]).json(0);
     assert_eq!(summary["files"], json!(12));
     assert_eq!(files(&dirs.to), expected);
 
-    let refused = export(&node, &dirs.to, &["--prefix", "p/"]).failure(5);
+    let refused = export(node, &dirs.to, &["--prefix", "p/"]).failure(5);
     assert!(refused.contains("--yes"), "{refused}");
     std::fs::write(dirs.to.join("large"), b"other").unwrap();
     std::fs::write(dirs.to.join("mine"), b"stays").unwrap();
     // The export continues its list of keys after the snapshot has expired.
     node.state().expired_pages = 3;
-    export(&node, &dirs.to, &["--prefix", "p/", "--yes"]).json(0);
+    export(node, &dirs.to, &["--prefix", "p/", "--yes"]).json(0);
     let mut expected = expected;
     expected.insert(b"mine".to_vec(), b"stays".to_vec());
     assert_eq!(files(&dirs.to), expected);
@@ -155,31 +170,39 @@ fn files_without(root: &Path, names: &[&str]) -> BTreeMap<Vec<u8>, Vec<u8>> {
 
 #[test]
 fn values_are_read_in_pieces() {
-    let (node, dirs) = (Node::start(kv_api::Limits::default()), dirs());
     let value = content((20 << 20) + 5, 3);
-    write(&dirs.from, b"big", &value);
-    assert_eq!(import(&node, &dirs.from, "").json(0)["files_in_parts"], json!(1));
-    assert_eq!(node.keys(), ["big"], "a node that cannot join parts gets one value, if it accepts it");
-    export(&node, &dirs.to, &[]).json(0);
-    assert!(files(&dirs.to)[&b"big"[..]] == value);
+    for cannot_join in [false, true] {
+        let node = Node::start(kv_api::Limits::default());
+        node.state().cannot_join = cannot_join;
+        let dirs = dirs();
+        write(&dirs.from, b"big", &value);
+        assert_eq!(import(&node, &dirs.from, "").json(0)["files_in_parts"], json!(1));
+        assert_eq!(node.keys(), ["big"], "a node that cannot join parts gets one value, if it accepts it");
+        assert_eq!(node.state().uploads.joined.is_empty(), cannot_join);
+        export(&node, &dirs.to, &[]).json(0);
+        assert!(files(&dirs.to)[&b"big"[..]] == value);
+    }
 }
 
+/// The node is upgraded after the third round, so a joined value replaces an object.
 #[test]
 fn a_file_replaces_what_was_there_whatever_its_size() {
-    let (node, dirs) = (Node::start(small_limits()), dirs());
-    for (round, bytes) in [5000, 10, 3000, 0, 40_000, 1000].into_iter().enumerate() {
+    let (node, dirs) = (Node::with_objects(), dirs());
+    let rounds = [(5000, 5), (10, 0), (3000, 3), (40_000, 0), (0, 0), (2000, 0), (999, 0)];
+    for (round, (bytes, parts_of_object)) in rounds.into_iter().enumerate() {
+        node.state().cannot_join = round < 3;
         write(&dirs.from, b"f", &content(bytes, round as u8));
         import(&node, &dirs.from, "").json(0);
-        let expected = if bytes > 1000 { bytes.div_ceil(1000) } else { 0 };
-        assert_eq!(parts(&node, "f").len(), expected, "round {round}");
+        assert_eq!(parts(&node, "f").len(), parts_of_object, "round {round}");
         export(&node, &dirs.to, &["--yes"]).json(0);
         assert!(files(&dirs.to) == files(&dirs.from), "round {round}");
     }
+    assert_eq!(node.state().uploads.joined, [40, 2]);
 }
 
 #[test]
 fn parts_of_an_import_that_was_killed_are_named_and_skipped() {
-    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let (node, dirs) = (Node::with_objects(), dirs());
     // The key of a part: name of the file, number of the import, number of the part.
     node.put("f\0part\x000123456789abcdef\x000000000000", "orphan");
     node.put("f", "before");
@@ -191,7 +214,7 @@ fn parts_of_an_import_that_was_killed_are_named_and_skipped() {
 
 #[test]
 fn writes_of_unknown_outcome_are_repeated() {
-    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let (node, dirs) = (Node::with_objects(), dirs());
     write(&dirs.from, b"large", &content(3000, 1));
     write(&dirs.from, b"small", b"x");
     // The first six writes take effect, but the node answers that their outcome is unknown.
@@ -233,7 +256,7 @@ fn an_import_and_an_export_survive_restarts_of_the_node() {
 
 #[test]
 fn two_imports_of_one_file_do_not_mix() {
-    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let (node, dirs) = (Node::with_objects(), dirs());
     write(&dirs.from, b"f", &content(5000, 1));
     // When part 4, the last one, is written, another import deletes all parts.
     let (trigger, key) = (b"\x000000000004", Bytes::from_static(b"f\0part\0"));
@@ -248,7 +271,7 @@ fn two_imports_of_one_file_do_not_mix() {
 
 #[test]
 fn a_damaged_file_is_named_and_the_others_are_written() {
-    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let (node, dirs) = (Node::with_objects(), dirs());
     for name in ["checksum", "missing", "short"] {
         write(&dirs.from, name.as_bytes(), &content(2500, 1));
     }
@@ -358,7 +381,7 @@ fn a_data_directory_is_no_target() {
 
 #[test]
 fn what_cannot_be_imported_is_named_and_the_rest_is_imported() {
-    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let (node, dirs) = (Node::with_objects(), dirs());
     write(&dirs.from, b"a", b"1");
     write(&dirs.from, b"z", b"2");
     // The batch that completes a file names the keys of all its parts. These 40 keys are too long for one batch.

@@ -99,7 +99,7 @@ fn a_missing_right_is_reported_once() {
 /// Catches: parts of a refused object that no command deletes.
 #[test]
 fn parts_of_a_refused_file_can_be_deleted() {
-    let mut node = Node::start(small_limits());
+    let mut node = Node::with_objects();
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("file");
     std::fs::write(&file, [7; 2500]).unwrap();

@@ -57,44 +57,34 @@ impl Kv for Services {
         let mut state = self.0.lock().unwrap();
         state.limits.check_write(&request)?;
         state.requests += 1;
-        for (number, Check { key, expect }) in (0..).zip(&request.checks) {
-            let current = state.map.get(key).map(|(revision, _)| *revision);
-            let holds = match expect {
-                Expect::Absent => current.is_none(),
-                Expect::Revision(revision) => current == Some(*revision),
-            };
-            if !holds {
-                return Ok(WriteReply::Refused { check: number, current });
-            }
-        }
-        let revision = state.revision + 1;
-        for op in &request.ops {
-            match op {
-                WriteOp::Put { key, value, .. } => state.put(key.clone(), value.clone()),
-                WriteOp::Delete { key } => {
-                    state.revision += 1;
-                    state.map.remove(key);
-                }
-            }
-        }
-        // If the test has set a `Meddler`, this other writer may write now.
-        state.meddle(&request.ops);
-        if state.unknown_writes > 0 {
-            state.unknown_writes -= 1;
-            return Err(KvError::Unknown("as the test wants".into()));
-        }
-        Ok(WriteReply::Done { revision })
+        state.write(&request)
     }
 
-    /// Answers an addition as if its key were missing, and makes a put with attributes. Other writes go without a session.
+    /// Answers an addition as if its key were missing, and makes uploads and puts with attributes. Other writes go without a
+    /// session.
     async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
+        let mut state = self.0.lock().unwrap();
+        let done = |revision| OnceReply::Done { revision, sums: vec![] };
         Ok(match &request.write.changes[..] {
             [KeyChange::Add { summand, .. }] => OnceReply::Done { revision: 1, sums: vec![*summand] },
             [KeyChange::Put { key, value, .. }, KeyChange::Describe { attributes, .. }] => {
-                let mut state = self.0.lock().unwrap();
                 state.put(key.clone(), value.clone());
                 state.attributes.insert(key.clone(), attributes.clone());
-                OnceReply::Done { revision: state.revision, sums: vec![] }
+                done(state.revision)
+            }
+            [KeyChange::BeginUpload { name }] if !state.cannot_join => done(state.uploads.begin(name)),
+            [KeyChange::PutPart { ticket, number, value }] => {
+                state.requests += 1;
+                state.uploads.put_part(ticket, *number, value.clone());
+                done(ticket.token)
+            }
+            [KeyChange::Join { .. }, ..] => {
+                let AtomicWrite { conditions, changes } = request.write;
+                let changes = changes.into_iter().map(|change| state.uploads.joined(change)).collect();
+                match state.write(&AtomicWrite { conditions, changes }.to_plain().unwrap())? {
+                    WriteReply::Done { revision } => done(revision),
+                    WriteReply::Refused { check, current } => OnceReply::Refused { op: check, current },
+                }
             }
             _ => OnceReply::Off("a fake".into()),
         })
@@ -109,7 +99,8 @@ impl Kv for Services {
     }
 
     async fn uploads(self, _: Context, _: UploadsRequest) -> Result<UploadsReply, KvError> {
-        Ok(UploadsReply::Off("a fake".into()))
+        let cannot_join = self.0.lock().unwrap().cannot_join;
+        Ok(if cannot_join { UploadsReply::Off("a fake".into()) } else { UploadsReply::Listed(Vec::new()) })
     }
 
     async fn parts(self, _: Context, _: UploadName, _: u32) -> Result<Vec<PartSummary>, KvError> {
@@ -184,7 +175,8 @@ impl Kv for Services {
         Ok(())
     }
 
-    async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {
+    async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
+        self.0.lock().unwrap().uploads.end(&name);
         Ok(())
     }
 
