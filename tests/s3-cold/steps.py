@@ -1,7 +1,6 @@
 """The steps of ../s3-cold.sh, which starts the S3 server and mounts the disk."""
 
 import hashlib
-import json
 import os
 import random
 import shutil

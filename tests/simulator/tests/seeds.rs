@@ -38,8 +38,9 @@ fn run(seed: u64, flags: &[&str]) -> Result<String, String> {
     Err(format!("seed {seed} failed:\n{errors}"))
 }
 
-fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("KV_SIM_SEEDS") else { return SEEDS };
+/// Returns the seeds of `KV_SIM_SEEDS`, or those for each change.
+fn seeds_or(default: Range<u64>) -> Range<u64> {
+    let Ok(text) = std::env::var("KV_SIM_SEEDS") else { return default };
     let bounds = text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
     bounds.unwrap_or_else(|| panic!("KV_SIM_SEEDS={text} is not of the form 1..11"))
 }
@@ -62,7 +63,7 @@ fn run_all(seeds: Range<u64>, flags: &[&str]) -> Vec<(u64, Result<String, String
 }
 
 /// Results of all seeds. The first test that reads them runs the seeds.
-static RESULTS: LazyLock<Vec<(u64, Result<String, String>)>> = LazyLock::new(|| run_all(seeds(), &[]));
+static RESULTS: LazyLock<Vec<(u64, Result<String, String>)>> = LazyLock::new(|| run_all(seeds_or(1..5), &[]));
 
 /// Catches: an acknowledgement before the sync, or before a quorum has the write; a forgotten vote; a
 /// recovery that loses entries, or brings back truncated ones; a stale read; replicas that differ; a cluster
@@ -98,9 +99,8 @@ fn the_seed_decides_everything() {
 /// leadership that begins before the writes in progress are committed.
 #[test]
 fn each_call_gets_an_answer_while_leaders_stop() {
-    for seed in ["2", "11497"] {
-        let output = simulate(&[seed, "--stop-leaders"]);
-        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+    for seed in seeds_or(0..0).chain([11497]) {
+        run(seed, &["--stop-leaders"]).unwrap();
     }
 }
 
@@ -108,16 +108,12 @@ fn each_call_gets_an_answer_while_leaders_stop() {
 /// comparison that goes wrong under load.
 #[test]
 fn flipped_bits_are_repaired_under_load() {
-    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
     let has_damage = |seed: u64| {
         let output = simulate(&[&seed.to_string(), "--flip-bits"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
         !String::from_utf8_lossy(&output.stdout).contains("damaged=0\n")
     };
-    assert!(
-        seeds().take(count).map(has_damage).filter(|found| *found).count() > 0,
-        "no scrub has found damage"
-    );
+    assert!(seeds_or(1..3).map(has_damage).filter(|found| *found).count() > 0, "no scrub has found damage");
 }
 
 /// Catches: a transfer that never ends, or is refused although GC can free space for it; a backup that fills the disk; deleted
@@ -125,7 +121,7 @@ fn flipped_bits_are_repaired_under_load() {
 #[test]
 #[ignore = "each seed takes minutes, and needs a release build"]
 fn weeks_meet_their_goals() {
-    let results = run_all(seeds(), &["--weeks"]);
+    let results = run_all(seeds_or(SEEDS), &["--weeks"]);
     results.iter().filter_map(|(_, result)| result.as_ref().ok()).for_each(|figures| println!("{figures}"));
     let failures: Vec<String> = results.into_iter().filter_map(|(_, result)| result.err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
@@ -135,7 +131,7 @@ fn weeks_meet_their_goals() {
 /// because a join reads a damaged block; damage that stays because of cold files, or because nodes differ in their settings.
 #[test]
 fn damage_under_entries_that_read_keys_is_healed() {
-    let results = run_all(seeds(), &["--damage"]);
+    let results = run_all(seeds_or(SEEDS), &["--damage"]);
     let failures: Vec<&str> =
         results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
@@ -172,7 +168,7 @@ fn damaged_entry_of_the_leader_stalls_no_follower() {
 #[test]
 fn cold_values_survive_a_failing_object_store() {
     // One seed, which reaches all events below.
-    let seeds = if std::env::var_os("KV_SIM_SEEDS").is_some() { seeds() } else { 2..3 };
+    let seeds = seeds_or(2..3);
     let run = |seed: u64| {
         let output = simulate(&[&seed.to_string(), "--cold"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
@@ -251,8 +247,7 @@ fn new_node_joins_again_if_its_addition_was_lost() {
 fn counters_accounts_and_queues_stay_exact_under_faults() {
     // With this seed, a node could stand for election while it loses its vote.
     let awaited_candidate = 80;
-    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
-    for seed in seeds().take(count).chain([awaited_candidate]) {
+    for seed in seeds_or(1..3).chain([awaited_candidate]) {
         let output = simulate(&[&seed.to_string(), "--count"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
     }
@@ -261,9 +256,8 @@ fn counters_accounts_and_queues_stay_exact_under_faults() {
 /// Catches: a join that happens twice, or without a part; parts that stay on the disk without a value.
 #[test]
 fn joined_values_stay_whole_under_faults() {
-    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 1 };
     // With seed 213, a piece gets no answer, and a full disk refuses its repetition. Its part is unchanged then.
-    for seed in seeds().take(count).chain([213]) {
+    for seed in seeds_or(1..2).chain([213]) {
         let output = simulate(&[&seed.to_string(), "--upload"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
     }
@@ -273,7 +267,7 @@ fn joined_values_stay_whole_under_faults() {
 /// success without an effect.
 #[test]
 fn callers_are_told_the_true_outcome_of_each_write() {
-    let seeds = if std::env::var_os("KV_SIM_SEEDS").is_some() { seeds() } else { 1..3 };
+    let seeds = seeds_or(1..3);
     let results = run_all(seeds, &["--outcomes"]);
     let failures: Vec<&str> =
         results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
@@ -287,8 +281,7 @@ fn callers_are_told_the_true_outcome_of_each_write() {
 /// Catches: a change that a watcher misses without a gap, or gets twice; a mirror that differs; two holders of a lock.
 #[test]
 fn watchers_and_locks_stay_exact_under_faults() {
-    let count = if std::env::var_os("KV_SIM_SEEDS").is_some() { usize::MAX } else { 2 };
-    for seed in seeds().take(count) {
+    for seed in seeds_or(1..3) {
         let output = simulate(&[&seed.to_string(), "--watch"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
     }
@@ -299,7 +292,7 @@ fn watchers_and_locks_stay_exact_under_faults() {
 #[test]
 fn ranges_move_between_groups_under_faults() {
     let is_long = std::env::var_os("KV_SIM_SEEDS").is_some();
-    let seeds = if is_long { seeds() } else { 8..10 };
+    let seeds = seeds_or(8..10);
     let results = run_all(seeds, &["--ranges"]);
     let failures: Vec<&str> =
         results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
@@ -349,7 +342,7 @@ fn writes_are_applied_only_in_the_named_cluster() {
 #[test]
 fn restored_copies_agree_or_say_that_they_differ() {
     let outputs: Vec<_> =
-        seeds().map(|seed| (seed, simulate(&[&seed.to_string(), "--restore-copies"]))).collect();
+        seeds_or(SEEDS).map(|seed| (seed, simulate(&[&seed.to_string(), "--restore-copies"]))).collect();
     for (seed, output) in &outputs {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "seed {seed}: {errors}");

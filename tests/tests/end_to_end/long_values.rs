@@ -3,7 +3,7 @@
 //! `KV_LONG_MB` sets the length of the long value. From 4,000 MB on, most of its bytes are zeros.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::admin::NodeStatus;
@@ -78,22 +78,13 @@ const SMALL_LOG: [(&str, &str); 3] = [
 
 /// Waits until a node has freed its segments, except for the newest and some recycled ones. Returns its disk usage.
 fn wait_for_space(node: &Node, empty_bytes: u64) -> u64 {
-    let deadline = Instant::now() + Duration::from_secs(100);
-    loop {
+    let collect_and_measure = || {
         node.kvadmin(["compact"]).expect_code(0);
         // May be refused while the node collects on its own.
         drop(node.kvadmin(["vlog", "gc", "run"]));
-        let bytes = files::disk_bytes(&node.dir);
-        if bytes < empty_bytes + 64 * MIB {
-            return bytes;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "{bytes} bytes: {}",
-            node.kvadmin(["stats", "--all"]).expect_code(0)
-        );
-        std::thread::sleep(Duration::from_millis(500));
-    }
+        files::disk_bytes(&node.dir)
+    };
+    wait().block_until(collect_and_measure, |bytes| *bytes < empty_bytes + 64 * MIB)
 }
 
 /// Catches: parts that are visible, or stay on the disk; a continued upload that sends all parts again; a node that holds a

@@ -304,7 +304,9 @@ async fn a_stopping_node_finishes_its_calls_and_another_node_gets_the_next_ones(
     one.fake.0.gate.add_permits(1);
     call.await.unwrap().unwrap();
     // If the node closes the connection during a write, the outcome is unknown, and the write fails.
-    while client.put("k", "v").await.is_err() {}
+    if client.put("k", "v").await.is_err() {
+        client.put("k", "v").await.unwrap();
+    }
     assert!(other.fake.count("write") > 0);
 }
 
