@@ -125,12 +125,15 @@ impl Cluster {
         self
     }
 
-    /// Starts all nodes, and waits until each has its vote. A node that is slow or killed during the bootstrap loses its
-    /// vote until it has caught up, and the cluster would not survive the loss of another one.
+    /// Starts all nodes, and waits until each has its vote and reaches the others. A node that is slow or killed during the
+    /// bootstrap loses its vote until it has caught up, and the cluster would not survive the loss of another one. While the
+    /// leader takes a member for unreachable, it switches no feature on, so a first long value would become an object.
     #[must_use]
     pub fn start(mut self) -> Self {
         self.launch_all(self.ids());
-        let signs_of_start = ["{kind=\"joining\"", "\nkvnode_raft_leader_id 0\n"];
+        let mut signs_of_start = vec!["{kind=\"joining\"".into(), "\nkvnode_raft_leader_id 0\n".into()];
+        signs_of_start
+            .extend(self.ids().iter().map(|id| format!("\nkvnode_peer_reachable{{node=\"{id}\"}} 0\n")));
         for node in self.nodes.values() {
             wait().block_until(
                 || node.http_get("/metrics").1,
