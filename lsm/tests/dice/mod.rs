@@ -1,4 +1,5 @@
 //! Deterministic random numbers, and keys and values made from them.
+#![expect(clippy::indexing_slicing, reason = "tests may panic")]
 
 use bytes::Bytes;
 

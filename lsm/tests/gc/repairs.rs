@@ -119,7 +119,7 @@ fn tables_are_repaired_with_versions_of_a_replica() {
         let mut dice = Dice(seed);
         for (path, bytes) in tables(&disk) {
             let random = dice.roll();
-            if (random >> 33) % 3 == 0 {
+            if (random >> 33).is_multiple_of(3) {
                 disk.corrupt(&path, (random >> 40) % bytes.len() as u64, 1).unwrap();
             }
         }
@@ -232,7 +232,7 @@ fn damage_anywhere_in_the_segments_is_repaired() {
             let is_segment = matches!(names::parse(&file.name), Some(names::FileName::Segment(_)));
             // The header of a segment is only read when the store is opened.
             let at = 4096 + (random >> 40) % file.len.saturating_sub(4096).max(1);
-            if is_segment && (random >> 33) % 2 == 0 && at < file.len {
+            if is_segment && (random >> 33).is_multiple_of(2) && at < file.len {
                 disk.corrupt(&dir().join(&file.name), at, 1).unwrap();
             }
         }

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::admin::NodeStatus;
 use kv_client::{Batch, Bytes, Client, Error, Expect, PutOptions, Scan, Ttl};
 use kv_tests::{

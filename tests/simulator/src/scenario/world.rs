@@ -63,14 +63,12 @@ impl World {
     }
 
     /// Prepares a client that has no endpoints yet.
-    #[must_use]
     pub fn client(&self) -> Builder {
         Client::builder().seed(self.client_seeds.range(0..u64::MAX)).dialer(self.dialer.clone())
     }
 
     /// Prepares a client that reaches these nodes through port mappings. At the addresses that the nodes name, its
     /// connections are refused, or get no answer.
-    #[must_use]
     pub fn mapped_client(&self, nodes: &[Host], is_refused: bool) -> Builder {
         let endpoints = Vec::from_iter(nodes.iter().copied().map(mapped_address));
         self.client().endpoints(endpoints).dialer(MappedDialer::new(self.dialer.clone(), is_refused))

@@ -2,7 +2,6 @@
 
 use std::process::Command;
 
-use futures::StreamExt as _;
 use futures::future::try_join_all;
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
 use kv_client::{Bytes, Client};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{TryStreamExt as _, stream};
 use kv_api::multipart::{PiecePlace, RECEIPT};
 use kv_api::once::{AtomicWrite, KeyChange};
 use kv_api::uploads::UploadTicket;
