@@ -44,7 +44,7 @@ pub struct Cluster {
     /// Proxies to nodes of other clusters, by (dialling node, dialled address).
     outer_links: BTreeMap<(u64, String), Link>,
     /// Runs all links.
-    proxy: Option<Proxy>,
+    _proxy: Option<Proxy>,
 }
 
 impl Cluster {
@@ -73,7 +73,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             links: BTreeMap::new(),
             outer_links: BTreeMap::new(),
-            proxy: None,
+            _proxy: None,
         }
     }
 
@@ -95,7 +95,7 @@ impl Cluster {
             self.outer_links
                 .extend(outer.iter().map(|address| ((from, address.clone()), proxy.link(address))));
         }
-        Self { proxy: Some(proxy), ..self }
+        Self { _proxy: Some(proxy), ..self }
     }
 
     /// Returns the numbers of all nodes, running or not.
@@ -277,17 +277,6 @@ impl Cluster {
     pub fn heal(&self) {
         self.links.values().for_each(|link| link.set_passing(PassedBytes::All));
         self.limit_outer(PassedBytes::All);
-    }
-
-    /// Opens one link to each node for clients, and returns the links and the detour through them. Both are
-    /// empty unless [`Cluster::linked`] made the cluster.
-    #[must_use]
-    pub fn client_links(&self) -> (Vec<Link>, Detour) {
-        let Some(proxy) = &self.proxy else { return (Vec::new(), Detour::default()) };
-        let links = self.addresses.values().map(|address| (address.clone(), proxy.link(address)));
-        let links: Vec<(String, Link)> = links.collect();
-        let detour = Detour::new(links.iter().map(|(address, link)| (address.clone(), link.address.clone())));
-        (links.into_iter().map(|(_, link)| link).collect(), detour)
     }
 
     /// The links between nodes.

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rand::Rng;
 use rustix::net::sockopt::set_socket_linger;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -175,24 +174,6 @@ impl Link {
     /// Resets every connection.
     pub fn reset(&self) {
         self.shared.live().clear();
-    }
-
-    /// Resets each connection with this probability in percent; returns how many.
-    pub fn reset_some(&self, percent: u32, rng: &mut impl Rng) -> usize {
-        let mut live = self.shared.live();
-        let before = live.len();
-        live.retain(|_, _| !rng.random_ratio(percent.min(100), 100));
-        before - live.len()
-    }
-
-    /// Resets a random connection. Returns false if there is none.
-    pub fn reset_one(&self, rng: &mut impl Rng) -> bool {
-        let mut live = self.shared.live();
-        let Some(number) = live.keys().nth(rng.random_range(0..live.len().max(1))).copied() else {
-            return false;
-        };
-        live.remove(&number);
-        true
     }
 }
 

@@ -2,8 +2,6 @@
 
 use futures::FutureExt as _;
 use kv_tests::{Link, PassedBytes, Proxy};
-use rand::SeedableRng as _;
-use rand::rngs::StdRng;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -71,21 +69,13 @@ async fn bytes_that_a_link_holds_back_arrive_late() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_ends_connections_and_new_ones_work() {
-    let mut rng = StdRng::seed_from_u64(1);
     let proxy = Proxy::default();
     let (address, _heard) = echo().await;
     let link = proxy.link(&address);
-    assert!(!link.reset_one(&mut rng), "there is no connection yet");
-    let resets: [fn(&Link, &mut StdRng); 3] = [
-        |link, _| link.reset(),
-        |link, rng| assert_eq!(link.reset_some(100, rng), 1),
-        |link, rng| assert!(link.reset_one(rng)),
-    ];
-    for reset in resets {
+    for _ in 0..2 {
         let mut stream = TcpStream::connect(&link.address).await.unwrap();
         round_trip(&mut stream, 1).await;
-        assert_eq!(link.reset_some(0, &mut rng), 0);
-        reset(&link, &mut rng);
+        link.reset();
         let error = stream.read_u8().await.unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
     }
