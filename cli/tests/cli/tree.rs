@@ -187,7 +187,8 @@ fn values_are_read_in_pieces() {
 /// The node is upgraded after the third round, so a joined value replaces an object.
 #[test]
 fn a_file_replaces_what_was_there_whatever_its_size() {
-    let (node, dirs) = (Node::with_objects(), dirs());
+    let node = Node::with_objects();
+    let dirs = dirs();
     let rounds = [(5000, 5), (10, 0), (3000, 3), (40_000, 0), (0, 0), (2000, 0), (999, 0)];
     for (round, (bytes, parts_of_object)) in rounds.into_iter().enumerate() {
         node.state().cannot_join = round < 3;
@@ -202,7 +203,8 @@ fn a_file_replaces_what_was_there_whatever_its_size() {
 
 #[test]
 fn parts_of_an_import_that_was_killed_are_named_and_skipped() {
-    let (node, dirs) = (Node::with_objects(), dirs());
+    let node = Node::with_objects();
+    let dirs = dirs();
     // The key of a part: name of the file, number of the import, number of the part.
     node.put("f\0part\x000123456789abcdef\x000000000000", "orphan");
     node.put("f", "before");
@@ -214,7 +216,8 @@ fn parts_of_an_import_that_was_killed_are_named_and_skipped() {
 
 #[test]
 fn writes_of_unknown_outcome_are_repeated() {
-    let (node, dirs) = (Node::with_objects(), dirs());
+    let node = Node::with_objects();
+    let dirs = dirs();
     write(&dirs.from, b"large", &content(3000, 1));
     write(&dirs.from, b"small", b"x");
     // The first six writes take effect, but the node answers that their outcome is unknown.
@@ -256,7 +259,8 @@ fn an_import_and_an_export_survive_restarts_of_the_node() {
 
 #[test]
 fn two_imports_of_one_file_do_not_mix() {
-    let (node, dirs) = (Node::with_objects(), dirs());
+    let node = Node::with_objects();
+    let dirs = dirs();
     write(&dirs.from, b"f", &content(5000, 1));
     // When part 4, the last one, is written, another import deletes all parts.
     let (trigger, key) = (b"\x000000000004", Bytes::from_static(b"f\0part\0"));
@@ -271,7 +275,8 @@ fn two_imports_of_one_file_do_not_mix() {
 
 #[test]
 fn a_damaged_file_is_named_and_the_others_are_written() {
-    let (node, dirs) = (Node::with_objects(), dirs());
+    let node = Node::with_objects();
+    let dirs = dirs();
     for name in ["checksum", "missing", "short"] {
         write(&dirs.from, name.as_bytes(), &content(2500, 1));
     }
@@ -381,7 +386,8 @@ fn a_data_directory_is_no_target() {
 
 #[test]
 fn what_cannot_be_imported_is_named_and_the_rest_is_imported() {
-    let (node, dirs) = (Node::with_objects(), dirs());
+    let node = Node::with_objects();
+    let dirs = dirs();
     write(&dirs.from, b"a", b"1");
     write(&dirs.from, b"z", b"2");
     // The batch that completes a file names the keys of all its parts. These 40 keys are too long for one batch.

@@ -4,9 +4,11 @@
 //! A short scenario is a test: see [`simulate`]. Long ones, whose seed chooses the faults, are in `runs`, and the
 //! program `simulate` runs them.
 //!
-//! Modules in reading order: `simulation`, `machine` (real time), `clocks` (what the machines take for it), `net`, `disk`,
-//! `exec` (engine workers), `pool`, `settings`, `check` and `checksums` (invariants), `cluster`, `workload` (clients),
-//! `history` (check of the answers), `faults`, `operator` (repairs after faults), `scenario` (what a test uses).
+//! Modules in reading order:
+//! - The process: `simulation`, and `machine` (the true time).
+//! - The machines: `clocks`, `net`, `disk`, `exec` (engine workers), `pool`, `settings`, `cluster`.
+//! - The checks: `check` and `checksums` (invariants), `workload` (clients), `history` (their answers).
+//! - The events: `faults`, `operator` (repairs after faults), `scenario` (what a test uses).
 
 mod check;
 mod checksums;
