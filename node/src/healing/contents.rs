@@ -320,7 +320,7 @@ impl Contents {
         let last = store.applied().map_or(0, |at| at.index);
         let flushed = run_blocking(move || store.flush()).await.map_err(|panic| not_rebuilt(id, panic))?;
         flushed.map_err(|error| not_rebuilt(id, error))?;
-        if self.core.peers().transfers.is_switched_on() {
+        if self.core.peers().transfers.begin_rebuild(id, term) {
             let member = self.core.peers().separate(id);
             member
                 .call(STEP_DEADLINE, peer_call!(distrust(last)))

@@ -5,6 +5,7 @@ use std::time::Duration;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{IDS, next_node, noise, wait};
 use kvnode::FixedLimits;
+use kvnode::raft::features::TRANSFER;
 
 fn with_short_log(world: &World) -> SimulatedCluster {
     with_short_segments(world).setting("raft.retained_log_bytes", "2MiB")
@@ -177,6 +178,36 @@ fn missed_entries_wait_for_gc_on_a_low_disk() {
         wait().until(look, |applied| *applied > 640).await;
         assert!(free_bytes_min > 3 << 20, "only {free_bytes_min} bytes were free");
         assert!(!world.log().contains("a transfer has ended"));
+        cluster.stop().await;
+    });
+}
+
+/// Catches: a rebuild that reports success, although a transfer has kept the values that it had to replace.
+#[test]
+fn rebuild_sends_all_values_if_transfers_are_switched_on_meanwhile() {
+    simulate(async |world| {
+        let (leader, rebuilt, outdated) = (1, 2, 3);
+        let mut cluster = world.nodes(3).outdated(outdated).start().await;
+        let client = cluster.client().with_deadline(Duration::from_secs(600));
+        for number in 0..32 {
+            client.put(number.to_string(), noise(number, 256 << 10)).await.unwrap();
+        }
+        client.admin().transfer_leader(leader).await.unwrap();
+        world.net().slow_down(leader, rebuilt, 256 << 10);
+        let passed_before = world.net().bytes_to(rebuilt);
+        let passed_mib = || (world.net().bytes_to(rebuilt) - passed_before) >> 20;
+        let rebuilding = tokio::spawn(async move { client.admin().rebuild_node(rebuilt).await });
+        wait().until(async || passed_mib(), |mib| *mib >= 1).await;
+
+        cluster.upgrade(outdated).await;
+        cluster.wait_for_feature(leader, TRANSFER).await;
+        // The snapshot must begin again after the restart.
+        cluster.kill(rebuilt);
+        let mib_before_restart = passed_mib();
+        assert!(mib_before_restart < 8, "the first snapshot has ended");
+        cluster.launch(rebuilt).await;
+        rebuilding.await.unwrap().unwrap();
+        assert!(passed_mib() >= mib_before_restart + 8, "only {} MiB were sent", passed_mib());
         cluster.stop().await;
     });
 }

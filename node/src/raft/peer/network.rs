@@ -256,7 +256,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         };
         let Leader { member, peers, contact } = &*self.leader;
         let mut report = self.unfinished.take().unwrap_or_else(|| ProgressReport::begin(contact.clone()));
-        let (began, is_transfer) = (report.elapsed(), peers.transfers.is_switched_on());
+        let began = report.elapsed();
+        let is_transfer = peers.transfers.is_transfer(*member, vote.leader_id.term);
         let mut cancel = std::pin::pin!(cancel);
         let sent = tokio::select! {
             closed = &mut cancel => return Err(closed.into()),
@@ -268,6 +269,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             Ok(Some(answered)) => {
                 tracing::info!(node = member, seconds = report.elapsed().as_secs(), "a transfer has ended");
                 log_hold.keep_until_caught_up();
+                peers.transfers.end_rebuild(*member);
                 contact.record_accepted(has_entries);
                 Ok(SnapshotResponse::new(vote_of_member(answered, &vote, *member)))
             }

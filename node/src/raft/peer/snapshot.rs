@@ -2,6 +2,7 @@
 //! received snapshot is stored beside the current state until it is complete. Once all members support them,
 //! [transfers](crate::raft::transfer) take the place of snapshots.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub(crate) struct SnapshotTransfers {
     /// Member that gets no entries, so that it will need a snapshot.
     withheld: Arc<Mutex<Option<u64>>>,
     is_switched_on: Arc<AtomicBool>,
+    /// Members whose rebuild began before transfers were on, each with the term of this leader at that time.
+    rebuilt_by_snapshot: Arc<Mutex<BTreeMap<u64, u64>>>,
 }
 
 impl SnapshotTransfers {
@@ -47,9 +50,27 @@ impl SnapshotTransfers {
         self.is_switched_on.store(true, Ordering::Release);
     }
 
-    /// Returns true if members get transfers in place of snapshots.
-    pub(crate) fn is_switched_on(&self) -> bool {
+    /// Decides how a member is rebuilt in this term. Returns true if by a transfer, so that it must first distrust its values.
+    ///
+    /// Otherwise it gets a whole snapshot, even if transfers are switched on meanwhile: they would reuse its values.
+    pub(crate) fn begin_rebuild(&self, member: u64, term: u64) -> bool {
+        let is_transfer = self.is_switched_on.load(Ordering::Acquire);
+        if is_transfer {
+            self.end_rebuild(member);
+        } else {
+            self.rebuilt_by_snapshot.lock().insert(member, term);
+        }
+        is_transfer
+    }
+
+    pub(super) fn end_rebuild(&self, member: u64) {
+        self.rebuilt_by_snapshot.lock().remove(&member);
+    }
+
+    /// Returns true if the member gets a transfer in place of a snapshot.
+    pub(super) fn is_transfer(&self, member: u64, term: u64) -> bool {
         self.is_switched_on.load(Ordering::Acquire)
+            && self.rebuilt_by_snapshot.lock().get(&member) != Some(&term)
     }
 
     /// Sends no entries to this member until the returned guard is dropped. For one member at a time.

@@ -10,6 +10,7 @@ use kv_tests::{metric, wait};
 use kvnode::FixedLimits;
 use kvnode::config::Settings;
 use kvnode::metrics::Metrics;
+use kvnode::raft::features::Feature;
 use kvnode::server::add_node_metrics;
 use tokio::task::JoinSet;
 
@@ -144,6 +145,14 @@ impl SimulatedCluster {
     #[must_use]
     pub fn status_of(&self, id: Host) -> NodeStatus {
         self.machines.running().lock().get(&id).expect("a running node").raft.own_status()
+    }
+
+    /// Waits until a running node uses a feature.
+    pub async fn wait_for_feature(&self, id: Host, feature: Feature) {
+        let is_on = async || {
+            self.machines.running().lock().get(&id).is_some_and(|node| node.raft.has_feature(feature))
+        };
+        wait().until(is_on, |is_on| *is_on).await;
     }
 
     /// Waits until a node has purged the entries before `index`.
