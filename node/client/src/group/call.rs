@@ -9,11 +9,12 @@ use kv_api::{
 use tokio::time::Instant;
 
 use crate::{
-    Error,
+    Client, Error,
     error::mismatch,
     group::ClientInner,
     group::endpoints::{Endpoint, Route, Size},
     group::retry::Repeat,
+    routing::{PlacedRange, Sought},
 };
 
 /// Returns the function that takes the reply from a response of this variant.
@@ -51,4 +52,20 @@ impl GroupCall {
         };
         group.run(&self.route, self.repeat, self.until, attempt).await
     }
+}
+
+/// Reads from the group of a key, and follows the key if it moves. For `request` and `take`, see [`GroupCall::send`].
+pub(crate) async fn read_from_owner<T>(
+    client: &Client,
+    key: &[u8],
+    request: impl Fn(&Limits) -> Result<KvRequest, KvError>,
+    take: impl Fn(KvResponse) -> Option<Result<T, KvError>>,
+) -> Result<T, Error> {
+    let until = client.until();
+    let request = &request;
+    let take = &take;
+    let call = |owner: Arc<PlacedRange>| async move {
+        GroupCall::read(client.read_route(&owner), Size::Bulk, until).send(&owner, request, take).await
+    };
+    client.router.follow(Sought::Key(key), until, call).await
 }

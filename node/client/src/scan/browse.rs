@@ -1,7 +1,5 @@
 //! Reads the descriptions of keys without their values: one key, or a list with folders.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
@@ -12,10 +10,8 @@ use kv_api::{
 use crate::{
     Client, Download, Error, IntoBytes, KeyInfo, Limits,
     client::NEWEST,
-    group::call::{GroupCall, reply_of},
-    group::endpoints::Size,
+    group::call::{read_from_owner, reply_of},
     prefix_end,
-    routing::{PlacedRange, Sought},
 };
 
 /// Entry of a [`Client::browse`].
@@ -155,15 +151,8 @@ impl Client {
 }
 
 async fn list_page(client: &Client, request: &ListRequest) -> Result<ListedPage, Error> {
-    let until = client.until();
-    let call = |owner: Arc<PlacedRange>| async move {
-        let list = |limits: &Limits| {
-            limits.check_list(request).map(|()| KvRequest::List { request: request.clone() })
-        };
-        GroupCall::read(client.read_route(&owner), Size::Bulk, until)
-            .send(&owner, list, reply_of!(List))
-            .await
-    };
+    let list =
+        |limits: &Limits| limits.check_list(request).map(|()| KvRequest::List { request: request.clone() });
     // The node ends the page where its range ends.
-    client.router.follow(Sought::Key((&request.prefix).max(&request.from)), until, call).await
+    read_from_owner(client, (&request.prefix).max(&request.from), list, reply_of!(List)).await
 }

@@ -3,6 +3,7 @@
 use crate::{
     Client, Error,
     error::{AttemptFailure, mismatch},
+    group::call::{GroupCall, reply_of},
     group::endpoints::{Endpoint, Route, Size},
     group::retry::Repeat,
     routing::{PlacedRange, Sought},
@@ -288,13 +289,9 @@ async fn scan_page(
 /// unused snapshots after a minute.
 async fn release_snapshot(client: &Client, PageSource { owner, address, .. }: PageSource, snapshot: u64) {
     let until = client.until().min(Instant::now() + RELEASE_DEADLINE);
-    let attempt = async |endpoint: Arc<Endpoint>| {
-        let connection = owner.connect(&endpoint, Size::Small, until).await?;
-        connection.call(KvRequest::Release { snapshot }, until).await
-    };
     // After an unknown outcome, a second attempt is not worth its time.
-    let repeat = Repeat::WriteOnce;
-    let released = owner.run(&Route::Only(address), repeat, until, attempt).await;
+    let call = GroupCall { route: Route::Only(address), size: Size::Small, repeat: Repeat::WriteOnce, until };
+    let released = call.send(&owner, |_| Ok(KvRequest::Release { snapshot }), reply_of!(Release)).await;
     if let Err(error) = released {
         tracing::debug!(%error, "the snapshot of a scan was not released");
     }

@@ -1,9 +1,6 @@
 //! The calls of [multipart uploads](kv_api::multipart).
 
-use std::{
-    ops::RangeInclusive,
-    sync::{Arc, OnceLock},
-};
+use std::{ops::RangeInclusive, sync::OnceLock};
 
 use bytes::Bytes;
 use futures::{Stream, stream};
@@ -20,9 +17,7 @@ use kv_api::{
 
 use crate::{
     Attributes, Batch, Client, Error, PartReader, PartWindow, Scan, ValuePart,
-    group::call::{GroupCall, reply_of},
-    group::endpoints::Size,
-    routing::{PlacedRange, Sought},
+    group::call::{read_from_owner, reply_of},
     upload::before_join,
     upload::content::PART_BYTES,
     upload::part_sender::{PartFailure, PartSender},
@@ -92,16 +87,10 @@ impl Multipart {
     /// # Errors
     /// [`Cause::UploadEnded`](crate::Cause::UploadEnded) if there is no such upload. Otherwise see [`Client::get`].
     pub async fn receipts(&self, parts: RangeInclusive<u16>) -> Result<ReceiptsPage, Error> {
-        let (Self { client, ticket }, (first, last)) = (self, parts.into_inner());
-        let until = client.until();
-        let call = |owner: Arc<PlacedRange>| async move {
-            let request = |_: &_| Ok(KvRequest::Receipts { name: ticket.name.clone(), first, last });
-            GroupCall::read(client.read_route(&owner), Size::Bulk, until)
-                .send(&owner, request, reply_of!(Receipts))
-                .await
-        };
-        let page: Option<ReceiptsPage> =
-            client.router.follow(Sought::Key(&ticket.name.key), until, call).await?;
+        let Self { client, ticket } = self;
+        let (first, last) = parts.into_inner();
+        let request = |_: &_| Ok(KvRequest::Receipts { name: ticket.name.clone(), first, last });
+        let page = read_from_owner(client, &ticket.name.key, request, reply_of!(Receipts)).await?;
         page.filter(|page| page.token == ticket.token).ok_or_else(upload_is_gone)
     }
 
