@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_api::ranges::GroupId;
+use kv_api::ranges::{GroupId, KeySpan};
 use kv_api::transport::budget::Account;
 use kv_client::{Client, Error};
 use kv_vlog::VALUE_CHUNK_BYTES;
@@ -37,6 +37,12 @@ impl GroupCheck {
     /// Returns the group of a key, as far as this node knows; `None`: the store has no ranges.
     pub(super) fn group_of(&self, key: &[u8]) -> Option<GroupId> {
         self.shared.ranges.gate().state().map(|state| state.owner_of(key))
+    }
+
+    /// Returns the keys with this prefix that each group has; nothing if the store has no ranges.
+    pub(super) fn shares_of(&self, prefix: &[u8]) -> Vec<Vec<KeySpan>> {
+        let shares = self.shared.ranges.gate().state().map(|state| state.shares_of(&KeySpan::prefix(prefix)));
+        shares.unwrap_or_default().into_values().collect()
     }
 
     /// Returns once the group of the key has answered. Call this before the first read of a body with this length.

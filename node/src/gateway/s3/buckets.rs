@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
-use kv_api::ranges::KeySpan;
 use kv_client::{Batch, Browse, Cause, Error, Expect, Multipart, Scan, UserRole, prefix_end};
 
 use super::api::KNOWN_NAME_BYTES_MAX;
@@ -87,13 +86,15 @@ async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
 
 /// Returns true if a bucket is in several groups, and one of them shows a key. That of the marker may be down.
 async fn find_in_any_group(call: &S3Call, marker: &[u8]) -> bool {
-    let Some(state) = call.api.shared.ranges.gate().state() else { return false };
+    let shares = call.api.resources.groups.shares_of(marker);
+    if shares.len() < 2 {
+        return false;
+    }
     tokio::time::sleep(MARKER_PATIENCE).await;
     let has_key = |span| async move { call.client.count(Scan::all().within(span).limit(1)).await == Ok(1) };
-    let shares = state.shares_of(&KeySpan::prefix(marker));
     let searches: FuturesUnordered<_> =
-        shares.into_values().map(|spans| stream::iter(spans).any(has_key)).collect();
-    searches.len() > 1 && searches.any(std::future::ready).await
+        shares.into_iter().map(|spans| stream::iter(spans).any(has_key)).collect();
+    searches.any(std::future::ready).await
 }
 
 pub(super) async fn head_bucket(call: &S3Call) -> Result<Response, S3Error> {
