@@ -117,16 +117,7 @@ pub fn parse(text: &[u8]) -> Result<Vec<u8>, BadEscape> {
 fn unescape(text: &[u8]) -> Option<(u8, &[u8])> {
     match text {
         [b'\\', rest @ ..] => Some((b'\\', rest)),
-        [b'x', high, low, rest @ ..] => Some((hex_digit(*high)? << 4 | hex_digit(*low)?, rest)),
-        _ => None,
-    }
-}
-
-fn hex_digit(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
+        [b'x', high, low, rest @ ..] => Some((*hex::decode([*high, *low]).ok()?.first()?, rest)),
         _ => None,
     }
 }

@@ -39,11 +39,6 @@ pub fn expiry(expires: Expiry) -> String {
     expires.time().map(|time| seconds(time.into())).unwrap_or_default()
 }
 
-/// Formats bytes as hexadecimal digits.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Formats a number of things: `1 table`, `2 tables`.
 pub fn count(number: impl Into<u64>, noun: &str) -> String {
     let number = number.into();
@@ -68,7 +63,7 @@ pub fn position_text(at: &LogPosition) -> String {
 /// Returns the owner of the data as JSON.
 pub fn identity_json(identity: &Identity) -> Value {
     json!({
-        "cluster_id": hex(&identity.cluster_id),
+        "cluster_id": hex::encode(identity.cluster_id),
         "node_id": identity.node_id,
         "incarnation": identity.incarnation,
         // Also as text, because programs that read numbers as doubles lose the last digits.
@@ -201,7 +196,10 @@ pub fn edit_text(edit: &Edit) -> String {
     match edit {
         Edit::Identity(identity) => {
             let Identity { node_id, incarnation, .. } = identity;
-            format!("cluster {}, node {node_id},\n    incarnation {incarnation}", hex(&identity.cluster_id))
+            format!(
+                "cluster {}, node {node_id},\n    incarnation {incarnation}",
+                hex::encode(identity.cluster_id)
+            )
         }
         Edit::AddTable(table) => {
             let TableMeta { id, level, bytes, entries, .. } = table;

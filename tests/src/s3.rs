@@ -15,10 +15,6 @@ pub struct S3Client {
     secret: String,
 }
 
-fn hex(bytes: impl AsRef<[u8]>) -> String {
-    bytes.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Encodes a key for a path, or a value for a query.
 #[must_use]
 pub fn encoded(text: &str) -> String {
@@ -77,13 +73,14 @@ impl S3Client {
         let scope = format!("{}/here/s3/aws4_request", &time[..8]);
         let text = format!(
             "AWS4-HMAC-SHA256\n{time}\n{scope}\n{}",
-            hex(digest::digest(&digest::SHA256, canonical.as_bytes()))
+            hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()))
         );
         let sign = |key: Vec<u8>, text: &str| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
         };
-        let signature =
-            hex(scope.split('/').chain([&*text]).fold(format!("AWS4{}", self.secret).into_bytes(), sign));
+        let signature = hex::encode(
+            scope.split('/').chain([&*text]).fold(format!("AWS4{}", self.secret).into_bytes(), sign),
+        );
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
             self.access_key

@@ -171,7 +171,7 @@ fn head(dump: &ManifestDump) -> Vec<String> {
     let mut lines = vec![
         format!(
             "cluster {}  node {}\nincarnation {}  group {}",
-            views::hex(&identity.cluster_id),
+            hex::encode(identity.cluster_id),
             identity.node_id,
             identity.incarnation,
             identity.group_id

@@ -191,7 +191,7 @@ fn survey(dir: &Path) -> Result<Survey, Failure> {
         data_dir: std::path::absolute(dir)?,
         last_term,
         last_index,
-        cluster: cluster_id.iter().map(|byte| format!("{byte:02x}")).collect(),
+        cluster: hex::encode(cluster_id),
         bootstrap: bootstrap.map(|bootstrap| bootstrap.number),
         voters,
         directory: directory_number(dir)?,

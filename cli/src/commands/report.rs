@@ -78,7 +78,7 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     let problems: Vec<Problem> = checked.problems.iter().map(problem).collect();
     let foreign = foreign_names(&*vfs, dir)?;
     let data = json!({
-        "node_id": identity.node_id, "cluster_id": views::hex(&identity.cluster_id), "problems": problems,
+        "node_id": identity.node_id, "cluster_id": hex::encode(identity.cluster_id), "problems": problems,
         "history": history, "foreign_files": foreign,
     });
     file.write(page_with(&data.to_string()).as_bytes(), 0).map_err(of_file)?;

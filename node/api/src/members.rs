@@ -111,7 +111,7 @@ impl BootstrapId {
 /// Writes the cluster id, and the number if there is one: `ID` or `ID-NUMBER`, both hexadecimal.
 impl fmt::Display for BootstrapId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.cluster_id.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        f.write_str(&hex::encode(self.cluster_id))?;
         if self.number == 0 { Ok(()) } else { write!(f, "-{:016x}", self.number) }
     }
 }

@@ -105,8 +105,7 @@ impl Token {
     /// Returns the token as text, to show it once to its user.
     #[must_use]
     pub fn reveal(&self) -> String {
-        let digits: String = self.0.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{TOKEN_PREFIX}{digits}")
+        format!("{TOKEN_PREFIX}{}", hex::encode(self.0))
     }
 }
 
@@ -155,12 +154,7 @@ impl FromStr for Token {
     /// Parses the text of [`Token::reveal`]. White space around it is ignored.
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
         let digits = text.trim().strip_prefix(TOKEN_PREFIX).ok_or(InvalidToken)?;
-        let (pairs, rest) = digits.as_bytes().as_chunks::<2>();
-        let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-        let bytes: Option<Vec<u8>> =
-            pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect();
-        let bytes = bytes.filter(|_| rest.is_empty()).and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or(InvalidToken)
+        hex::FromHex::from_hex(digits).map(Self).map_err(|_| InvalidToken)
     }
 }
 
@@ -213,8 +207,7 @@ mod tests {
     #[test]
     fn hash_is_sha_256() {
         let hash = Token::new([0; 32]).hash();
-        let digits: String = hash.0.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(digits, "66687aadf862bd776c8fc18b8e9f8e20089714856ee233b3902a591d0d5f2925");
+        assert_eq!(hex::encode(hash.0), "66687aadf862bd776c8fc18b8e9f8e20089714856ee233b3902a591d0d5f2925");
         for at in 0..32 {
             let mut other = hash;
             other.0[at] ^= 0x80;

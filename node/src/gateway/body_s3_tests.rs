@@ -6,7 +6,7 @@ use rand::{Rng as _, SeedableRng as _};
 use ring::{digest, hmac};
 
 use super::*;
-use crate::gateway::checksum::{Checksum, HashKind, to_hex};
+use crate::gateway::checksum::{Checksum, HashKind};
 use crate::gateway::signature::Signature;
 use crate::gateway::signature::tests::{NOW, SECRET, botocore_requests, example, head};
 
@@ -48,12 +48,12 @@ fn signed_body(chunks: &[&str], trailer: Option<&str>) -> String {
     let sign = |key: &[u8], text: &str| {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
     };
-    let sha256 = |text: &str| to_hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref());
+    let sha256 = |text: &str| hex::encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref());
     let scope = "20130524/us-east-1/s3/aws4_request";
     let key = scope.split('/').fold(format!("AWS4{SECRET}").into_bytes(), |key, field| sign(&key, field));
     let mut tag = SEEDS[usize::from(trailer.is_some())].to_owned();
     let mut next_tag = |kind: &str, hashes: String| {
-        tag = to_hex(&sign(
+        tag = hex::encode(&sign(
             &key,
             &format!("AWS4-HMAC-SHA256-{kind}\n20130524T000000Z\n{scope}\n{tag}\n{hashes}"),
         ));
@@ -304,7 +304,7 @@ async fn whole_read_verifies_the_content() {
         let mut body = Form::unsigned(&[CRC32]).open(DIGITS.into(), memory()).unwrap();
         assert_eq!(body.read(bytes).await, Ok(DIGITS.into()));
         assert_eq!(body.read(bytes).await, Ok(Bytes::new()));
-        assert_eq!(to_hex(&body.digests().unwrap().md5), "25f9e794323b453885f5181f1b624d0b");
+        assert_eq!(hex::encode(&body.digests().unwrap().md5), "25f9e794323b453885f5181f1b624d0b");
         let mut body = Form::unsigned(&[CRC32]).open("123456780".into(), memory()).unwrap();
         for _ in 0..2 {
             assert_eq!((body.read(bytes).await.map_err(code), body.digests()), (Err("BadDigest"), None));

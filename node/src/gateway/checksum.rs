@@ -218,26 +218,11 @@ impl BodyHasher {
     }
 }
 
-/// Returns two hexadecimal digits in lower case for each byte.
-pub(super) fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    let mut text = String::with_capacity(2 * bytes.len());
-    text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
-    text
-}
-
-/// Returns the `N` bytes for which [`to_hex`] gives this text.
+/// Decodes `N` bytes. Only digits in lower case are accepted, so that each value has one form.
 pub(super) fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let value = |digit: u8| match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    };
     let mut bytes = [0; N];
-    for (byte, [high, low]) in bytes.iter_mut().zip(text.as_bytes().as_chunks().0) {
-        *byte = value(*high)? << 4 | value(*low)?;
-    }
-    (text.len() == 2 * N).then_some(bytes)
+    hex::decode_to_slice(text, &mut bytes).ok()?;
+    (!text.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(bytes)
 }
 
 #[cfg(test)]
@@ -263,7 +248,7 @@ mod tests {
             (Sha256, "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225"),
         ] {
             let checksum = checksum(algorithm, b"123456789");
-            assert_eq!(to_hex(&checksum.digest), expected);
+            assert_eq!(hex::encode(&checksum.digest), expected);
             assert_eq!(Checksum::parse(algorithm, &checksum.to_base64()), Some(checksum));
             assert_eq!(Checksum::parse(algorithm, "AAAA"), None);
             assert_eq!(ChecksumAlgorithm::parse(&algorithm.name().to_lowercase()), Some(algorithm));

@@ -15,7 +15,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::{Buf as _, Bytes};
 use flate2::write::MultiGzDecoder;
 
-use super::checksum::{BodyHasher, Checksum, ChecksumAlgorithm, HashKind, from_hex, to_hex};
+use super::checksum::{BodyHasher, Checksum, ChecksumAlgorithm, HashKind, from_hex};
 use super::chunks::{ChunkDecoder, ChunkError, ChunkForm};
 use super::signature::{ChunkSigner, SIGNED_CHUNKS, SIGNED_HASH, UNSIGNED_BODY, parse_number};
 
@@ -420,7 +420,7 @@ impl ContentCheck {
             let actual = digest(kind);
             if actual != expected {
                 let actual =
-                    if header == SIGNED_HASH { to_hex(actual) } else { BASE64_STANDARD.encode(actual) };
+                    if header == SIGNED_HASH { hex::encode(actual) } else { BASE64_STANDARD.encode(actual) };
                 return Err(BodyFault::Mismatch { header, actual }.into());
             }
         }
@@ -489,7 +489,7 @@ impl BodyChecksum {
     fn verify(self) -> Result<(), CodingError> {
         let Self { header, hasher, expected } = self;
         let actual = hasher.finish();
-        let (hexadecimal, base64) = (to_hex(&actual), BASE64_STANDARD.encode(&actual));
+        let (hexadecimal, base64) = (hex::encode(&actual), BASE64_STANDARD.encode(&actual));
         if expected.trim_end_matches('=') == base64.trim_end_matches('=')
             || expected.eq_ignore_ascii_case(&hexadecimal)
         {

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::{digest, hmac};
 
-use super::checksum::{from_hex, to_hex};
+use super::checksum::from_hex;
 use super::reply::shortened;
 
 /// Header with a hexadecimal SHA-256 of the body, or with a word that says how the body is signed.
@@ -309,7 +309,7 @@ impl Version4 {
             let mut request = digest::Context::new(&digest::SHA256);
             [head.method.as_str(), "\n", path, "\n"].iter().for_each(|text| request.update(text.as_bytes()));
             request.update(&after_path);
-            key.has_signed(ALGORITHM, &[&to_hex(request.finish().as_ref())], &self.tag)
+            key.has_signed(ALGORITHM, &[&hex::encode(request.finish().as_ref())], &self.tag)
         };
         // Most clients sign the path that they send. Others, and proxies, escape it differently. Both name the same key.
         let path = head.uri.path();
@@ -441,7 +441,7 @@ pub(super) struct ChunkSigner {
 impl ChunkSigner {
     /// Returns true if `tag` is the signature of the next chunk, whose content has this SHA-256.
     pub(super) fn accept_chunk(&mut self, sha256: &[u8], tag: String) -> bool {
-        let lines = [self.previous.as_str(), SHA256_OF_NOTHING, &to_hex(sha256)];
+        let lines = [self.previous.as_str(), SHA256_OF_NOTHING, &hex::encode(sha256)];
         let is_signed = self.key.has_signed("AWS4-HMAC-SHA256-PAYLOAD", &lines, &tag);
         self.previous = tag;
         is_signed
@@ -449,7 +449,7 @@ impl ChunkSigner {
 
     /// Returns true if `tag` is the signature of the trailer, whose lines are `NAME:VALUE\n`.
     pub(super) fn accepts_trailer(&self, trailer: &str, tag: &str) -> bool {
-        let sha256 = to_hex(digest::digest(&digest::SHA256, trailer.as_bytes()).as_ref());
+        let sha256 = hex::encode(digest::digest(&digest::SHA256, trailer.as_bytes()).as_ref());
         self.key.has_signed("AWS4-HMAC-SHA256-TRAILER", &[&self.previous, &sha256], tag)
     }
 }

@@ -172,7 +172,7 @@ impl MemberPoll {
             problems.extend(lagging);
         }
         ClusterHealth {
-            cluster_id: self.core.cluster_id().iter().map(|byte| format!("{byte:02x}")).collect(),
+            cluster_id: hex::encode(self.core.cluster_id()),
             node_id: self.core.id(),
             leader_id,
             problems,

@@ -34,7 +34,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         let raft = &self.0.into().raft;
         let cluster_id = raft.cluster_id();
         Ok(ClusterStatus {
-            cluster_id: cluster_id.iter().map(|byte| format!("{byte:02x}")).collect(),
+            cluster_id: hex::encode(cluster_id),
             leader_id: raft.leader(),
             nodes: raft.all_status().await,
         })

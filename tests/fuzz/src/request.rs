@@ -95,14 +95,10 @@ pub fn tag(algorithm: &str, lines: &[&str]) -> String {
     let step = |key: Vec<u8>, text: &str| {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
     };
-    hex(&SCOPE.split('/').chain([&*text]).fold(format!("AWS4{SECRET}").into_bytes(), step))
+    hex::encode(&SCOPE.split('/').chain([&*text]).fold(format!("AWS4{SECRET}").into_bytes(), step))
 }
 
 /// Returns a SHA-256 in hexadecimal.
 pub fn sha256(bytes: &[u8]) -> String {
-    hex(digest::digest(&digest::SHA256, bytes).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.as_chunks().0.iter().map(|half| format!("{:032x}", u128::from_be_bytes(*half))).collect()
+    hex::encode(digest::digest(&digest::SHA256, bytes).as_ref())
 }

@@ -41,7 +41,7 @@ impl Decoder {
     pub fn new(name: &str, head_bytes: Option<usize>, inputs: Vec<Bytes>, check: Check) -> Self {
         assert!(!inputs.is_empty(), "{name}: no inputs");
         for input in &inputs {
-            assert!(check(input), "{name}: a valid input is refused: {}", hex(input));
+            assert!(check(input), "{name}: a valid input is refused: {}", hex::encode(input));
         }
         Self { name: name.into(), head_bytes, original_count: inputs.len(), inputs, check }
     }
@@ -60,7 +60,7 @@ impl Decoder {
                 }
             }
             Err(panic) => {
-                eprintln!("{}: the check failed for these bytes: {}", self.name, hex(&input));
+                eprintln!("{}: the check failed for these bytes: {}", self.name, hex::encode(&input));
                 resume_unwind(panic)
             }
         }
@@ -135,8 +135,4 @@ fn random_bytes(bytes_max: usize, rng: &mut StdRng) -> Vec<u8> {
     let mut bytes = vec![0; rng.random_range(0..=bytes_max)];
     rng.fill(&mut bytes[..]);
     bytes
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -200,7 +200,7 @@ pub(super) fn header_json(header: &SegmentHeader) -> Value {
         "file": identity.file,
         "generation": identity.generation,
         "epoch": identity.epoch,
-        "cluster_id": views::hex(&identity.cluster_id),
+        "cluster_id": hex::encode(identity.cluster_id),
         "incarnation": identity.incarnation,
         "group_id": identity.group_id,
         "last": log_state.last.map(position),

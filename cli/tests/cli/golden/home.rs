@@ -221,8 +221,7 @@ impl Home {
         let mut line = without_backup_names(line).replace(self.dir.path().to_str().unwrap(), "TMP");
         line = line.replace(&format!("pid {}", std::process::id()), "pid PID");
         if let Some(found) = self.manifest() {
-            let cluster: String =
-                found.identity.cluster_id.iter().map(|byte| format!("{byte:02x}")).collect();
+            let cluster: String = hex::encode(found.identity.cluster_id);
             line = line.replace(&cluster, "CLUSTER");
             line = line.replace(&found.identity.incarnation.to_string(), "INCARNATION");
         }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::error::{REVISION, S3Code, S3Error};
 use super::xml_writer::XmlWriter;
 use crate::gateway::browser::content_type;
-use crate::gateway::checksum::{Checksum, ChecksumAlgorithm, to_hex};
+use crate::gateway::checksum::{Checksum, ChecksumAlgorithm};
 use crate::gateway::coding::BodyDigests;
 use crate::gateway::reply::{http_date, set};
 
@@ -189,7 +189,7 @@ impl ContentDigests {
 
     /// Returns the ETag without its quotes.
     pub(super) fn etag(&self) -> String {
-        let md5 = to_hex(&self.md5);
+        let md5 = hex::encode(&self.md5);
         if let Some(parts) = &self.parts { format!("{md5}-{}", parts.count) } else { md5 }
     }
 
