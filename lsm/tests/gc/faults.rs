@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use kv_lsm::{GcStats, StoreError};
-use kv_vfs::fault::{Fault, Rule, Times};
-use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
+use kv_vfs::fault::Rule;
+use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 
-use super::crash_helpers::PanicContext;
+use super::crash_helpers::{for_each_io_error, killed_and_torn};
 use super::node::*;
 use super::support::*;
 
@@ -47,32 +47,19 @@ fn attempt(rule: Rule) -> (MemVfs, bool, Result<GcStats, StoreError>) {
 
 #[test]
 fn an_io_error_leaves_values_in_their_old_or_new_location() {
-    let mut reached = 0;
-    for op in [OpKind::Create, OpKind::Write, OpKind::Sync, OpKind::SyncDir, OpKind::Open, OpKind::Read] {
-        for nth in 1.. {
-            let error = if op == OpKind::Create { Fault::Enospc } else { Fault::Eio };
-            let rule = Rule { op, path_contains: String::new(), nth, times: Times::Once, error };
-            let _doing = PanicContext(format!("{rule:?}"));
-            let (disk, took_effect, _) = attempt(rule);
-            for survival in [Survival::Everything, Survival::Torn { sector: 512, seed: nth }] {
-                let vfs: Arc<dyn Vfs> = Arc::new(disk.crash_clone(&survival));
-                assert_intact(&vfs);
-                let node = World::stepped(vfs.clone()).open().unwrap();
-                let index = node.store.applied().unwrap().index;
-                assert!((LAST..=LAST + 1).contains(&index), "{index}");
-                assert_eq!(node.contents(), contents_after(index));
-                assert_no_orphans(&*vfs, &node.store);
-            }
-            // The collection has fewer than `nth` such operations.
-            if !took_effect {
-                break;
-            }
-            reached += 1;
-            // There are many reads, and they are similar.
-            if op == OpKind::Read && nth > 40 {
-                break;
-            }
+    let reached = for_each_io_error(|rule| {
+        let (disk, took_effect, _) = attempt(rule.clone());
+        for left in killed_and_torn(&disk, rule.nth) {
+            let vfs: Arc<dyn Vfs> = Arc::new(left);
+            assert_intact(&vfs);
+            let node = World::stepped(vfs.clone()).open().unwrap();
+            let index = node.store.applied().unwrap().index;
+            assert!((LAST..=LAST + 1).contains(&index), "{index}");
+            assert_eq!(node.contents(), contents_after(index));
+            assert_no_orphans(&*vfs, &node.store);
         }
-    }
+        // There are many reads, and they are similar.
+        took_effect && (rule.op != OpKind::Read || rule.nth <= 40)
+    });
     assert!(reached > 20, "only {reached} operations could be made to fail");
 }

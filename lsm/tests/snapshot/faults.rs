@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use kv_lsm::{ExportRecord, StoreError};
-use kv_vfs::fault::{Fault, Rule, Times};
-use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
+use kv_vfs::fault::Rule;
+use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 
-use super::crash_helpers::PanicContext;
+use super::crash_helpers::{for_each_io_error, killed_and_torn};
 use super::node::*;
 
 /// Index of the last entry before the install.
@@ -70,23 +70,13 @@ fn check(disk: &MemVfs, installed: &Result<bool, StoreError>) {
 #[test]
 fn an_io_error_leaves_the_old_or_the_new_state() {
     let sent = sent();
-    let mut failed_installs = 0;
-    for op in [OpKind::Create, OpKind::Write, OpKind::Sync, OpKind::SyncDir, OpKind::Open, OpKind::Read] {
-        for nth in 1.. {
-            let error = if op == OpKind::Create { Fault::Enospc } else { Fault::Eio };
-            let rule = Rule { op, path_contains: String::new(), nth, times: Times::Once, error };
-            let _doing = PanicContext(format!("{rule:?}"));
-            let (disk, result) = attempt(&sent, rule);
-            for survival in [Survival::Everything, Survival::Torn { sector: 512, seed: nth }] {
-                check(&disk.crash_clone(&survival), &result);
-            }
-            // The install succeeded, normally because it has no `nth` operation of this kind. A higher `nth`
-            // tests nothing new.
-            if result.is_ok() {
-                break;
-            }
-            failed_installs += 1;
+    let failed_installs = for_each_io_error(|rule| {
+        let (disk, result) = attempt(&sent, rule.clone());
+        for left in killed_and_torn(&disk, rule.nth) {
+            check(&left, &result);
         }
-    }
+        // An install succeeds if it has no `nth` operation of this kind. A higher `nth` tests nothing new.
+        result.is_err()
+    });
     assert!(failed_installs > 30, "{failed_installs}");
 }
