@@ -21,11 +21,11 @@ pub mod ranges;
 pub mod s3;
 mod seed;
 mod values;
-mod wait;
 
 pub use cluster::{Cluster, IDS, next_node};
 pub use detour::Detour;
 pub use ended::ProcessResult;
+pub use kv_testkit::{StateWait, wait};
 pub use kvadmin::{NO_NODE, kvadmin, kvadmin_command};
 pub use machine::{Disk, Limit, report_skipped};
 pub use metrics::metric;
@@ -35,7 +35,6 @@ pub use programs::{Programs, cargo, example, program, programs, test_program, un
 pub use proxy::{Distance, Link, PassedBytes, Proxy};
 pub use seed::{number_from_env, seed};
 pub use values::{LongValue, noise};
-pub use wait::{StateWait, wait};
 
 /// Compiles the examples of `docs/client.md`.
 #[cfg(doctest)]

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure, lock_to_read, require_outside};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit};
-use crate::views::{self, count};
+use crate::views::count;
 use crate::{args, keys, local};
 
 /// Maximum number of states in a report.

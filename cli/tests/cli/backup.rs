@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use kv_api::Limits;
+use kv_testkit::wait;
 use kv_vfs::{RealVfs, Vfs as _};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -174,10 +175,11 @@ fn a_backup_tells_when_the_node_stops_answering() {
         || lines.any(|line| line.contains("no node answers at") && line.contains("up to 20 s"));
     assert!(wait_for_announcement(), "no message at the start");
     backups.node.start_again();
-    while !backups.path("backups/files").exists() {
+    let has_files = || {
         assert!(child.try_wait().unwrap().is_none(), "the backup has ended");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        backups.path("backups/files").exists()
+    };
+    wait().block_until(has_files, |has_files| *has_files);
     backups.node.stop();
     assert!(wait_for_announcement(), "no message after the node has ended");
     child.kill().unwrap();

@@ -80,7 +80,7 @@ fn core_workloads_load_missing_keys_and_verify_all_values() {
         let amplification = has_written.then_some(2.0);
         assert_eq!(report["write_amplification"], json!(amplification), "{workload}");
     }
-    let lengths: Vec<usize> = node.state().map.values().map(|(_, value)| value.len()).collect();
+    let lengths: Vec<usize> = node.state().keys.map.values().map(|(value, _)| value.len()).collect();
     assert!(lengths.len() >= 40 && lengths.iter().all(|length| (20..=90).contains(length)), "{lengths:?}");
     assert!(lengths.iter().any(|length| *length != lengths[0]), "{lengths:?}");
 }

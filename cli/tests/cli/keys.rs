@@ -66,9 +66,9 @@ fn files_are_values_too() {
     with_stdin(&node, &["put", "joined", "-", "--if-absent", "--ttl", "30"], &[8; 1001]).stdout(0);
     assert_ne!(with_stdin(&node, &["put", "joined", "-", "--if-absent"], &[9; 1001]).code, 0);
     assert_eq!(node.value("joined").unwrap(), [8; 1001][..]);
-    assert_eq!(node.state().uploads.count(), 0);
+    assert_eq!(node.state().keys.uploads.count(), 0);
 
-    node.state().cannot_join = true;
+    node.state().keys.cannot_join = true;
     let error = with_stdin(&node, &["put", "new", "-", "--if-absent"], &[8; 1001]).failure(1);
     assert!(error.contains("a condition") && error.contains("1000 bytes"), "{error}");
     with_stdin(&node, &["put", "new", "-", "--if-absent"], &[8; 1000]).stdout(0);

@@ -13,9 +13,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use kv_client::Attributes;
+use kv_fake::FakeKeys;
+use kv_testkit::wait;
 use serde_json::{Value, json};
 
-use crate::node::{Meddler, Node, WRITTEN_AT, small_limits};
+use crate::node::{Meddler, Node, small_limits};
 use crate::run::{Run, command, kvadmin, without_node};
 
 fn write(root: &Path, name: &[u8], content: &[u8]) {
@@ -85,7 +87,7 @@ fn a_tree_comes_back_byte_for_byte() {
     let node = Node::start(small_limits());
     import_and_export_a_tree(&node);
     assert_eq!(parts(&node, "p/large").len(), 0);
-    let uploads = &node.state().uploads;
+    let uploads = &node.state().keys.uploads;
     assert_eq!((uploads.joined.iter().max(), uploads.count()), (Some(&18), 0));
 }
 
@@ -173,12 +175,12 @@ fn values_are_read_in_pieces() {
     let value = content((20 << 20) + 5, 3);
     for cannot_join in [false, true] {
         let node = Node::start(kv_api::Limits::default());
-        node.state().cannot_join = cannot_join;
+        node.state().keys.cannot_join = cannot_join;
         let dirs = dirs();
         write(&dirs.from, b"big", &value);
         assert_eq!(import(&node, &dirs.from, "").json(0)["files_in_parts"], json!(1));
         assert_eq!(node.keys(), ["big"], "a node that cannot join parts gets one value, if it accepts it");
-        assert_eq!(node.state().uploads.joined.is_empty(), cannot_join);
+        assert_eq!(node.state().keys.uploads.joined.is_empty(), cannot_join);
         export(&node, &dirs.to, &[]).json(0);
         assert!(files(&dirs.to)[&b"big"[..]] == value);
     }
@@ -191,14 +193,14 @@ fn a_file_replaces_what_was_there_whatever_its_size() {
     let dirs = dirs();
     let rounds = [(5000, 5), (10, 0), (3000, 3), (40_000, 0), (0, 0), (2000, 0), (999, 0)];
     for (round, (bytes, parts_of_object)) in rounds.into_iter().enumerate() {
-        node.state().cannot_join = round < 3;
+        node.state().keys.cannot_join = round < 3;
         write(&dirs.from, b"f", &content(bytes, round as u8));
         import(&node, &dirs.from, "").json(0);
         assert_eq!(parts(&node, "f").len(), parts_of_object, "round {round}");
         export(&node, &dirs.to, &["--yes"]).json(0);
         assert!(files(&dirs.to) == files(&dirs.from), "round {round}");
     }
-    assert_eq!(node.state().uploads.joined, [40, 2]);
+    assert_eq!(node.state().keys.uploads.joined, [40, 2]);
 }
 
 #[test]
@@ -243,10 +245,11 @@ fn an_import_and_an_export_survive_restarts_of_the_node() {
             command.arg(args[0]).arg(path).args(["-o", "json"]).stdout(Stdio::piped()).spawn().unwrap();
         for _ in 0..2 {
             let before = node.state().requests;
-            while node.state().requests < before + 150 {
+            let look = || {
                 assert_eq!(child.try_wait().unwrap(), None, "{} ended too early to be disturbed", args[0]);
-                std::thread::sleep(Duration::from_millis(1));
-            }
+                node.state().requests
+            };
+            wait().block_until(look, |requests| *requests >= before + 150);
             node.restart(Duration::from_millis(200));
         }
         let output = child.wait_with_output().unwrap();
@@ -284,7 +287,7 @@ fn a_damaged_file_is_named_and_the_others_are_written() {
     import(&node, &dirs.from, "d/").json(0);
     let part = |name: &str| parts(&node, name)[1].clone();
     let (missing, short, checksum) = (part("d/missing"), part("d/short"), part("d/checksum"));
-    node.state().map.remove(&missing);
+    node.state().keys.map.remove(&missing);
     node.put(short, content(999, 1));
     node.put(checksum, content(1000, 9));
     let run = export(&node, &dirs.to, &["--prefix", "d/"]);
@@ -363,12 +366,12 @@ fn modification_times_are_kept_on_request() {
     kvadmin(&node, ["import", "--times", dirs.from.to_str().unwrap()]).stdout(0);
     import(&node, &dirs.from, "plain/").json(0);
     let mtime = |text: &str| Attributes::new().with_metadata("mtime", text).encode();
-    assert_eq!(node.state().attributes, BTreeMap::from([("a".into(), mtime("1600000000.12345678"))]));
+    assert_eq!(node.state().keys.attributes, BTreeMap::from([("a".into(), mtime("1600000000.12345678"))]));
     node.put("invalid", "1");
-    node.state().attributes.insert("invalid".into(), mtime("yesterday"));
+    node.state().keys.attributes.insert("invalid".into(), mtime("yesterday"));
 
     let modified = |name| dirs.to.join(name).metadata().unwrap().modified().unwrap();
-    let written = UNIX_EPOCH + Duration::from_secs(WRITTEN_AT);
+    let written = UNIX_EPOCH + Duration::from_secs(FakeKeys::WRITTEN_AT);
     export(&node, &dirs.to, &[]).json(0);
     assert!(modified("a") > written);
     export(&node, &dirs.to, &["--times", "--yes"]).json(0);

@@ -20,9 +20,7 @@ fn an_entry_is_visible_before_it_counts_as_applied() {
     let held = tree.read_points.lock();
     std::thread::scope(|scope| {
         let applies = scope.spawn(|| tree.apply(&mut applier, &entry(0), 100, None, 0, None).unwrap());
-        while tree.view().active.entries() == 0 {
-            std::thread::yield_now();
-        }
+        kv_testkit::wait().block_until(|| tree.view().active.entries(), |entries| *entries > 0);
         // The entry is in the memtable, and `apply` blocks. It must not count as applied yet.
         for _ in 0..10_000 {
             let reported = tree.progress.try_lock().and_then(|progress| progress.applied);

@@ -3,6 +3,7 @@
 use std::any::Any;
 
 use kv_lsm::{Batch, Db, IterOptions, Options, ScanRange, StoreError};
+use kv_testkit::wait;
 
 /// Catches: a second open that deletes the files of a reader, which then reports damage.
 #[test]
@@ -60,9 +61,7 @@ fn writers_that_meet_a_close_are_told_so() {
     std::thread::scope(|scope| {
         let write = || (0u64..).find_map(|number| db.put("key", number.to_be_bytes()).err());
         let writers = [(); 4].map(|()| scope.spawn(write));
-        while !db.contains_key("key").unwrap() {
-            std::thread::yield_now();
-        }
+        wait().block_until(|| db.contains_key("key").unwrap(), |exists| *exists);
         db.clone().close().unwrap();
         for writer in writers {
             let error = writer.join().unwrap();

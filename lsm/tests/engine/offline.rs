@@ -3,13 +3,14 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::offline::{CheckReport, Problem, check};
 use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError, WriteBatch};
 use kv_manifest::{Edit, Manifest, ManifestDump, names};
+use kv_testkit::damage::{flip, linked_copy, listing, replace, truncate};
 use kv_vfs::{ManualClock, RealVfs, SteppedExecutor, Vfs};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_128;
@@ -90,17 +91,6 @@ fn hash_of(db: &Db) -> String {
         all.extend_from_slice(&value);
     }
     format!("{:032x}", xxh3_128(&all))
-}
-
-/// Returns path, length and modification time of each file.
-fn listing(dir: &Path) -> Vec<(PathBuf, u64, std::time::SystemTime)> {
-    let describe = |entry: fs::DirEntry| {
-        let meta = entry.metadata().unwrap();
-        (entry.path(), meta.len(), meta.modified().unwrap())
-    };
-    let mut files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| describe(entry.unwrap())).collect();
-    files.sort();
-    files
 }
 
 /// Returns an environment with the real disk and a manual clock.
@@ -197,35 +187,14 @@ fn a_torn_tail_and_unknown_files_are_notes_and_no_problems() {
     }
 }
 
-/// Returns a directory that can be damaged. It has hard links to the same files.
-fn copy(of: &Path) -> TempDir {
-    let dir = tempfile::tempdir().unwrap();
-    for entry in fs::read_dir(of).unwrap().map(Result::unwrap) {
-        fs::hard_link(entry.path(), dir.path().join(entry.file_name())).unwrap();
-    }
-    dir
-}
-
-/// Replaces a file instead of writing into it, because other directories have hard links to it.
-fn replace(file: &Path, bytes: &[u8]) {
-    fs::remove_file(file).unwrap();
-    fs::write(file, bytes).unwrap();
-}
-
 /// Damages a copy of the directory, and asserts that the check reports a problem in `file`.
 #[track_caller]
 fn assert_reported(of: &Path, file: &str, damage: impl FnOnce(&Path)) -> CheckReport {
-    let dir = copy(of);
+    let dir = linked_copy(of);
     damage(dir.path());
     let report = run_check(dir.path()).unwrap();
     assert!(report.problems.iter().any(|problem| problem.file == file), "{file}: {report:?}");
     report
-}
-
-fn flip(file: &Path, at: u64) {
-    let mut bytes = fs::read(file).unwrap();
-    bytes[at as usize] ^= 0x10;
-    replace(file, &bytes);
 }
 
 #[test]
@@ -284,7 +253,7 @@ fn a_manifest_that_lost_its_end_is_named() {
     assert_eq!(change_sets.last().unwrap().change_set.cause, "close");
     // Truncates the manifest before each change-set except the first one, at offset 4096, and the last one.
     for recorded in change_sets.iter().filter(|recorded| (8192..last).contains(&recorded.offset)) {
-        let shorter = copy(dir.path());
+        let shorter = linked_copy(dir.path());
         truncate(&shorter.path().join(&file), recorded.offset);
         let report = run_check(shorter.path()).unwrap();
         let (problems, notes) = (report.problems, report.notes);
@@ -301,7 +270,7 @@ fn a_manifest_that_lost_its_end_is_named() {
     }
     // Each log group names the newest change-set. No group follows the last change-set, so its loss looks
     // like a torn write, and the last segment counts as open.
-    let dir = copy(dir.path());
+    let dir = linked_copy(dir.path());
     truncate(&dir.path().join(&file), last);
     assert_eq!(assert_intact(dir.path()).content_hash, intact.content_hash);
 }
@@ -352,7 +321,7 @@ fn damage_is_reported_or_harmless() {
         if *len == 0 || file.ends_with("LOCK") {
             continue;
         }
-        let damaged = copy(dir.path());
+        let damaged = linked_copy(dir.path());
         let (target, at) = (damaged.path().join(file.file_name().unwrap()), dice.below(*len));
         if round % 4 == 0 {
             truncate(&target, at)
@@ -427,11 +396,6 @@ fn missing_truncated_and_swapped_files_are_named() {
         let foreign_file = other.path().join(names::segment_name(foreign.file));
         assert_reported(dir.path(), &file, |dir| replace(&dir.join(&file), &fs::read(foreign_file).unwrap()));
     }
-}
-
-fn truncate(file: &Path, length: u64) {
-    let bytes = fs::read(file).unwrap();
-    replace(file, &bytes[..length as usize]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kv_lsm::{Batch, Bytes, Db, Environment, Expect, Found, Options, ScanRange, StoreError};
+use kv_testkit::wait;
 use kv_vfs::{
     Executor, FaultVfs, Latch, MemVfs, OpKind, SteppedExecutor, SystemClock, ThreadExecutor, Worker,
     WorkerHandle,
@@ -104,9 +105,9 @@ fn a_scan_notices_a_new_key_that_waits_for_its_sync() {
     let (gate, is_sync_held) = (is_gate_closed.clone(), Arc::new(AtomicBool::new(false)));
     let held = is_sync_held.clone();
     vfs.observe(move |op, _| {
-        while op == OpKind::Sync && gate.load(Ordering::SeqCst) {
+        if op == OpKind::Sync && gate.load(Ordering::SeqCst) {
             held.store(true, Ordering::SeqCst);
-            thread::yield_now();
+            wait().block_until(|| gate.load(Ordering::SeqCst), |is_closed| !is_closed);
         }
     });
     let executor =
@@ -116,9 +117,8 @@ fn a_scan_notices_a_new_key_that_waits_for_its_sync() {
     is_gate_closed.store(true, Ordering::SeqCst);
     let found = thread::scope(|scope| {
         scope.spawn(|| db.put("queue/1", "").unwrap());
-        while !is_sync_held.load(Ordering::SeqCst) || db.store().log().state().last.is_none() {
-            thread::yield_now();
-        }
+        wait().block_until(|| is_sync_held.load(Ordering::SeqCst), |is_held| *is_held);
+        wait().block_until(|| db.store().log().state().last, Option::is_some);
         db.transaction(|t| {
             t.put("other", "");
             t.scan(ScanRange::prefix("queue/"), 10)

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kv_lsm::repair::{RepairOptions, RepairedKeys};
 use kv_lsm::{Db, ScanRange};
 use kv_manifest::{SegmentKind, names};
+use kv_testkit::damage::{flip, replace, swap, truncate};
 
 use super::fixture::*;
 

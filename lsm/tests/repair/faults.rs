@@ -6,12 +6,13 @@ use std::sync::Arc;
 use kv_lsm::offline::{CheckReport, check};
 use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Db, Environment, StoreError};
+use kv_testkit::damage::listing;
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::mem::Survival;
 use kv_vfs::{FaultVfs, ManualClock, MemVfs, OpKind, RealVfs, SteppedExecutor, Vfs};
 use parking_lot::Mutex;
 
-use super::fixture::{CLOSED, COLLECTED, Fixture, listing, small};
+use super::fixture::{CLOSED, COLLECTED, Fixture, small};
 
 fn old_dir() -> &'static Path {
     Path::new("/above/old")

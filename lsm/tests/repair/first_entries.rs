@@ -2,6 +2,7 @@
 
 use kv_lsm::Db;
 use kv_lsm::repair::RepairOptions;
+use kv_testkit::damage::flip;
 use kv_vfs::RealVfs;
 use kv_vlog::{Record, SegmentScanner};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_lsm::gc::GcOptions;
@@ -13,6 +13,7 @@ use kv_lsm::offline::{CheckReport, check};
 use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError, WriteBatch};
 use kv_manifest::{ManifestDump, SegmentKind, SegmentMeta};
+use kv_testkit::damage::{linked_copy, listing};
 use kv_vfs::{ManualClock, RealVfs, SteppedExecutor, Vfs};
 use tempfile::TempDir;
 
@@ -96,14 +97,9 @@ impl Fixture {
         kv_manifest::dump_manifest(&RealVfs, self.path()).unwrap()
     }
 
-    /// Returns a copy that can be damaged. Its files are hard links to the original ones: change them only
-    /// with [`replace`], [`flip`] or [`truncate`].
+    /// Returns a copy for [`kv_testkit::damage`].
     pub fn copy(&self) -> TempDir {
-        let dir = tempfile::tempdir().unwrap();
-        for entry in fs::read_dir(self.path()).unwrap().map(Result::unwrap) {
-            fs::hard_link(entry.path(), dir.path().join(entry.file_name())).unwrap();
-        }
-        dir
+        linked_copy(self.path())
     }
 
     /// Returns the complete segment of this kind whose file has values of more keys than any other.
@@ -167,17 +163,6 @@ pub fn check_dir(dir: &Path) -> Result<CheckReport, StoreError> {
     check(&vfs, dir, &|_| {})
 }
 
-/// Returns path, length and modification time of each file.
-pub fn listing(dir: &Path) -> Vec<(PathBuf, u64, SystemTime)> {
-    let describe = |entry: fs::DirEntry| {
-        let meta = entry.metadata().unwrap();
-        (entry.path(), meta.len(), meta.modified().unwrap())
-    };
-    let mut files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| describe(entry.unwrap())).collect();
-    files.sort();
-    files
-}
-
 /// A repaired directory.
 pub struct Repaired {
     /// Contains `path`, and is deleted on drop.
@@ -225,30 +210,4 @@ pub fn repaired(dir: &Path, options: RepairOptions) -> Repaired {
 /// Returns revision and value of each key, without the segment.
 pub fn values(contents: &BTreeMap<Bytes, Version>) -> BTreeMap<Bytes, (u64, Bytes)> {
     contents.iter().map(|(key, version)| (key.clone(), (version.revision, version.value.clone()))).collect()
-}
-
-/// Replaces a file instead of writing into it, because other directories have hard links to it.
-pub fn replace(file: &Path, bytes: &[u8]) {
-    fs::remove_file(file).unwrap();
-    fs::write(file, bytes).unwrap();
-}
-
-/// Flips a bit of the byte at this offset.
-pub fn flip(file: &Path, at: u64) {
-    let mut bytes = fs::read(file).unwrap();
-    bytes[at as usize] ^= 0x10;
-    replace(file, &bytes);
-}
-
-/// Truncates a file to this length.
-pub fn truncate(file: &Path, length: u64) {
-    let bytes = fs::read(file).unwrap();
-    replace(file, &bytes[..length as usize]);
-}
-
-/// Exchanges the names of two files.
-pub fn swap(dir: &Path, a: &str, b: &str) {
-    fs::rename(dir.join(a), dir.join("aside")).unwrap();
-    fs::rename(dir.join(b), dir.join(a)).unwrap();
-    fs::rename(dir.join("aside"), dir.join(b)).unwrap();
 }

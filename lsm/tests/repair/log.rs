@@ -6,6 +6,7 @@ use std::path::Path;
 use kv_lsm::repair::RepairOptions;
 use kv_lsm::{Batch, Db, Expect, Options, Store, StoreIdentity};
 use kv_manifest::names;
+use kv_testkit::damage::{flip, replace};
 use kv_vfs::RealVfs;
 use kv_vlog::{Compression, Entry, GroupHeader, Op, Payload, Position, Record, SegmentScanner};
 

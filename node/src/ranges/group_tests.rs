@@ -12,9 +12,7 @@ async fn node_names_its_new_address_before_the_membership_has_it() {
     for address in ["127.0.0.1:1", "127.0.0.2:1"] {
         config.members.insert(1, address.into());
         let group = OwnGroup::new(RaftNode::start(&config, store_on(&disk)).await.unwrap());
-        while group.raft().members().is_empty() {
-            tokio::task::yield_now().await;
-        }
+        kv_testkit::wait().until(async || group.raft().members().len(), |members| *members > 0).await;
         assert_eq!(group.place().addresses, [address]);
         group.raft().raft().wait(None).current_leader(1, "it is alone").await.unwrap();
         group.write(vec![put("k".into(), "v".into())]).await.unwrap();

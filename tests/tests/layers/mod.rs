@@ -11,13 +11,15 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 10] = [
+const LAYERS: [(&str, &[&str], &[&str]); 12] = [
+    ("kv-testkit", &[], &["openraft", "tarpc"]),
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
     ("kv-vlog", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kv-manifest", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kv-lsm", &["kv-vfs", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
     ("kv-api", &[], &["openraft"]),
+    ("kv-fake", &["kv-api"], &["openraft"]),
     ("kv-client", &["kv-api"], &["openraft"]),
     (
         "kvadmin",
@@ -34,7 +36,7 @@ const OPENRAFT: [&str; 3] = ["node/src/raft/", "node/src/main.rs", "tests/tests/
 
 /// Files that may use the standard file system functions instead of kv-vfs: kv-vfs itself, tests, and code
 /// that does not work in a data directory.
-const STD_FS: [&str; 19] = [
+const STD_FS: [&str; 20] = [
     "vlog/vfs/src/exec",
     "vlog/vfs/src/owner.rs",
     "vlog/vfs/src/real.rs",
@@ -51,6 +53,7 @@ const STD_FS: [&str; 19] = [
     "cli/tests/",
     "tests/bench-peers/engines/src/engine/raw_log.rs",
     "tests/bench-peers/src/",
+    "tests/kit/src/damage.rs",
     "tests/src/files.rs",
     "tests/src/machine.rs",
     "lsm/examples/",

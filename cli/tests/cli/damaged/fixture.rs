@@ -10,6 +10,7 @@ use kv_lsm::gc::GcOptions;
 use kv_lsm::key::InternalValue;
 use kv_lsm::{Db, Environment, Options, ScanRange};
 use kv_manifest::{ManifestState, SegmentKind, SegmentMeta, names};
+use kv_testkit::damage::linked_copy;
 use kv_vfs::{ManualClock, RealVfs, SteppedExecutor};
 use tempfile::TempDir;
 
@@ -119,15 +120,9 @@ impl Original {
         kv_manifest::dump_manifest(&RealVfs, self.dir.path()).unwrap().file
     }
 
-    /// Returns a copy of the directory, to damage. Its files are hard links: change them only with [`replace`].
+    /// Returns a copy for [`kv_testkit::damage`].
     pub fn copy(&self) -> TempDir {
-        let dir = tempfile::tempdir().unwrap();
-        for entry in fs::read_dir(self.dir.path()).unwrap().map(Result::unwrap) {
-            if entry.file_name() != names::LOCK {
-                fs::hard_link(entry.path(), dir.path().join(entry.file_name())).unwrap();
-            }
-        }
-        dir
+        linked_copy(self.dir.path())
     }
 
     /// Returns the complete segments of this kind that own their files, those with the most keys first.
@@ -167,29 +162,4 @@ impl Original {
         };
         self.keys_in(file).into_iter().find_map(find_part).unwrap()
     }
-}
-
-/// Replaces a file by a new one, because other directories have hard links to the old one.
-pub fn replace(file: &Path, bytes: &[u8]) {
-    fs::remove_file(file).unwrap();
-    fs::write(file, bytes).unwrap();
-}
-
-/// Flips a bit of the byte at `offset`.
-pub fn flip(file: &Path, offset: u64) {
-    let mut bytes = fs::read(file).unwrap();
-    bytes[usize::try_from(offset).unwrap()] ^= 0x10;
-    replace(file, &bytes);
-}
-
-/// Cuts a file to this length.
-pub fn cut(file: &Path, bytes_max: u64) {
-    let bytes = fs::read(file).unwrap();
-    replace(file, &bytes[..usize::try_from(bytes_max).unwrap()]);
-}
-
-pub fn swap(dir: &Path, a: &str, b: &str) {
-    fs::rename(dir.join(a), dir.join("aside")).unwrap();
-    fs::rename(dir.join(b), dir.join(a)).unwrap();
-    fs::rename(dir.join("aside"), dir.join(b)).unwrap();
 }

@@ -11,9 +11,10 @@ use std::path::Path;
 use base64::Engine as _;
 use bytes::Bytes;
 use kv_manifest::{SegmentKind, names};
+use kv_testkit::damage::{flip, replace, swap, truncate};
 use serde_json::{Value, json};
 
-use self::fixture::{Original, contents, cut, flip, make, open, replace, swap};
+use self::fixture::{Original, contents, make, open};
 use crate::run::without_node;
 
 /// Exit code of `check` and `repair` if nothing is damaged or lost.
@@ -169,7 +170,7 @@ fn manifests(original: &Original, stranger: &Original) -> Vec<Case> {
     let length = fs::metadata(original.dir.path().join(&name)).unwrap().len();
     let cuts = (1..8).map(|eighths| Case {
         name: "truncated manifest",
-        damage: on_file(&name, move |file| cut(file, length * eighths / 8)),
+        damage: on_file(&name, move |file| truncate(file, length * eighths / 8)),
         named: vec![(name.clone(), "change-sets are missing")],
         lost: Lost::Unknown,
     });

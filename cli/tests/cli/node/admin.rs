@@ -1,37 +1,169 @@
-//! The `Admin` service of the in-memory node against which the tests run kvadmin. Most answers are constants.
+//! Calls of operators. Most answers are constants.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::admin::{
-    Admin, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport, GcFile,
-    GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals, KeptData, NodeStatus, PinnedBackup, Problem, Role,
-    ScrubReport, SegmentStatus, TableSum, TablesReport, VerifyReport,
-};
+use kv_api::admin::*;
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, Overview, PrefixUsage};
-use kv_api::ranges::{RangeCommand, StoreStatus};
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
-use kv_api::users::{TokenHash, User};
+use kv_api::users::User;
 use kv_lsm::{Db, Environment, FilesExport, Options};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor};
-use tarpc::context::Context;
 
-use super::Services;
+use super::State;
 
-impl Admin for Services {
-    async fn cluster_status(self, _: Context) -> Result<ClusterStatus, KvError> {
-        let (leaderless, addr) = {
-            let state = self.0.lock().unwrap();
-            (state.leaderless, state.address.clone())
-        };
-        let role = if leaderless { Role::Candidate } else { Role::Leader };
+impl State {
+    pub(super) fn answer_admin(&mut self, request: AdminRequest) -> Option<AdminResponse> {
+        use {AdminRequest as Request, AdminResponse as Response};
+        Some(match request {
+            Request::AddS3User { .. } | Request::ChangeRanges { .. } | Request::StoreStatus {}
+                if self.is_old =>
+            {
+                return None;
+            }
+            Request::ClusterStatus {} => Response::ClusterStatus(Ok(self.cluster_status())),
+            Request::ClusterHealth {} => Response::ClusterHealth(Ok(self.cluster_health())),
+            Request::Notices {} => {
+                let message = "a feature waits for node 2".into();
+                Response::Notices(Ok(vec![Problem {
+                    node: Some(2),
+                    kind: "feature".into(),
+                    message,
+                    command: None,
+                }]))
+            }
+            Request::Overview { .. } => Response::Overview(Ok(self.overview())),
+            Request::Stats {} => Response::Stats(Ok(self.stats())),
+            Request::KeptData {} => {
+                let log =
+                    KeptData { kept_for: "log for other nodes".into(), count: 300, bytes: Some(5 << 20) };
+                Response::KeptData(Ok(vec![
+                    log,
+                    KeptData { kept_for: "past revisions".into(), count: 100, bytes: None },
+                ]))
+            }
+            Request::PrefixUsage { .. } => Response::PrefixUsage(Ok(prefix_usage())),
+            Request::RangeUsage { keys, .. } => Response::RangeUsage(Ok((prefix_usage(), keys))),
+            Request::KeyHistory { key, .. } => Response::KeyHistory(Ok(key_history(&key))),
+            Request::Segments {} => Response::Segments(Ok(vec![segment()])),
+            Request::Verify {} => Response::Verify(Ok(self.verify())),
+            Request::VerifyCold {} => Response::VerifyCold(Ok(self.verify())),
+            Request::VerifyTables {} => Response::VerifyTables(Ok(TablesReport {
+                tables: 4,
+                bytes: 500,
+                damages: self.table_damages.clone(),
+            })),
+            Request::Scrub { run } => {
+                let damages = if run { vec![] } else { vec!["00000007.seg, offset 4096: why".into()] };
+                Response::Scrub(Ok(ScrubReport {
+                    node_id: 1,
+                    days: 14,
+                    files: 300,
+                    bytes: 5 << 20,
+                    damaged: 1,
+                    damages,
+                }))
+            }
+            Request::Flush {} => Response::Flush(Ok(())),
+            Request::Compact { from, to } => {
+                self.compacted.push((from, to));
+                let before = TableSum { tables: 3, bytes: 300, entries: 30 };
+                let after = TableSum { tables: 1, bytes: 100, entries: 10 };
+                Response::Compact(Ok(CompactReport { node_id: 1, before, after }))
+            }
+            Request::GcStatus { any_garbage } => Response::GcStatus(Ok(self.gc_status(any_garbage))),
+            Request::GcRun {} => {
+                let done = GcTotals {
+                    runs: 1,
+                    files: 1,
+                    written_bytes: 251,
+                    freed_bytes: 1000,
+                    ..GcTotals::default()
+                };
+                Response::GcRun(Ok(vec![GcRun { plan: gc_plan(), done }]))
+            }
+            Request::GcPause { paused } => {
+                self.gc_paused = paused;
+                Response::GcPause(Ok(()))
+            }
+            Request::ColdStatus { .. } => Response::ColdStatus(Ok(r#"{"node_id":1}"#.into())),
+            Request::Recall { .. } => {
+                Response::Recall(Ok(RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 }))
+            }
+            Request::Checkpoint { dir } => Response::Checkpoint(checkpoint(dir)),
+            // The directory in the answer shows that the command has sent this request.
+            Request::CopyCheckpoint { dir } => Response::CopyCheckpoint(checkpoint(format!("{dir} by copy"))),
+            Request::TransferLeader { .. } => Response::TransferLeader(Ok(())),
+            Request::TrustClock {} => {
+                self.trusted += 1;
+                Response::TrustClock(Ok(()))
+            }
+            Request::CompareContents {} => {
+                let nodes = vec![1, 2, 3];
+                let report =
+                    ContentsReport { nodes, keys: 300, ranges: 1, has_majority: true, ..Default::default() };
+                Response::CompareContents(Ok(report))
+            }
+            Request::RebuildNode { .. } => Response::RebuildNode(Ok(())),
+            Request::Members {} => Response::Members(Ok(self.members())),
+            Request::ChangeMembers { change, dry_run } => {
+                Response::ChangeMembers(Ok(self.change_members(change, dry_run)))
+            }
+            Request::ReplaceNode { old, new, address } => {
+                let dry_run = false;
+                self.change_members(MemberChange::Replace { old, new, addr: address }, dry_run);
+                Response::ReplaceNode(Ok(()))
+            }
+            Request::AddUser { user, .. } => Response::AddUser(self.add_user(user)),
+            Request::AddS3User { user, .. } => Response::AddS3User(self.add_user(user)),
+            Request::Users {} => Response::Users(Ok(self.users.clone())),
+            // The user stays, so that tests can run the same command in both output formats.
+            Request::RemoveUser { name } => {
+                Response::RemoveUser(Ok(self.users.iter().any(|user| user.name == name)))
+            }
+            Request::BeginBackup {} => Response::BeginBackup(Ok(self.begin_backup())),
+            Request::BeginGroupBackup {} => Response::BeginGroupBackup(Ok(self.begin_backup())),
+            Request::BackupFiles { after, .. } => {
+                // One file per page, so that the list has several pages.
+                let files = self.backup.as_ref().unwrap().files_after(&after, 1).into_iter();
+                let files = files.map(|file| BackupFile {
+                    name: file.name,
+                    bytes: file.bytes,
+                    identity: file.identity,
+                });
+                Response::BackupFiles(Ok(files.collect()))
+            }
+            Request::ReadBackup { file, offset, length, .. } => {
+                let bytes = self.backup.as_ref().unwrap().read(&file, offset, length).unwrap();
+                Response::ReadBackup(Ok(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes }))
+            }
+            Request::ReleaseBackup { before, .. } => {
+                self.backup.as_ref().unwrap().release_before(&before);
+                Response::ReleaseBackup(Ok(()))
+            }
+            Request::EndBackup { .. } => {
+                self.backups.1 += 1;
+                Response::EndBackup(Ok(()))
+            }
+            Request::ChangeRanges { command } => {
+                self.range_commands.push(command);
+                Response::ChangeRanges(Ok(()))
+            }
+            Request::StoreStatus {} if self.stores.len() > 1 => {
+                Response::StoreStatus(Ok(self.stores.pop_front()))
+            }
+            Request::StoreStatus {} => Response::StoreStatus(Ok(self.stores.front().cloned())),
+        })
+    }
+
+    fn cluster_status(&self) -> ClusterStatus {
         let node = NodeStatus {
             id: 1,
-            addr,
-            role,
+            addr: self.address.clone(),
+            role: if self.leaderless { Role::Candidate } else { Role::Leader },
             term: 2,
             first_log: 3,
             last_log: 9,
@@ -40,38 +172,54 @@ impl Admin for Services {
             flushed: 6,
             log_time: 1_700_000_000,
         };
-        let leader_id = (!leaderless).then_some(1);
-        Ok(ClusterStatus { cluster_id: "07".repeat(16), leader_id, nodes: vec![node] })
+        ClusterStatus {
+            cluster_id: "07".repeat(16),
+            leader_id: (!self.leaderless).then_some(1),
+            nodes: vec![node],
+        }
     }
 
-    async fn segments(self, _: Context) -> Result<Vec<SegmentStatus>, KvError> {
-        Ok(vec![SegmentStatus {
-            segment: 17,
-            file: 93,
-            bytes: 1000,
-            live_bytes: 250,
-            free: false,
-            sealed: true,
-            moved: false,
-            first_index: Some(1),
-            last_index: None,
-        }])
+    fn cluster_health(&self) -> ClusterHealth {
+        let problem = || Problem {
+            node: None,
+            kind: "no-quorum".into(),
+            message: "no majority answers".into(),
+            command: Some("start the other nodes".into()),
+        };
+        ClusterHealth {
+            cluster_id: "07".repeat(16),
+            node_id: 1,
+            leader_id: (!self.leaderless).then_some(1),
+            problems: self.leaderless.then(problem).into_iter().collect(),
+        }
     }
 
-    async fn verify(self, _: Context) -> Result<VerifyReport, KvError> {
-        let damages = self.0.lock().unwrap().damages.clone();
-        Ok(VerifyReport { segments: 2, records: 30, bytes: 4000, damages })
+    fn overview(&self) -> String {
+        let json = include_str!("overview.json");
+        let Some(store) = self.stores.front() else { return json.into() };
+        let mut overview: Overview = serde_json::from_str(json).unwrap();
+        overview.add_store(store);
+        serde_json::to_string(&overview).unwrap()
     }
 
-    async fn transfer_leader(self, _: Context, _to: u64) -> Result<(), KvError> {
-        Ok(())
+    fn stats(&self) -> Stats {
+        let waits = vec![Waits { below_micros: 1024, count: 3 }];
+        let user_bytes = if self.counts_written { self.keys.written_bytes } else { 0 };
+        Stats {
+            written: Written { user_bytes, segment_bytes: 2 * user_bytes, ..Written::default() },
+            node_id: 1,
+            levels: vec![Level { tables: 4, entries: 77, ..Level::default() }],
+            disk: Disk { bytes: 3000, needed_bytes: 2000, amplification: Some(1.5) },
+            stalls: Stalls { slowed: 3, waits, ..Stalls::default() },
+            ..Stats::default()
+        }
     }
 
-    async fn flush(self, _: Context) -> Result<(), KvError> {
-        Ok(())
+    fn verify(&self) -> VerifyReport {
+        VerifyReport { segments: 2, records: 30, bytes: 4000, damages: self.damages.clone() }
     }
 
-    async fn gc_status(self, _: Context, as_if_disk_space_were_low: bool) -> Result<GcStatus, KvError> {
+    fn gc_status(&self, as_if_disk_space_were_low: bool) -> GcStatus {
         let file = GcFile {
             file: 93,
             owner: 17,
@@ -83,146 +231,45 @@ impl Admin for Services {
             chosen: as_if_disk_space_were_low,
             why: "below ratio".to_owned(),
         };
-        let plan = as_if_disk_space_were_low.then(gc_plan);
-        let paused = self.0.lock().unwrap().gc_paused;
         let pins = vec![GcPin { by: "exports or transfers".to_owned(), count: 1 }];
-        let held = GcHeld { file: 90, segments: vec![16, 18], bytes: 400, pins: pins.clone() };
-        let (files, held) = (vec![file], vec![held]);
-        Ok(GcStatus { paused, plan, files, held, pins, snapshots: 2, ..GcStatus::default() })
-    }
-
-    async fn gc_run(self, _: Context) -> Result<Vec<GcRun>, KvError> {
-        let done =
-            GcTotals { runs: 1, files: 1, written_bytes: 251, freed_bytes: 1000, ..GcTotals::default() };
-        Ok(vec![GcRun { plan: gc_plan(), done }])
-    }
-
-    async fn gc_pause(self, _: Context, paused: bool) -> Result<(), KvError> {
-        self.0.lock().unwrap().gc_paused = paused;
-        Ok(())
-    }
-
-    async fn stats(self, _: Context) -> Result<Stats, KvError> {
-        let waits = vec![Waits { below_micros: 1024, count: 3 }];
-        let state = self.0.lock().unwrap();
-        let user_bytes = if state.counts_written { state.user_bytes } else { 0 };
-        Ok(Stats {
-            written: Written { user_bytes, segment_bytes: 2 * user_bytes, ..Written::default() },
-            node_id: 1,
-            levels: vec![Level { tables: 4, entries: 77, ..Level::default() }],
-            disk: Disk { bytes: 3000, needed_bytes: 2000, amplification: Some(1.5) },
-            stalls: Stalls { slowed: 3, waits, ..Stalls::default() },
-            ..Stats::default()
-        })
-    }
-
-    async fn compact(self, _: Context, from: Bytes, to: Option<Bytes>) -> Result<CompactReport, KvError> {
-        self.0.lock().unwrap().compacted.push((from, to));
-        let before = TableSum { tables: 3, bytes: 300, entries: 30 };
-        Ok(CompactReport { node_id: 1, before, after: TableSum { tables: 1, bytes: 100, entries: 10 } })
-    }
-
-    async fn copy_checkpoint(self, context: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        // The directory in the answer shows that the command has sent this request.
-        self.checkpoint(context, format!("{dir} by copy")).await
-    }
-
-    async fn checkpoint(self, _: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        // These two directories make the request fail.
-        match dir.as_str() {
-            "/late" => Err(KvError::Unknown("the node ended".into())),
-            "/full" => Err(KvError::Failed("no room on the disk".into())),
-            _ => Ok(CheckpointReport { node_id: 1, dir, files: 5, bytes: 600 }),
+        GcStatus {
+            paused: self.gc_paused,
+            plan: as_if_disk_space_were_low.then(gc_plan),
+            files: vec![file],
+            held: vec![GcHeld { file: 90, segments: vec![16, 18], bytes: 400, pins: pins.clone() }],
+            pins,
+            snapshots: 2,
+            ..GcStatus::default()
         }
-    }
-
-    async fn verify_tables(self, _: Context) -> Result<TablesReport, KvError> {
-        let damages = self.0.lock().unwrap().table_damages.clone();
-        Ok(TablesReport { tables: 4, bytes: 500, damages })
-    }
-
-    async fn cluster_health(self, _: Context) -> Result<ClusterHealth, KvError> {
-        let leaderless = self.0.lock().unwrap().leaderless;
-        let problem = || Problem {
-            node: None,
-            kind: "no-quorum".into(),
-            message: "no majority answers".into(),
-            command: Some("start the other nodes".into()),
-        };
-        Ok(ClusterHealth {
-            cluster_id: "07".repeat(16),
-            node_id: 1,
-            leader_id: (!leaderless).then_some(1),
-            problems: leaderless.then(problem).into_iter().collect(),
-        })
-    }
-
-    async fn replace_node(self, _: Context, old: u64, new: u64, address: String) -> Result<(), KvError> {
-        let change = MemberChange::Replace { old, new, addr: address };
-        let dry_run = false;
-        self.0.lock().unwrap().changes.push((change, dry_run));
-        Ok(())
-    }
-
-    async fn trust_clock(self, _: Context) -> Result<(), KvError> {
-        self.0.lock().unwrap().trusted += 1;
-        Ok(())
     }
 
     /// Returns one voter, and the node that was added last. The added node can vote from the second request on,
     /// so a command that waits for its vote must ask again.
-    async fn members(self, _: Context) -> Result<Vec<Member>, KvError> {
-        let mut state = self.0.lock().unwrap();
-        state.members_requests += 1;
-        let has_vote = state.members_requests > 1;
-        Ok(members(state.changes.last().map(|(change, _)| change), has_vote))
+    fn members(&mut self) -> Vec<Member> {
+        self.members_requests += 1;
+        let has_vote = self.members_requests > 1;
+        members(self.changes.last().map(|(change, _)| change), has_vote)
     }
 
-    async fn change_members(
-        self,
-        _: Context,
-        change: MemberChange,
-        dry_run: bool,
-    ) -> Result<MembersChange, KvError> {
-        let mut state = self.0.lock().unwrap();
+    fn change_members(&mut self, change: MemberChange, dry_run: bool) -> MembersChange {
         let has_vote = true;
         let done = MembersChange { before: members(None, has_vote), after: members(Some(&change), has_vote) };
-        state.changes.push((change, dry_run));
-        Ok(done)
+        self.changes.push((change, dry_run));
+        done
     }
 
-    async fn add_user(self, _: Context, user: User, _: TokenHash) -> Result<(), KvError> {
+    fn add_user(&mut self, user: User) -> Result<(), KvError> {
         user.validate()?;
-        let users = &mut self.0.lock().unwrap().users;
-        users.retain(|other| other.name != user.name);
-        users.push(user);
+        self.users.retain(|other| other.name != user.name);
+        self.users.push(user);
         Ok(())
     }
 
-    async fn add_s3_user(
-        self,
-        context: Context,
-        user: User,
-        secret: kv_api::users::SecretKey,
-    ) -> Result<(), KvError> {
-        self.add_user(context, user, secret.token().hash()).await
-    }
-
-    async fn users(self, _: Context) -> Result<Vec<User>, KvError> {
-        Ok(self.0.lock().unwrap().users.clone())
-    }
-
-    /// Keeps the user, so that tests can run the same command in both output formats.
-    async fn remove_user(self, _: Context, name: String) -> Result<bool, KvError> {
-        Ok(self.0.lock().unwrap().users.iter().any(|user| user.name == name))
-    }
-
-    async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
-        let mut state = self.0.lock().unwrap();
-        state.backups.0 += 1;
-        let backup = state.backup.get_or_insert_with(|| Arc::new(store_files()));
+    fn begin_backup(&mut self) -> PinnedBackup {
+        self.backups.0 += 1;
+        let backup = self.backup.get_or_insert_with(|| Arc::new(store_files()));
         let (files, bytes) = backup.size();
-        Ok(PinnedBackup {
+        PinnedBackup {
             backup: 7,
             node_id: 1,
             cluster_id: "07".repeat(16),
@@ -231,132 +278,53 @@ impl Admin for Services {
             log_time: 1_700_000_000,
             files,
             bytes,
-        })
+        }
     }
+}
 
-    async fn backup_files(self, _: Context, _: u64, after: String) -> Result<Vec<BackupFile>, KvError> {
-        let backup = self.0.lock().unwrap().backup.clone().unwrap();
-        // One file per page, so that the list has several pages.
-        let files = backup.files_after(&after, 1).into_iter();
-        Ok(files
-            .map(|file| BackupFile { name: file.name, bytes: file.bytes, identity: file.identity })
-            .collect())
+fn segment() -> SegmentStatus {
+    SegmentStatus {
+        segment: 17,
+        file: 93,
+        bytes: 1000,
+        live_bytes: 250,
+        free: false,
+        sealed: true,
+        moved: false,
+        first_index: Some(1),
+        last_index: None,
     }
+}
 
-    async fn read_backup(
-        self,
-        _: Context,
-        _: u64,
-        file: String,
-        offset: u64,
-        length: u32,
-    ) -> Result<BackupPart, KvError> {
-        let backup = self.0.lock().unwrap().backup.clone().unwrap();
-        let bytes = backup.read(&file, offset, length).unwrap();
-        Ok(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })
+/// Two directories make the request fail.
+fn checkpoint(dir: String) -> Result<CheckpointReport, KvError> {
+    match dir.as_str() {
+        "/late" => Err(KvError::Unknown("the node ended".into())),
+        "/full" => Err(KvError::Failed("no room on the disk".into())),
+        _ => Ok(CheckpointReport { node_id: 1, dir, files: 5, bytes: 600 }),
     }
+}
 
-    async fn release_backup(self, _: Context, _: u64, before: String) -> Result<(), KvError> {
-        self.0.lock().unwrap().backup.clone().unwrap().release_before(&before);
-        Ok(())
-    }
+fn prefix_usage() -> PrefixUsage {
+    let photos =
+        KeyGroup { prefix: "photos/".into(), keys: 160, live_bytes: 145 << 20, past_bytes: 379 << 20 };
+    let total = KeyGroup { prefix: Bytes::new(), keys: 6081, live_bytes: 377 << 20, past_bytes: 666 << 20 };
+    let largest = vec![("movies/harbour.mkv".into(), 88 << 20), ("photos/0157.jpg".into(), 1800 << 10)];
+    PrefixUsage { groups: vec![photos], other_groups: 4, total, largest }
+}
 
-    async fn end_backup(self, _: Context, _: u64) -> Result<(), KvError> {
-        self.0.lock().unwrap().backups.1 += 1;
-        Ok(())
+fn key_history(key: &[u8]) -> KeyHistory {
+    if key != b"fruit/apple" {
+        return KeyHistory::default();
     }
-
-    async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<(), KvError> {
-        self.0.lock().unwrap().range_commands.push(command);
-        Ok(())
-    }
-
-    async fn range_usage(
-        self,
-        context: Context,
-        prefix: Bytes,
-        keys: kv_api::ranges::SpanSet,
-    ) -> Result<(PrefixUsage, kv_api::ranges::SpanSet), KvError> {
-        Ok((self.prefix_usage(context, prefix, u32::MAX).await?, keys))
-    }
-
-    async fn begin_group_backup(self, context: Context) -> Result<PinnedBackup, KvError> {
-        self.begin_backup(context).await
-    }
-
-    async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
-        let stores = &mut self.0.lock().unwrap().stores;
-        Ok(if stores.len() > 1 { stores.pop_front() } else { stores.front().cloned() })
-    }
-
-    async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
-        let message = "a feature waits for node 2".into();
-        Ok(vec![Problem { node: Some(2), kind: "feature".into(), message, command: None }])
-    }
-
-    async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {
-        let log = KeptData { kept_for: "log for other nodes".into(), count: 300, bytes: Some(5 << 20) };
-        Ok(vec![log, KeptData { kept_for: "past revisions".into(), count: 100, bytes: None }])
-    }
-
-    async fn compare_contents(self, _: Context) -> Result<kv_api::admin::ContentsReport, KvError> {
-        let (nodes, has_majority) = (vec![1, 2, 3], true);
-        Ok(kv_api::admin::ContentsReport { nodes, keys: 300, ranges: 1, has_majority, ..Default::default() })
-    }
-
-    async fn rebuild_node(self, _: Context, _: u64) -> Result<(), KvError> {
-        Ok(())
-    }
-
-    async fn overview(self, _: Context, _: bool) -> Result<String, KvError> {
-        let json = include_str!("overview.json");
-        let Some(store) = self.0.lock().unwrap().stores.front().cloned() else { return Ok(json.into()) };
-        let mut overview: Overview = serde_json::from_str(json).unwrap();
-        overview.add_store(&store);
-        Ok(serde_json::to_string(&overview).unwrap())
-    }
-
-    async fn prefix_usage(self, _: Context, _: Bytes, _: u32) -> Result<PrefixUsage, KvError> {
-        let photos =
-            KeyGroup { prefix: "photos/".into(), keys: 160, live_bytes: 145 << 20, past_bytes: 379 << 20 };
-        let total =
-            KeyGroup { prefix: Bytes::new(), keys: 6081, live_bytes: 377 << 20, past_bytes: 666 << 20 };
-        let largest = vec![("movies/harbour.mkv".into(), 88 << 20), ("photos/0157.jpg".into(), 1800 << 10)];
-        Ok(PrefixUsage { groups: vec![photos], other_groups: 4, total, largest })
-    }
-
-    async fn cold_status(self, _: Context, _: bool) -> Result<String, KvError> {
-        Ok(r#"{"node_id":1}"#.into())
-    }
-
-    async fn recall(self, _: Context, _: Option<Vec<u64>>) -> Result<kv_api::admin::RecallReport, KvError> {
-        Ok(kv_api::admin::RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 })
-    }
-
-    async fn verify_cold(self, context: Context) -> Result<VerifyReport, KvError> {
-        self.verify(context).await
-    }
-
-    async fn key_history(self, _: Context, key: Bytes, _: u32) -> Result<KeyHistory, KvError> {
-        let newest = KeyRevision {
-            revision: 9 << 16,
-            written_at: Some(1_700_000_000),
-            value_bytes: Some(5),
-            current: true,
-        };
-        let revisions = vec![newest, KeyRevision { revision: 7 << 16, ..KeyRevision::default() }];
-        let keep = Some("engine.keep_versions = 100".into());
-        Ok(if key == "fruit/apple" {
-            KeyHistory { revisions, count: 15, value_bytes: 70, keep }
-        } else {
-            KeyHistory::default()
-        })
-    }
-
-    async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
-        let damages = if run { vec![] } else { vec!["00000007.seg, offset 4096: why".into()] };
-        Ok(ScrubReport { node_id: 1, days: 14, files: 300, bytes: 5 << 20, damaged: 1, damages })
-    }
+    let newest = KeyRevision {
+        revision: 9 << 16,
+        written_at: Some(1_700_000_000),
+        value_bytes: Some(5),
+        current: true,
+    };
+    let revisions = vec![newest, KeyRevision { revision: 7 << 16, ..KeyRevision::default() }];
+    KeyHistory { revisions, count: 15, value_bytes: 70, keep: Some("engine.keep_versions = 100".into()) }
 }
 
 /// Returns the files of a small store.

@@ -16,7 +16,6 @@ use kv_api::{
     },
     users::Token,
 };
-use tarpc::server::Serve as _;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
 
@@ -217,10 +216,7 @@ async fn a_node_that_does_not_know_tokens_ignores_them() {
         let (service, nodes) = (Service::KV, AllowedNodes::Any);
         let connection = Connection { service, token: None, peer, nodes, io, stop, slot };
         let echo = Echo::default();
-        serve(connection, serve_options(), move |context, request| {
-            Kv::serve(echo.clone()).serve(context, request)
-        })
-        .await;
+        serve(connection, serve_options(), move |_, request| echo.clone().answer(request)).await;
     });
     let hello = Hello { service: Service::KV, token: Some(token()) };
     let limits = greet_as(&mut client, &hello).await.unwrap().limits;

@@ -18,6 +18,7 @@ use kv_api::{
         Service, client::too_long, context, frame::read_frame, preamble::greet, run_to_end, serve,
     },
 };
+use kv_testkit::wait;
 use tarpc::client::RpcError;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -140,9 +141,7 @@ async fn connections_beyond_the_limit_are_refused_until_one_ends() {
     let refused = greet(&mut node.pipe(), Service::KV).await.unwrap_err();
     assert!(matches!(refused, PreambleError::Refused(ConnectionRefusal::Busy)));
     drop(client);
-    while greet(&mut node.pipe(), Service::KV).await.is_err() {
-        tokio::task::yield_now().await;
-    }
+    wait().until(async || greet(&mut node.pipe(), Service::KV).await, Result::is_ok).await.unwrap();
 }
 
 #[tokio::test]
@@ -340,7 +339,5 @@ async fn run_to_end_finishes_the_work_after_the_connection_has_ended() {
     assert!(budget.free_bytes() < u64::from(BUDGET_BYTES), "the request still occupies memory");
     go_on.notify_one();
     ended.notified().await;
-    while budget.free_bytes() < u64::from(BUDGET_BYTES) {
-        tokio::task::yield_now().await;
-    }
+    wait().until(async || budget.free_bytes(), |free| *free == u64::from(BUDGET_BYTES)).await;
 }

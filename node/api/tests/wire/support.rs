@@ -2,21 +2,15 @@
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use kv_api::downloads::{OpenReply, OpenRequest};
-use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
-use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
-use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     kv::*,
-    ranges::{GroupId, KeySpan, MapReply, MapStamp},
     transport::{
         Acceptor, BoxIo, ClientTransport, Connection, ListenOptions, ServeOptions, Service, Welcome,
         frame::OutFrame, listen, message, serve,
     },
 };
-use tarpc::context::Context;
+use tarpc::ServerError;
 use tokio::{
     io::DuplexStream,
     sync::{Notify, mpsc},
@@ -46,8 +40,18 @@ pub struct Echo {
     pub arrived: Arc<Notify>,
 }
 
-impl Kv for Echo {
-    async fn get(self, _: Context, request: GetRequest) -> Result<Option<GetReply>, KvError> {
+impl Echo {
+    pub async fn answer(self, request: KvRequest) -> Result<KvResponse, ServerError> {
+        match request {
+            KvRequest::Get { request } => Ok(KvResponse::Get(self.get(request).await)),
+            KvRequest::Write { request } => {
+                Ok(KvResponse::Write(Ok(WriteReply::Done { revision: request.payload_bytes() })))
+            }
+            _ => Err(ServerError::new(io::ErrorKind::InvalidData, "unknown request".into())),
+        }
+    }
+
+    async fn get(self, request: GetRequest) -> Result<Option<GetReply>, KvError> {
         match &request.key[..] {
             b"panic" => panic!("as asked"),
             b"wait" => {
@@ -63,129 +67,6 @@ impl Kv for Echo {
         }
         let value_bytes = request.key.len() as u64;
         Ok(Some(GetReply { value: request.key, revision: 1, value_bytes, expires_at: None }))
-    }
-
-    async fn write(self, _: Context, request: WriteRequest) -> Result<WriteReply, KvError> {
-        Ok(WriteReply::Done { revision: request.payload_bytes() })
-    }
-
-    async fn write_once(self, _: Context, _: OnceRequest) -> Result<OnceReply, KvError> {
-        Ok(OnceReply::Off("a fake".into()))
-    }
-
-    async fn find_write(self, _: Context, _: WriteId) -> Result<Option<OnceReply>, KvError> {
-        Ok(None)
-    }
-
-    async fn verify(self, _: Context, _: AtomicWrite) -> Result<WriteReply, KvError> {
-        Ok(WriteReply::Done { revision: 0 })
-    }
-
-    async fn uploads(self, _: Context, _: UploadsRequest) -> Result<UploadsReply, KvError> {
-        Ok(UploadsReply::Off("a fake".into()))
-    }
-
-    async fn parts(self, _: Context, _: UploadName, _: u32) -> Result<Vec<PartSummary>, KvError> {
-        Ok(vec![])
-    }
-
-    async fn watch(self, _: Context, _: WatchRequest) -> Result<WatchPage, KvError> {
-        Ok(WatchPage::default())
-    }
-
-    async fn watched_keys(self, _: Context, _: WatchRequest) -> Result<KeysPage, KvError> {
-        Ok(KeysPage::default())
-    }
-
-    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
-        Ok(self.read(context, request).await?.map(|opened| opened.found))
-    }
-
-    async fn read(self, context: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
-        Ok(self.get(context, request.get).await?.map(OpenReply::from))
-    }
-
-    async fn map(self, _: Context, _: MapStamp) -> Result<Option<MapReply>, KvError> {
-        Ok(None)
-    }
-
-    async fn write_each(self, context: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
-        self.write_once(context, request).await
-    }
-
-    async fn locate(
-        self,
-        _: Context,
-        span: KeySpan,
-        _: Revision,
-    ) -> Result<Vec<(KeySpan, GroupId)>, KvError> {
-        Ok(vec![(span, 1)])
-    }
-
-    async fn list(
-        self,
-        _: Context,
-        _: kv_api::listing::ListRequest,
-    ) -> Result<kv_api::listing::ListedPage, KvError> {
-        Err(KvError::Failed("this node has no lists".into()))
-    }
-
-    async fn receipts(
-        self,
-        _: Context,
-        _: UploadName,
-        _: u16,
-        _: u16,
-    ) -> Result<Option<kv_api::multipart::ReceiptsPage>, KvError> {
-        Ok(None)
-    }
-
-    async fn multiparts(
-        self,
-        _: Context,
-        _: UploadsRequest,
-    ) -> Result<Vec<kv_api::multipart::OpenMultipart>, KvError> {
-        Ok(Vec::new())
-    }
-
-    async fn piece(self, _: Context, _: Bytes, _: u64, _: ByteRange) -> Result<Option<GetReply>, KvError> {
-        Ok(None)
-    }
-
-    async fn close(self, _: Context, _: Bytes, _: u64) -> Result<(), KvError> {
-        Ok(())
-    }
-
-    async fn end_upload(self, _: Context, _: UploadName) -> Result<(), KvError> {
-        Ok(())
-    }
-
-    async fn get_many(self, context: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
-        self.multi_get(context, request).await
-    }
-
-    async fn scan(self, _: Context, _: ScanRequest) -> Result<ScanPage, KvError> {
-        Ok(ScanPage::default())
-    }
-
-    async fn preview(self, _: Context, _: PreviewRequest) -> Result<ScanPage, KvError> {
-        Ok(ScanPage::default())
-    }
-
-    async fn release(self, _: Context, _: u64) -> Result<(), KvError> {
-        Ok(())
-    }
-
-    async fn nodes(self, _: Context) -> Result<Vec<String>, KvError> {
-        Ok(vec![])
-    }
-
-    async fn reverse(self, _: Context, _: PreviewRequest) -> Result<ScanPage, KvError> {
-        Ok(ScanPage::default())
-    }
-
-    async fn multi_get(self, _: Context, request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError> {
-        Ok(request.gets.into_iter().map(|_| ShortRead::Missing).collect())
     }
 }
 
@@ -204,9 +85,7 @@ impl Node {
     pub fn start(echo: Echo, listen_options: ListenOptions, serve_options: ServeOptions) -> Self {
         Self::start_with(listen_options, move |connection| {
             let (echo, options) = (echo.clone(), serve_options.clone());
-            serve(connection, options, move |context, request| {
-                tarpc::server::Serve::serve(echo.clone().serve(), context, request)
-            })
+            serve(connection, options, move |_, request| echo.clone().answer(request))
         })
     }
 

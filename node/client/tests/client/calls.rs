@@ -154,7 +154,7 @@ async fn concurrent_calls_share_five_connections() {
         })
     });
     join_all(work).await.into_iter().for_each(|done| done.unwrap());
-    assert!(*node.connections.lock().unwrap() <= 5, "one small, four bulk");
+    assert!(node.server.connections() <= 5, "one small, four bulk");
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn a_slow_bulk_call_does_not_delay_other_calls() {
     // Another bulk call succeeds at the same time.
     client.put("bulk", vec![0; 1 << 20]).await.unwrap();
     assert!(!bulk.is_finished());
-    assert_eq!(*node.connections.lock().unwrap(), 3, "one small, two bulk");
+    assert_eq!(node.server.connections(), 3, "one small, two bulk");
     node.fake.0.gate.add_permits(1);
     bulk.await.unwrap().unwrap();
 }
@@ -219,5 +219,5 @@ async fn admin_calls_are_answered() {
     assert_eq!(admin.checkpoint("/copy").await.unwrap().dir, "/copy");
     assert_eq!(admin.copy_checkpoint("/copy").await.unwrap().dir, "/copy by copy");
     assert_eq!(admin.verify_tables().await.unwrap().tables, 7);
-    assert_eq!(*node.connections.lock().unwrap(), 1, "all calls use the same connection");
+    assert_eq!(node.server.connections(), 1, "all calls use the same connection");
 }

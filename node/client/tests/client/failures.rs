@@ -7,6 +7,7 @@ use futures::TryStreamExt as _;
 use kv_api::KvError;
 use kv_api::members::MemberChange;
 use kv_client::{Batch, Client, Error, Expect, Limit, Scan};
+use kv_testkit::wait;
 use tokio::task::JoinHandle;
 
 use crate::fake::*;
@@ -32,7 +33,7 @@ async fn restart(fake: Fake, address: &str) -> Node {
 async fn a_read_survives_a_restart() {
     let node = Node::start(Fake::default()).await;
     let client = node.client();
-    node.fake.0.map.lock().unwrap().insert("wait".into(), ("value".into(), 1));
+    node.fake.keys().map.insert("wait".into(), ("value".into(), 1));
     let (call, fake, address) = kill_during(node, async move { client.get("wait").await }).await;
     let node = restart(fake, &address).await;
     assert_eq!(call.await.unwrap().unwrap().unwrap().bytes, "value");
@@ -140,9 +141,8 @@ async fn a_lost_connection_is_opened_again() {
     let (fake, address) = node.kill().await;
     let node = Node::start_at(fake, &address).await;
     // The client may notice the lost connection only while it writes. Then the outcome is unknown.
-    while let Err(error) = client.put("k", "again").await {
-        assert!(error.may_have_happened(), "{error:?}");
-    }
+    let is_unknown = |put: &Result<_, Error>| put.as_ref().is_err_and(Error::may_have_happened);
+    wait().until(async || client.put("k", "again").await, |put| !is_unknown(put)).await.unwrap();
     assert_eq!(client.get("k").await.unwrap().unwrap().bytes, "again");
     drop(node);
 }
@@ -245,7 +245,7 @@ async fn a_call_without_an_answer_ends_at_its_deadline() {
     assert!(matches!(error, Error::Deadline { may_have_happened: true, .. }), "{error:?}");
     // The connection is still open.
     client.put("k", "v").await.unwrap();
-    assert_eq!(*node.connections.lock().unwrap(), 1);
+    assert_eq!(node.server.connections(), 1);
 }
 
 /// Catches: a client that keeps calling a leader that hangs, although the other nodes have elected another
@@ -300,7 +300,7 @@ async fn a_stopping_node_finishes_its_calls_and_another_node_gets_the_next_ones(
         async move { client.put("wait", "v").await }
     });
     one.fake.0.arrived.notified().await;
-    one.stop.cancel();
+    one.server.stop();
     one.fake.0.gate.add_permits(1);
     call.await.unwrap().unwrap();
     // If the node closes the connection during a write, the outcome is unknown, and the write fails.

@@ -10,6 +10,7 @@ use kv_api::{
     ranges::*,
 };
 use kv_client::{Batch, Cause, Error, Scan};
+use kv_testkit::wait;
 
 use crate::fake::{Fake, Node};
 
@@ -99,9 +100,7 @@ async fn open_write_finds_its_group_at_new_addresses() {
     first.fake.fail_next([moved()]);
     second.fake.fail_next(vec![KvError::Unknown("lost".into()); 1_000]);
     let relocating = async {
-        while second.fake.count("once") == 0 {
-            tokio::task::yield_now().await;
-        }
+        wait().until(async || second.fake.count("once"), |calls| *calls > 0).await;
         second.kill().await;
         share_map(&[&first, &relocated], 2);
     };
@@ -135,23 +134,16 @@ async fn keys_without_an_owner_end_at_the_deadline() {
 async fn feeds_in_one_group_merge() {
     let node = group(1).await;
     let changes = [("a", 4), ("b", 5), ("c", 6), ("bb", 8)];
-    node.fake
-        .0
-        .map
-        .lock()
-        .unwrap()
-        .extend(changes.map(|(key, revision)| (key.into(), ("".into(), revision))));
+    node.fake.keys().map.extend(changes.map(|(key, revision)| (key.into(), ("".into(), revision))));
     let position = format!(":3,62:9,63:3@{}", node.fake.0.cluster.lock().unwrap()).parse().unwrap();
     let mut watch = node.client().resume_at(Scan::all(), &position);
     let mut keys: Vec<_> = watch.by_ref().take(2).map_ok(|change| change.key).try_collect().await.unwrap();
     keys.sort();
     assert_eq!(keys, ["a", "c"]);
-    node.fake.0.map.lock().unwrap().insert("b".into(), ("".into(), 10));
+    node.fake.keys().map.insert("b".into(), ("".into(), 10));
     assert_eq!(watch.try_next().await.unwrap().unwrap().revision, 10);
     let merging = async {
-        while node.fake.count("watch all keys") < 2 {
-            tokio::task::yield_now().await;
-        }
+        wait().until(async || node.fake.count("watch all keys"), |calls| *calls >= 2).await;
     };
     tokio::select! {
         change = watch.next() => panic!("{change:?}"),

@@ -5,6 +5,7 @@ use futures::{StreamExt, TryStreamExt, channel::mpsc, stream};
 use kv_api::{KvError, Limits};
 use kv_client::object::{Header, Plan, part_key};
 use kv_client::{CasOutcome, Client, Error, Expect, Scan};
+use kv_testkit::wait;
 
 use crate::fake::*;
 
@@ -40,13 +41,13 @@ async fn value_of_any_length_is_one_object() {
     for length in [0, 1, 999, 1000, 1001, 3500, 2000, 5] {
         client.put_stream("file", pieces(&content(length))).await.unwrap();
         assert_eq!(read(&client, "file").await, content(length), "{length} bytes");
-        let keys = node.fake.0.map.lock().unwrap().len();
+        let keys = node.fake.keys().map.len();
         // Short values are stored as they are, longer ones as a header and parts of 1,000 bytes.
         assert_eq!(keys, if length < 1000 { 1 } else { 1 + length.div_ceil(1000) }, "{length} bytes");
     }
     client.put_stream("file", pieces(&content(3500))).await.unwrap();
     client.delete_object("file").await.unwrap();
-    assert!(node.fake.0.map.lock().unwrap().is_empty());
+    assert!(node.fake.keys().map.is_empty());
     assert!(client.get_stream("file").await.unwrap().is_none());
 }
 
@@ -80,7 +81,7 @@ async fn interrupted_write_changes_nothing() {
     client.put_stream("file", pieces(&new)).await.unwrap();
     assert_eq!(read(&client, "file").await, new);
     // The new object has a header and nine parts.
-    assert_eq!(node.fake.0.map.lock().unwrap().len(), 10);
+    assert_eq!(node.fake.keys().map.len(), 10);
 }
 
 #[tokio::test]
@@ -95,9 +96,9 @@ async fn interrupted_write_is_replaced_by_another_content() {
     client.put_stream("file", pieces(&other)).await.unwrap();
     assert_eq!(read(&client, "file").await, other);
     // The new object has a header and three parts.
-    assert_eq!(node.fake.0.map.lock().unwrap().len(), 4, "no part of the interrupted write is left");
+    assert_eq!(node.fake.keys().map.len(), 4, "no part of the interrupted write is left");
     client.delete_object("file").await.unwrap();
-    assert!(node.fake.0.map.lock().unwrap().is_empty(), "no part is left");
+    assert!(node.fake.keys().map.is_empty(), "no part is left");
 }
 
 /// Catches: a write that completes an object whose first parts another writer has deleted.
@@ -113,9 +114,7 @@ async fn writers_of_one_key_never_mix_their_parts() {
     send(&slow_value[..3000]);
     let writing = tokio::spawn(async move { slow.put_stream("file", slow_content).await });
     // Until the slow writer has stored two parts.
-    while node.fake.0.map.lock().unwrap().len() < 2 {
-        tokio::task::yield_now().await;
-    }
+    wait().until(async || node.fake.keys().map.len(), |keys| *keys >= 2).await;
     fast.put_stream("file", pieces(&fast_value)).await.unwrap();
     send(&slow_value[3000..]);
     drop(sender);
@@ -142,7 +141,7 @@ async fn damaged_and_missing_parts_are_noticed() {
     let client = node.client();
     client.put_stream("file", pieces(&content(3500))).await.unwrap();
     // The keys in order are the header, part 0, part 1, ...
-    let part = node.fake.0.map.lock().unwrap().keys().nth(2).unwrap().clone();
+    let part = node.fake.keys().map.keys().nth(2).unwrap().clone();
     let read_error = async || {
         let value = client.get_stream("file").await.unwrap().unwrap();
         value.try_collect::<Vec<_>>().await.unwrap_err()

@@ -3,6 +3,7 @@
 use futures::{StreamExt, TryStreamExt};
 use kv_api::KvError;
 use kv_client::{Client, Error, Scan};
+use kv_testkit::wait;
 
 use crate::fake::*;
 
@@ -75,9 +76,7 @@ async fn a_limit_applies_to_all_pages_together_and_no_further_page_is_requested(
 
 /// Waits until clients have released this number of snapshots.
 async fn wait_for_releases(node: &Node, count: usize) {
-    while node.fake.count("release") < count {
-        tokio::task::yield_now().await;
-    }
+    wait().until(async || node.fake.count("release"), |releases| *releases >= count).await;
     assert_eq!(node.fake.count("release"), count);
 }
 
@@ -102,8 +101,8 @@ async fn a_scan_that_ends_early_releases_its_snapshot() {
     wait_for_releases(&node, 3).await;
 
     // The first page arrives after the stream was dropped.
-    node.fake.0.map.lock().unwrap().insert("wait".into(), ("first page".into(), 1));
-    node.fake.0.map.lock().unwrap().extend(["x1", "x2", "x3"].map(|key| (key.into(), ("x".into(), 1))));
+    node.fake.keys().map.insert("wait".into(), ("first page".into(), 1));
+    node.fake.keys().map.extend(["x1", "x2", "x3"].map(|key| (key.into(), ("x".into(), 1))));
     let mut dropped = client.scan(Scan::range("wait"..));
     assert!(futures::poll!(dropped.next()).is_pending());
     node.fake.0.arrived.notified().await;
@@ -145,7 +144,7 @@ async fn a_scan_returns_whole_values_their_first_bytes_or_none() {
 #[tokio::test]
 async fn one_page_is_fetched_ahead_and_no_more() {
     let (node, client) = filled().await;
-    node.fake.0.map.lock().unwrap().insert("wait".into(), ("second page".into(), 1));
+    node.fake.keys().map.insert("wait".into(), ("second page".into(), 1));
     // The first page has the keys `k12`, `k13` and `other`.
     let mut scan = client.scan(Scan::range("k12".."z"));
     assert_eq!(scan.next().await.unwrap().unwrap().key, "k12");

@@ -145,15 +145,15 @@ async fn nodes_are_checked_again_once_the_number_is_known() {
     let flush = async |node: &Node| client.admin().on(&node.address).flush().await;
     flush(&early).await.unwrap();
     flush(&early).await.unwrap();
-    assert_eq!(*early.connections.lock().unwrap(), 1);
+    assert_eq!(early.server.connections(), 1);
     flush(&ours).await.unwrap();
     early.fake.0.cluster.lock().unwrap().number = 6;
     assert_eq!(flush(&early).await, Err(Error::ForeignCluster { endpoint: early.address.clone() }));
     early.fake.0.cluster.lock().unwrap().number = 5;
     flush(&early).await.unwrap();
-    let opened = *early.connections.lock().unwrap();
+    let opened = early.server.connections();
     flush(&early).await.unwrap();
-    assert_eq!((early.fake.count("flush"), *early.connections.lock().unwrap()), (4, opened));
+    assert_eq!((early.fake.count("flush"), early.server.connections()), (4, opened));
 }
 
 /// Catches: writes that reach another cluster with the same list, because the client has connected to its own cluster
@@ -169,18 +169,14 @@ async fn client_learns_the_number_after_its_first_write() {
     client.put("k", "v").await.unwrap();
     let foreign = Error::ForeignCluster { endpoint: theirs.address.clone() };
     assert_eq!(client.admin().on(&theirs.address).flush().await, Err(foreign));
-    assert_eq!(*ours.connections.lock().unwrap(), 2);
+    assert_eq!(ours.server.connections(), 2);
 
     let single = bootstrapped(0).await;
     let client = builder([&single.address]).build().unwrap();
     for _ in 0..5 {
         client.put("k", "v").await.unwrap();
     }
-    assert_eq!(
-        *single.connections.lock().unwrap(),
-        2,
-        "a single node has no number, and is asked only once more"
-    );
+    assert_eq!(single.server.connections(), 2, "a single node has no number, and is asked only once more");
 }
 
 /// Starts a node that executes requests, but answers with data that the client cannot decode.
@@ -222,7 +218,7 @@ async fn a_frame_above_the_limit_ends_only_its_own_connection() {
     raw.write_all(&u32::MAX.to_le_bytes()).await.unwrap();
     assert_eq!(raw.read(&mut [0; 10]).await.unwrap(), 0, "closed");
     client.put("k", "v").await.unwrap();
-    assert_eq!(*node.connections.lock().unwrap(), 2, "the client still uses its first connection");
+    assert_eq!(node.server.connections(), 2, "the client still uses its first connection");
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn unavailable(why: impl std::fmt::Display) -> KvError {
 #[cfg(test)]
 mod tests {
     use tokio::sync::RwLock;
-    use tokio::task::{JoinSet, yield_now};
+    use tokio::task::JoinSet;
 
     use super::*;
 
@@ -122,9 +122,10 @@ mod tests {
                 reads.run_in_slot(|| Ok(*STORE.blocking_read())).await.map(|(found, _slot)| found)
             });
         }
-        while reads.waiting() < WAITING_MAX as u64 || reads.slots.available_permits() > 0 {
-            yield_now().await;
-        }
+        let look = async || (reads.waiting(), reads.slots.available_permits());
+        kv_testkit::wait()
+            .until(look, |(waiting, free_slots)| *waiting >= WAITING_MAX as u64 && *free_slots == 0)
+            .await;
         let refused = reads.run_in_slot(|| Ok(())).await.map(|(found, _slot)| found).unwrap_err();
         assert!(
             matches!(&refused, KvError::Unavailable(why) if why.contains("1024 other reads")),

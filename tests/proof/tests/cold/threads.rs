@@ -12,6 +12,7 @@ use kv_lsm::gc::{GcOptions, Priority};
 use kv_lsm::{Db, Environment, Options, ScanRange, StoreError};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::world::{dir, options};
+use kv_testkit::wait;
 use kv_vfs::{MemObjects, MemVfs, ObjectService, Patience, SystemClock, ThreadExecutor};
 use parking_lot::Mutex;
 
@@ -54,9 +55,8 @@ fn a_hanging_store_blocks_only_cold_reads_and_not_the_shutdown() {
     let store = db.store();
     fill(&db, 0..8);
     let first = store.cold_report().unwrap()[0].file;
-    while store.move_to_cold(first).is_err() {
-        thread::yield_now(); // The worker has the file.
-    }
+    // This fails while the worker has the file.
+    wait().block_until(|| store.move_to_cold(first), Result::is_ok).unwrap();
     objects.set_service(ObjectService::Hanging);
     fill(&db, 8..16);
     objects.wait_until_hanging(1);
@@ -156,12 +156,12 @@ fn reads_ahead_run_at_once_and_block_neither_gets_nor_the_shutdown() {
             scope.spawn(|| waiting(Patience::Background, || store.export().page(None, usize::MAX)));
         let until = Instant::now() + Duration::from_secs(20);
         while readers() < 6 && Instant::now() < until {
-            thread::yield_now();
+            thread::sleep(Duration::from_millis(2));
         }
         let get = || waiting(Patience::Client, || store.get(&key(60), None));
         let get = thread::Builder::new().name("get".into()).spawn_scoped(scope, get).unwrap();
         while !senders.lock().contains(&Some("get".into())) && Instant::now() < until {
-            thread::yield_now();
+            thread::sleep(Duration::from_millis(2));
         }
         let in_time = Instant::now() < until;
         store.get(b"local", None).unwrap().unwrap();

@@ -16,10 +16,10 @@ const SHOWN_MAX: usize = 20_000;
 ///
 /// ```
 /// let mut looks = 0..;
-/// assert_eq!(kv_tests::wait().block_until(|| looks.next(), |look| *look == Some(3)), Some(3));
+/// assert_eq!(kv_testkit::wait().block_until(|| looks.next(), |look| *look == Some(3)), Some(3));
 /// ```
 /// ```should_panic
-/// kv_tests::wait().within(std::time::Duration::ZERO).block_until(|| "down", |state| *state == "up");
+/// kv_testkit::wait().within(std::time::Duration::ZERO).block_until(|| "down", |state| *state == "up");
 /// ```
 #[track_caller]
 pub fn wait() -> StateWait {
