@@ -63,6 +63,7 @@ fn parts(disk: &DiskOverview, out: &mut Output) -> Result<(), Failure> {
             ("live", _) => "delete keys: see kvadmin du, kvadmin uploads".into(),
             ("past", Some(keep)) => format!("lower {keep}"),
             ("followers", _) => "if it stays large: kvadmin cluster health".into(),
+            ("recycled", _) => "if it stays large: end the backups and scans that keep files".into(),
             ("new", _) => "kvadmin flush shows what it is".into(),
             ("cold cache", _) => "lower cold.cache_bytes".into(),
             ("foreign", _) => "move them away: kvadmin manifest check names them".into(),
