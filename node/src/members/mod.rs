@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::facts::MemberFacts;
-use self::state::{Answer, INTERVAL, Members, behind, committed};
+use self::state::{Answer, INTERVAL, Members, behind, committed, lacks_purged_entries, stalled_writes};
 use crate::raft::peer::{StatusReport, peer_call};
 use crate::raft::{Core, Directories};
 
@@ -98,13 +98,21 @@ impl MemberPoll {
         let mut problems = self.core.health().problems(self.core.id());
         if status.role == Role::Leader {
             problems.extend(self.members.refusals(&self.answers.lock()));
-            problems.truncate(StatusReport::PROBLEMS_MAX);
         }
+        // The node that an operator asks cannot always tell: it may run an older version, or not know the leader.
+        let receives_snapshot = self.core.health().receives_snapshot();
+        let has_no_vote = |problem: &Problem| {
+            problem.node == Some(status.id) && ["joining", "copy"].contains(&&*problem.kind)
+        };
+        if receives_snapshot && self.core.voters().contains(&status.id) && !problems.iter().any(has_no_vote) {
+            problems.push(behind(status.id, &self.core.address()));
+        }
+        problems.truncate(StatusReport::PROBLEMS_MAX);
         StatusReport {
             status,
             address: self.core.address(),
             durable_next: self.core.store().log().durable_next(),
-            receives_snapshot: self.core.health().receives_snapshot(),
+            receives_snapshot,
             problems,
         }
     }
@@ -163,13 +171,16 @@ impl MemberPoll {
         let leader_id = quorum.ok();
         let mut problems = assess(no_quorum, leader_id, answers, &self.members);
         if let Some(leader) = answers.iter().find(|answer| Some(answer.id) == leader_id) {
-            let voters = self.core.voters();
-            // Another problem of the node, such as a refusal, says more.
-            let is_unreported = |id: u64| problems.iter().all(|problem| problem.node != Some(id));
-            let others =
-                answers.iter().filter(|answer| voters.contains(&answer.id) && is_unreported(answer.id));
-            let lagging: Vec<Problem> = others.filter_map(|voter| behind(voter, leader)).collect();
-            problems.extend(lagging);
+            let voter_ids = self.core.voters();
+            let voters: Vec<&Answer> =
+                answers.iter().filter(|answer| voter_ids.contains(&answer.id)).collect();
+            for voter in voters.iter().filter(|voter| lacks_purged_entries(voter, leader)) {
+                // Another problem of the node, such as a refusal, says more.
+                if problems.iter().all(|problem| problem.node != Some(voter.id)) {
+                    problems.push(behind(voter.id, &voter.addr));
+                }
+            }
+            problems.extend(stalled_writes(&voters, leader));
         }
         ClusterHealth {
             cluster_id: hex::encode(self.core.cluster_id()),

@@ -372,13 +372,29 @@ fn refusal(Answer { id, addr, .. }: &Answer, state: &State) -> Problem {
     problem_of(*id, "refuses", format!("node {id} at {addr} {state}"))
 }
 
-/// Returns the problem of a voter that lacks entries which the leader has purged.
-pub(super) fn behind(voter: &Answer, leader: &Answer) -> Option<Problem> {
-    let Answer { id, addr, report, .. } = voter;
-    let lacks_purged = report.as_ref().ok()?.durable_next < leader.report.as_ref().ok()?.status.first_log;
+/// Returns true if a member lacks entries which the leader has purged.
+pub(super) fn lacks_purged_entries(member: &Answer, leader: &Answer) -> bool {
+    matches!((&member.report, &leader.report), (Ok(own), Ok(leader)) if own.durable_next < leader.status.first_log)
+}
+
+/// Returns the problem of a voter that needs a transfer.
+pub(super) fn behind(id: u64, addr: &str) -> Problem {
     let message =
-        || format!("node {id} at {addr} confirms no writes until its transfer has ended: stop no other node");
-    lacks_purged.then(|| problem_of(*id, "behind", message()))
+        format!("node {id} at {addr} confirms no writes until its transfer has ended: stop no other node");
+    problem_of(id, "behind", message)
+}
+
+/// Returns the problem of a cluster that has a leader, but commits nothing: its majority needs a voter that is behind.
+pub(super) fn stalled_writes(voters: &[&Answer], leader: &Answer) -> Option<Problem> {
+    let answering = voters.iter().filter(|voter| voter.report.is_ok());
+    let (lacking, confirming): (Vec<&&Answer>, Vec<_>) =
+        answering.partition(|voter| lacks_purged_entries(voter, leader));
+    let waited_for = lacking.first().filter(|_| 2 * confirming.len() <= voters.len())?.id;
+    let message = format!(
+        "no majority of the voters confirms writes, so they fail until the transfer to node {waited_for} has ended, or another \
+         voter is back"
+    );
+    Some(Problem { node: None, kind: "no-quorum".into(), message, command: None })
 }
 
 #[cfg(test)]

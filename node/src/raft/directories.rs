@@ -214,6 +214,24 @@ impl Directories {
     /// Returns the problems with data directories: refused nodes, a copy on this node, a change in progress,
     /// and members without a vote yet.
     pub(crate) fn problems(&self) -> Vec<Problem> {
+        let mut problems = self.problems_by_own_records();
+        if self.core.health().receives_snapshot() {
+            // Until the install, the records of this node are outdated or missing. So it judges only itself.
+            let id = self.core.id();
+            problems.retain(|problem| problem.node == Some(id));
+            let stage = self.core.admission().stage(&self.core.admission().membership());
+            if !matches!(stage, Stage::Bootstrapped(BootstrapPhase::Open) | Stage::Unrecorded) {
+                problems.push(problem_of(
+                    id,
+                    "joining",
+                    format!("node {id} has no vote yet: it is catching up"),
+                ));
+            }
+        }
+        problems
+    }
+
+    fn problems_by_own_records(&self) -> Vec<Problem> {
         let addresses: BTreeMap<u64, String> = self.core.addresses().into_iter().collect();
         let refused = self.core.admission().refused().into_iter().map(|(id, why)| {
             let address = addresses.get(&id).map_or("HOST:PORT", String::as_str);

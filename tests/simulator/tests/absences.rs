@@ -211,3 +211,60 @@ fn rebuild_sends_all_values_if_transfers_are_switched_on_meanwhile() {
         cluster.stop().await;
     });
 }
+
+/// Starts a cluster in which a follower is down, and lacks 20 MiB that take over a minute. Returns the leader and this follower.
+async fn with_slow_transfer(world: &World) -> (SimulatedCluster, u64, u64) {
+    let cluster = with_short_log(world).setting("raft.snapshot_bytes_per_second_max", "256KiB");
+    let mut cluster = cluster.start().await;
+    let client = cluster.client();
+    client.put("first", "").await.unwrap();
+    let leader = cluster.leader().await;
+    cluster.wait_for_feature(leader, TRANSFER).await;
+    let away = next_node(leader);
+    cluster.kill(away);
+    for number in 0..80 {
+        client.put(number.to_string(), noise(number, 256 << 10)).await.unwrap();
+    }
+    cluster.wait_for_purge(leader, 40).await;
+    (cluster, leader, away)
+}
+
+/// Waits until a node reports a problem with this text, and returns the kinds of all its problems.
+async fn kinds_with(cluster: &SimulatedCluster, asked: u64, text: &str) -> Vec<String> {
+    let admin = cluster.client().admin().on(cluster.address(asked));
+    let problems = async || admin.cluster_health().await.unwrap().problems;
+    let found =
+        wait().until(problems, |found| found.iter().any(|problem| problem.message.contains(text))).await;
+    found.into_iter().map(|problem| problem.kind).collect()
+}
+
+/// Catches: another problem of a receiver that hides the warning; writes that have stopped without a word in the health.
+#[test]
+fn health_says_what_a_transfer_means_for_writes() {
+    simulate(async |world| {
+        let (mut cluster, leader, away) = with_slow_transfer(&world).await;
+        let passed_before = world.net().bytes_to(away);
+        cluster.launch(away).await;
+        wait().until(async || world.net().bytes_to(away) - passed_before, |bytes| *bytes > 1 << 20).await;
+        assert_eq!(kinds_with(&cluster, leader, "stop no other node").await, ["behind"]);
+        cluster.disk(away).fill(8 << 20);
+        let kinds = kinds_with(&cluster, leader, "disk").await;
+        assert!(kinds.iter().any(|kind| kind == "behind"), "{kinds:?}");
+        cluster.kill(next_node(away));
+        let kinds = kinds_with(&cluster, leader, "no majority of the voters confirms writes").await;
+        assert!(kinds.iter().any(|kind| kind == "no-quorum"), "{kinds:?}");
+    });
+}
+
+/// Catches: a node without data whose empty records count as those of the cluster.
+#[test]
+fn replaced_node_judges_only_itself_during_its_transfer() {
+    simulate(async |world| {
+        let (mut cluster, leader, away) = with_slow_transfer(&world).await;
+        let admin = cluster.client().admin();
+        admin.replace_node(away, away, &cluster.address(away)).await.unwrap();
+        cluster.empty_disk(away);
+        cluster.launch(away).await;
+        assert_eq!(kinds_with(&cluster, leader, "it has received").await, ["joining"]);
+    });
+}

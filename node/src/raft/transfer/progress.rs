@@ -42,8 +42,11 @@ impl fmt::Display for TransferFigures {
         }
         let [sent, left, reused] =
             [self.sent_bytes, self.left_bytes, self.reused_bytes].map(|bytes| bytes >> 20);
-        let rate = (self.bytes_per_second() / f64::from(1 << 20)).round();
-        write!(f, "it has received {sent} of {} MiB, at {rate} MiB/s, and reuses {reused} MiB", sent + left)?;
+        let rate = match self.bytes_per_second().round() as u64 {
+            slow @ ..0x10_0000 => format!("{} KiB/s", slow >> 10),
+            fast => format!("{} MiB/s", (fast + (1 << 19)) >> 20),
+        };
+        write!(f, "it has received {sent} of {} MiB, at {rate}, and reuses {reused} MiB", sent + left)?;
         match self.seconds_left() {
             _ if self.left_bytes == 0 => f.write_str("; only the keys are left"),
             Some(seconds) => write!(f, "; the rest takes about {}", rounded(seconds)),
@@ -135,6 +138,8 @@ mod tests {
         );
         tokio::time::advance(Duration::from_secs(100)).await;
         assert_eq!(contact.transfer().unwrap().seconds_left(), Some(840));
+        tokio::time::advance(Duration::from_secs(200)).await;
+        assert!(contact.transfer().unwrap().to_string().contains(" at 512 KiB/s"));
         drop(report);
         assert_eq!(contact.transfer(), None);
     }

@@ -226,9 +226,14 @@ impl SimulatedCluster {
         }
     }
 
+    /// Kills a node, and empties its disk.
+    pub fn empty_disk(&mut self, id: Host) {
+        self.machines.empty_disk(id);
+    }
+
     /// Empties the disk of a node, and does what an operator does until the node is a voter again.
     pub async fn replace_disk(&mut self, id: Host) {
-        self.machines.empty_disk(id);
+        self.empty_disk(id);
         self.launch(id).await;
         operator::bring_back_nodes(&mut self.machines, &self.rng).await;
     }
