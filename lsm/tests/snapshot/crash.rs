@@ -6,7 +6,6 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use kv_lsm::{ExportRecord, StoreError};
-use kv_vfs::Vfs;
 use kv_vlog::Position;
 
 use super::crash_helpers::{CrashScript, Run, test_power_losses};

@@ -53,7 +53,7 @@ fn signed_body(chunks: &[&str], trailer: Option<&str>) -> String {
     let key = scope.split('/').fold(format!("AWS4{SECRET}").into_bytes(), |key, field| sign(&key, field));
     let mut tag = SEEDS[usize::from(trailer.is_some())].to_owned();
     let mut next_tag = |kind: &str, hashes: String| {
-        tag = hex::encode(&sign(
+        tag = hex::encode(sign(
             &key,
             &format!("AWS4-HMAC-SHA256-{kind}\n20130524T000000Z\n{scope}\n{tag}\n{hashes}"),
         ));
@@ -304,7 +304,7 @@ async fn whole_read_verifies_the_content() {
         let mut body = Form::unsigned(&[CRC32]).open(DIGITS.into(), memory()).unwrap();
         assert_eq!(body.read(bytes).await, Ok(DIGITS.into()));
         assert_eq!(body.read(bytes).await, Ok(Bytes::new()));
-        assert_eq!(hex::encode(&body.digests().unwrap().md5), "25f9e794323b453885f5181f1b624d0b");
+        assert_eq!(hex::encode(body.digests().unwrap().md5), "25f9e794323b453885f5181f1b624d0b");
         let mut body = Form::unsigned(&[CRC32]).open("123456780".into(), memory()).unwrap();
         for _ in 0..2 {
             assert_eq!((body.read(bytes).await.map_err(code), body.digests()), (Err("BadDigest"), None));

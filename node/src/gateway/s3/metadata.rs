@@ -189,7 +189,7 @@ impl ContentDigests {
 
     /// Returns the ETag without its quotes.
     pub(super) fn etag(&self) -> String {
-        let md5 = hex::encode(&self.md5);
+        let md5 = hex::encode(self.md5);
         if let Some(parts) = &self.parts { format!("{md5}-{}", parts.count) } else { md5 }
     }
 
