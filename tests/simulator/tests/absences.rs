@@ -186,7 +186,9 @@ fn missed_entries_wait_for_gc_on_a_low_disk() {
 #[test]
 fn rebuild_sends_all_values_if_transfers_are_switched_on_meanwhile() {
     simulate(async |world| {
-        let (leader, rebuilt, outdated) = (1, 2, 3);
+        let leader = 1;
+        let rebuilt = 2;
+        let outdated = 3;
         let mut cluster = world.nodes(3).outdated(outdated).start().await;
         let client = cluster.client().with_deadline(Duration::from_secs(600));
         for number in 0..32 {
