@@ -11,16 +11,21 @@ use crate::process::ExitError;
 
 /// A node reports certificates that expire within this time.
 const REPORTED_BEFORE: Duration = Duration::from_secs(30 * 86_400);
+/// The same for the certificate for browsers. Public authorities issue it for a few weeks, and renew it automatically.
+const PUBLIC_REPORTED_BEFORE: Duration = Duration::from_secs(2 * 86_400);
 
 /// Loads the certificates in the settings. Returns `None` if the node does not use TLS.
 ///
 /// # Errors
 /// A file cannot be read, or other nodes would not accept the certificate.
 pub fn load(settings: &Settings) -> Result<Option<TlsContext>, ExitError> {
-    let TlsSettings { cert: Some(certificate), key: Some(key), ca: Some(ca) } = &settings.tls else {
+    let TlsSettings { cert: Some(certificate), key: Some(key), ca: Some(ca), .. } = &settings.tls else {
         return Ok(None);
     };
-    let tls = Tls::ca_file(ca).certificate_files(certificate, key);
+    let mut tls = Tls::ca_file(ca).certificate_files(certificate, key);
+    if let TlsSettings { public_cert: Some(certificate), public_key: Some(key), .. } = &settings.tls {
+        tls = tls.public_files(certificate, key);
+    }
     let context = TlsContext::node(tls, settings.node_id);
     context.map(Some).map_err(|why| ExitError::config(format!("cannot use TLS: {why}")))
 }
@@ -31,6 +36,8 @@ pub(crate) enum Expiring<'a> {
     Own(Display<'a>),
     /// Certificate of the CA that has issued the node's certificate.
     Ca(Display<'a>),
+    /// Certificate of the node for browsers.
+    Public(Display<'a>),
 }
 
 /// Returns the problem of a certificate that has expired or expires soon. Times are Unix timestamps in
@@ -41,7 +48,9 @@ pub(crate) fn expiry_problem(
     expires: u64,
     now: u64,
 ) -> Option<Problem> {
-    if expires.saturating_sub(now) > REPORTED_BEFORE.as_secs() {
+    let notice =
+        if matches!(certificate, Expiring::Public(_)) { PUBLIC_REPORTED_BEFORE } else { REPORTED_BEFORE };
+    if expires.saturating_sub(now) > notice.as_secs() {
         return None;
     }
     let date = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(expires));
@@ -56,6 +65,13 @@ pub(crate) fn expiry_problem(
             format!(
                 "the certificate of node {node} {state}: replace {file} and its key, which needs no restart \
                  (valid until {date})"
+            )
+        }
+        Expiring::Public(file) => {
+            let state = if has_expired { "has expired" } else { "expires soon" };
+            format!(
+                "the certificate of node {node} for browsers {state}: replace {file} and its key, which needs no \
+                 restart (valid until {date})"
             )
         }
         // kvnode and its clients do not check the expiry of a CA. Most other programs do.

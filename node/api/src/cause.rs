@@ -37,6 +37,8 @@ pub enum Cause {
     SpansUnits,
     /// The group that has the keys cannot be reached. It is not the one of the given endpoints.
     GroupDown,
+    /// The bucket of the key has reached its quota. `kvadmin bucket show` has the figures.
+    QuotaReached,
 }
 
 /// Starts of the texts of a missing right.
@@ -44,7 +46,7 @@ const OF_DENIAL: [(&str, Cause); 2] =
     [("this node requires a token", Cause::NoToken), ("no user has this token", Cause::UnknownToken)];
 
 /// Starts of the texts of [`KvError::Failed`].
-const OF_FAILURE: [(&str, Cause); 10] = [
+const OF_FAILURE: [(&str, Cause); 11] = [
     ("the value was replaced while it was read", Cause::Replaced),
     ("the disk is nearly full", Cause::DiskFull),
     ("the disk is full", Cause::DiskFull),
@@ -54,6 +56,7 @@ const OF_FAILURE: [(&str, Cause); 10] = [
     ("the unfinished uploads of this user have ", Cause::TooManyUploadBytes),
     ("the upload is no longer there", Cause::UploadEnded),
     ("the cluster lacks a feature: ", Cause::FeatureOff),
+    ("the quota of the bucket ", Cause::QuotaReached),
     (texts::NEEDS_MAP, Cause::Moved),
 ];
 
@@ -269,6 +272,15 @@ pub mod texts {
         KvError::Failed(format!(
             "the unfinished uploads of this user have {bytes} bytes, and `limits.upload_bytes_max` allows \
              {bytes_max}; {UPLOADS_ADVICE}"
+        ))
+    }
+
+    /// Returns the error for a put that exceeds the quota of its bucket.
+    #[must_use]
+    pub fn quota_reached(bucket: &str, used_bytes: u64, quota_bytes: u64) -> KvError {
+        KvError::Failed(format!(
+            "the quota of the bucket {bucket} has no space for this write: {used_bytes} of {quota_bytes} bytes are \
+             used; delete objects, or raise it with `kvadmin bucket set {bucket} --quota SIZE`"
         ))
     }
 

@@ -3,6 +3,8 @@
 
 pub mod admin;
 pub mod attributes;
+#[doc(hidden)]
+pub mod buckets;
 pub mod cause;
 pub mod cold;
 pub mod combining;

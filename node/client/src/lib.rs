@@ -63,6 +63,7 @@
 mod admin;
 #[cfg(feature = "blocking")]
 pub mod blocking;
+mod buckets;
 mod client;
 mod download;
 mod error;
@@ -80,6 +81,8 @@ mod watch;
 mod write;
 
 pub use admin::Admin;
+#[doc(hidden)]
+pub use buckets::{BucketCalls, BucketStatus};
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
 #[doc(hidden)]

@@ -163,7 +163,7 @@ section! {
 }
 
 section! {
-    /// Certificates for encrypted connections of clients, other nodes and HTTP. All three settings belong
+    /// Certificates for encrypted connections of clients, other nodes and HTTP. The first three settings belong
     /// together.
     TlsSettings at "tls.", |settings| &settings.tls, |settings| &mut settings.tls;
 
@@ -174,6 +174,11 @@ section! {
     key: Option<PathBuf> = None, SettingKind::File, flag "tls-key";
     /// Certificate of the CA that has issued the certificates of all nodes and clients, in PEM format.
     ca: Option<PathBuf> = None, SettingKind::File, flag "tls-ca";
+    /// Certificate chain of a public authority, in PEM format, for browsers and S3 clients that ask for one of its names. It
+    /// never identifies a node. Changed files need no restart.
+    public_cert: Option<PathBuf> = None, SettingKind::File;
+    /// Private key of the certificate in `tls.public_cert`, in PEM format.
+    public_key: Option<PathBuf> = None, SettingKind::File;
 }
 
 section! {
@@ -226,6 +231,13 @@ section! {
     enabled: bool = true, SettingKind::Switch;
     /// Host names whose subdomains name buckets: with `s3.example`, the host `photos.s3.example` is the bucket `photos`.
     domains: Option<WebHosts> = None, SettingKind::Hosts;
+    /// Let users with the role `write` for a whole bucket make it public. If false, existing policies have no effect either.
+    public_buckets: bool = true, SettingKind::Switch;
+    /// Your statement that all data directories, cold files and backups are encrypted, for example by dm-crypt. The node then
+    /// accepts and repeats `x-amz-server-side-encryption: AES256`. It encrypts nothing itself.
+    disks_are_encrypted: bool = false, SettingKind::Switch;
+    /// Length of a day in lifecycle rules, in whole seconds. Only for tests: a shorter day deletes objects sooner.
+    lifecycle_day_ms: u64 = 86_400_000, SettingKind::millis(1_000, 86_400_000);
 }
 
 section! {

@@ -53,7 +53,14 @@ impl Settings {
 
     fn check_tls(&self) -> Check {
         let files = [("tls.cert", &self.tls.cert), ("tls.key", &self.tls.key), ("tls.ca", &self.tls.ca)];
-        let is_any_set = files.iter().any(|(_, file)| file.is_some());
+        let public = [("tls.public_cert", &self.tls.public_cert), ("tls.public_key", &self.tls.public_key)];
+        let is_any_set = files.iter().chain(&public).any(|(_, file)| file.is_some());
+        let has_public = public.iter().any(|(_, file)| file.is_some());
+        for (key, file) in public {
+            require(file.is_some() || !has_public, key, || {
+                "is not set: a certificate for browsers needs tls.public_cert and tls.public_key".into()
+            })?;
+        }
         for (key, file) in files {
             require(file.is_some() || !is_any_set, key, || {
                 "is not set: TLS needs tls.cert, tls.key and tls.ca; `kvadmin certs create` makes the files"

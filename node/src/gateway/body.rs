@@ -14,18 +14,20 @@
 //! The content of an S3 request is hashed on other threads, one part at a time. Meanwhile, this part is stored, and the next
 //! one arrives. The read that reports the end waits for the hashes, and verifies them.
 
+use std::future::poll_fn;
 use std::io;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::BoxError;
-use axum::body::{Body, BodyDataStream, HttpBody};
+use axum::body::{Body, HttpBody};
 use axum::http::HeaderMap;
 use axum::http::header::EXPECT;
 use bytes::Bytes;
-use futures::TryStreamExt as _;
 use futures::future::try_join_all;
+use hyper::body::Frame;
 use kv_api::transport::budget::{Account, CLIENT_STILL_MAX, Pace};
 use kv_api::transport::buffers::PooledBuffer;
 use kv_api::transport::{ByteBudget, Permit};
@@ -33,11 +35,13 @@ use kv_client::ValuePart;
 use kv_vlog::VALUE_CHUNK_BYTES as CHUNK_BYTES;
 use tokio::runtime::Handle;
 use tokio::sync::{RwLock, Semaphore};
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::checksum::{BodyHasher, ChecksumAlgorithm};
-use super::coding::{BodyDecoder, BodyDigests, BodyRole, CodingError, ContentCheck};
+use super::coding::{BodyDecoder, BodyDigests, BodyFault, BodyRole, CodingError, ContentCheck};
+use super::form_data::{FieldReader, FileDecoder, FormError, FormFields};
+use super::md5_lanes::Md5Lanes;
 use super::signature::ChunkSigner;
 use crate::tasks::run_blocking;
 
@@ -76,13 +80,14 @@ pub(super) struct BodyMemory {
     budget: ByteBudget,
     bytes: u64,
     hashing_threads: Arc<Semaphore>,
+    md5_lanes: Arc<Md5Lanes>,
 }
 
 impl BodyMemory {
     pub(super) fn new(budget: ByteBudget) -> Self {
         let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let hashing_threads = Arc::new(Semaphore::new(HASHING_THREADS_PER_WORKER * workers));
-        Self { bytes: budget.free_bytes(), budget, hashing_threads }
+        Self { bytes: budget.free_bytes(), budget, hashing_threads, md5_lanes: Md5Lanes::new(workers) }
     }
 
     fn is_scarce(&self) -> bool {
@@ -96,7 +101,7 @@ pub(super) struct RequestBody {
     pub length: Option<u64>,
     /// True while the client waits for permission to send. The first read gives it.
     pub is_held_back: bool,
-    frames: BodyDataStream,
+    frames: Body,
     /// Bytes that the client has yet to send, if that is known.
     unsent_bytes: Option<u64>,
     is_broken: bool,
@@ -115,7 +120,7 @@ pub(super) struct RequestBody {
 struct ContentHashing {
     check: ContentCheck,
     /// Task that has the hashers of `check`, and the last part.
-    running: Option<JoinHandle<Result<Vec<BodyHasher>, JoinError>>>,
+    running: Option<JoinHandle<Result<Vec<BodyHasher>, BodyError>>>,
     /// Exists when the content has ended, and is verified.
     digests: Option<BodyDigests>,
 }
@@ -144,7 +149,7 @@ impl RequestBody {
         Self {
             length: unsent_bytes.filter(|_| !decoder.as_ref().is_ok_and(BodyDecoder::is_compressed)),
             is_held_back: headers.contains_key(EXPECT),
-            frames: Body::new(body).into_data_stream(),
+            frames: Body::new(body),
             unsent_bytes,
             is_broken: false,
             decoder,
@@ -167,6 +172,38 @@ impl RequestBody {
         let decoding = BodyDecoder::for_s3(headers, signer, role, self.length.or(self.unsent_bytes));
         let (decoder, check) = decoding.map_err(|error| self.fail(error))?;
         self.length = decoder.s3_length();
+        self.decoder = Ok(decoder);
+        self.hashing = Some(Box::new(ContentHashing { check, running: None, digests: None }));
+        Ok(())
+    }
+
+    /// Reads the fields of a form. Its file follows after [`decode_as_file`](Self::decode_as_file).
+    pub(super) async fn read_fields(
+        &mut self,
+        content_type: &str,
+    ) -> Result<(FormFields, FileDecoder), BodyError> {
+        let invalid = |error| CodingError::from(BodyFault::Form(error));
+        let mut reader = FieldReader::new(content_type).map_err(invalid)?;
+        while self.has_more().await? {
+            if let Some(begun) = reader.next(&mut self.rest).map_err(invalid)? {
+                self.receiver().pace.pause();
+                return Ok(begun);
+            }
+        }
+        Err(invalid(FormError("it has no field `file`")).into())
+    }
+
+    /// Makes the file of a form the content, which must have one of these lengths. `fields` has its checksums.
+    pub(super) fn decode_as_file(
+        &mut self,
+        fields: &HeaderMap,
+        file: FileDecoder,
+        lengths: RangeInclusive<u64>,
+    ) -> Result<(), CodingError> {
+        let (mut decoder, check) =
+            BodyDecoder::for_file(fields, file, lengths).map_err(|error| self.fail(error))?;
+        decoder.push(std::mem::take(&mut self.rest));
+        self.length = None;
         self.decoder = Ok(decoder);
         self.hashing = Some(Box::new(ContentHashing { check, running: None, digests: None }));
         Ok(())
@@ -245,7 +282,7 @@ impl RequestBody {
             return Ok(());
         };
         hashing.wait().await?;
-        hashing.begin(content, reservation, &self.memory.hashing_threads);
+        hashing.begin(content, reservation, &self.memory);
         if is_last {
             hashing.wait().await?;
             let in_trailer = self.decoder.as_ref().map_err(Clone::clone)?.trailer_checksum();
@@ -392,10 +429,16 @@ impl RequestBody {
     async fn receive(&mut self) -> Result<(), BodyError> {
         self.is_held_back = false;
         let pace = &mut BodyReceiver::get_or_begin(&mut self.receiver, &self.memory).pace;
-        let next = pace.fail_if_slow(async { self.frames.try_next().await.map_err(io::Error::other) }).await;
+        let next =
+            pace.fail_if_slow(async { next_frame(&mut self.frames).await.map_err(io::Error::other) }).await;
         self.is_broken = next.is_err();
-        match next {
-            Ok(Some(frame)) => {
+        match next.map(|frame| frame.map(Frame::into_data)) {
+            Ok(Some(Err(other))) => {
+                let decoder = self.decoder.as_mut().map_err(|error| error.clone())?;
+                let verified = other.trailers_ref().map_or(Ok(()), |trailer| decoder.verify_trailer(trailer));
+                verified.map_err(|error| self.fail(error))?;
+            }
+            Ok(Some(Ok(frame))) => {
                 pace.note_bytes(frame.len());
                 self.unsent_bytes = self.unsent_bytes.map(|bytes| bytes.saturating_sub(frame.len() as u64));
                 self.decoder.as_mut().map_err(|error| error.clone())?.push(frame);
@@ -418,29 +461,45 @@ impl RequestBody {
         else {
             return;
         };
-        let skipping =
-            async move { while let Ok(Ok(Some(_))) = timeout(CLIENT_STILL_MAX, frames.try_next()).await {} };
+        let skipping = async move {
+            while let Ok(Ok(Some(_))) = timeout(CLIENT_STILL_MAX, next_frame(&mut frames)).await {}
+        };
         // Ends with the connection. After the time, it ends the connection.
         tokio::spawn(timeout(SKIP_TIME_MAX, skipping));
     }
 }
 
+/// Can be cancelled.
+async fn next_frame(body: &mut Body) -> Result<Option<Frame<Bytes>>, axum::Error> {
+    poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await.transpose()
+}
+
 impl ContentHashing {
     /// Passes the content to all hashers. Each takes long content on its own thread, so SHA-256 does not wait for MD5.
-    fn begin(&mut self, content: &Bytes, reservation: Arc<dyn Send + Sync>, threads: &Arc<Semaphore>) {
+    fn begin(&mut self, content: &Bytes, reservation: Arc<dyn Send + Sync>, memory: &BodyMemory) {
         if content.len() <= HASHED_IN_PLACE_BYTES_MAX {
             return self.check.hashers.iter_mut().for_each(|hasher| hasher.update(content));
         }
         let jobs = self.check.hashers.drain(..).map(|mut hasher| {
-            let (content, reservation, threads) = (content.clone(), reservation.clone(), threads.clone());
+            let content = content.clone();
+            let reservation = reservation.clone();
+            let BodyMemory { hashing_threads, md5_lanes, .. } = memory.clone();
             async move {
-                let thread = threads.acquire_owned().await;
+                let failed = || BodyError::Broken("it was not hashed".into());
+                if let Some(stream) = hasher.as_md5() {
+                    *stream = md5_lanes
+                        .hash(std::mem::take(stream), content, reservation)
+                        .await
+                        .ok_or_else(failed)?;
+                    return Ok(hasher);
+                }
+                let thread = hashing_threads.acquire_owned().await;
                 let hashing = run_blocking(move || {
                     hasher.update(&content);
                     drop((content, reservation, thread));
                     hasher
                 });
-                hashing.await
+                hashing.await.map_err(|_| failed())
             }
         });
         // A task of its own goes on while the reader waits for the client, or for the memory of this part.
@@ -450,9 +509,9 @@ impl ContentHashing {
     /// Waits until all content so far is hashed.
     async fn wait(&mut self) -> Result<(), BodyError> {
         if let Some(running) = &mut self.running {
-            let hashers = running.await.flatten();
+            let hashers = running.await;
             self.running = None;
-            self.check.hashers = hashers.map_err(|error| BodyError::Broken(error.to_string()))?;
+            self.check.hashers = hashers.map_err(|error| BodyError::Broken(error.to_string()))??;
         }
         Ok(())
     }

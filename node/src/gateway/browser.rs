@@ -14,14 +14,15 @@ use crate::config::Settings;
 /// Header that says which sites may embed an answer.
 pub(super) const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 
-/// Headers of each answer, unless it has its own `Cache-Control` or [`RESOURCE_POLICY`].
-const ALWAYS: [(&str, &str); 5] = [
+/// Headers of each answer, unless it has its own.
+const ALWAYS: [(&str, &str); 4] = [
     ("content-security-policy", "sandbox; default-src 'none'"),
     ("x-content-type-options", "nosniff"),
     ("cross-origin-resource-policy", "same-origin"),
-    ("cache-control", "private, no-cache"),
     ("vary", "origin"),
 ];
+/// Policy for sounds and videos. A browser makes a page around such a file, which must load it from its own origin.
+const MEDIA_POLICY: &str = "sandbox allow-same-origin; default-src 'none'; media-src 'self'";
 
 /// Types that cannot run as a page, by the ending of the key.
 const PASSIVE_TYPES: [(&str, &str); 14] = [
@@ -109,13 +110,30 @@ impl BrowserRules {
 
 /// `origin`: the result of [`BrowserRules::listed_origin`].
 pub(super) fn add_headers(origin: Option<HeaderValue>, answer: &mut HeaderMap) {
+    if header(answer, header::CONTENT_TYPE).is_some_and(is_media) {
+        answer.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(MEDIA_POLICY));
+    }
     for (name, value) in ALWAYS {
         answer.entry(HeaderName::from_static(name)).or_insert(HeaderValue::from_static(value));
     }
-    if let Some(origin) = origin {
+    // A CORS rule of the bucket goes first.
+    if let Some(origin) = origin.filter(|_| !answer.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN)) {
         answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
     }
+}
+
+/// Forbids shared caches to keep an answer, unless its object has a `Cache-Control`.
+pub(super) fn keep_private(answer: &mut HeaderMap) {
+    answer.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("private, no-cache"));
+}
+
+/// Browsers take the last type of a list, and show each type that ends with `+xml` as a page.
+fn is_media(content_type: &str) -> bool {
+    let essence = content_type.split(';').next().unwrap_or_default();
+    let is_kind =
+        |kind: &str| essence.get(..kind.len()).is_some_and(|start| start.eq_ignore_ascii_case(kind));
+    (is_kind("audio/") || is_kind("video/")) && !essence.contains('+') && !content_type.contains(',')
 }
 
 /// Returns what a host has before the longest of these domains that it ends with; `None` if that is nothing.
@@ -199,6 +217,13 @@ mod tests {
             "null",
         ];
         assert_eq!(origins.map(|origin| with("origin", origin)), [200, 200, 403, 403, 403]);
+    }
+
+    /// Catches: a stored page that gets the origin of the node.
+    #[test]
+    fn only_sounds_and_videos_keep_their_origin() {
+        assert!(["audio/mpeg", "Video/MP4; codecs=avc1"].into_iter().all(is_media));
+        assert!(!["text/html", "video/mp4, text/html", "video/a+xml", "audio", ""].into_iter().any(is_media));
     }
 
     #[test]

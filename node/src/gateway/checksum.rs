@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use crc_fast::CrcAlgorithm;
-use md5::{Digest as _, Md5};
+use kv_md5::Md5Stream;
 use ring::digest;
 use serde::{Deserialize, Serialize};
 
@@ -170,7 +170,7 @@ pub(super) struct BodyHasher {
 }
 
 enum HashState {
-    Md5(Md5),
+    Md5(Md5Stream),
     Sha(Box<digest::Context>),
     /// With the length of the digest in bytes.
     Crc(Box<crc_fast::Digest>, usize),
@@ -180,7 +180,7 @@ impl BodyHasher {
     pub(super) fn new(kind: HashKind) -> Self {
         let sha = |algorithm| HashState::Sha(Box::new(digest::Context::new(algorithm)));
         let state = match kind {
-            HashKind::Md5 => HashState::Md5(Md5::new()),
+            HashKind::Md5 => HashState::Md5(Md5Stream::default()),
             HashKind::Sha512 => sha(&digest::SHA512),
             HashKind::Checksum(algorithm) => {
                 let crc =
@@ -201,6 +201,11 @@ impl BodyHasher {
         self.kind
     }
 
+    /// Returns the state of an MD5, which can be hashed together with others.
+    pub(super) fn as_md5(&mut self) -> Option<&mut Md5Stream> {
+        if let HashState::Md5(stream) = &mut self.state { Some(stream) } else { None }
+    }
+
     pub(super) fn update(&mut self, bytes: &[u8]) {
         match &mut self.state {
             HashState::Md5(hasher) => hasher.update(bytes),
@@ -211,7 +216,7 @@ impl BodyHasher {
 
     pub(super) fn finish(self) -> Vec<u8> {
         match self.state {
-            HashState::Md5(hasher) => hasher.finalize().to_vec(),
+            HashState::Md5(hasher) => hasher.finish().to_vec(),
             HashState::Sha(hasher) => hasher.finish().as_ref().to_vec(),
             HashState::Crc(hasher, bytes) => crc_digest(crc_fast::Digest::finalize(&hasher), bytes),
         }

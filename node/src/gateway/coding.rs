@@ -7,8 +7,9 @@
 //! | they are verified by | [`BodyDecoder`] | [`ContentCheck`] |
 
 use std::io::Write as _;
+use std::ops::RangeInclusive;
 
-use axum::http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
+use axum::http::header::{CONTENT_ENCODING, TRAILER, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -17,7 +18,9 @@ use flate2::write::MultiGzDecoder;
 
 use super::checksum::{BodyHasher, Checksum, ChecksumAlgorithm, HashKind, from_hex};
 use super::chunks::{ChunkDecoder, ChunkError, ChunkForm};
+use super::form_data::{FileDecoder, FormError};
 use super::signature::{ChunkSigner, SIGNED_CHUNKS, SIGNED_HASH, UNSIGNED_BODY, parse_number};
+use super::trailers::TrailerCheck;
 
 /// Headers with which the clients of object stores ask for something else than storing the body as it is. The native
 /// API refuses them.
@@ -37,12 +40,16 @@ const UNSUPPORTED: [&str; 13] = [
     "x-update-range",
 ];
 /// Header with an MD5 in base64.
-const CONTENT_MD5: &str = "content-md5";
+pub(super) const CONTENT_MD5: &str = "content-md5";
 /// Headers that begin like those with a checksum, and have none.
 const CHECKSUM_OPTIONS: [&str; 3] =
     ["x-amz-checksum-algorithm", "x-amz-checksum-mode", "x-amz-checksum-type"];
 /// Headers with a list of `ALGORITHM=CHECKSUM`: RFC 9530, RFC 3230, and that of Google Cloud Storage.
-const CHECKSUM_LISTS: [&str; 4] = ["content-digest", "repr-digest", "digest", "x-goog-hash"];
+pub(super) const CHECKSUM_LISTS: [&str; 4] = ["content-digest", "repr-digest", "digest", "x-goog-hash"];
+/// Header with which an SDK says that it has sent a checksum.
+pub(super) const SDK_ALGORITHM: &str = "x-amz-sdk-checksum-algorithm";
+/// Maximum length of the content of an S3 request.
+pub(super) const CONTENT_BYTES_MAX: u64 = 5 << 30;
 /// Maximum number of checksums of one body.
 const CHECKSUMS_MAX: usize = 8;
 const SHA256: HashKind = HashKind::Checksum(ChecksumAlgorithm::Sha256);
@@ -77,6 +84,12 @@ pub(super) enum BodyFault {
     Length(u64),
     #[error(transparent)]
     Chunks(ChunkError),
+    #[error(transparent)]
+    Form(FormError),
+    #[error("the content has more than the {0} bytes that this request may store")]
+    TooLong(u64),
+    #[error("the content has fewer than the {0} bytes that the policy of the form demands")]
+    TooShort(u64),
 }
 
 impl CodingError {
@@ -86,6 +99,9 @@ impl CodingError {
         match fault {
             BodyFault::Malformed(_) | BodyFault::Chunks(ChunkError::Malformed(_)) => "InvalidRequest",
             BodyFault::UnknownForm => "InvalidArgument",
+            BodyFault::Form(_) => "MalformedPOSTRequest",
+            BodyFault::TooLong(_) => "EntityTooLarge",
+            BodyFault::TooShort(_) => "EntityTooSmall",
             BodyFault::NoDigest { header: CONTENT_MD5 } => "InvalidDigest",
             BodyFault::Mismatch { header: SIGNED_HASH, .. } => "XAmzContentSHA256Mismatch",
             BodyFault::NoDigest { .. } | BodyFault::Mismatch { .. } => "BadDigest",
@@ -104,7 +120,7 @@ impl CodingError {
         }
     }
 
-    fn malformed(why: impl Into<String>) -> Self {
+    pub(super) fn malformed(why: impl Into<String>) -> Self {
         BodyFault::Malformed(why.into()).into()
     }
 }
@@ -133,37 +149,14 @@ pub(super) struct BodyDecoder {
     checksums: Vec<BodyChecksum>,
     gzip: Option<Box<MultiGzDecoder<Vec<u8>>>>,
     s3: Option<Box<S3Coding>>,
+    trailer: TrailerCheck,
     /// Bytes that have arrived, and are not decoded yet.
     input: Bytes,
 }
 
 impl BodyDecoder {
     pub(super) fn new(headers: &HeaderMap) -> Result<Self, CodingError> {
-        let mut checksums = Vec::new();
-        // One pass over the few headers of a request is faster than a search for each name.
-        for (name, value) in headers {
-            let (name, text) = (name.as_str(), value.to_str().unwrap_or("?"));
-            if let Some(name) = UNSUPPORTED.into_iter().find(|known| *known == name) {
-                return Err(CodingError::Unsupported(name));
-            } else if name == CONTENT_MD5 {
-                checksums.extend(BodyChecksum::parse(CONTENT_MD5, Some(HashKind::Md5), text)?);
-            } else if let Some(algorithm) = ChecksumAlgorithm::of_header(name) {
-                checksums.extend(BodyChecksum::parse(
-                    algorithm.header(),
-                    Some(HashKind::Checksum(algorithm)),
-                    text,
-                )?);
-            } else if let Some(name) = CHECKSUM_LISTS.into_iter().find(|known| *known == name) {
-                checksums.extend(BodyChecksum::parse_list(name, text)?);
-            } else if name == SIGNED_HASH && text.starts_with("STREAMING-") {
-                return Err(CodingError::Unsupported("a streaming x-amz-content-sha256"));
-            } else if name == SIGNED_HASH && text != UNSIGNED_BODY {
-                checksums.extend(BodyChecksum::parse(SIGNED_HASH, Some(SHA256), text)?);
-            }
-            if checksums.len() > CHECKSUMS_MAX {
-                return Err(CodingError::malformed(format!("a body may have {CHECKSUMS_MAX} checksums")));
-            }
-        }
+        let checksums = BodyChecksum::all_in(headers)?;
         let is_content_gzip = has_gzip(headers, CONTENT_ENCODING.as_str(), "identity");
         let is_content_gzip = is_content_gzip.ok_or(CodingError::UnknownEncoding)?;
         // Checksums cover the bytes between the two kinds of codings.
@@ -171,7 +164,7 @@ impl BodyDecoder {
             .filter(|is_gzip| !is_gzip || !is_content_gzip && checksums.is_empty())
             .ok_or(CodingError::Unsupported("this Transfer-Encoding"))?;
         let gzip = (is_content_gzip || is_transfer_gzip).then(|| Box::new(MultiGzDecoder::new(Vec::new())));
-        Ok(Self { checksums, gzip, s3: None, input: Bytes::new() })
+        Ok(Self { checksums, gzip, s3: None, trailer: TrailerCheck::new(headers), input: Bytes::new() })
     }
 
     /// Returns the decoder for an S3 request, and the check that its content must pass. `body_bytes` is the length of the
@@ -200,10 +193,39 @@ impl BodyDecoder {
             (None, Some(decoded), Some(sent)) if decoded != sent => {
                 return Err(BodyFault::Length(decoded).into());
             }
+            (None, None, _) if sha256.is_none() && body_bytes != Some(0) && names_chunks(headers) => {
+                return Err(CodingError::malformed(
+                    "aws-chunked needs an x-amz-content-sha256 that begins with STREAMING-",
+                ));
+            }
             (None, ..) => decoded_bytes.or(body_bytes),
         };
-        let s3 = Some(Box::new(S3Coding { chunks: form.map(ChunkDecoder::new), length, decoded_bytes: 0 }));
-        Ok((Self { checksums: Vec::new(), gzip: None, s3, input: Bytes::new() }, check))
+        let framing = form.map_or(S3Framing::Plain, |form| S3Framing::Chunks(ChunkDecoder::new(form)));
+        let coding = S3Coding { framing, length, allowed: 0..=CONTENT_BYTES_MAX, decoded_bytes: 0 };
+        Ok((Self::of_s3(coding, TrailerCheck::new(headers)), check))
+    }
+
+    /// Returns the decoder for the file of a form, and the check that it must pass. `fields` are the checksums in the form.
+    pub(super) fn for_file(
+        fields: &HeaderMap,
+        file: FileDecoder,
+        allowed: RangeInclusive<u64>,
+    ) -> Result<(Self, ContentCheck), CodingError> {
+        let allowed = *allowed.start()..=CONTENT_BYTES_MAX.min(*allowed.end());
+        let coding = S3Coding { framing: S3Framing::File(file), length: None, allowed, decoded_bytes: 0 };
+        Ok((
+            Self::of_s3(coding, TrailerCheck::default()),
+            ContentCheck::new(fields, BodyRole::Object, None, None)?,
+        ))
+    }
+
+    fn of_s3(coding: S3Coding, trailer: TrailerCheck) -> Self {
+        Self { checksums: Vec::new(), gzip: None, s3: Some(Box::new(coding)), trailer, input: Bytes::new() }
+    }
+
+    /// Verifies the checksums in the HTTP trailer, after the last bytes.
+    pub(super) fn verify_trailer(&mut self, trailer: &HeaderMap) -> Result<(), CodingError> {
+        std::mem::take(&mut self.trailer).verify(trailer)
     }
 
     /// Returns the length that the content of an S3 request must have.
@@ -213,7 +235,7 @@ impl BodyDecoder {
 
     /// Returns the checksum in the trailer of an S3 request.
     pub(super) fn trailer_checksum(&self) -> Option<&Checksum> {
-        self.s3.as_ref()?.chunks.as_ref()?.checksum()
+        if let S3Framing::Chunks(chunks) = &self.s3.as_ref()?.framing { chunks.checksum() } else { None }
     }
 
     /// Returns true if the content has another length than the body.
@@ -224,6 +246,7 @@ impl BodyDecoder {
     /// Takes the next bytes of the body. Call this only after [`next`](Self::next) has returned `None`.
     pub(super) fn push(&mut self, bytes: Bytes) {
         self.checksums.iter_mut().for_each(|checksum| checksum.hasher.update(&bytes));
+        self.trailer.update(&bytes);
         self.input = bytes;
     }
 
@@ -252,26 +275,42 @@ impl BodyDecoder {
 
 /// Framing and length of the body of an S3 request.
 struct S3Coding {
-    chunks: Option<ChunkDecoder>,
+    framing: S3Framing,
+    /// Length that the request announces.
     length: Option<u64>,
+    allowed: RangeInclusive<u64>,
     decoded_bytes: u64,
+}
+
+#[expect(clippy::large_enum_variant, reason = "it is in a box, together with its lengths")]
+enum S3Framing {
+    Plain,
+    Chunks(ChunkDecoder),
+    File(FileDecoder),
 }
 
 impl S3Coding {
     /// See [`BodyDecoder::next`]. Never returns more than `length`, by which the reader chooses its buffers.
     fn next(&mut self, input: &mut Bytes, is_complete: bool) -> Result<Option<Bytes>, BodyFault> {
-        let content = match &mut self.chunks {
-            Some(chunks) => chunks.next(input).map_err(BodyFault::Chunks)?,
-            None => Some(std::mem::take(input)).filter(|content| !content.is_empty()),
+        let content = match &mut self.framing {
+            S3Framing::Plain => Some(std::mem::take(input)).filter(|content| !content.is_empty()),
+            S3Framing::Chunks(chunks) => chunks.next(input).map_err(BodyFault::Chunks)?,
+            S3Framing::File(file) => file.next(input).map_err(BodyFault::Form)?,
         };
         self.decoded_bytes += content.as_ref().map_or(0, |content| content.len() as u64);
         let is_end = is_complete && content.is_none();
-        if is_end {
-            self.chunks.iter().try_for_each(ChunkDecoder::finish).map_err(BodyFault::Chunks)?;
+        match &self.framing {
+            S3Framing::Chunks(chunks) if is_end => chunks.finish().map_err(BodyFault::Chunks)?,
+            S3Framing::File(file) if is_end => file.finish().map_err(BodyFault::Form)?,
+            _ => {}
         }
         match self.length {
             Some(length) if self.decoded_bytes > length || is_end && self.decoded_bytes < length => {
                 Err(BodyFault::Length(length))
+            }
+            _ if self.decoded_bytes > *self.allowed.end() => Err(BodyFault::TooLong(*self.allowed.end())),
+            _ if is_end && self.decoded_bytes < *self.allowed.start() => {
+                Err(BodyFault::TooShort(*self.allowed.start()))
             }
             _ => Ok(content),
         }
@@ -304,6 +343,14 @@ fn parse_form(
         _ => return Ok((None, Some(from_hex(&text.to_ascii_lowercase()).ok_or(BodyFault::UnknownForm)?))),
     };
     Ok((Some(ChunkForm { signer, has_trailer, algorithm }), None))
+}
+
+fn names_chunks(headers: &HeaderMap) -> bool {
+    let mut codings = headers
+        .get_all(CONTENT_ENCODING)
+        .iter()
+        .flat_map(|list| list.to_str().unwrap_or_default().split(','));
+    codings.any(|coding| coding.trim().eq_ignore_ascii_case("aws-chunked"))
 }
 
 /// Returns a header that may occur once.
@@ -374,10 +421,19 @@ impl ContentCheck {
                 checksum.ok_or(BodyFault::NoDigest { header })?.digest,
             );
         }
-        for header in ["x-amz-sdk-checksum-algorithm", "x-amz-checksum-algorithm"] {
-            if let (None, Some(name)) = (self.named, single(headers, header)?) {
-                self.named = Some(ChecksumAlgorithm::parse(name).ok_or_else(unknown)?);
+        if let (None, Some(name)) = (self.named, single(headers, SDK_ALGORITHM)?) {
+            let algorithm = ChecksumAlgorithm::parse(name).ok_or_else(unknown)?;
+            // Otherwise the client would trust a content that nothing has verified.
+            if !headers.contains_key(TRAILER) {
+                return Err(CodingError::malformed(format!(
+                    "{SDK_ALGORITHM} needs the checksum in {}",
+                    algorithm.header()
+                )));
             }
+            self.named = Some(algorithm);
+        }
+        if let (None, Some(name)) = (self.named, single(headers, "x-amz-checksum-algorithm")?) {
+            self.named = Some(ChecksumAlgorithm::parse(name).ok_or_else(unknown)?);
         }
         Ok(())
     }
@@ -449,8 +505,8 @@ fn has_gzip(headers: &HeaderMap, name: &str, neutral: &str) -> Option<bool> {
     }
 }
 
-/// Checksum that a header of the native API gives for the body.
-struct BodyChecksum {
+/// Checksum that a header of the native API, or an HTTP trailer, gives for the body.
+pub(super) struct BodyChecksum {
     header: &'static str,
     hasher: BodyHasher,
     /// In base64, or hexadecimal.
@@ -458,6 +514,33 @@ struct BodyChecksum {
 }
 
 impl BodyChecksum {
+    /// Returns the checksums in these headers. Refuses headers that ask for something else than storing the body.
+    pub(super) fn all_in(headers: &HeaderMap) -> Result<Vec<Self>, CodingError> {
+        let mut checksums = Vec::new();
+        // One pass over the few headers of a request is faster than a search for each name.
+        for (name, value) in headers {
+            let name = name.as_str();
+            let text = value.to_str().unwrap_or("?");
+            if let Some(name) = UNSUPPORTED.into_iter().find(|known| *known == name) {
+                return Err(CodingError::Unsupported(name));
+            } else if name == CONTENT_MD5 {
+                checksums.extend(Self::parse(CONTENT_MD5, Some(HashKind::Md5), text)?);
+            } else if let Some(algorithm) = ChecksumAlgorithm::of_header(name) {
+                checksums.extend(Self::parse(algorithm.header(), Some(HashKind::Checksum(algorithm)), text)?);
+            } else if let Some(name) = CHECKSUM_LISTS.into_iter().find(|known| *known == name) {
+                checksums.extend(Self::parse_list(name, text)?);
+            } else if name == SIGNED_HASH && text.starts_with("STREAMING-") {
+                return Err(CodingError::Unsupported("a streaming x-amz-content-sha256"));
+            } else if name == SIGNED_HASH && text != UNSIGNED_BODY {
+                checksums.extend(Self::parse(SIGNED_HASH, Some(SHA256), text)?);
+            }
+            if checksums.len() > CHECKSUMS_MAX {
+                return Err(CodingError::malformed(format!("a body may have {CHECKSUMS_MAX} checksums")));
+            }
+        }
+        Ok(checksums)
+    }
+
     /// Returns `None` for an unknown algorithm.
     fn parse(
         header: &'static str,
@@ -486,10 +569,20 @@ impl BodyChecksum {
         Ok(known)
     }
 
-    fn verify(self) -> Result<(), CodingError> {
-        let Self { header, hasher, expected } = self;
-        let actual = hasher.finish();
-        let (hexadecimal, base64) = (hex::encode(&actual), BASE64_STANDARD.encode(&actual));
+    pub(super) fn kind(&self) -> HashKind {
+        self.hasher.kind()
+    }
+
+    fn verify(mut self) -> Result<(), CodingError> {
+        let unused = BodyHasher::new(self.kind());
+        let actual = std::mem::replace(&mut self.hasher, unused).finish();
+        self.compare(&actual)
+    }
+
+    pub(super) fn compare(self, actual: &[u8]) -> Result<(), CodingError> {
+        let Self { header, expected, .. } = self;
+        let hexadecimal = hex::encode(actual);
+        let base64 = BASE64_STANDARD.encode(actual);
         if expected.trim_end_matches('=') == base64.trim_end_matches('=')
             || expected.eq_ignore_ascii_case(&hexadecimal)
         {

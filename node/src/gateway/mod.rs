@@ -11,17 +11,20 @@ mod checksum;
 mod chunks;
 mod coding;
 mod departure;
+mod form_data;
 mod get;
 mod group_check;
 mod inside;
 mod json;
 mod lists;
+mod md5_lanes;
 mod pacing;
 mod reply;
 mod request;
 mod resources;
 mod s3;
 mod signature;
+mod trailers;
 mod upload;
 mod values;
 
@@ -54,8 +57,7 @@ use self::request::{Action, Resource};
 use self::resources::GatewayResources;
 #[cfg(fuzzing)]
 pub use self::s3::fuzzing;
-use self::s3::{S3Api, S3Connection};
-use self::signature::Signature;
+use self::s3::{Credential, S3Api, S3Connection};
 use crate::config::Settings;
 
 /// Maximum size of request line and headers together, in bytes.
@@ -129,12 +131,10 @@ impl Caller {
         let (head, body) = request.into_parts();
         let mut body = RequestBody::new(&head.headers, body, self.gateway.resources.bodies.clone());
         let origin = self.gateway.resources.rules.listed_origin(&head.headers).cloned();
-        // A browser asks with the presigned URL of its next request.
-        let may_be_s3 = head.method != Method::OPTIONS;
         // In boxes, so that neither an idle connection nor the other API pays for the size of a future.
-        let mut response = match may_be_s3.then(|| Signature::parse(&head).transpose()).flatten() {
-            Some(signature) => Box::pin(self.s3.respond(head, signature, &mut body)).await,
-            None => Box::pin(self.route(&head, &mut body)).await.unwrap_or_else(HttpError::into_response),
+        let mut response = match Credential::of(&self.gateway.s3, &head) {
+            Some(credential) => Box::pin(self.s3.respond(head, credential, &mut body)).await,
+            None => Box::pin(self.respond_unsigned(head, &mut body)).await,
         };
         // The client got no `100 Continue`: its body may still come. After an empty body, botocore would also take this
         // status for that of its next request.
@@ -152,16 +152,50 @@ impl Caller {
         response.map(|body| Body::from_stream(body.into_data_stream().inspect(move |_| _ = &busy)))
     }
 
-    async fn route(&self, head: &Parts, body: &mut RequestBody) -> Result<Response, HttpError> {
-        let GatewayResources { clients, rules, groups, .. } = &*self.gateway.resources;
+    /// Answers as the native API, unless that would refuse a request which the settings of a bucket allow.
+    async fn respond_unsigned(&self, head: Parts, body: &mut RequestBody) -> Response {
+        let s3 = &self.gateway.s3;
+        if head.method == Method::OPTIONS
+            && let Some(response) = Box::pin(s3::preflight(s3, &head)).await
+        {
+            return response;
+        }
+        let admitted = self.admit(&head);
+        let is_refused = admitted.is_err() || self.gateway.requires_tokens;
+        if is_refused && let Some(credential) = Box::pin(Credential::of_public(s3, &head)).await {
+            return Box::pin(self.s3.respond(head, credential, body)).await;
+        }
+        let answer = match admitted {
+            Ok(Some((resource, token))) => self.route(&head, resource, token, body).await,
+            Ok(None) => Ok(browser::preflight()),
+            Err(refusal) => Err(refusal),
+        };
+        let mut response = answer.unwrap_or_else(HttpError::into_response);
+        browser::keep_private(response.headers_mut());
+        response
+    }
+
+    /// Checks the head of a native request. Returns its meaning and its token; `None` for the question of a browser.
+    fn admit<'a>(&self, head: &'a Parts) -> Result<Option<(Resource, Option<&'a str>)>, HttpError> {
+        let GatewayResources { clients, rules, .. } = &*self.gateway.resources;
         request::check_host(head.version, &head.headers)?;
         let token = request::token(&head.headers)?;
         rules.check(&head.headers, token.is_some(), || clients.member_addresses())?;
         if head.method == Method::OPTIONS {
-            return Ok(browser::preflight());
+            return Ok(None);
         }
-        let (Resource { key, action }, client) =
-            (Resource::parse(&head.method, &head.uri)?, clients.with_token(token)?);
+        Ok(Some((Resource::parse(&head.method, &head.uri)?, token)))
+    }
+
+    async fn route(
+        &self,
+        head: &Parts,
+        Resource { key, action }: Resource,
+        token: Option<&str>,
+        body: &mut RequestBody,
+    ) -> Result<Response, HttpError> {
+        let GatewayResources { clients, groups, .. } = &*self.gateway.resources;
+        let client = clients.with_token(token)?;
         let headers = &head.headers;
         // A stranger must not take memory from users. A short put needs no permit, and its write checks the token.
         let takes_memory = match action {

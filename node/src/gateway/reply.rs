@@ -72,9 +72,12 @@ impl From<Error> for HttpError {
                 return Self::new(StatusCode::UNAUTHORIZED, why);
             }
             (_, Some(Cause::UnknownToken)) => StatusCode::UNAUTHORIZED,
-            (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
-                StatusCode::INSUFFICIENT_STORAGE
-            }
+            (
+                _,
+                Some(
+                    Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes | Cause::QuotaReached,
+                ),
+            ) => StatusCode::INSUFFICIENT_STORAGE,
             (_, Some(Cause::FeatureOff)) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Some(Cause::UploadEnded)) => StatusCode::CONFLICT,
             (Error::Refused { key, current }, _) => {

@@ -1,4 +1,4 @@
-//! Signatures of S3 requests: version 4 in the header or the query, and version 2 in the query. Reads no clock.
+//! Signatures of S3 requests: versions 4 and 2, in the header or in the query. Reads no clock.
 //!
 //! | version | covers |
 //! |---|---|
@@ -31,7 +31,7 @@ pub(super) const UNSIGNED_BODY: &str = "UNSIGNED-PAYLOAD";
 /// Word in [`SIGNED_HASH`] for a body in signed chunks. `-TRAILER` may follow.
 pub(super) const SIGNED_CHUNKS: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SHA256_OF_NOTHING: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 /// Maximum difference between the clocks of client and node.
 const SKEW_SECONDS_MAX: u64 = 15 * 60;
@@ -61,7 +61,7 @@ pub(super) enum SignatureError {
     #[error("the query needs the parameter {0} once, as text: presign the URL again, and do not change it")]
     Parameter(&'static str),
     // Some clients change their version when they read the last sentence.
-    #[error("this kind of signature is not supported, only version 4. Please use AWS4-HMAC-SHA256.")]
+    #[error("this kind of signature is not supported. Please use AWS4-HMAC-SHA256.")]
     Algorithm,
     #[error(
         "the request is signed for another service than s3: kvnode has only the S3 API, without IAM and STS"
@@ -148,11 +148,14 @@ impl Signature {
             |value: &HeaderValue| [&b"AWS4-"[..], b"AWS "].iter().any(|it| value.as_bytes().starts_with(it));
         let signature = match (authorizations.next(), has_version_4, has_version_2) {
             (None, true, false) => Version4::parse_query(&SignedQuery::new(head))?,
-            (None, false, true) => Version2::parse(&SignedQuery::new(head))?,
+            (None, false, true) => Version2::parse_query(&SignedQuery::new(head))?,
             (None, false, false) => return Ok(None),
             (Some(value), false, false) if !is_aws(value) => return Ok(None),
             (Some(value), false, false) if authorizations.next().is_none() => {
-                Version4::parse_header(value, &head.headers)?
+                match value.as_bytes().strip_prefix(b"AWS ") {
+                    Some(credential) => Version2::parse_header(credential, &head.headers)?,
+                    None => Version4::parse_header(value, &head.headers)?,
+                }
             }
             _ => return Err(SignatureError::SeveralCredentials),
         };
@@ -166,7 +169,10 @@ impl Signature {
 
     /// Returns true if the signature is in the query.
     pub(super) fn is_presigned(&self) -> bool {
-        !matches!(self.version, SignatureVersion::Four(Version4 { url_seconds: None, .. }))
+        match &self.version {
+            SignatureVersion::Two(version) => version.is_presigned,
+            SignatureVersion::Four(version) => version.url_seconds.is_some(),
+        }
     }
 
     /// Verifies the head of the request. `host_bucket` is the bucket that `Host` names. Returns a signer if the body has
@@ -403,15 +409,17 @@ impl RememberedKey {
         // The secret key is last, so that it is never compared with that of another user.
         let (source, mut last) = ([access_key, scope, secret], self.0.lock());
         last.take_if(|last| last.source != source);
-        let derive = || {
-            let first = hmac::Key::new(hmac::HMAC_SHA256, ["AWS4", secret].concat().as_bytes());
-            let key = scope.split('/').fold(first, |key, field| {
-                hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, field.as_bytes()).as_ref())
-            });
-            Arc::new(DayKey { source: source.map(str::to_owned), key })
-        };
+        let derive = || Arc::new(DayKey { source: source.map(str::to_owned), key: day_key(secret, scope) });
         last.get_or_insert_with(derive).clone()
     }
+}
+
+/// Returns the key of version 4 for a scope such as `DATE/REGION/s3/aws4_request`.
+pub(super) fn day_key(secret: &str, scope: &str) -> hmac::Key {
+    let first = hmac::Key::new(hmac::HMAC_SHA256, ["AWS4", secret].concat().as_bytes());
+    scope.split('/').fold(first, |key, field| {
+        hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, field.as_bytes()).as_ref())
+    })
 }
 
 /// Key of version 4 for one request.
@@ -455,19 +463,33 @@ impl ChunkSigner {
 }
 
 struct Version2 {
-    /// End of the URL in seconds since 1970.
-    expires: u64,
+    /// End of the URL, or time of the request, in seconds since 1970.
+    seconds: u64,
+    is_presigned: bool,
     /// In base64.
     tag: String,
 }
 
 impl Version2 {
-    fn parse(query: &SignedQuery) -> Result<Signature, SignatureError> {
-        let expires = parse_number(query.text("Expires")?)
+    /// `credential` is `ACCESS_KEY:SIGNATURE`.
+    fn parse_header(credential: &[u8], headers: &HeaderMap) -> Result<Signature, SignatureError> {
+        let fields = str::from_utf8(credential).ok().and_then(|text| text.trim().rsplit_once(':'));
+        let (access_key, tag) =
+            fields.ok_or(SignatureError::MalformedHeader("expected AWS ACCESS_KEY:SIGNATURE"))?;
+        let (_, seconds) = request_time(headers).ok_or(SignatureError::NoTime)?;
+        let version = SignatureVersion::Two(Self { seconds, is_presigned: false, tag: tag.into() });
+        Ok(Signature { access_key: access_key.into(), version })
+    }
+
+    fn parse_query(query: &SignedQuery) -> Result<Signature, SignatureError> {
+        let seconds = parse_number(query.text("Expires")?)
             .ok_or(SignatureError::MalformedQuery("Expires must be a time in seconds since 1970"))?;
         // Some clients do not escape the `+` of base64.
-        let version =
-            SignatureVersion::Two(Self { expires, tag: query.text("Signature")?.replace(' ', "+") });
+        let version = SignatureVersion::Two(Self {
+            seconds,
+            is_presigned: true,
+            tag: query.text("Signature")?.replace(' ', "+"),
+        });
         Ok(Signature { access_key: query.text("AWSAccessKeyId")?.to_owned(), version })
     }
 
@@ -478,10 +500,7 @@ impl Version2 {
         now_seconds: u64,
         host_bucket: Option<&str>,
     ) -> Result<(), SignatureError> {
-        check_expiry(self.expires, now_seconds)?;
-        if self.expires - now_seconds > URL_SECONDS_MAX + SKEW_SECONDS_MAX {
-            return Err(SignatureError::TooLong);
-        }
+        self.check_time(now_seconds)?;
         let query = SignedQuery::new(head);
         let mut before = self.text_before_resource(head, &query)?;
         if let Some(bucket) = host_bucket {
@@ -503,6 +522,15 @@ impl Version2 {
         // botocore sends `/BUCKET`, and signs `/BUCKET/`.
         let is_bucket = host_bucket.is_none() && path.rfind('/') == Some(0);
         if matches(b"") || is_bucket && matches(b"/") { Ok(()) } else { Err(SignatureError::Mismatch) }
+    }
+
+    fn check_time(&self, now_seconds: u64) -> Result<(), SignatureError> {
+        let distance = self.seconds.abs_diff(now_seconds);
+        if !self.is_presigned {
+            return if distance > SKEW_SECONDS_MAX { Err(SignatureError::Skewed(distance)) } else { Ok(()) };
+        }
+        check_expiry(self.seconds, now_seconds)?;
+        if distance > URL_SECONDS_MAX + SKEW_SECONDS_MAX { Err(SignatureError::TooLong) } else { Ok(()) }
     }
 
     fn text_before_resource(&self, head: &Parts, query: &SignedQuery) -> Result<Vec<u8>, SignatureError> {
@@ -529,9 +557,15 @@ impl Version2 {
                 ));
             }
         }
-        let (mut text, expires) = (Vec::new(), self.expires.to_string());
+        let time = match head.headers.get("x-amz-date") {
+            _ if self.is_presigned => self.seconds.to_string().into_bytes(),
+            // It is signed among the headers of S3.
+            Some(_) => Vec::new(),
+            None => joined(DATE.as_str()),
+        };
+        let mut text = Vec::new();
         let (md5, content_type) = (joined("content-md5"), joined(CONTENT_TYPE.as_str()));
-        for line in [head.method.as_str().as_bytes(), &md5, &content_type, expires.as_bytes()] {
+        for line in [head.method.as_str().as_bytes(), &md5, &content_type, &time] {
             push_all(&mut text, [line, b"\n"]);
         }
         for (name, value) in amz_headers {

@@ -19,6 +19,9 @@ const URL_4: &str = "GET /test.txt?X-Amz-Algorithm=AWS4-HMAC-SHA256\
 const URL_2: &str = "GET /johnsmith/photos/puppy.jpg?AWSAccessKeyId=AKIAIOSFODNN7EXAMPLE\
     &Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D&Expires=1175139620";
 const URL_2_END: u64 = 1_175_139_620;
+const HEADER_2: &str = "GET /johnsmith/photos/puppy.jpg\ndate:Tue, 27 Mar 2007 19:36:42 +0000\n\
+    authorization:AWS AKIAIOSFODNN7EXAMPLE:bWq2s1WEIj+Ydj0vQ697zp+IXMU=";
+const HEADER_2_TIME: u64 = 1_175_024_202;
 
 /// Request from botocore 1.43, with the secret key and the time of the examples.
 #[derive(Deserialize)]
@@ -106,7 +109,10 @@ fn refusal(text: &str, now: u64) -> Option<&'static str> {
 
 fn all_examples() -> Vec<(String, u64)> {
     let version_4 = header_examples().into_iter().chain([URL_4.into()]);
-    version_4.map(|text| (text, NOW)).chain([(URL_2.into(), URL_2_END - 60)]).collect()
+    version_4
+        .map(|text| (text, NOW))
+        .chain([(URL_2.into(), URL_2_END - 60), (HEADER_2.into(), HEADER_2_TIME)])
+        .collect()
 }
 
 #[test]
@@ -236,7 +242,9 @@ fn each_mistake_has_its_code() {
     for (text, code) in [
         ("GET /a?list&key=X-Amz-Signature".into(), "not signed"),
         ("GET /a\nauthorization:Bearer AWS4-".into(), "not signed"),
-        ("GET /a\nauthorization:AWS key:c2lnbmF0dXJl".into(), "InvalidRequest"),
+        ("GET /a\nauthorization:AWS key:c2lnbmF0dXJl".into(), "AccessDenied"),
+        ("GET /a\nauthorization:AWS key".into(), "AuthorizationHeaderMalformed"),
+        (HEADER_2.into(), "RequestTimeTooSkewed"),
         (get.replace("HMAC", "ECDSA-P256"), "InvalidRequest"),
         (URL_4.replace("HMAC", "ECDSA-P256"), "InvalidRequest"),
         (get.replace("x-amz-content-sha256:", "other:"), "InvalidRequest"),

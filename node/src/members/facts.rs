@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
-use crate::raft::features::{Feature, LOG_CHECKSUM, PREFIX, RANGES, TRANSFER};
+use crate::raft::features::{BUCKETS, Feature, LOG_CHECKSUM, PREFIX, RANGES, TRANSFER};
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::transfer::progress::TransferFigures;
 use crate::raft::{Bootstrap, Core, DIFFERS, problem_of};
@@ -540,7 +540,10 @@ impl MemberFacts {
 
     /// Returns the features that are supported here, need no command, and are not on yet.
     fn waiting(&self) -> impl Iterator<Item = Feature> {
-        self.supported.iter().copied().filter(|feature| *feature != RANGES && !self.has_feature(*feature))
+        self.supported
+            .iter()
+            .copied()
+            .filter(|feature| ![RANGES, BUCKETS].contains(feature) && !self.has_feature(*feature))
     }
 }
 

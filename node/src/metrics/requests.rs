@@ -102,7 +102,7 @@ macro_rules! replies {
 
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
     GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read Map WriteEach
-    Locate);
+    Locate Buckets ChangeBucket PrepareBuckets Retag);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
@@ -111,7 +111,7 @@ replies!(AdminResponse, kind_of_error:
     ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup;
     Self::RemoveUser(Ok(false)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
-    NewerMap Users);
+    NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare

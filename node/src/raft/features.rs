@@ -23,7 +23,7 @@ pub struct Feature {
 
 /// Features that this version supports.
 pub const FEATURES: &[Feature] =
-    &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES, TRANSFER];
+    &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES, TRANSFER, BUCKETS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -48,6 +48,9 @@ pub const RANGES: Feature = Feature { name: "ranges", title: "the division of th
 
 /// Transfers in place of snapshots, and their staged tables in the manifest.
 pub const TRANSFER: Feature = Feature { name: "transfer", title: "the transfer of only the missed values" };
+
+/// Settings of buckets, and tags of objects. Only their first use switches it on, in all groups.
+pub const BUCKETS: Feature = Feature { name: "buckets", title: "the storage of bucket settings and tags" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv_api::KvError;
 use kv_api::ranges::{FIRST_GROUP, GroupClaim, GroupId, KeySpan, MappedGroup, MovePhase, SpanSet, StoreMap};
 
+use super::buckets::BucketSharing;
 use super::commands::{first_record, group_in, require};
 use super::group::{OwnGroup, no_ranges};
 use super::links::{CALL_TIME, GroupLinks, group_call};
@@ -25,6 +26,7 @@ const NAMED_MAX: usize = 8;
 pub(super) struct GroupAttacher<'a> {
     group: &'a OwnGroup,
     links: &'a GroupLinks,
+    buckets: &'a BucketSharing,
     /// Groups that leave the store without handing over their keys.
     lost: &'a BTreeSet<GroupId>,
     accepts_loss: bool,
@@ -36,10 +38,11 @@ impl<'a> GroupAttacher<'a> {
     pub(super) fn new(
         group: &'a OwnGroup,
         links: &'a GroupLinks,
+        buckets: &'a BucketSharing,
         lost: &'a BTreeSet<GroupId>,
         accepts_loss: bool,
     ) -> Self {
-        Self { group, links, lost, accepts_loss, places: BTreeMap::new() }
+        Self { group, links, buckets, lost, accepts_loss, places: BTreeMap::new() }
     }
 
     /// Attaches the first group if it needs that, and the groups at these addresses. Returns the new map.
@@ -203,6 +206,8 @@ impl<'a> GroupAttacher<'a> {
         map.settings.version += NUMBER_LEAP;
         let mut claims = Vec::from_iter(reconcile(store, self.accepts_loss)?);
         self.recover_users(store).await?;
+        let others = store.answers().filter(|(id, _)| *id != FIRST_GROUP).map(|(id, _)| group_in(&map, id));
+        self.buckets.recover(others.collect::<Result<_, _>>()?).await?;
         let known = store.answers().map(|(_, report)| report.status.last_move);
         let number =
             known.chain(map.claims.values().map(|claim| claim.number)).max().unwrap_or(0) + NUMBER_LEAP;

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::attach::GroupAttacher;
+use super::buckets::BucketSharing;
 use super::commands::{change_settings, check_move, check_new_group, check_removal, first_record, group_in};
 use super::group::{OwnGroup, REPLACED, no_ranges};
 use super::links::{CALL_TIME, GroupLinks, group_call};
@@ -33,6 +34,7 @@ const RETRY_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::fro
 pub(crate) struct Coordinator {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
+    buckets: Arc<BucketSharing>,
     terms: GroupTerms,
     /// Held by a command, and while the planner starts a move. It has the time until which the planner starts none.
     turn: tokio::sync::Mutex<Instant>,
@@ -48,8 +50,13 @@ struct MoveAttempt {
 }
 
 impl Coordinator {
-    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>, terms: GroupTerms) -> Self {
-        Self { group, links, terms, turn: Instant::now().into(), attempts: Mutex::default() }
+    pub(super) fn new(
+        group: Arc<OwnGroup>,
+        links: Arc<GroupLinks>,
+        buckets: Arc<BucketSharing>,
+        terms: GroupTerms,
+    ) -> Self {
+        Self { group, links, buckets, terms, turn: Instant::now().into(), attempts: Mutex::default() }
     }
 
     /// Asks all groups for their state. Works on any node.
@@ -85,7 +92,7 @@ impl Coordinator {
                 self.change(|record| change_settings(record, &command)).await?;
             }
             (RangeCommand::Attach { addresses, lost, accepts_loss }, _) => {
-                let map = GroupAttacher::new(&self.group, &self.links, lost, *accepts_loss)
+                let map = GroupAttacher::new(&self.group, &self.links, &self.buckets, lost, *accepts_loss)
                     .attach(addresses)
                     .await?;
                 self.learn(&StoreReports::new(map, BTreeMap::new())).await?;
@@ -195,6 +202,7 @@ impl Coordinator {
             return if store.of(id).is_ok() { Ok(()) } else { self.record_group(id, place).await };
         }
         check_new_group(&store, &self.terms, id, &new)?;
+        self.buckets.prepare_new_group(&any).await.map_err(unreachable)?;
         if !is_founded {
             self.found().await?;
         }

@@ -1,6 +1,7 @@
 //! Ranges: several groups, each a cluster of its own, share the keys of one store. `docs/design.md` has the protocol.
 
 mod attach;
+mod buckets;
 mod cleaner;
 mod commands;
 mod coordinator;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use kv_api::Limits;
 use kv_api::ranges::{MovePhase, SpanSet, StoreStatus};
 
+pub(crate) use self::buckets::{BucketSharing, StoredBuckets};
 use self::coordinator::Coordinator;
 use self::fence::GroupFence;
 pub(crate) use self::gate::{RANGES_CHANGED, RangeGate, WriteScope};
@@ -39,7 +41,7 @@ use self::responder::GroupResponder;
 pub(crate) use self::state::{GroupState, PastState};
 use self::survey::Surveyor;
 use self::wire::GroupTerms;
-pub(crate) use self::wire::{GROUPS, GroupPeer, GroupPeerResponse};
+pub(crate) use self::wire::{BucketBytes, GROUPS, GroupPeer, GroupPeerResponse};
 use crate::raft::RaftNode;
 
 /// All parts of ranges on one node.
@@ -47,6 +49,7 @@ pub struct Ranges {
     gate: Arc<RangeGate>,
     mover: Arc<RangeMover>,
     surveyor: Arc<Surveyor>,
+    buckets: Arc<BucketSharing>,
     coordinator: Coordinator,
     fence: GroupFence,
     responder: GroupResponder,
@@ -62,19 +65,25 @@ impl Ranges {
         let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone()));
         let surveyor = Arc::new(Surveyor::new(group.clone(), gate.clone()));
         let fence = GroupFence::new(group.clone(), links.clone());
-        let coordinator = Coordinator::new(group.clone(), links, terms.clone());
+        let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
+        let coordinator = Coordinator::new(group.clone(), links, buckets.clone(), terms.clone());
         let responder = GroupResponder::new(
             group.clone(),
             mover.clone(),
             RangeReceiver::new(group),
             surveyor.clone(),
+            buckets.clone(),
             terms,
         );
-        Arc::new(Self { gate, mover, surveyor, coordinator, fence, responder })
+        Arc::new(Self { gate, mover, surveyor, buckets, coordinator, fence, responder })
     }
 
     pub(crate) fn gate(&self) -> &RangeGate {
         &self.gate
+    }
+
+    pub(crate) fn buckets(&self) -> &BucketSharing {
+        &self.buckets
     }
 
     pub(crate) fn coordinator(&self) -> &Coordinator {
@@ -102,6 +111,7 @@ impl Ranges {
             Box::pin(self.fence.run()),
             Box::pin(self.mover.run()),
             Box::pin(self.surveyor.run()),
+            Box::pin(self.buckets.run()),
             Box::pin(self.coordinator.run())
         );
     }

@@ -10,6 +10,7 @@ use kv_lsm::{LogTime, ScanRange, Store};
 use kv_vlog::{Op, RangeCheck};
 use tarpc::context::Context;
 
+use super::buckets::{BucketSharing, StoredBuckets};
 use super::commands::{check_empty, require};
 use super::group::{OwnGroup, no_ranges};
 use super::mover::RangeMover;
@@ -17,7 +18,8 @@ use super::receiver::RangeReceiver;
 use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
 use super::survey::Surveyor;
 use super::wire::{
-    ClusterDescription, GroupPeer, GroupReport, GroupTerms, MovedVersion, ReportDetail, SharedUsers,
+    BucketBytes, BucketReport, ClusterDescription, GroupPeer, GroupReport, GroupTerms, MovedVersion,
+    ReportDetail, SharedBuckets, SharedUsers,
 };
 
 /// Implementation of [`GroupPeer`].
@@ -27,6 +29,7 @@ pub(crate) struct GroupResponder {
     mover: Arc<RangeMover>,
     receiver: RangeReceiver,
     surveyor: Arc<Surveyor>,
+    buckets: Arc<BucketSharing>,
     terms: GroupTerms,
 }
 
@@ -36,9 +39,10 @@ impl GroupResponder {
         mover: Arc<RangeMover>,
         receiver: RangeReceiver,
         surveyor: Arc<Surveyor>,
+        buckets: Arc<BucketSharing>,
         terms: GroupTerms,
     ) -> Self {
-        Self { group, mover, receiver, surveyor, terms }
+        Self { group, mover, receiver, surveyor, buckets, terms }
     }
 }
 
@@ -52,7 +56,7 @@ impl GroupPeer for GroupResponder {
                     let mut items = store.scan(ScanRange::default())?;
                     let first = items
                         .find(|item| !item.as_ref().is_ok_and(|item| item.key.starts_with(RESERVED_PREFIX)));
-                    Ok(first.transpose()?.is_some())
+                    Ok(first.transpose()?.is_some() || !StoredBuckets::read(store)?.records().is_empty())
                 };
                 self.group.read(read).await?
             }
@@ -181,6 +185,22 @@ impl GroupPeer for GroupResponder {
     async fn users(self, _: Context) -> Result<SharedUsers, KvError> {
         let revision = self.group.leading().await?.record().users_at;
         Ok(SharedUsers { revision, ..SharedUsers::of(&self.group).await? })
+    }
+
+    async fn prepare_buckets(self, _: Context) -> Result<(), KvError> {
+        self.buckets.switch_on().await
+    }
+
+    async fn share_buckets(self, _: Context, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {
+        self.buckets.accept(store, buckets).await
+    }
+
+    async fn buckets(self, _: Context) -> Result<SharedBuckets, KvError> {
+        self.buckets.copy().await
+    }
+
+    async fn report_buckets(self, _: Context, others: BucketBytes) -> Result<BucketReport, KvError> {
+        self.buckets.report(others).await
     }
 
     async fn newer_map(self, _: Context, version: u64) -> Result<Option<StoreMap>, KvError> {

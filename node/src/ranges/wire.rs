@@ -1,5 +1,7 @@
 //! Calls between groups. Leaders answer them, and each can be repeated.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kv_api::kv::Revision;
 use kv_api::ranges::{GroupId, GroupStatus, KeySpan, MapStamp, MappedGroup, PlannedMove, StoreMap};
@@ -55,6 +57,14 @@ pub(crate) trait GroupPeer {
     async fn newer_map(version: u64) -> Result<Option<StoreMap>, KvError>;
     /// Returns the users as the first group has last told them.
     async fn users() -> Result<SharedUsers, KvError>;
+    /// Switches the feature `buckets` on. Older groups do not know this call, nor the following ones.
+    async fn prepare_buckets() -> Result<(), KvError>;
+    /// Tells the settings of all buckets.
+    async fn share_buckets(store: u64, buckets: SharedBuckets) -> Result<(), KvError>;
+    /// Returns these settings as the first group has last told them.
+    async fn buckets() -> Result<SharedBuckets, KvError>;
+    /// Tells how many bytes the other groups have in the buckets with a quota.
+    async fn report_buckets(others: BucketBytes) -> Result<BucketReport, KvError>;
 }
 
 /// Settings of a node that must suit those of the other groups.
@@ -118,6 +128,25 @@ pub(crate) struct KeySlice {
 pub(crate) struct SharedUsers {
     pub revision: Revision,
     pub records: Vec<(Bytes, Bytes)>,
+}
+
+/// Values of the keys with bucket settings.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SharedBuckets {
+    /// Empty if there is none.
+    pub head: Bytes,
+    pub records: BTreeMap<String, Bytes>,
+}
+
+/// Bytes that count for a quota, by the name of the bucket.
+pub(crate) type BucketBytes = BTreeMap<String, u64>;
+
+/// State of the buckets in a group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct BucketReport {
+    /// See [`SharedBuckets::head`].
+    pub head: Bytes,
+    pub bytes: BucketBytes,
 }
 
 /// Newest version of a key.

@@ -184,7 +184,12 @@ async fn follow_files(
         let own_expiry = context.certificate_expiry();
         let own_problem = own_expiry.and_then(|at| problem(tls::Expiring::Own(certificate.display()), at));
         let ca_problem = context.ca_expiry().and_then(|at| problem(tls::Expiring::Ca(ca.display()), at));
-        raft.set_problems("certificate", own_problem.into_iter().chain(ca_problem).collect());
+        let public = files.public_cert.as_ref().zip(context.public_expiry());
+        let public_problem = public.and_then(|(file, at)| problem(tls::Expiring::Public(file.display()), at));
+        raft.set_problems(
+            "certificate",
+            [own_problem, ca_problem, public_problem].into_iter().flatten().collect(),
+        );
         let changes = context.changes();
         if changes != checked && check_certificates(raft.core()).await {
             checked = changes;
@@ -309,6 +314,10 @@ impl HealthSource for NodeHealth {
             let help = "Expiry of the certificate of this node, as a Unix timestamp in seconds.";
             metrics.gauge("kvnode_certificate_expiry_timestamp_seconds", help, expiry);
         }
+        if let Some(expiry) = self.tls.as_ref().and_then(TlsContext::public_expiry) {
+            let help = "Expiry of the certificate for browsers, as a Unix timestamp in seconds.";
+            metrics.gauge("kvnode_public_certificate_expiry_timestamp_seconds", help, expiry);
+        }
         add_node_metrics(&self.shared, &mut metrics);
     }
 }
@@ -325,6 +334,7 @@ pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     metrics.scrubs(&shared.scrub_counts());
     shared.watch_metrics(metrics);
     crate::service::download_metrics(shared, metrics);
+    shared.buckets.metrics(metrics);
     shared.cold_metrics(metrics);
     metrics.disk(&shared.disk);
     metrics.log(&shared.store);

@@ -84,7 +84,7 @@ pub struct RunningNode {
     stop: CancellationToken,
     serving: JoinHandle<()>,
     /// Housekeeping, the verification of files, and the jobs for watchers, uploads and ranges.
-    background: [JoinHandle<()>; 5],
+    background: [JoinHandle<()>; 6],
     /// File system whose writes use the reserve when the disk is full.
     files: Arc<dyn Vfs>,
     dir: Arc<DataDir>,
@@ -174,8 +174,13 @@ impl RunningNode {
             bytes_max: Some(settings.limits.upload_bytes_max).filter(|bytes| *bytes > 0),
             multiparts_max: settings.limits.multipart_uploads_max,
         };
+        let buckets = service::BucketOptions {
+            allows_public: settings.s3.public_buckets,
+            day_seconds: settings.s3.lifecycle_day_ms / 1000,
+        };
+        let limits = settings.limits.wire();
         let shared =
-            Shared::with_uploads(raft, store, settings.limits.wire(), disk, settings.require_tokens, uploads);
+            Shared::with_options(raft, store, limits, disk, settings.require_tokens, uploads, buckets);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
         let serving = tokio::spawn(serve(
@@ -194,6 +199,11 @@ impl RunningNode {
             tokio::spawn(scrubbing),
             tokio::spawn(shared.clone().wake_watchers()),
             tokio::spawn(service::maintain_uploads(shared.clone())),
+            tasks::spawn_vital(
+                "the settings of buckets",
+                &world.on_fatal,
+                service::Buckets::run(shared.clone()),
+            ),
             tasks::spawn_vital("the moves of ranges", &world.on_fatal, shared.ranges.clone().run()),
         ];
         Ok(Self { shared, connections, stop, serving, background, files, dir: Arc::new(dir) })

@@ -127,7 +127,8 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
-        Ok(self.0.into().raft.notices())
+        let call = self.0.into();
+        Ok([call.raft.notices(), call.buckets.notices(&call).await].concat())
     }
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {

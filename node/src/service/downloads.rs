@@ -27,26 +27,39 @@ pub(super) type DownloadName = (Bytes, u64);
 
 /// Versions that clients read piece by piece.
 #[derive(Debug)]
-pub(super) struct OpenDownloads(Leases<DownloadName, Arc<HeldValue>>);
+pub(super) struct OpenDownloads {
+    of_users: Leases<DownloadName, Arc<HeldValue>>,
+    /// Apart, so that strangers cannot end the downloads of users.
+    of_public: Leases<DownloadName, Arc<HeldValue>>,
+}
 
 impl Default for OpenDownloads {
     fn default() -> Self {
-        Self(Leases::new(LIMITS))
+        let public_limits = LeaseLimits { count_max: LIMITS.count_max / 4, ..LIMITS };
+        Self { of_users: Leases::new(LIMITS), of_public: Leases::new(public_limits) }
     }
 }
 
 impl OpenDownloads {
     pub(super) fn close(&self, name: &DownloadName) {
-        self.0.remove(name);
+        self.both().for_each(|leases| leases.remove(name));
     }
 
     pub(super) fn expire(&self, now: Instant) {
-        self.0.expire(now);
+        self.both().for_each(|leases| leases.expire(now));
     }
 
     /// Ends the downloads that keep files which the store no longer needs.
     pub(super) fn give_way(&self) {
-        self.0.end_if(|value| value.obsolete_bytes() > 0);
+        self.both().for_each(|leases| leases.end_if(|value| value.obsolete_bytes() > 0));
+    }
+
+    fn of(&self, call: &ClientCall) -> &Leases<DownloadName, Arc<HeldValue>> {
+        if call.is_public() { &self.of_public } else { &self.of_users }
+    }
+
+    fn both(&self) -> impl Iterator<Item = &Leases<DownloadName, Arc<HeldValue>>> {
+        [&self.of_users, &self.of_public].into_iter()
     }
 }
 
@@ -67,7 +80,7 @@ pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Opti
     let bytes = part.end - part.start;
     if bytes > whole_bytes_max.min(PIECE_BYTES_MAX).into() {
         let held = Arc::new(HeldValue::new(&call.store, item));
-        call.downloads.0.insert((get.key, download), held, &call.memory);
+        call.downloads.of(call).insert((get.key, download), held, &call.memory);
     } else if bytes > 0 {
         let read = move |store: &Arc<Store>| Ok(store.read(&item, Some(part.clone()))?.value);
         reply.value = read_bytes(call, bytes, read).await?;
@@ -86,7 +99,7 @@ pub(super) async fn piece(
             "a piece may have at most {PIECE_BYTES_MAX} bytes: ask for a shorter range"
         )));
     }
-    let Some(held) = call.downloads.0.renew(&name, &call.memory) else { return Ok(None) };
+    let Some(held) = call.downloads.of(call).renew(&name, &call.memory) else { return Ok(None) };
     let (revision, value_bytes, expires_at) =
         (held.revision(), held.value_bytes(), call.raft.expires_at(held.expires()));
     let part = range.offsets_in(value_bytes);
@@ -112,6 +125,6 @@ async fn read_bytes(
 
 /// Adds the metrics of downloads.
 pub(crate) fn download_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
-    let open = shared.downloads.0.count() as u64;
+    let open = shared.downloads.both().map(Leases::count).sum::<usize>() as u64;
     metrics.gauge("kvnode_downloads_open", "Versions that the node keeps for downloads.", open);
 }

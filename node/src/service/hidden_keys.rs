@@ -10,6 +10,8 @@ use crate::raft::features;
 pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
     if key.starts_with(USER_PREFIX) {
         Some("a user of the cluster: see `kvadmin user`")
+    } else if key.starts_with(kv_vlog::BUCKET_PREFIX) {
+        Some("the settings of a bucket: see `kvadmin bucket`")
     } else if key.starts_with(features::PREFIX) {
         Some("a feature that the cluster has switched on, and cannot be read or changed")
     } else if key.starts_with(kv_vlog::PART_PREFIX) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::ListedBucket;
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::{
     ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision, ScanPage,
@@ -20,6 +21,7 @@ use kv_lsm::ScanOrder;
 use kv_vfs::planted_bug;
 use tarpc::context::Context;
 
+use super::buckets::changes;
 use super::call::ClientCall;
 use super::hidden_keys::check_keys;
 use super::scans::scan;
@@ -212,6 +214,22 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
 
     async fn multiparts(self, _: Context, request: UploadsRequest) -> Result<Vec<OpenMultipart>, KvError> {
         Box::pin(uploads::list_multiparts(&self.0.into(), request)).await
+    }
+
+    async fn buckets(self, _: Context, name: Option<String>) -> Result<Vec<ListedBucket>, KvError> {
+        Box::pin(changes::list(&self.0.into(), name)).await
+    }
+
+    async fn change_bucket(self, _: Context, name: String, change: Bytes) -> Result<(), KvError> {
+        Box::pin(changes::change(self.0.into(), name, &change)).await
+    }
+
+    async fn prepare_buckets(self, _: Context) -> Result<(), KvError> {
+        Box::pin(changes::prepare(&self.0.into())).await
+    }
+
+    async fn retag(self, _: Context, key: Bytes, tags: Bytes) -> Result<bool, KvError> {
+        Box::pin(writing::retag(self.0.into(), key, &tags)).await
     }
 }
 

@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod backups;
+mod buckets;
 mod call;
 mod cold;
 mod downloads;
@@ -37,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use access::{USERS_MAX, s3_user, warn_without_users};
 pub use admin::AdminService;
+pub(crate) use buckets::{BucketOptions, BucketTable, Buckets};
 pub(crate) use downloads::download_metrics;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;

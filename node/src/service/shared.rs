@@ -15,6 +15,7 @@ use kv_vfs::{Clock, planted_bug};
 
 use super::access::Access;
 use super::backups::OpenBackups;
+use super::buckets::{BucketOptions, Buckets};
 use super::call::{ColdReads, LongWork, PageTurns};
 use super::cold::ColdMonitor;
 use super::downloads::OpenDownloads;
@@ -49,6 +50,7 @@ pub struct Shared {
     /// Ranges, and their moves between groups.
     #[doc(hidden)]
     pub ranges: Arc<Ranges>,
+    pub(crate) buckets: Buckets,
     pub(super) access: Access,
     pub(super) scans: OpenScans,
     pub(super) downloads: OpenDownloads,
@@ -92,6 +94,18 @@ impl Shared {
         require_tokens: bool,
         uploads: UploadLimits,
     ) -> Arc<Self> {
+        Self::with_options(raft, store, limits, disk, require_tokens, uploads, BucketOptions::default())
+    }
+
+    pub(crate) fn with_options(
+        raft: RaftNode,
+        store: Arc<Store>,
+        limits: Limits,
+        disk: DiskGuard,
+        require_tokens: bool,
+        uploads: UploadLimits,
+        buckets: BucketOptions,
+    ) -> Arc<Self> {
         let ranges = Ranges::new(raft.clone(), &limits, require_tokens);
         let overviews = Overviews::new(raft.clone(), store.clone(), ranges.clone());
         Arc::new(Self {
@@ -101,6 +115,7 @@ impl Shared {
             disk,
             requests: Requests::default(),
             ranges,
+            buckets: Buckets::new(buckets),
             access: Access::new(require_tokens),
             scans: OpenScans::default(),
             downloads: OpenDownloads::default(),

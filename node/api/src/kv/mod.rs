@@ -7,6 +7,7 @@ pub use messages::*;
 use bytes::Bytes;
 
 use crate::KvError;
+use crate::buckets::ListedBucket;
 use crate::downloads::{OpenReply, OpenRequest};
 use crate::listing::{ListRequest, ListedPage};
 use crate::multipart::{OpenMultipart, ReceiptsPage};
@@ -82,4 +83,13 @@ pub trait Kv {
     /// Divides an interval into parts, each with the group to ask for its next changes after this revision. Fails with
     /// [`KvError::Compacted`] if that is no longer known.
     async fn locate(span: KeySpan, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, KvError>;
+    /// Lists the buckets that have settings, or only the one with this name. Older nodes do not know this call, nor the
+    /// following ones.
+    async fn buckets(name: Option<String>) -> Result<Vec<ListedBucket>, KvError>;
+    /// Applies an encoded [`BucketChange`](crate::buckets::BucketChange) in the first group, and tells the others.
+    async fn change_bucket(name: String, change: Bytes) -> Result<(), KvError>;
+    /// Switches the feature `buckets` on in all groups. Only then may objects get tags.
+    async fn prepare_buckets() -> Result<(), KvError>;
+    /// Replaces the tags of a key, and keeps its value, write time and expiry. Returns false if it does not exist.
+    async fn retag(key: Bytes, tags: Bytes) -> Result<bool, KvError>;
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use axum::http::Method;
 use axum::http::header::HOST;
 use axum::http::request::Parts;
 use kv_api::users::SecretKey;
@@ -14,12 +13,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::error::{S3Code, S3Error};
+use super::request::ObjectPath;
+use super::spelling::HeaderSpelling;
 use crate::config::Settings;
 use crate::gateway::browser::subdomain;
 use crate::gateway::request::{check_host, header};
 use crate::gateway::resources::GatewayResources;
 use crate::gateway::signature::{ChunkSigner, RememberedKey, Signature};
-use crate::service::{Shared, s3_user};
+use crate::service::{BucketTable, Shared, s3_user};
 
 /// Time for which a node remembers that a bucket exists.
 const KNOWN_TIME: Duration = Duration::from_secs(3);
@@ -28,12 +29,29 @@ const KNOWN_MAX: usize = 1_024;
 /// Maximum length of the name of a remembered bucket. Native clients can make longer ones.
 pub(super) const KNOWN_NAME_BYTES_MAX: usize = 255;
 
+/// Maximum time for which a request waits for the newest settings of buckets: if it needs them, and before it is refused.
+const SETTINGS_WAIT_MAX: Duration = Duration::from_secs(10);
+const SECOND_LOOK_MAX: Duration = Duration::from_secs(1);
+
+/// The verified sender of a request.
+pub(super) struct Identity {
+    /// `None`: `anonymous`, or the public.
+    pub user: Option<Arc<User>>,
+    /// Has the rights of the sender.
+    pub client: Client,
+    /// Verifies the chunks of the body.
+    pub signer: Option<ChunkSigner>,
+}
+
 /// State of the S3 API that all connections share.
 pub(in crate::gateway) struct S3Api {
     pub shared: Arc<Shared>,
     pub resources: Arc<GatewayResources>,
     /// The setting `s3.enabled`.
     is_enabled: bool,
+    /// The setting `s3.disks_are_encrypted`.
+    pub(super) is_encrypted: bool,
+    pub(super) spelling: HeaderSpelling,
     /// Names whose subdomains are buckets.
     domains: Vec<String>,
     pub(super) buckets: KnownBuckets,
@@ -52,6 +70,8 @@ impl S3Api {
             shared,
             resources,
             is_enabled: settings.s3.enabled,
+            is_encrypted: settings.s3.disks_are_encrypted,
+            spelling: HeaderSpelling::new(),
             domains,
             buckets: KnownBuckets::default(),
             requests: AtomicU64::new(0),
@@ -63,7 +83,7 @@ impl S3Api {
     }
 
     /// Returns the user of an access key, and the secret key.
-    async fn find_user(&self, access_key: &str) -> Result<(Option<Arc<User>>, String), S3Error> {
+    pub(super) async fn find_user(&self, access_key: &str) -> Result<(Option<Arc<User>>, String), S3Error> {
         const ADVICE: &str = "an administrator creates one with `kvadmin user add NAME --s3`";
         if access_key == SecretKey::ANONYMOUS {
             return match self.shared.requires_tokens() {
@@ -86,42 +106,73 @@ impl S3Api {
         subdomain(header(&head.headers, HOST)?, &self.domains)
     }
 
-    /// Verifies a signature. Returns its user, and a client with the rights of this user.
-    pub(super) async fn authenticate(
-        &self,
-        head: &Parts,
-        signature: &Signature,
-        last_key: &RememberedKey,
-    ) -> Result<(Option<Arc<User>>, Client, Option<ChunkSigner>), S3Error> {
+    /// Returns the bucket and the object of a request; `None` if it names no bucket, or S3 is turned off.
+    pub(super) fn path_of(&self, head: &Parts) -> Option<ObjectPath> {
+        let path = ObjectPath::parse(head, self.host_bucket(head).as_deref()).ok()?;
+        (self.is_enabled && !path.bucket.is_empty()).then_some(path)
+    }
+
+    pub(super) fn check_head(&self, head: &Parts) -> Result<(), S3Error> {
         if !self.is_enabled {
             return Err(
                 S3Code::NotImplemented.because("S3 is turned off on this node: see the setting s3.enabled")
             );
         }
-        let GatewayResources { rules, clients, .. } = &*self.resources;
-        check_host(head.version, &head.headers)?;
+        Ok(check_host(head.version, &head.headers)?)
+    }
+
+    /// Verifies a signature. `is_invited`: the request may come from another web site, if a user has signed it.
+    pub(super) async fn authenticate(
+        &self,
+        head: &Parts,
+        signature: &Signature,
+        last_key: &RememberedKey,
+        is_invited: bool,
+    ) -> Result<Identity, S3Error> {
         let (user, secret) = self.find_user(signature.access_key()).await?;
         let signer =
             signature.verify(head, &secret, self.now(), self.host_bucket(head).as_deref(), last_key)?;
-        // Any page can sign as `anonymous`.
-        if !is_link_of_user(head, signature) {
+        Ok(Identity { signer, ..self.identity(head, user, &secret, is_invited)? })
+    }
+
+    /// Returns the identity of a sender whose signature is verified.
+    pub(super) fn identity(
+        &self,
+        head: &Parts,
+        user: Option<Arc<User>>,
+        secret: &str,
+        is_invited: bool,
+    ) -> Result<Identity, S3Error> {
+        let GatewayResources { rules, clients, .. } = &*self.resources;
+        // Any page can sign as `anonymous`, so no setting of a bucket lets that in.
+        if !is_invited || user.is_none() {
             rules.check(&head.headers, user.is_some(), || clients.member_addresses())?;
         }
-        let client = clients.with_token(user.is_some().then_some(&*secret))?;
-        Ok((user, client, signer))
+        let client = clients.with_token(user.is_some().then_some(secret))?;
+        Ok(Identity { user, client, signer: None })
+    }
+
+    /// Returns the settings of all buckets, after each change that was acknowledged before this call.
+    pub(super) async fn newest_settings(&self) -> Result<Arc<BucketTable>, S3Error> {
+        let newest = self.shared.buckets.newest(&self.shared, SETTINGS_WAIT_MAX).await;
+        newest.map_err(|error| {
+            S3Code::SlowDown.because(format!("cannot read the settings of buckets: {error}"))
+        })
+    }
+
+    /// Looks for a setting. If there is none, looks again after a read barrier: it may be too new for this node.
+    pub(super) async fn find_setting<T>(&self, find: impl Fn(&Arc<BucketTable>) -> Option<T>) -> Option<T> {
+        let buckets = &self.shared.buckets;
+        match find(&buckets.current(&self.shared).await.ok()?) {
+            Some(found) => Some(found),
+            None => find(&Box::pin(buckets.newest(&self.shared, SECOND_LOOK_MAX)).await.ok()?),
+        }
     }
 
     /// Returns the time in seconds since 1970.
     pub(in crate::gateway) fn now(&self) -> u64 {
         self.shared.store.unix_ms() / 1000
     }
-}
-
-/// Returns true for a read with a presigned URL of a user. Any web site may link or embed it.
-pub(super) fn is_link_of_user(head: &Parts, signature: &Signature) -> bool {
-    signature.is_presigned()
-        && signature.access_key() != SecretKey::ANONYMOUS
-        && matches!(head.method, Method::GET | Method::HEAD)
 }
 
 /// Buckets that have existed lately, so that a steady writer pays no read for its bucket.

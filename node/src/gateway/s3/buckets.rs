@@ -1,4 +1,4 @@
-//! Buckets. A bucket exists while any key begins with its name and `/`. Its *marker* is the key that has nothing more.
+//! Buckets. A bucket exists while it has settings, or any key begins with its name and `/`. Its *marker* is the key that has nothing more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -10,16 +10,18 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kv_api::buckets::{BucketChange, prefix_of};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
-use kv_client::{Batch, Browse, Cause, Error, Expect, Multipart, Scan, UserRole, prefix_end};
+use kv_client::{Batch, Browse, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, prefix_end};
 
 use super::api::KNOWN_NAME_BYTES_MAX;
 use super::call::{S3Call, empty_response};
 use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
-use super::request::{FixedSetting, decode_token, encode_token, url_encoded};
+use super::request::{decode_token, encode_token, url_encoded};
 use super::xml_reader::{XmlRecord, read_records, unknown_element};
-use super::xml_writer::XmlWriter;
+use super::xml_writer::{XmlWriter, is_outside_of_xml};
+use super::{public, settings};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
@@ -43,18 +45,36 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 fn no_such_bucket(bucket: &str) -> S3Error {
-    S3Code::NoSuchBucket.because(format!("there is no bucket {bucket}: create it first"))
+    S3Code::NoSuchBucket
+        .because(format!("there is no bucket {bucket}: create it first"))
+        .with_field("BucketName", bucket)
 }
 
 /// Refuses a call whose bucket does not exist, so that a misspelt name stores nothing.
 pub(super) async fn require_bucket(call: &S3Call, bucket: &str) -> Result<(), S3Error> {
-    let is_known = call.api.buckets.has(bucket) && call.may(UserRole::Read, format!("{bucket}/").as_bytes());
+    let is_known = call.api.buckets.has(bucket) || call.api.shared.buckets.recent().get(bucket).is_some();
+    let is_known = is_known && call.may(UserRole::Read, format!("{bucket}/").as_bytes());
     if is_known || Box::pin(find_bucket(call, bucket)).await? { Ok(()) } else { Err(no_such_bucket(bucket)) }
 }
 
-/// Returns the error for an object that does not exist.
-pub(super) async fn missing_object(call: &S3Call, bucket: &str) -> S3Error {
-    require_bucket(call, bucket).await.err().unwrap_or_else(no_such_key)
+/// [`require_bucket`] without the memory of this node, which may name a bucket that another node has deleted.
+pub(super) async fn require_bucket_now(call: &S3Call) -> Result<(), S3Error> {
+    let bucket = &call.request.bucket;
+    if find_bucket(call, bucket).await? { Ok(()) } else { Err(no_such_bucket(bucket)) }
+}
+
+/// Returns the error for the key of an object that does not exist.
+pub(super) async fn missing_object(call: &S3Call, key: &[u8]) -> S3Error {
+    let key = String::from_utf8_lossy(key);
+    let (bucket, object) = key.split_once('/').unwrap_or_default();
+    require_bucket(call, bucket).await.err().unwrap_or_else(|| no_such_key().with_field("Key", object))
+}
+
+/// Returns true if the bucket has settings now. Only then does this cost a read barrier.
+async fn has_settings(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
+    let shared = &call.api.shared;
+    let seems_to = shared.buckets.current(shared).await.is_ok_and(|buckets| buckets.get(bucket).is_some());
+    Ok(seems_to && call.api.newest_settings().await?.get(bucket).is_some())
 }
 
 /// Returns true if the bucket exists now. For a user whose prefix is within a bucket, it always does.
@@ -62,6 +82,9 @@ async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     let marker = Bytes::from(format!("{bucket}/"));
     let mut own_prefixes = call.user.iter().flat_map(|user| &user.prefixes);
     if !call.may(UserRole::Read, &marker) && own_prefixes.any(|prefix| prefix.starts_with(&marker)) {
+        return Ok(true);
+    }
+    if call.may(UserRole::Read, &marker) && has_settings(call, bucket).await? {
         return Ok(true);
     }
     // Many deleted keys may follow the marker, and a list would look for the next key.
@@ -98,9 +121,7 @@ async fn find_in_any_group(call: &S3Call, marker: &[u8]) -> bool {
 }
 
 pub(super) async fn head_bucket(call: &S3Call) -> Result<Response, S3Error> {
-    if !find_bucket(call, &call.request.bucket).await? {
-        return Err(no_such_bucket(&call.request.bucket));
-    }
+    require_bucket_now(call).await?;
     let mut response = Response::default();
     set(&mut response, HeaderName::from_static("x-amz-bucket-region"), "us-east-1");
     Ok(response)
@@ -116,6 +137,7 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         };
         read_records(&document, "CreateBucketConfiguration", is_region)?;
     }
+    let is_public = public::asks_for_public(&call.request)?;
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
     let exists = find_bucket(call, bucket).await?;
@@ -133,12 +155,21 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
             Err(error) => return Err(error.into()),
         }
     }
+    // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
+    if is_public && !exists {
+        public::set_bucket_acl(call).await?;
+    } else if is_public && call.api.newest_settings().await?.policy(bucket).is_none() {
+        let advice = format!(
+            "the bucket exists, and stays private: see `kvadmin bucket set {bucket} --public PREFIX`"
+        );
+        return Err(S3Error::unsupported("an ACL in the creation of an existing bucket", &advice));
+    }
     let mut response = Response::default();
     set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));
     Ok(response)
 }
 
-/// Also ends the unfinished uploads of the bucket.
+/// Also removes the settings of the bucket, and ends its unfinished uploads.
 pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     call.check_may_write(&marker)?;
@@ -148,33 +179,35 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     };
     let first =
         call.client.browse_stored(Browse::prefix(marker.clone()).limit(2)).try_collect::<Vec<_>>().await?;
+    let settings = call.api.newest_settings().await?.get(bucket).cloned();
     let newest = match &first[..] {
+        [] if settings.is_some() => None,
         [] => return Err(no_such_bucket(bucket)),
         // A native client may have stored a value there.
-        [only] if only.key == marker && only.value_bytes == 0 => only.revision,
+        [only] if only.key == marker && only.value_bytes == 0 => Some(only.revision),
         _ => return Err(not_empty()),
     };
-    let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
-    let write = AtomicWrite {
-        conditions: vec![is_only_key],
-        changes: vec![KeyChange::Delete { key: marker.clone() }],
-    };
+    // Otherwise a user could drop the quota by creating the bucket again.
+    if call.user.is_some() && settings.as_ref().is_some_and(|it| it.quota_bytes.is_some() || it.is_paused) {
+        return Err(S3Code::AccessDenied.because(format!(
+            "the bucket has a quota or a pause, which an administrator must remove first: see `kvadmin bucket show {bucket}`"
+        )));
+    }
     // Before the delete, so that no upload of a new bucket with this name is among them.
     let uploads_max = UploadSpace::of(&call.api.shared).multiparts_max as usize;
     let uploads = Multipart::list(&call.client, Scan::prefix(call.request.key())).take(uploads_max);
     let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
-    let deleted = match call.client.commit(Batch::from_write(write)).await {
-        // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
-        Err(error) if error.cause() == Some(Cause::SpansUnits) => {
-            call.client
-                .commit(Batch::new().check(marker.clone(), Expect::Revision(newest)).delete(marker))
-                .await
-        }
-        deleted => deleted,
+    let deleted = match newest {
+        Some(revision) => delete_marker(call, marker, revision).await,
+        None => Ok(()),
     };
     call.api.buckets.remove(bucket);
     match deleted {
-        Ok(_) => {
+        Ok(()) => {
+            // After the marker, so that a bucket which has just got an object keeps them. If this fails, the bucket still exists.
+            if settings.is_some() {
+                settings::change(call, BucketChange::Reset).await?;
+            }
             if let Err(error) = stream::iter(uploads)
                 .map(Ok)
                 .try_for_each_concurrent(ENDS_AT_ONCE, |name| call.client.end_upload(name))
@@ -187,6 +220,23 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
         Err(Error::Refused { .. }) if find_bucket(call, bucket).await? => Err(not_empty()),
         Err(Error::Refused { .. }) => Err(no_such_bucket(bucket)),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Deletes the marker of a bucket, if it has this revision, and is the only key.
+async fn delete_marker(call: &S3Call, marker: Bytes, newest: Revision) -> Result<(), Error> {
+    let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
+    let write = AtomicWrite {
+        conditions: vec![is_only_key],
+        changes: vec![KeyChange::Delete { key: marker.clone() }],
+    };
+    match call.client.commit(Batch::from_write(write)).await {
+        // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
+        Err(error) if error.cause() == Some(Cause::SpansUnits) => {
+            let batch = Batch::new().check(marker.clone(), Expect::Revision(newest)).delete(marker);
+            call.client.commit(batch).await.map(drop)
+        }
+        deleted => deleted.map(drop),
     }
 }
 
@@ -209,10 +259,13 @@ pub(super) async fn list_buckets(call: &S3Call) -> Result<Response, S3Error> {
     }
     let is_shown = |marker: &Bytes| {
         let name = marker.strip_suffix(b"/").filter(|name| (1..=KNOWN_NAME_BYTES_MAX).contains(&name.len()));
-        let name =
-            name.and_then(|name| str::from_utf8(name).ok()).filter(|name| !name.contains(char::is_control));
+        let is_hidden = |letter: char| letter.is_control() || is_outside_of_xml(letter);
+        let name = name.and_then(|name| str::from_utf8(name).ok()).filter(|name| !name.contains(is_hidden));
         name.is_some_and(|name| name.as_bytes().starts_with(wanted_start)) && **marker > *after.as_bytes()
     };
+    let with_settings = call.api.newest_settings().await?;
+    let with_settings = with_settings.iter().map(|(name, _)| prefix_of(name));
+    found.extend(with_settings.filter(|marker| call.may(UserRole::Read, marker)).map(|marker| (marker, 0)));
     found.retain(|marker, _| is_shown(marker));
     for prefix in listed {
         let is_marker = prefix.ends_with(b"/");
@@ -234,45 +287,22 @@ pub(super) async fn list_buckets(call: &S3Call) -> Result<Response, S3Error> {
             found.pop_last();
         }
     }
-    let (mut xml, mut last) = (XmlWriter::new("ListAllMyBucketsResult"), String::new());
+    let markers =
+        found.iter().take(limit).map(|(marker, created)| (String::from_utf8_lossy(marker), *created));
+    let mut page: Vec<_> = markers.collect();
+    let token = page.last().filter(|_| found.len() > limit).map(|(last, _)| encode_token(last));
+    // The marker `a-x/` is before `a/`.
+    page.sort_by(|(left, _), (right, _)| left.trim_end_matches('/').cmp(right.trim_end_matches('/')));
+    let mut xml = XmlWriter::new("ListAllMyBucketsResult");
     xml.owner("Owner").element("Buckets", |xml| {
-        for (marker, created) in found.iter().take(limit) {
-            last = String::from_utf8_lossy(marker).into_owned();
+        for (marker, created) in page {
             xml.element("Bucket", |xml| {
-                _ = xml.field("Name", last.trim_end_matches('/')).time("CreationDate", *created)
+                _ = xml.field("Name", marker.trim_end_matches('/')).time("CreationDate", created)
             });
         }
     });
-    xml.optional("ContinuationToken", (found.len() > limit).then(|| encode_token(&last)))
-        .optional("Prefix", wanted);
+    xml.optional("ContinuationToken", token).optional("Prefix", wanted);
     xml.into_long_response(&call.answer)
-}
-
-pub(super) async fn get_setting(call: &S3Call, setting: FixedSetting) -> Result<Response, S3Error> {
-    let (bucket, is_object) = (&call.request.bucket, !call.request.object.is_empty());
-    match is_object {
-        true if !call.client.exists(call.request.key()).await? => {
-            return Err(missing_object(call, bucket).await);
-        }
-        true => {}
-        false => require_bucket(call, bucket).await?,
-    }
-    let mut xml = XmlWriter::new(match setting {
-        FixedSetting::Location => "LocationConstraint",
-        FixedSetting::Versioning => "VersioningConfiguration",
-        FixedSetting::Acl => "AccessControlPolicy",
-        FixedSetting::Tagging if is_object => "Tagging",
-        FixedSetting::Tagging => return Err(S3Code::NoSuchTagSet.because("a bucket has no tags")),
-    });
-    if setting == FixedSetting::Tagging {
-        xml.field("TagSet", "");
-    } else if setting == FixedSetting::Acl {
-        let grantee =
-            r#"Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser""#;
-        let grant = |xml: &mut XmlWriter| _ = xml.owner(grantee).field("Permission", "FULL_CONTROL");
-        xml.owner("Owner").element("AccessControlList", |xml| _ = xml.element("Grant", grant));
-    }
-    Ok(xml.into_response())
 }
 
 #[cfg(test)]

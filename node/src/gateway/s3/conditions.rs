@@ -16,7 +16,9 @@ use crate::gateway::request::header;
 const ATTEMPTS_MAX: usize = 8;
 
 fn failed(condition: &str) -> S3Error {
-    S3Code::PreconditionFailed.because(format!("the condition {condition} does not hold"))
+    S3Code::PreconditionFailed
+        .because(format!("the condition {condition} does not hold"))
+        .with_field("Condition", condition)
 }
 
 pub(super) fn no_such_key() -> S3Error {
@@ -138,8 +140,8 @@ impl WriteConditions {
         let broken = [
             ("If-Match", self.matches.as_ref().is_some_and(|list| !has_etag(list, &object.etag, false))),
             ("If-None-Match", self.differs.as_ref().is_some_and(|list| has_etag(list, &object.etag, true))),
-            ("on the size", self.bytes.is_some_and(|bytes| bytes != object.bytes)),
-            ("on the time of the last write", self.modified.is_some_and(|time| time != object.modified)),
+            ("x-amz-if-match-size", self.bytes.is_some_and(|bytes| bytes != object.bytes)),
+            ("x-amz-if-match-last-modified-time", self.modified.is_some_and(|time| time != object.modified)),
         ];
         broken
             .iter()

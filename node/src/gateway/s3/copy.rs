@@ -16,10 +16,12 @@ use tokio::time::timeout;
 use super::buckets::missing_object;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, WriteConditions};
+use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error, outcome};
-use super::metadata::{ObjectInfo, attributes_of, check_attributes, write_part_checksum};
+use super::metadata::{ObjectInfo, attributes_of, check_attributes, with_only_tags, write_part_checksum};
 use super::multipart::{asked_algorithm, named_upload, required_part_number, store_part};
 use super::request::{COPY_SOURCE, check_version, decode_text};
+use super::tags::tags_in;
 use super::write::{admit_write, check_length, store_object};
 use super::xml_writer::{DECLARATION, XmlWriter, response_with};
 use crate::gateway::body::RequestBody;
@@ -85,12 +87,14 @@ async fn open_source(call: &S3Call) -> Result<CopySource, S3Error> {
     let text = call.request.header(COPY_SOURCE).unwrap_or_default();
     let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
     check_version(query.map(|query| query.strip_prefix("versionId=").ok_or_else(invalid)).transpose()?)?;
-    let path = decode_text(path).map_err(|_| invalid())?;
+    let path = decode_text(&path.replace('+', " ")).map_err(|_| invalid())?;
     let path = path.strip_prefix('/').unwrap_or(&path);
-    let named = path.split_once('/').filter(|(bucket, object)| !bucket.is_empty() && !object.is_empty());
-    let ((bucket, _), key) = (named.ok_or_else(invalid)?, Bytes::from(path.to_owned()));
+    if path.split_once('/').is_none_or(|(bucket, object)| bucket.is_empty() || object.is_empty()) {
+        return Err(invalid());
+    }
+    let key = Bytes::from(path.to_owned());
     let Some(download) = FirstRead::Undecided.open(&call.client, key.clone()).await? else {
-        return Err(missing_object(call, bucket).await);
+        return Err(missing_object(call, &key).await);
     };
     let object = ObjectInfo::new(download.stored_info());
     if !ReadConditions::of_copy(&call.request.headers)?.is_wanted(&object)? {
@@ -119,10 +123,16 @@ pub(super) async fn copy_object(call: S3Call, timer: &mut Option<Call>) -> Resul
             return Err(S3Code::InvalidArgument.because("x-amz-metadata-directive must be COPY or REPLACE"));
         }
     };
+    let sent_tags = tags_in(&call.request.headers)?;
+    let replaces_tags = match call.request.header("x-amz-tagging-directive") {
+        Some(directive) => directive.eq_ignore_ascii_case("REPLACE"),
+        None => !sent_tags.is_empty(),
+    };
     admit_write(&call).await?;
     let (source, request_id) = (open_source(&call).await?, call.id.clone());
     let changes_something = replaced.is_some()
-        || ["x-amz-storage-class", "x-amz-checksum-algorithm"]
+        || replaces_tags
+        || ["x-amz-storage-class", "x-amz-checksum-algorithm", ENCRYPTION]
             .iter()
             .any(|name| call.request.header(*name).is_some());
     if source.key == call.request.key() && !changes_something {
@@ -130,7 +140,8 @@ pub(super) async fn copy_object(call: S3Call, timer: &mut Option<Call>) -> Resul
             "a copy of an object to itself must change something: send x-amz-metadata-directive: REPLACE";
         return Err(S3Code::InvalidRequest.because(why));
     }
-    let attributes = replaced.unwrap_or_else(|| source.object.attributes.clone().with_digests(Bytes::new()));
+    let tags = if replaces_tags { sent_tags } else { source.object.tags.clone() };
+    let attributes = with_only_tags(replaced.unwrap_or_else(|| source.object.attributes.clone()), tags);
     check_attributes(&attributes)?;
     let copying = async move { copy(&call, source, attributes).await.map_err(of_source) };
     answer_in_time(copying, request_id, timer).await
@@ -195,7 +206,7 @@ pub(super) async fn upload_part_copy(call: S3Call, timer: &mut Option<Call>) -> 
         None => 0..object.bytes,
         Some(Some(AskedRange::Between(first, last))) if last < object.bytes => first..last + 1,
         Some(Some(AskedRange::Between(_, last))) if last < u64::MAX => {
-            return Err(S3Error::outside_of(object.bytes));
+            return Err(S3Error::outside_of(object.bytes, call.request.header("x-amz-copy-source-range")));
         }
         Some(_) => {
             return Err(S3Code::InvalidArgument.because("x-amz-copy-source-range must be bytes=FIRST-LAST"));

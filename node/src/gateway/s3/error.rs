@@ -7,7 +7,7 @@ use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use kv_client::{Cause, Error, Limit, Revision};
 
-use super::xml_writer::XmlWriter;
+use super::xml_writer::{XmlWriter, is_outside_of_xml};
 use crate::gateway::body::BodyError;
 use crate::gateway::coding::CodingError;
 use crate::gateway::reply::{HttpError, bounded_message, set};
@@ -35,9 +35,13 @@ macro_rules! codes {
 
 codes! {
     BAD_REQUEST: BadDigest EntityTooLarge EntityTooSmall IncompleteBody InvalidArgument InvalidBucketName InvalidPart
-        InvalidPartOrder InvalidRequest InvalidURI KeyTooLongError MalformedXML MetadataTooLarge RequestTimeout;
+        InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidTag InvalidURI KeyTooLongError MalformedPolicy MalformedXML
+        MetadataTooLarge RequestTimeout;
     FORBIDDEN: AccessDenied InvalidAccessKeyId;
-    NOT_FOUND: NoSuchBucket NoSuchKey NoSuchTagSet NoSuchUpload;
+    NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
+        NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchWebsiteConfiguration
+        ObjectLockConfigurationNotFoundError OwnershipControlsNotFoundError ReplicationConfigurationNotFoundError
+        ServerSideEncryptionConfigurationNotFoundError;
     CONFLICT: BucketNotEmpty ConditionalRequestConflict;
     LENGTH_REQUIRED: MissingContentLength;
     PRECONDITION_FAILED: PreconditionFailed;
@@ -61,23 +65,33 @@ pub(in crate::gateway) struct S3Error {
     code: &'static str,
     status: StatusCode,
     message: String,
-    header: Option<(HeaderName, String)>,
+    header: Option<Box<(HeaderName, String)>>,
+    /// Further elements of the document, which some clients read.
+    fields: Vec<(&'static str, String)>,
 }
 
 impl S3Error {
     fn new(code: &'static str, status: StatusCode, why: impl Display) -> Self {
-        Self { code, status, message: bounded_message(why), header: None }
+        Self { code, status, message: printable(bounded_message(why)), header: None, fields: Vec::new() }
     }
 
-    pub(super) fn outside_of(object_bytes: u64) -> Self {
+    pub(super) fn with_field(mut self, name: &'static str, text: impl Display) -> Self {
+        self.fields.push((name, printable(bounded_message(text))));
+        self
+    }
+
+    /// `asked`: the range as the request names it.
+    pub(super) fn outside_of(object_bytes: u64, asked: Option<&str>) -> Self {
         let error = S3Code::InvalidRange
-            .because(format!("the range is outside of the object, which has {object_bytes} bytes"));
-        Self { header: Some((CONTENT_RANGE, format!("bytes */{object_bytes}"))), ..error }
+            .because(format!("the range is outside of the object, which has {object_bytes} bytes"))
+            .with_field("RangeRequested", asked.unwrap_or_default())
+            .with_field("ActualObjectSize", object_bytes);
+        Self { header: Some(Box::new((CONTENT_RANGE, format!("bytes */{object_bytes}")))), ..error }
     }
 
     /// Names the version for which a condition does not hold.
     pub(super) fn of_revision(self, revision: Revision) -> Self {
-        Self { header: Some((REVISION, revision.to_string())), ..self }
+        Self { header: Some(Box::new((REVISION, revision.to_string()))), ..self }
     }
 
     /// Adapts the error of a put or a copy. Its client knows no upload, and repeats the request only after a 5xx.
@@ -91,7 +105,12 @@ impl S3Error {
     }
 
     pub(super) fn not_implemented(what: impl Display) -> Self {
-        S3Code::NotImplemented.because(format!("kvnode does not support {what}: see docs/s3.md"))
+        Self::unsupported(what, "see docs/s3.md")
+    }
+
+    /// `advice`: what to use instead.
+    pub(super) fn unsupported(what: impl Display, advice: &str) -> Self {
+        S3Code::NotImplemented.because(format!("kvnode does not support {what}: {advice}"))
     }
 
     pub(super) fn code(&self) -> &'static str {
@@ -114,6 +133,9 @@ impl S3Error {
         // Some clients recognise an error only without a namespace.
         let mut xml = XmlWriter::without_namespace("Error");
         self.write_fields(&mut xml);
+        for (name, text) in &self.fields {
+            xml.field(name, text);
+        }
         xml.field("RequestId", request_id);
         xml
     }
@@ -121,7 +143,7 @@ impl S3Error {
     pub(super) fn into_response(self, request_id: &str) -> Response {
         let mut response = self.document(request_id).into_response();
         *response.status_mut() = self.status;
-        if let Some((name, value)) = self.header {
+        if let Some((name, value)) = self.header.map(|header| *header) {
             set(&mut response, name, value);
         }
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
@@ -129,6 +151,11 @@ impl S3Error {
         }
         response
     }
+}
+
+/// Replaces the characters for which XML has no form. A text may quote a key that has them.
+fn printable(text: String) -> String {
+    if text.contains(is_outside_of_xml) { text.replace(is_outside_of_xml, "\u{fffd}") } else { text }
 }
 
 /// Returns the label of a result in the metrics.
@@ -152,9 +179,12 @@ impl From<Error> for S3Error {
         let code = match (&error, error.cause()) {
             _ if error.may_have_happened() => S3Code::InternalError,
             (_, Some(Cause::UnknownToken)) => S3Code::InvalidAccessKeyId,
-            (_, Some(Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes)) => {
-                S3Code::InsufficientStorage
-            }
+            (
+                _,
+                Some(
+                    Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes | Cause::QuotaReached,
+                ),
+            ) => S3Code::InsufficientStorage,
             (_, Some(Cause::UploadEnded)) => return no_such_upload(),
             (_, Some(Cause::FeatureOff)) => S3Code::ServiceUnavailable,
             (Error::Protocol { endpoint, .. }, _) => {
@@ -220,7 +250,10 @@ impl From<StoreBodyError> for S3Error {
         match error {
             StoreBodyError::Body(error) => error.into(),
             StoreBodyError::Call(error) => error.into(),
-            StoreBodyError::AboveLimit { .. } => S3Code::EntityTooLarge.because(error),
+            StoreBodyError::AboveLimit { length, max } => S3Code::EntityTooLarge
+                .because(error)
+                .with_field("ProposedSize", length)
+                .with_field("MaxSizeAllowed", max),
             StoreBodyError::NoSpace { .. } => S3Code::InsufficientStorage.because(error),
         }
     }

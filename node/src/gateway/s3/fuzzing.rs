@@ -6,6 +6,7 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
+use kv_api::buckets::{BUCKET_TAGS_MAX, BucketChange, BucketSettings};
 use kv_api::listing::ListedKey;
 use kv_client::Attributes;
 
@@ -94,4 +95,37 @@ pub fn describe_object(attributes: Bytes) -> (HeaderMap, Vec<Range<u64>>) {
         ranges.extend(parts.into_iter().flatten().map(|(range, _)| range));
     }
     (response.into_parts().0.headers, ranges)
+}
+
+/// Returns the number of fields and the file of a form that arrives in these frames.
+pub fn decode_form<'a>(
+    content_type: &str,
+    frames: impl Iterator<Item = &'a [u8]>,
+) -> Option<(usize, Vec<u8>)> {
+    let (fields, file) = crate::gateway::form_data::decode(content_type, frames).ok()?;
+    Some((fields.values.len(), file))
+}
+
+/// Returns true if the policy of a form, in base64, allows this key.
+#[must_use]
+pub fn form_policy_allows(policy: &str, key: &str) -> bool {
+    let fields = [("key".into(), key.into())].into();
+    super::form_policy::FormPolicy::parse(policy).is_ok_and(|policy| policy.check(&fields, 0).is_ok())
+}
+
+/// Returns the change for which the XML of a setting asks.
+#[must_use]
+pub fn parse_setting(document: &[u8]) -> Option<BucketChange> {
+    (super::cors::parse(document).map(BucketChange::Cors).ok())
+        .or_else(|| super::lifecycle::parse(document).map(BucketChange::Lifecycle).ok())
+        .or_else(|| super::tags::parse_tagging(document, BUCKET_TAGS_MAX).map(BucketChange::Tags).ok())
+}
+
+/// Returns the XML of the settings that a bucket has.
+#[must_use]
+pub fn setting_documents(settings: &BucketSettings) -> Vec<String> {
+    let cors = (!settings.cors.is_empty()).then(|| super::cors::document(&settings.cors));
+    let lifecycle = (!settings.lifecycle.is_empty()).then(|| super::lifecycle::document(&settings.lifecycle));
+    let tags = (!settings.tags.is_empty()).then(|| super::tags::tagging_document(&settings.tags));
+    [cors, lifecycle, tags].into_iter().flatten().map(super::xml_writer::XmlWriter::finish).collect()
 }

@@ -8,11 +8,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use bytes::Bytes;
 use kv_api::attributes::ATTRIBUTES_BYTES_MAX;
+use kv_api::buckets::{ObjectLabels, Tags};
 use kv_api::listing::ListedKey;
 use kv_client::{Attributes, ContentHeader, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::error::{REVISION, S3Code, S3Error};
+use super::tags::tags_in;
 use super::xml_writer::XmlWriter;
 use crate::gateway::browser::content_type;
 use crate::gateway::checksum::{Checksum, ChecksumAlgorithm};
@@ -28,9 +30,9 @@ const METADATA_ENTRIES_MAX: usize = 75;
 /// Space in the attributes that headers leave for ETag and checksum.
 const DIGESTS_BYTES: usize = 128;
 /// Maximum length of the checksums of all parts that an object keeps. Each list reads them.
-const PART_CHECKSUMS_BYTES_MAX: usize = 1 << 10;
+const PART_CHECKSUMS_BYTES_MAX: usize = 4 << 10;
 
-/// Content of [`Attributes::digests`]. The order of the variants is part of the format.
+/// Content of [`ObjectLabels::digests`]. The order of the variants is part of the format, and the labels have the number 2.
 #[derive(Debug, Serialize, Deserialize)]
 enum StoredDigests {
     /// Of an object, or of the receipt of a part.
@@ -102,14 +104,21 @@ pub(super) fn attributes_of(headers: &HeaderMap) -> Result<Attributes, S3Error> 
         );
         return Err(S3Code::MetadataTooLarge.because(why));
     }
+    let attributes = with_only_tags(attributes, tags_in(headers)?);
     check_attributes(&attributes).map(|()| attributes)
+}
+
+/// Returns the attributes for another content: with these tags, and without digests.
+pub(super) fn with_only_tags(attributes: Attributes, tags: Tags) -> Attributes {
+    ObjectLabels { tags, ..ObjectLabels::default() }.store_in(attributes)
 }
 
 /// Refuses attributes that could not be stored together with an ETag, before the content is received.
 pub(super) fn check_attributes(attributes: &Attributes) -> Result<(), S3Error> {
     let (encoded, max) = (attributes.encode(), ATTRIBUTES_BYTES_MAX - DIGESTS_BYTES);
     if encoded.len() > max {
-        let why = format!("headers and metadata have {} bytes; at most {max} are allowed", encoded.len());
+        let why =
+            format!("headers, metadata and tags have {} bytes; at most {max} are allowed", encoded.len());
         return Err(S3Code::MetadataTooLarge.because(why));
     }
     Attributes::decode(&encoded).map(drop).map_err(|why| S3Code::InvalidArgument.because(why))
@@ -117,11 +126,12 @@ pub(super) fn check_attributes(attributes: &Attributes) -> Result<(), S3Error> {
 
 impl StoredDigests {
     fn of(attributes: &Attributes) -> Option<Self> {
-        postcard::from_bytes(attributes.digests()).ok()
+        postcard::from_bytes(&ObjectLabels::of(attributes).digests).ok()
     }
 
     fn encode_with(&self, attributes: &Attributes) -> Bytes {
-        attributes.clone().with_digests(postcard::to_stdvec(self).unwrap_or_default().into()).encode()
+        let digests = postcard::to_stdvec(self).unwrap_or_default().into();
+        ObjectLabels { digests, ..ObjectLabels::of(attributes) }.store_in(attributes.clone()).encode()
     }
 }
 
@@ -149,7 +159,8 @@ impl ChecksumPlan {
         } else {
             None
         };
-        (attributes.with_digests(Bytes::new()), plan)
+        let tags = ObjectLabels::of(&attributes).tags;
+        (with_only_tags(attributes, tags), plan)
     }
 
     pub(super) fn encode_with(self, attributes: &Attributes) -> Bytes {
@@ -178,13 +189,18 @@ impl ContentDigests {
 
     /// Returns the encoded attributes of the content. Leaves out the details of its parts if they do not fit.
     pub(super) fn encode_with(&self, attributes: &Attributes) -> Bytes {
-        let encoded = StoredDigests::Content(self.clone()).encode_with(attributes);
-        if encoded.len() <= ATTRIBUTES_BYTES_MAX {
-            return encoded;
+        let encode = |digests: &Self| StoredDigests::Content(digests.clone()).encode_with(attributes);
+        let mut encoded = encode(self);
+        let omissions: [fn(&mut PartTable); 2] =
+            [|parts| parts.checksums.clear(), |parts| parts.lengths.clear()];
+        let mut shorter = self.clone();
+        for omit in omissions {
+            if let Some(parts) = shorter.parts.as_mut().filter(|_| encoded.len() > ATTRIBUTES_BYTES_MAX) {
+                omit(parts);
+                encoded = encode(&shorter);
+            }
         }
-        let parts =
-            self.parts.clone().map(|parts| PartTable { lengths: Vec::new(), checksums: Vec::new(), ..parts });
-        StoredDigests::Content(Self { parts, ..self.clone() }).encode_with(attributes)
+        encoded
     }
 
     /// Returns the ETag without its quotes.
@@ -295,6 +311,7 @@ pub(super) struct ObjectInfo {
     /// Without quotes.
     pub etag: String,
     pub attributes: Attributes,
+    pub tags: Tags,
     /// `None` for the value of a native client.
     pub digests: Option<ContentDigests>,
 }
@@ -302,13 +319,14 @@ pub(super) struct ObjectInfo {
 impl ObjectInfo {
     pub(super) fn new(stored: &ListedKey) -> Self {
         let attributes = Attributes::decode(&stored.attributes).unwrap_or_default();
-        let (digests, revision, modified) =
-            (ContentDigests::of(&attributes), stored.revision, stored.written_at.unwrap_or(0));
+        let ObjectLabels { tags, etag_revision, .. } = ObjectLabels::of(&attributes);
+        let digests = ContentDigests::of(&attributes);
+        let revision = stored.revision;
+        let modified = stored.written_at.unwrap_or(0);
         // The suffix tells clients that this is no MD5.
-        let etag = digests
-            .as_ref()
-            .map_or_else(|| format!("{revision:016x}{modified:016x}-1"), ContentDigests::etag);
-        Self { revision, bytes: stored.value_bytes, modified, etag, attributes, digests }
+        let of_native = || format!("{:016x}{modified:016x}-1", etag_revision.unwrap_or(revision));
+        let etag = digests.as_ref().map_or_else(of_native, ContentDigests::etag);
+        Self { revision, bytes: stored.value_bytes, modified, etag, attributes, tags, digests }
     }
 
     pub(super) fn quoted_etag(&self) -> String {
@@ -328,6 +346,9 @@ impl ObjectInfo {
         use ContentHeader::{ContentDisposition, ContentEncoding, ContentLanguage, ContentType};
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type(key)));
         self.set_stored(response, &[ContentType, ContentEncoding, ContentDisposition, ContentLanguage]);
+        if !self.tags.is_empty() {
+            set(response, HeaderName::from_static("x-amz-tagging-count"), self.tags.len());
+        }
         for (name, text) in self.attributes.all_metadata() {
             if let Ok(name) = HeaderName::try_from([METADATA_PREFIX, name].concat()) {
                 set(response, name, text);

@@ -1,9 +1,11 @@
-//! The S3 API, as `docs/s3.md` describes it. A request belongs to it if it has an AWS signature.
+//! The S3 API, as `docs/s3.md` and `docs/buckets.md` describe it.
 //!
 //! ```text
-//! api            find the user of the access key, and verify the signature
-//! request        choose the operation; refuse each parameter and header that it would not honour
-//! handlers       buckets, lists, read, write, delete_objects, copy, multipart: calls of a client with the token of the user
+//! credential     a request is S3 if it has an AWS signature, is a form, or reads a public bucket
+//! api, form      find the user of the access key, and verify the signature
+//! request        choose the operation; `refusals` has the parameters and headers that promise something else
+//! handlers       buckets, settings, lists, read, write, tags, delete_objects, copy, multipart: calls of a client with the
+//!                token of the user, or with that of the public
 //! ```
 //! Object `K` of bucket `B` is the key `B/K`.
 
@@ -12,15 +14,26 @@ mod buckets;
 mod call;
 mod conditions;
 mod copy;
+mod cors;
+mod credential;
 mod delete_objects;
+mod encryption;
 mod error;
+mod form;
+mod form_policy;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+mod lifecycle;
 mod lists;
 mod metadata;
 mod multipart;
+mod public;
 mod read;
+mod refusals;
 mod request;
+mod settings;
+mod spelling;
+mod tags;
 mod write;
 mod xml_reader;
 mod xml_writer;
@@ -28,21 +41,26 @@ mod xml_writer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use kv_api::transport::budget::Account;
 
+use self::api::Identity;
 pub(super) use self::api::S3Api;
-use self::api::is_link_of_user;
 use self::call::S3Call;
+use self::cors::CorsGrant;
+pub(super) use self::cors::preflight;
+pub(super) use self::credential::Credential;
 use self::error::{S3Code, S3Error, outcome};
+use self::form::ReceivedForm;
 use self::request::{S3Operation, S3Request};
 use super::answer_memory::AnswerMemory;
 use super::body::RequestBody;
-use super::browser::RESOURCE_POLICY;
+use super::browser::{RESOURCE_POLICY, keep_private};
 use super::reply::{set, shortened};
-use super::signature::{RememberedKey, Signature, SignatureError};
+use super::signature::RememberedKey;
 use crate::metrics::requests::Call;
 
 /// State of the S3 API for one connection.
@@ -70,21 +88,45 @@ impl S3Connection {
     pub(super) async fn respond(
         &self,
         head: Parts,
-        signature: Result<Signature, SignatureError>,
+        credential: Credential,
         body: &mut RequestBody,
     ) -> Response {
-        let (api, signature) = (&self.api, signature.map_err(S3Error::from));
+        let api = &self.api;
         let request = S3Request::parse(&head, api.host_bucket(&head).as_deref());
-        let (id, name) = (api.next_request_id(), request.as_ref().map_or("Unknown", |request| request.name));
+        let id = api.next_request_id();
+        let name = request.as_ref().map_or("Unknown", |request| request.name);
         let mut timer = Some(api.shared.requests.begin_s3(name));
+        let has_origin = head.headers.contains_key(ORIGIN);
+        let cors = if has_origin { Box::pin(CorsGrant::of_request(api, &head)).await } else { None };
+        let may_be_embedded = credential.may_be_embedded(&head);
         let answer = async {
-            let signature = signature.as_ref().map_err(S3Error::clone)?;
-            let (user, client, signer) = api.authenticate(&head, signature, &self.last_key).await?;
-            let may_be_embedded = is_link_of_user(&head, signature);
+            api.check_head(&head)?;
+            let (identity, request, form) = match &credential {
+                Credential::Signature(signature) => {
+                    let signature = signature.as_ref().map_err(S3Error::clone)?;
+                    let is_invited = may_be_embedded || cors.is_some();
+                    let identity = api.authenticate(&head, signature, &self.last_key, is_invited).await?;
+                    (identity, request?.with_headers(head.headers)?, None)
+                }
+                Credential::Form => {
+                    let (identity, request, form) =
+                        Box::pin(form::receive(api, &head, request?, body)).await?;
+                    (identity, request, Some(Box::new(form)))
+                }
+                Credential::Public(buckets) => {
+                    let request = request?.with_headers(head.headers)?;
+                    (Box::pin(public::admit(api, buckets, &request)).await?, request, None)
+                }
+            };
+            let Identity { user, client, signer } = identity;
             let answer = AnswerMemory::new(self.replies.clone());
-            let request = request?.with_headers(head.headers)?;
-            let call = S3Call { api: api.clone(), client, user, request, signer, answer, id: id.clone() };
-            let mut response = self.run(call, body, &mut timer).await?;
+            let mut call = S3Call { api: api.clone(), client, user, request, signer, answer, id: id.clone() };
+            public::widen(&mut call).await?;
+            let is_encrypted = encryption::check(&call)?;
+            let mut response = self.run(call, form, body, &mut timer).await?;
+            if is_encrypted {
+                encryption::set_header(&mut response);
+            }
             if may_be_embedded {
                 set(&mut response, RESOURCE_POLICY, "cross-origin");
             }
@@ -100,18 +142,27 @@ impl S3Connection {
         {
             // An unknown access key may be a secret key in the wrong place.
             let is_named = !error.is(S3Code::InvalidAccessKeyId);
-            let user = signature.as_ref().ok().filter(|_| is_named).map_or("-", Signature::access_key);
+            let user = credential.access_key().filter(|_| is_named).unwrap_or("-");
             let (address, request, reason) = (&self.peer, format!("S3.{name}"), error.to_string());
             tracing::warn!(target: "kvnode::audit", user, address, request, reason, "access denied");
         }
         let mut response = answer.unwrap_or_else(|error| error.into_response(&id));
         set(&mut response, const { HeaderName::from_static("x-amz-request-id") }, id);
+        if let Some(cors) = cors {
+            cors.set_headers(&mut response);
+        }
+        // A shared cache must not answer a link after its end.
+        if credential.is_presigned() {
+            keep_private(response.headers_mut());
+        }
+        api.spelling.apply(&mut response);
         response
     }
 
     async fn run(
         &self,
         mut call: S3Call,
+        form: Option<Box<ReceivedForm>>,
         body: &mut RequestBody,
         timer: &mut Option<Call>,
     ) -> Result<Response, S3Error> {
@@ -135,7 +186,21 @@ impl S3Connection {
                 BucketAudit::new(&call, &self.peer).of(Box::pin(buckets::delete_bucket(&call))).await
             }
             HeadBucket => Box::pin(buckets::head_bucket(&call)).await,
-            GetSetting(setting) => Box::pin(buckets::get_setting(&call, setting)).await,
+            GetSetting(setting) => Box::pin(call.answer.build(|| settings::get(&call, setting))).await,
+            PutSetting(setting) => {
+                BucketAudit::new(&call, &self.peer)
+                    .of(Box::pin(settings::put(&mut call, body, setting)))
+                    .await
+            }
+            DeleteSetting(setting) => {
+                BucketAudit::new(&call, &self.peer).of(Box::pin(settings::delete(&call, setting))).await
+            }
+            GetObjectAcl => Box::pin(public::get_object_acl(&call)).await,
+            PutObjectAcl => Box::pin(public::put_object_acl(&mut call, body)).await,
+            GetObjectTagging => Box::pin(tags::get_object_tagging(&call)).await,
+            PutObjectTagging => Box::pin(tags::put_object_tagging(&mut call, body)).await,
+            DeleteObjectTagging => Box::pin(tags::delete_object_tagging(&call)).await,
+            PostObject => Box::pin(form::post_object(&call, form, body)).await,
             CreateMultipartUpload => Box::pin(multipart::create_multipart_upload(&call)).await,
             UploadPart => Box::pin(multipart::upload_part(&mut call, body)).await,
             UploadPartCopy => Box::pin(copy::upload_part_copy(call, timer)).await,
@@ -149,7 +214,7 @@ impl S3Connection {
     }
 }
 
-/// Line in the log for a request that creates or deletes a bucket. Written when it is dropped, also if the client leaves.
+/// Line in the log for a request that creates, changes or deletes a bucket. Written when it is dropped, also if the client leaves.
 struct BucketAudit {
     user: String,
     address: String,

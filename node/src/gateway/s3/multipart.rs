@@ -7,7 +7,7 @@ use axum::response::Response;
 use kv_api::multipart::{PART_NUMBER_MAX, PartReceipt, multipart_number};
 use kv_api::uploads::{PARTS_MAX, UploadName, UploadTicket};
 use kv_client::{Attributes, Batch, Multipart, Revision};
-use md5::{Digest as _, Md5};
+use kv_md5::Md5Stream;
 
 use super::buckets::require_bucket;
 use super::call::{S3Call, empty_response};
@@ -18,7 +18,7 @@ use super::metadata::{
     write_part_checksum,
 };
 use super::request::{LISTED_MAX, parse_number, url_encoded};
-use super::write::{admit_write, check_length, digests_of};
+use super::write::{admit_write, check_length, digests_of, require_length};
 use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
 use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
@@ -111,11 +111,9 @@ fn named_parts(document: &[u8]) -> Result<Vec<NamedPart>, S3Error> {
 }
 
 fn md5_of_parts(parts: &[NamedPart]) -> [u8; 16] {
-    parts
-        .iter()
-        .fold(Md5::new(), |md5, part| md5.chain_update(part.md5.unwrap_or_default()))
-        .finalize()
-        .into()
+    let mut md5 = Md5Stream::default();
+    parts.iter().for_each(|part| md5.update(&part.md5.unwrap_or_default()));
+    md5.finish()
 }
 
 /// Returns the named parts in order, if they can be one object.
@@ -133,17 +131,20 @@ fn choose(
         received
             .remove(&named.number)
             .filter(|part| named.is(part))
-            .ok_or_else(|| S3Code::InvalidPart.because(why()))
+            .ok_or_else(|| S3Code::InvalidPart.because(why()).with_field("PartNumber", named.number))
     };
     let parts: Vec<_> = named.iter().map(take).collect::<Result<_, _>>()?;
-    if let Some((named, _)) =
+    if let Some((named, part)) =
         named.iter().zip(&parts).rev().skip(1).find(|(_, part)| part.receipt.bytes < PART_BYTES_MIN)
     {
         let why = format!(
             "part {} is too short: each part but the last needs {PART_BYTES_MIN} bytes",
             named.number
         );
-        return Err(S3Code::EntityTooSmall.because(why));
+        let error = S3Code::EntityTooSmall.because(why).with_field("PartNumber", named.number);
+        return Err(error
+            .with_field("ProposedSize", part.receipt.bytes)
+            .with_field("MinSizeAllowed", PART_BYTES_MIN));
     }
     if parts.iter().map(|part| u32::from(part.receipt.pieces.count)).sum::<u32>() > PARTS_MAX {
         return Err(S3Code::EntityTooLarge
@@ -204,6 +205,7 @@ pub(super) async fn create_multipart_upload(call: &S3Call) -> Result<Response, S
 
 pub(super) async fn upload_part(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
     call.prepare_body(body, BodyRole::Object)?;
+    require_length(call)?;
     let (upload, part, mut response) =
         (named_upload(call)?, required_part_number(call)?, Response::default());
     store_part(call, &upload, part, body).await?.set_headers(&mut response);

@@ -11,6 +11,7 @@ use super::buckets::missing_object;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, parse_time};
 use super::error::{S3Code, S3Error};
+use super::lifecycle::set_expiration;
 use super::metadata::{ContentDigests, ObjectInfo, set_checksum, write_part_checksum};
 use super::multipart::part_number;
 use super::request::LISTED_MAX;
@@ -43,7 +44,7 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
         false => FirstRead::Undecided,
     };
     let Some(download) = first_read.open(&call.client, key.clone()).await? else {
-        return Err(missing_object(call, &request.bucket).await);
+        return Err(missing_object(call, &request.key()).await);
     };
     let (object, mut response) = (ObjectInfo::new(download.stored_info()), Response::default());
     response.headers_mut().reserve(HEADERS_USUAL);
@@ -59,7 +60,7 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
         (None, Some(asked)) if asked.applies_to(object.bytes) => {
             let range = Some(asked.within(object.bytes)).filter(|range| !range.is_empty());
             AnsweredBytes {
-                range: Some(range.ok_or_else(|| S3Error::outside_of(object.bytes))?),
+                range: Some(range.ok_or_else(|| S3Error::outside_of(object.bytes, request.header(RANGE)))?),
                 checksum: None,
             }
         }
@@ -72,6 +73,7 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
         set_checksum(&mut response, plan, &text);
     }
     object.set_content_headers(&mut response, &key);
+    set_expiration(call, &mut response, || download.stored_info().clone());
     set_overrides(call, &mut response)?;
     range.iter().for_each(|range| set_partial(&mut response, range, object.bytes));
     let range = range.unwrap_or(0..object.bytes);
@@ -110,7 +112,7 @@ pub(super) async fn get_object_attributes(call: &S3Call) -> Result<Response, S3E
     let limit = request.page_limit("x-amz-max-parts", LISTED_MAX)?;
     let marker = request.number("x-amz-part-number-marker")?.unwrap_or(0);
     let Some(stored) = call.client.stored_info(request.key()).await? else {
-        return Err(missing_object(call, &request.bucket).await);
+        return Err(missing_object(call, &request.key()).await);
     };
     let (object, mut xml) = (ObjectInfo::new(&stored), XmlWriter::new("GetObjectAttributesResponse"));
     xml.optional("ETag", wanted.contains(&"ETag").then_some(&object.etag));
@@ -164,7 +166,7 @@ fn part_of(object: &ObjectInfo, part: u16, response: &mut Response) -> Result<An
         .filter(|(range, _)| range.end <= object.bytes);
     let (range, checksum) = found.ok_or_else(|| missing(table.count()))?;
     if range.is_empty() && object.bytes > 0 {
-        return Err(S3Error::outside_of(object.bytes));
+        return Err(S3Error::outside_of(object.bytes, None));
     }
     set(response, HeaderName::from_static("x-amz-mp-parts-count"), table.count());
     Ok(AnsweredBytes {

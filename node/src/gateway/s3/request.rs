@@ -1,5 +1,4 @@
-//! Chooses the operation of a request. Each parameter and each header of S3 is honoured or refused: to ignore one would
-//! report success for something that was not done.
+//! Chooses the operation of a request, and keeps the parameters and headers that it knows.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,9 +12,15 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use percent_encoding::utf8_percent_encode;
 
+use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error};
 use super::metadata::CHECKSUM_TYPE;
-use crate::gateway::checksum::ChecksumAlgorithm;
+use super::public::ACL;
+use super::refusals::{check_header, check_parameter};
+use super::settings::BucketSetting;
+use super::tags::TAGGING;
+use crate::gateway::checksum::{Checksum, ChecksumAlgorithm};
+use crate::gateway::coding::SDK_ALGORITHM;
 use crate::gateway::reply::shortened;
 use crate::gateway::request::{ENCODED, decode, header};
 use crate::gateway::signature::is_signature_parameter;
@@ -32,12 +37,21 @@ pub(super) enum S3Operation {
     CreateBucket,
     DeleteBucket,
     HeadBucket,
-    GetSetting(FixedSetting),
+    GetSetting(BucketSetting),
+    PutSetting(BucketSetting),
+    DeleteSetting(BucketSetting),
     ListObjects(ListForm),
     /// Also `HeadObject`.
     GetObject,
     GetObjectAttributes,
+    GetObjectAcl,
+    PutObjectAcl,
+    GetObjectTagging,
+    PutObjectTagging,
+    DeleteObjectTagging,
     PutObject,
+    /// The upload of a form.
+    PostObject,
     CopyObject,
     DeleteObject,
     DeleteObjects,
@@ -48,15 +62,6 @@ pub(super) enum S3Operation {
     AbortMultipartUpload,
     ListParts,
     ListMultipartUploads,
-}
-
-/// Setting for which tools ask, and which cannot be changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FixedSetting {
-    Location,
-    Versioning,
-    Acl,
-    Tagging,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +79,7 @@ enum PathLevel {
     Object,
 }
 
-/// Form of the requests for one operation. In the lists, a name that ends with `*` stands for all with this start.
+/// Form of the requests for one operation.
 struct S3Route {
     name: &'static str,
     operation: S3Operation,
@@ -84,37 +89,14 @@ struct S3Route {
     selectors: &'static [&'static str],
     /// Further parameters that it may have.
     parameters: &'static [&'static str],
-    /// Headers that it may have, besides [`ALWAYS_ALLOWED`].
+    /// Headers that promise something, and that it honours, besides [`ALWAYS_ALLOWED`].
     headers: &'static [&'static [&'static str]],
 }
 
-/// Headers that describe the client, the signature or the body, or that cannot have an effect here.
-const ALWAYS_ALLOWED: &[&str] = &[
-    "x-amz-api-version",
-    "x-amz-bypass-governance-retention",
-    "x-amz-checksum-algorithm",
-    "x-amz-checksum-mode",
-    "x-amz-content-sha256",
-    "x-amz-date",
-    "x-amz-decoded-content-length",
-    "x-amz-optional-object-attributes",
-    "x-amz-request-payer",
-    "x-amz-sdk-checksum-algorithm",
-    "x-amz-te",
-    "x-amz-trailer",
-    "x-amz-user-agent",
-];
-/// Headers that are allowed only with the values that say what holds anyway.
-const ONLY_AS: [(&str, &[&str]); 6] = [
-    ("x-amz-acl", &["", "private", "bucket-owner-read", "bucket-owner-full-control"]),
-    ("x-amz-bucket-object-lock-enabled", &["false"]),
-    (CHECKSUM_TYPE, &["FULL_OBJECT"]),
-    ("x-amz-object-ownership", &["BucketOwnerEnforced"]),
-    ("x-amz-tagging", &[""]),
-    ("x-amz-tagging-directive", &["COPY", "REPLACE"]),
-];
+/// Headers that any request may have.
+const ALWAYS_ALLOWED: &[&str] = &["x-amz-checksum-algorithm", "x-amz-checksum-mode", ENCRYPTION];
 /// Some clients repeat these with each request of an upload.
-const OF_OBJECT: &[&str] = &["x-amz-meta-*", "x-amz-storage-class"];
+const OF_OBJECT: &[&str] = &[ACL, TAGGING];
 pub(super) const OF_COPY: [&str; 4] = [
     "x-amz-copy-source-if-match",
     "x-amz-copy-source-if-none-match",
@@ -153,13 +135,15 @@ macro_rules! routes {
 
 /// The first route that fits is taken.
 static ROUTES: &[S3Route] = {
-    use FixedSetting::*;
-    use S3Operation::{GetObject, GetSetting, ListObjects};
+    use BucketSetting::*;
+    use S3Operation::{DeleteSetting, GetObject, GetSetting, ListObjects, PutSetting};
     routes! {
-        GetObjectAttributes, GET Object ["attributes"], &["versionId"],
-            [&["x-amz-object-attributes", "x-amz-max-parts", "x-amz-part-number-marker"]];
-        GetObjectAcl as GetSetting(Acl), GET Object ["acl"], &["versionId"], [];
-        GetObjectTagging as GetSetting(Tagging), GET Object ["tagging"], &["versionId"], [];
+        GetObjectAttributes, GET Object ["attributes"], &["versionId"], [];
+        GetObjectAcl, GET Object ["acl"], &["versionId"], [];
+        PutObjectAcl, PUT Object ["acl"], &["versionId"], [&[ACL]];
+        GetObjectTagging, GET Object ["tagging"], &["versionId"], [];
+        PutObjectTagging, PUT Object ["tagging"], &["versionId"], [];
+        DeleteObjectTagging, DELETE Object ["tagging"], &["versionId"], [];
         ListParts, GET Object ["uploadId"], &["max-parts", "part-number-marker"], [];
         GetObject, GET Object [], OF_READ, [READ_CONDITIONS];
         HeadObject as GetObject, HEAD Object [], OF_READ, [READ_CONDITIONS];
@@ -167,19 +151,50 @@ static ROUTES: &[S3Route] = {
             [&OF_COPY, OF_OBJECT, &["x-amz-copy-source-range"]];
         UploadPart, PUT Object ["uploadId"], &["partNumber"], [OF_OBJECT, &[CHECKSUM_TYPE]];
         CopyObject, PUT Object [COPY_SOURCE], &[],
-            [&OF_COPY, OF_OBJECT, WRITE_CONDITIONS, &["x-amz-metadata-directive"]];
+            [&OF_COPY, OF_OBJECT, WRITE_CONDITIONS];
         PutObject, PUT Object [], &[], [OF_OBJECT, WRITE_CONDITIONS];
         AbortMultipartUpload, DELETE Object ["uploadId"], &[], [];
         DeleteObject, DELETE Object [], &["versionId"],
             [&["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"]];
         CreateMultipartUpload, POST Object ["uploads"], &[],
-            [OF_OBJECT, &["x-amz-metadata-directive", CHECKSUM_TYPE]];
+            [OF_OBJECT, &[CHECKSUM_TYPE]];
         CompleteMultipartUpload, POST Object ["uploadId"], &[],
             [OF_OBJECT, WRITE_CONDITIONS, &["x-amz-mp-object-size", CHECKSUM_TYPE]];
         GetBucketLocation as GetSetting(Location), GET Bucket ["location"], &[], [];
         GetBucketVersioning as GetSetting(Versioning), GET Bucket ["versioning"], &[], [];
+        PutBucketVersioning as PutSetting(Versioning), PUT Bucket ["versioning"], &[], [];
         GetBucketAcl as GetSetting(Acl), GET Bucket ["acl"], &[], [];
+        PutBucketAcl as PutSetting(Acl), PUT Bucket ["acl"], &[], [&[ACL]];
         GetBucketTagging as GetSetting(Tagging), GET Bucket ["tagging"], &[], [];
+        PutBucketTagging as PutSetting(Tagging), PUT Bucket ["tagging"], &[], [];
+        DeleteBucketTagging as DeleteSetting(Tagging), DELETE Bucket ["tagging"], &[], [];
+        GetBucketCors as GetSetting(Cors), GET Bucket ["cors"], &[], [];
+        PutBucketCors as PutSetting(Cors), PUT Bucket ["cors"], &[], [];
+        DeleteBucketCors as DeleteSetting(Cors), DELETE Bucket ["cors"], &[], [];
+        GetBucketPolicy as GetSetting(Policy), GET Bucket ["policy"], &[], [];
+        PutBucketPolicy as PutSetting(Policy), PUT Bucket ["policy"], &[], [];
+        DeleteBucketPolicy as DeleteSetting(Policy), DELETE Bucket ["policy"], &[], [];
+        GetBucketPolicyStatus as GetSetting(PolicyStatus), GET Bucket ["policyStatus"], &[], [];
+        GetBucketLifecycle as GetSetting(Lifecycle), GET Bucket ["lifecycle"], &[], [];
+        PutBucketLifecycle as PutSetting(Lifecycle), PUT Bucket ["lifecycle"], &[], [];
+        DeleteBucketLifecycle as DeleteSetting(Lifecycle), DELETE Bucket ["lifecycle"], &[], [];
+        GetBucketEncryption as GetSetting(Encryption), GET Bucket ["encryption"], &[], [];
+        PutBucketEncryption as PutSetting(Encryption), PUT Bucket ["encryption"], &[], [];
+        DeleteBucketEncryption as DeleteSetting(Encryption), DELETE Bucket ["encryption"], &[], [];
+        GetPublicAccessBlock as GetSetting(PublicAccessBlock), GET Bucket ["publicAccessBlock"], &[], [];
+        PutPublicAccessBlock as PutSetting(PublicAccessBlock), PUT Bucket ["publicAccessBlock"], &[], [];
+        DeletePublicAccessBlock as DeleteSetting(PublicAccessBlock), DELETE Bucket ["publicAccessBlock"], &[], [];
+        GetBucketOwnershipControls as GetSetting(Ownership), GET Bucket ["ownershipControls"], &[], [];
+        DeleteBucketOwnershipControls as DeleteSetting(Ownership), DELETE Bucket ["ownershipControls"], &[], [];
+        GetBucketWebsite as GetSetting(Website), GET Bucket ["website"], &[], [];
+        DeleteBucketWebsite as DeleteSetting(Website), DELETE Bucket ["website"], &[], [];
+        GetBucketReplication as GetSetting(Replication), GET Bucket ["replication"], &[], [];
+        DeleteBucketReplication as DeleteSetting(Replication), DELETE Bucket ["replication"], &[], [];
+        GetObjectLockConfiguration as GetSetting(ObjectLock), GET Bucket ["object-lock"], &[], [];
+        GetBucketNotification as GetSetting(Notification), GET Bucket ["notification"], &[], [];
+        GetBucketLogging as GetSetting(Logging), GET Bucket ["logging"], &[], [];
+        GetBucketAccelerate as GetSetting(Accelerate), GET Bucket ["accelerate"], &[], [];
+        GetBucketRequestPayment as GetSetting(RequestPayment), GET Bucket ["requestPayment"], &[], [];
         ListMultipartUploads, GET Bucket ["uploads"],
             &["prefix", "delimiter", "encoding-type", "max-uploads", "key-marker", "upload-id-marker"], [];
         ListObjectVersions as ListObjects(ListForm::Versions), GET Bucket ["versions"],
@@ -189,17 +204,30 @@ static ROUTES: &[S3Route] = {
         ListObjects as ListObjects(ListForm::V1), GET Bucket [],
             &["prefix", "delimiter", "encoding-type", "max-keys", "marker"], [];
         HeadBucket, HEAD Bucket [], &[], [];
-        CreateBucket, PUT Bucket [], &[], [&["x-amz-storage-class"]];
+        CreateBucket, PUT Bucket [], &[], [&[ACL]];
         DeleteBucket, DELETE Bucket [], &[], [];
         DeleteObjects, POST Bucket ["delete"], &[], [];
+        PostObject, POST Bucket [], &[], [OF_OBJECT];
         ListBuckets, GET Service [], &["prefix", "max-buckets", "continuation-token"], [];
     }
 };
 
-fn lists(names: &[&str], name: &str) -> bool {
-    names
-        .iter()
-        .any(|listed| listed.strip_suffix('*').map_or(*listed == name, |start| name.starts_with(start)))
+/// Bucket and object that a request names. Either may be empty.
+pub(super) struct ObjectPath {
+    pub bucket: String,
+    pub object: String,
+}
+
+impl ObjectPath {
+    /// `host_bucket`: the bucket that the header `Host` names.
+    pub(super) fn parse(head: &Parts, host_bucket: Option<&str>) -> Result<Self, S3Error> {
+        let path = head.uri.path().strip_prefix('/').unwrap_or_default();
+        if let Some(bucket) = host_bucket {
+            return Ok(Self { bucket: bucket.to_owned(), object: decode_text(path)? });
+        }
+        let (bucket, object) = path.split_once('/').unwrap_or((path, ""));
+        Ok(Self { bucket: decode_text(bucket)?, object: decode_text(object)? })
+    }
 }
 
 /// Operation and arguments of a request.
@@ -221,14 +249,7 @@ pub(super) struct S3Request {
 impl S3Request {
     /// `host_bucket`: the bucket that the header `Host` names.
     pub(super) fn parse(head: &Parts, host_bucket: Option<&str>) -> Result<Self, S3Error> {
-        let path = head.uri.path().strip_prefix('/').unwrap_or_default();
-        let (bucket, object) = match host_bucket {
-            Some(bucket) => (bucket.to_owned(), decode_text(path)?),
-            None => {
-                let (bucket, object) = path.split_once('/').unwrap_or((path, ""));
-                (decode_text(bucket)?, decode_text(object)?)
-            }
-        };
+        let ObjectPath { bucket, object } = ObjectPath::parse(head, host_bucket)?;
         let level = match (&*bucket, &*object) {
             ("", "") => PathLevel::Service,
             _ if bucket.is_empty() || bucket.contains('/') => {
@@ -238,69 +259,61 @@ impl S3Request {
             (_, "") => PathLevel::Bucket,
             _ => PathLevel::Object,
         };
-        let mut parameters = BTreeMap::new();
-        for parameter in
-            head.uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty())
-        {
-            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            let (name, value) = (decode_text(name)?, decode_text(&value.replace('+', " "))?);
-            let is_argument = !is_signature_parameter(&name) && name != "x-id";
-            if is_argument && parameters.insert(name.clone(), value).is_some() {
-                return Err(S3Code::InvalidArgument
-                    .because(format!("the parameter {:?} is given twice", shortened(&name))));
-            }
-        }
+        let query = parse_query(head.uri.query().unwrap_or_default())?;
         let has = |name: &&str| {
-            parameters.contains_key(*name) || *name == COPY_SOURCE && head.headers.contains_key(*name)
+            query.iter().any(|(sent, _)| sent == name)
+                || *name == COPY_SOURCE && head.headers.contains_key(*name)
         };
         let fits = |route: &&S3Route| {
             (route.level, &route.method) == (level, &head.method) && route.selectors.iter().all(has)
         };
-        let route = ROUTES.iter().find(fits).ok_or_else(|| S3Error::not_implemented("this operation"))?;
-        let (operation, name, is_head, headers) =
-            (route.operation, route.name, head.method == Method::HEAD, HeaderMap::new());
-        Ok(Self { operation, name, is_head, bucket, object, headers, parameters, route })
-    }
-
-    /// Adds the headers, once their signature is verified. Refuses all that the operation does not know.
-    pub(super) fn with_headers(mut self, mut headers: HeaderMap) -> Result<Self, S3Error> {
-        let S3Route { selectors, parameters, .. } = self.route;
-        for (name, value) in &self.parameters {
-            if parameters.contains(&&**name) || selectors.contains(&&**name) && name != COPY_SOURCE {
-                continue;
-            }
-            // A presigned URL may have headers as parameters. Each version of the signature covers those of S3.
-            let unknown =
-                || S3Error::not_implemented(format!("the parameter {:?} in {}", shortened(name), self.name));
-            let (name, value) =
-                HeaderName::from_str(name).ok().zip(HeaderValue::from_str(value).ok()).ok_or_else(unknown)?;
-            match headers.get(&name) {
-                Some(sent) if *sent == value => {}
-                None if name.as_str().starts_with("x-amz-") => {
-                    headers.try_insert(name, value).map_err(|_| unknown())?;
-                }
-                _ => return Err(unknown()),
+        let route = ROUTES.iter().find(fits);
+        let mut parameters = BTreeMap::new();
+        for (name, value) in query {
+            let is_known =
+                |route: &S3Route| route.parameters.contains(&&*name) || route.selectors.contains(&&*name);
+            if !route.is_some_and(is_known) && !is_header_parameter(&name) {
+                check_parameter(&name, &value, head.method.is_safe())?;
+            } else if parameters.insert(name.clone(), value).is_some() {
+                return Err(S3Code::InvalidArgument
+                    .because(format!("the parameter {:?} is given twice", shortened(&name))));
             }
         }
-        for (name, value) in &headers {
-            let name = name.as_str();
-            let changes_meaning = name.starts_with("x-amz-")
-                || name.starts_with("if-")
-                || matches!(name, "content-range" | "content-digest");
-            if !changes_meaning || self.allows(name) {
-                continue;
-            }
-            let is_harmless = |(known, values): &(&str, &[&str])| {
-                *known == name
-                    && values.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(value.as_bytes()))
+        let route = route.ok_or_else(|| S3Error::not_implemented("this operation"))?;
+        Ok(Self {
+            operation: route.operation,
+            name: route.name,
+            is_head: head.method == Method::HEAD,
+            bucket,
+            object,
+            headers: HeaderMap::new(),
+            parameters,
+            route,
+        })
+    }
+
+    /// Adds the headers, once their signature is verified. Refuses those that promise what the operation does not do.
+    pub(super) fn with_headers(mut self, mut headers: HeaderMap) -> Result<Self, S3Error> {
+        // A presigned URL may have headers as parameters. Each version of the signature covers those of S3.
+        for (name, value) in self.parameters.iter().filter(|(name, _)| is_header_parameter(name)) {
+            let invalid = || {
+                let why = format!(
+                    "the parameter {:?} is no valid header, or differs from that header",
+                    shortened(name)
+                );
+                S3Code::InvalidArgument.because(why)
             };
-            if name == "x-amz-security-token" {
-                return Err(S3Error::not_implemented("session tokens, so unset AWS_SESSION_TOKEN"));
-            } else if !ONLY_AS.iter().any(is_harmless) {
-                let value =
-                    if ONLY_AS.iter().any(|(known, _)| *known == name) { " with this value" } else { "" };
-                return Err(S3Error::not_implemented(format!("the header {name}{value} in {}", self.name)));
+            let name = HeaderName::from_str(name).map_err(|_| invalid())?;
+            let header = HeaderValue::from_str(value).map_err(|_| invalid())?;
+            match headers.get(&name) {
+                Some(sent) if *sent == header => {}
+                Some(_) => return Err(invalid()),
+                None if is_checksum_of_no_body(name.as_str(), value) => {}
+                None => _ = headers.try_insert(name, header).map_err(|_| invalid())?,
             }
+        }
+        for (name, value) in headers.iter().filter(|(name, _)| !self.allows(name.as_str())) {
+            check_header(name.as_str(), value, self.route.method.is_safe())?;
         }
         self.headers = headers;
         check_version(self.parameter("versionId"))?;
@@ -312,7 +325,7 @@ impl S3Request {
             || self.route.selectors.contains(&header)
             // A copy would not verify its content.
             || ChecksumAlgorithm::of_header(header).is_some() && !self.route.selectors.contains(&COPY_SOURCE)
-            || self.route.headers.iter().any(|names| lists(names, header))
+            || self.route.headers.iter().any(|names| names.contains(&header))
     }
 
     /// Returns the key of the object; for a bucket, that of its marker.
@@ -347,6 +360,30 @@ impl S3Request {
     pub(super) fn page_limit(&self, name: &str, max: u64) -> Result<usize, S3Error> {
         Ok(self.number(name)?.map_or(max, |asked| asked.min(max)) as usize)
     }
+}
+
+/// Returns the decoded parameters, without those of the signature.
+fn parse_query(query: &str) -> Result<Vec<(String, String)>, S3Error> {
+    let mut parameters = Vec::new();
+    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+        let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+        let name = decode_text(name)?;
+        if !is_signature_parameter(&name) {
+            parameters.push((name, decode_text(&value.replace('+', " "))?));
+        }
+    }
+    Ok(parameters)
+}
+
+fn is_header_parameter(name: &str) -> bool {
+    name.get(.."x-amz-".len()).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-"))
+}
+
+/// The JavaScript SDK presigns a put before it has a body, and adds the checksum of no bytes, with its algorithm.
+fn is_checksum_of_no_body(name: &str, value: &str) -> bool {
+    let of_nothing = |algorithm| Checksum::of_parts(algorithm, std::iter::empty()).to_base64();
+    name == SDK_ALGORITHM
+        || ChecksumAlgorithm::of_header(name).is_some_and(|algorithm| of_nothing(algorithm) == value)
 }
 
 pub(super) fn parse_number(name: &str, text: &str) -> Result<u64, S3Error> {
@@ -414,25 +451,36 @@ mod tests {
     #[test]
     fn unknown_subresource_is_never_taken_for_another_operation() {
         for subresource in
-            ["acl", "tagging", "policy", "cors", "retention", "lifecycle", "partNumber=1", "new"]
+            ["acl", "tagging", "policy", "cors", "retention", "lifecycle", "partNumber=1", "new", "ttl=1h"]
         {
             for (method, path) in
                 [("PUT", "/b/k"), ("DELETE", "/b/k"), ("POST", "/b/k"), ("PUT", "/b"), ("DELETE", "/b")]
             {
                 let uri = format!("{path}?{subresource}");
-                assert_eq!(parse(method, &uri, &[]).err(), Some("NotImplemented"), "{method} {uri}");
+                let name =
+                    parse(method, &uri, &[]).map_or(subresource.into(), |it| it.name.to_ascii_lowercase());
+                assert!(name.ends_with(subresource), "{method} {uri} is {name}");
             }
         }
+    }
+
+    /// Catches: a list of `mc`, or a link with a version for caches, that gets 501.
+    #[test]
+    fn parameter_that_asks_for_nothing_is_ignored() {
+        let list = parse("GET", "/b?list-type=2&metadata=true&marker=a", &[]).unwrap();
+        assert_eq!((list.name, list.parameter("marker")), ("ListObjectsV2", None));
+        assert_eq!(parse("GET", "/b/k?v=1&v=2&fresh", &[]).unwrap().name, "GetObject");
+        assert_eq!(parse("PUT", "/b/k?Version=2006-03-01", &[("x-amz-new", "1")]).unwrap().name, "PutObject");
     }
 
     /// Catches: an object that is stored without the encryption, lock or condition for which its writer has asked.
     #[test]
     fn header_that_would_be_ignored_is_refused() {
         for header in [
-            ("x-amz-server-side-encryption", "AES256"),
+            ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
             ("x-amz-object-lock-mode", "COMPLIANCE"),
-            ("x-amz-acl", "public-read"),
-            ("x-amz-tagging", "a=b"),
+            ("x-amz-grant-read", "id=ann"),
+            ("x-goog-if-generation-match", "0"),
             ("x-amz-write-offset-bytes", "5"),
             ("x-amz-checksum-sha512", "AAAA"),
             ("if-unmodified-since", "Sun, 06 Nov 1994 08:49:37 GMT"),
@@ -451,6 +499,6 @@ mod tests {
         assert_eq!((copy.name, copy.header(COPY_SOURCE)), ("CopyObject", Some("b/other")));
         assert!(parse("PUT", "/b/k?x-amz-meta-a=1", &[("x-amz-meta-a", "1")]).is_ok());
         assert!(parse("PUT", "/b/k?x-amz-meta-a=1", &[("x-amz-meta-a", "2")]).is_err());
-        assert!(parse("PUT", "/b/k?x-amz-acl=public-read", &[]).is_err());
+        assert!(parse("PUT", "/b/k?x-amz-object-lock-mode=COMPLIANCE", &[]).is_err());
     }
 }

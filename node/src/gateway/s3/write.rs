@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use axum::response::Response;
 use bytes::Bytes;
+use kv_api::listing::ListedKey;
 use kv_client::{Attributes, Batch, Revision, Ttl};
 
 use super::buckets::require_bucket;
@@ -12,12 +13,11 @@ use super::conditions::WriteConditions;
 use super::error::{REVISION, S3Code, S3Error};
 use super::metadata::{ContentDigests, attributes_of};
 use super::request::OBJECT_BYTES_MAX;
+use super::{lifecycle, public, tags};
 use crate::gateway::body::RequestBody;
-use crate::gateway::coding::BodyRole;
+use crate::gateway::coding::{BodyRole, CONTENT_BYTES_MAX};
 use crate::gateway::reply::set;
 
-/// Maximum length of a put, a part or a copy.
-const CONTENT_BYTES_MAX: u64 = 5 << 30;
 /// Length up to which a body is received without a look at the conditions. That would cost as much as the body.
 const SHORT_BYTES_MAX: u64 = 256 << 10;
 
@@ -26,7 +26,8 @@ pub(super) fn check_length(bytes: u64) -> Result<(), S3Error> {
         let why = format!(
             "one request can store {CONTENT_BYTES_MAX} bytes, not {bytes}: use a multipart upload with shorter parts"
         );
-        return Err(S3Code::EntityTooLarge.because(why));
+        let error = S3Code::EntityTooLarge.because(why);
+        return Err(error.with_field("ProposedSize", bytes).with_field("MaxSizeAllowed", CONTENT_BYTES_MAX));
     }
     Ok(())
 }
@@ -43,27 +44,55 @@ pub(super) async fn admit_write(call: &S3Call) -> Result<(), S3Error> {
     let bytes = call.request.object.len();
     if bytes > OBJECT_BYTES_MAX {
         let why = format!("the key has {bytes} bytes; at most {OBJECT_BYTES_MAX} are allowed");
-        return Err(S3Code::KeyTooLongError.because(why));
+        let error = S3Code::KeyTooLongError.because(why);
+        return Err(error.with_field("Size", bytes).with_field("MaxSizeAllowed", OBJECT_BYTES_MAX));
     }
     call.check_may_write(&call.request.key())?;
-    require_bucket(call, &call.request.bucket).await
+    require_bucket(call, &call.request.bucket).await?;
+    public::check_object_acl(call).await?;
+    tags::allow(call, &tags::tags_in(&call.request.headers)?).await
+}
+
+/// Otherwise a client that sends its body nevertheless would store an empty object or part.
+pub(super) fn require_length(call: &S3Call) -> Result<(), S3Error> {
+    let headers = &call.request.headers;
+    if !headers.contains_key(CONTENT_LENGTH) && !headers.contains_key(TRANSFER_ENCODING) {
+        return Err(
+            S3Code::MissingContentLength.because("the request needs a Content-Length or a chunked body")
+        );
+    }
+    Ok(())
 }
 
 pub(super) async fn put_object(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
     call.prepare_body(body, BodyRole::Object)?;
-    let headers = &call.request.headers;
-    // Otherwise a client that sends its body nevertheless would store an empty object.
-    if !headers.contains_key(CONTENT_LENGTH) && !headers.contains_key(TRANSFER_ENCODING) {
-        return Err(S3Code::MissingContentLength.because("a put needs a Content-Length or a chunked body"));
-    }
+    require_length(call)?;
     check_length(body.length.unwrap_or(0))?;
-    let (attributes, conditions) = (attributes_of(headers)?, WriteConditions::of(&call.request)?);
+    Ok(store_request(call, body).await?.0)
+}
+
+/// Stores a body as the headers of the request describe it. Returns the answer to a put, and the ETag.
+pub(super) async fn store_request(
+    call: &S3Call,
+    body: &mut RequestBody,
+) -> Result<(Response, String), S3Error> {
+    let attributes = attributes_of(&call.request.headers)?;
+    let conditions = WriteConditions::of(&call.request)?;
     admit_write(call).await?;
     let (digests, revision) = store_object(call, body, &attributes, &conditions).await?;
     let mut response = Response::default();
     digests.set_headers(&mut response);
     set(&mut response, REVISION, revision);
-    Ok(response)
+    lifecycle::set_expiration(call, &mut response, || ListedKey {
+        key: call.request.key(),
+        is_folder: false,
+        revision,
+        value_bytes: body.digests().map_or(0, |digests| digests.bytes),
+        expires_at: None,
+        written_at: Some(call.api.now()),
+        attributes: attributes.encode(),
+    });
+    Ok((response, digests.etag()))
 }
 
 /// Makes a body the request's object, if the conditions hold at its end. After an error, no part of it remains.

@@ -1,6 +1,7 @@
 //! Reads the XML documents of requests.
 
 use std::fmt::Display;
+use std::str::FromStr;
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
@@ -9,26 +10,58 @@ use quick_xml::events::Event;
 use super::error::{S3Code, S3Error};
 use crate::gateway::reply::shortened;
 
-/// Maximum number of fields in one element of a request.
-const FIELDS_MAX: usize = 16;
+/// Maximum number of elements within one record, and of their levels below the root.
+const ELEMENTS_MAX: usize = 1_000;
+const DEPTH_MAX: usize = 5;
 
-/// Element of a request below the root: a text, or fields with texts.
+/// Element of a request below the root: a text, or further elements.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct XmlRecord {
     pub name: String,
     pub text: String,
-    fields: Vec<(String, String)>,
+    elements: Vec<XmlRecord>,
 }
 
 impl XmlRecord {
-    /// Removes a field, and returns its text.
+    /// Removes an element that has only a text, and returns this.
     pub(super) fn take(&mut self, name: &str) -> Option<String> {
-        self.fields.iter().position(|(field, _)| field == name).map(|at| self.fields.remove(at).1)
+        let at = self.elements.iter().position(|field| field.name == name && field.elements.is_empty())?;
+        Some(self.elements.remove(at).text)
     }
 
-    /// Refuses the fields that were not taken.
+    /// Removes all such elements with this name.
+    pub(super) fn take_all(&mut self, name: &str) -> Vec<String> {
+        std::iter::from_fn(|| self.take(name)).collect()
+    }
+
+    /// Removes an element that has a number.
+    pub(super) fn take_number<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, S3Error> {
+        let invalid =
+            |_| S3Code::InvalidArgument.because(format!("{name} must be a number that is not negative"));
+        self.take(name).map(|text| text.trim().parse().map_err(invalid)).transpose()
+    }
+
+    /// Removes an element that may only have further elements.
+    pub(super) fn take_group(&mut self, name: &str) -> Result<Option<Self>, S3Error> {
+        let Some(at) = self.elements.iter().position(|group| group.name == name) else { return Ok(None) };
+        self.elements.remove(at).into_group(name).map(Some)
+    }
+
+    /// Refuses another name, and a text: a filter with a text in place of its prefix would select everything.
+    pub(super) fn into_group(self, name: &str) -> Result<Self, S3Error> {
+        if self.name != name {
+            return Err(unknown_element(&self.name));
+        }
+        if self.text.trim().is_empty() {
+            Ok(self)
+        } else {
+            Err(malformed(format!("{name} must not have a text")))
+        }
+    }
+
+    /// Refuses the elements that were not taken.
     pub(super) fn check_is_used(&self) -> Result<(), S3Error> {
-        self.fields.first().map_or(Ok(()), |(name, _)| Err(unknown_element(name)))
+        self.elements.first().map_or(Ok(()), |element| Err(unknown_element(&element.name)))
     }
 }
 
@@ -48,29 +81,42 @@ pub(super) fn read_records(
 ) -> Result<(), S3Error> {
     let mut reader = Reader::from_str(str::from_utf8(body).map_err(malformed)?);
     reader.config_mut().expand_empty_elements = true;
-    // Depth 1 is within the root, 2 within a record, 3 within a field.
-    let (mut depth, mut record, mut has_root) = (0_u8, XmlRecord::default(), false);
+    // The elements that have begun and not ended, from the root on.
+    let mut open = Vec::<XmlRecord>::new();
+    let mut elements = 0;
+    let mut has_root = false;
     loop {
         let text = match reader.read_event().map_err(malformed)? {
             Event::Start(tag) => {
                 let name = String::from_utf8_lossy(tag.local_name().into_inner()).into_owned();
-                match depth {
-                    0 if name == root && !has_root => has_root = true,
-                    0 => return Err(malformed(format!("expected one element {root}"))),
-                    1 => record.name = name,
-                    2 if record.fields.len() < FIELDS_MAX => record.fields.push((name, String::new())),
-                    _ => return Err(unknown_element(&name)),
+                if open.is_empty() && (name != root || std::mem::replace(&mut has_root, true)) {
+                    return Err(malformed(format!("expected one element {root}")));
                 }
-                depth += 1;
+                elements = if open.len() == 1 { 0 } else { elements + 1 };
+                if open.len() > DEPTH_MAX || elements > ELEMENTS_MAX {
+                    return Err(unknown_element(&name));
+                }
+                open.push(XmlRecord { name, ..XmlRecord::default() });
                 continue;
             }
             Event::End(_) => {
-                depth = depth.saturating_sub(1);
-                if depth == 1 {
-                    each(std::mem::take(&mut record))?;
+                let ended = open.pop().unwrap_or_default();
+                match &mut open[..] {
+                    [] => {}
+                    [_root] => each(ended)?,
+                    [.., parent] => parent.elements.push(ended),
                 }
                 continue;
             }
+            // In another encoding, the same bytes are other keys.
+            Event::Decl(declaration) if !body.is_ascii() => match declaration.encoding() {
+                Some(Ok(name))
+                    if !name.eq_ignore_ascii_case(b"utf-8") && !name.eq_ignore_ascii_case(b"utf8") =>
+                {
+                    return Err(malformed("its encoding must be UTF-8"));
+                }
+                _ => continue,
+            },
             Event::Text(text) => text.xml10_content().map_err(malformed)?,
             Event::CData(text) => text.xml10_content().map_err(malformed)?,
             Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(malformed)? {
@@ -80,14 +126,12 @@ pub(super) fn read_records(
                     .into(),
             },
             Event::DocType(_) => return Err(malformed("it must not have a DOCTYPE")),
-            Event::Eof if has_root && depth == 0 => return Ok(()),
+            Event::Eof if has_root && open.is_empty() => return Ok(()),
             Event::Eof => return Err(malformed(format!("expected a whole element {root}"))),
             _ => continue,
         };
-        match (depth, record.fields.last_mut()) {
-            (2, _) => record.text.push_str(&text),
-            (3, Some((_, field))) => field.push_str(&text),
-            _ => {}
+        if let [_root, .., innermost] = &mut open[..] {
+            innermost.text.push_str(&text);
         }
     }
 }
@@ -128,6 +172,7 @@ mod tests {
             "",
             "<Other/>",
             "<Delete>",
+            "<?xml version='1.0' encoding='ISO-8859-1'?><Delete><O><Key>ü</Key></O></Delete>",
             "<Delete/><Delete/>",
             "<Delete><O></P></Delete>",
             "<Delete><O><Key>&x;</Key></O></Delete>",

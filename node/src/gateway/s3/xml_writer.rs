@@ -39,6 +39,11 @@ impl fmt::Write for Escaping<'_> {
     }
 }
 
+/// Returns true for a character that makes a document of XML 1.0 ill-formed, even if it is escaped.
+pub(super) fn is_outside_of_xml(letter: char) -> bool {
+    matches!(letter, ..' ' | '\u{fffe}' | '\u{ffff}') && !matches!(letter, '\t' | '\n' | '\r')
+}
+
 /// Returns an upper bound for the length of a text in a document.
 pub(super) fn escaped_bytes_max(text: &str) -> usize {
     text.bytes()

@@ -83,6 +83,8 @@ fn memberships() -> Vec<Sample> {
         lasting_writes: 35,
     };
     let users = SharedUsers { revision: 70_000, records: vec![("key".into(), "record".into())] };
+    let buckets = SharedBuckets { head: "head".into(), records: [("shop".into(), "record".into())].into() };
+    let bytes = BucketBytes::from([("shop".into(), 70_000)]);
     let report_with = |detail| Request::Report { known: map().stamp(), detail };
     vec![
         request_of("describe", &Request::Describe {}),
@@ -100,6 +102,14 @@ fn memberships() -> Vec<Sample> {
         reply_of("newer map", &Response::NewerMap(Ok(Some(map())))),
         request_of("users", &Request::Users {}),
         reply_of("users", &Response::Users(Ok(users))),
+        request_of("prepare buckets", &Request::PrepareBuckets {}),
+        reply_of("prepare buckets", &Response::PrepareBuckets(Ok(()))),
+        request_of("share buckets", &Request::ShareBuckets { store: 300, buckets: buckets.clone() }),
+        reply_of("share buckets", &Response::ShareBuckets(Ok(()))),
+        request_of("buckets", &Request::Buckets {}),
+        reply_of("buckets", &Response::Buckets(Ok(buckets))),
+        request_of("report buckets", &Request::ReportBuckets { others: bytes.clone() }),
+        reply_of("report buckets", &Response::ReportBuckets(Ok(BucketReport { head: "head".into(), bytes }))),
     ]
 }
 

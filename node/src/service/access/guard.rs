@@ -17,7 +17,7 @@ use tarpc::ServerError;
 use tokio_util::sync::CancellationToken;
 
 use super::rights::{Method, check};
-use super::{FIRST_USER, Users, current_users, has_no_users, is_settled, stopping};
+use super::{FIRST_USER, Users, current_users, has_no_users, is_public, is_settled, public, stopping};
 use crate::metrics::requests::Reply as _;
 use crate::service::call::ClientCall;
 use crate::service::downloads::DownloadName;
@@ -121,6 +121,9 @@ impl Guard {
         let only_reads = request.only_reads();
         let is_write = request.role() == UserRole::Write && !only_reads;
         let authorized = match self.user_of(is_write).await {
+            Ok(Some(user)) if is_public(&user) => {
+                public::check(&self.shared, &request).await.map(|()| Some(user))
+            }
             Ok(Some(user)) => check(&user, request.role(), &request.keys()).map(|()| Some(user)),
             no_user_or_error => no_user_or_error,
         };
@@ -186,9 +189,10 @@ impl Guard {
     /// nothing newer than the users that this node knows now.
     async fn confirm(&self, user: Option<Arc<User>>) -> Result<(), KvError> {
         let Some(token) = &self.token else { return Ok(()) };
-        match self.find(token, current_users(&self.shared).await?) {
+        match self.find(token).await? {
             None => Err(texts::unknown_token()),
-            now if now == user => Ok(()),
+            // The rights of the public are not in its user.
+            Some(now) if !is_public(&now) && Some(&now) == user.as_ref() => Ok(()),
             // The next attempt is checked against the new rights.
             Some(_) => {
                 Err(KvError::Unavailable("the rights of the user have changed; it is safe to retry".into()))
@@ -210,21 +214,24 @@ impl Guard {
                 false => Ok(None),
             };
         };
-        if let Some(user) = self.find(token, current_users(&self.shared).await?) {
+        if let Some(user) = self.find(token).await? {
             return Ok(Some(user));
         }
         // The user may be so new that this node does not know it yet.
         self.shared.raft.read_barrier().await?;
-        let user = self.find(token, current_users(&self.shared).await?);
+        let user = self.find(token).await?;
         user.map(Some).ok_or_else(texts::unknown_token)
     }
 
-    /// Returns the user with this token. Searches `users` only if the list has changed since the last
-    /// request.
-    fn find(&self, token: &TokenHash, users: Arc<Users>) -> Option<Arc<User>> {
-        let mut last_found = self.last_found.lock();
-        last_found.take_if(|(searched, _)| !Arc::ptr_eq(searched, &users));
-        last_found.get_or_insert_with(|| (users.clone(), users.with_token(token))).1.clone()
+    /// Returns the user with this token. Searches the users only if they have changed since the last request.
+    async fn find(&self, token: &TokenHash) -> Result<Option<Arc<User>>, KvError> {
+        let users = current_users(&self.shared).await?;
+        let found = {
+            let mut last_found = self.last_found.lock();
+            last_found.take_if(|(searched, _)| !Arc::ptr_eq(searched, &users));
+            last_found.get_or_insert_with(|| (users.clone(), users.with_token(token))).1.clone()
+        };
+        if found.is_some() { Ok(found) } else { public::with_token(&self.shared, token).await }
     }
 
     fn log_refusal(&self, request: &str, error: &KvError) {

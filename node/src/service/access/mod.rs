@@ -5,6 +5,7 @@
 //! describes the bytes.
 
 mod guard;
+mod public;
 mod rights;
 mod stopping;
 
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 pub(super) use guard::Guard;
+pub(super) use public::is_public;
 
 use super::call::ClientCall;
 use super::shared::Shared;
@@ -151,7 +153,7 @@ async fn has_no_users(shared: &Arc<Shared>) -> bool {
 
 /// Returns false for a count of system changes that was read during one. The store may then show newer users than any
 /// that were read before.
-fn is_settled(changes: u64) -> bool {
+pub(super) fn is_settled(changes: u64) -> bool {
     changes.is_multiple_of(2)
 }
 

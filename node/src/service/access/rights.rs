@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::buckets::prefix_of;
 use kv_api::kv::{GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteRequest};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::users::{User, UserRole};
@@ -11,6 +12,7 @@ use tarpc::RequestName;
 
 use super::stopping::Continues;
 use crate::metrics::requests::Reply;
+use crate::service::BucketTable;
 use crate::service::scans::remaining_range;
 
 /// Maximum number of prefixes in an error message.
@@ -33,7 +35,7 @@ pub(crate) enum Keys<'a> {
 }
 
 /// A request of a service.
-pub(crate) trait Method: RequestName + std::fmt::Debug + Continues + Effect {
+pub(crate) trait Method: RequestName + std::fmt::Debug + Sync + Continues + Effect {
     type Response: Reply;
 
     /// Method, role and keys, as the documentation shows them.
@@ -55,6 +57,11 @@ pub(crate) trait Method: RequestName + std::fmt::Debug + Continues + Effect {
 pub(crate) trait Effect {
     /// Returns true if the request changes nothing, so that a refusal may still replace its reply.
     fn only_reads(&self) -> bool;
+
+    /// Returns true if a gateway may send the request for everyone. Watches, scans and all else never are.
+    fn is_public(&self, _buckets: &BucketTable) -> bool {
+        false
+    }
 }
 
 impl Effect for KvRequest {
@@ -67,7 +74,22 @@ impl Effect for KvRequest {
                 | Self::WriteEach { .. }
                 | Self::FindWrite { .. }
                 | Self::EndUpload { .. }
+                | Self::ChangeBucket { .. }
+                | Self::PrepareBuckets { .. }
+                | Self::Retag { .. }
         )
+    }
+
+    fn is_public(&self, buckets: &BucketTable) -> bool {
+        match self {
+            Self::Map { .. } | Self::Nodes { .. } => true,
+            Self::Get { request } => buckets.is_readable(&request.key),
+            Self::MultiGet { request } => request.gets.iter().all(|get| buckets.is_readable(&get.key)),
+            Self::Read { request } => buckets.is_readable(&request.get.key),
+            Self::Piece { key, .. } | Self::Close { key, .. } => buckets.is_readable(key),
+            Self::List { request } => buckets.is_listable(&request.prefix),
+            _ => false,
+        }
     }
 }
 
@@ -146,6 +168,10 @@ methods! {
         Map { } needs Read, Keys::None, "";
         WriteEach { request } needs Write, Keys::Atomic(&request.write), "all keys";
         Locate { span } needs Read, between(&span.from, &span.to), "the range";
+        Buckets { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
+        ChangeBucket { name } needs Write, bucket(name), "the bucket";
+        PrepareBuckets { } needs Write, Keys::None, "";
+        Retag { key } needs Write, Keys::One(key), "the key";
     }
 }
 
@@ -198,6 +224,10 @@ methods! {
 
 fn range(request: &ScanRequest, order: ScanOrder) -> Keys<'_> {
     Keys::Range(remaining_range(request, order))
+}
+
+fn bucket(name: &str) -> Keys<'static> {
+    Keys::Range(ScanRange::prefix(&prefix_of(name)))
 }
 
 fn between(from: &Bytes, to: &Option<Bytes>) -> Keys<'static> {

@@ -103,6 +103,11 @@ impl ClientCall {
         self.user.as_ref().map_or("", |user| &user.name)
     }
 
+    /// Returns true if a gateway reads for everyone.
+    pub(super) fn is_public(&self) -> bool {
+        self.user.as_ref().is_some_and(super::access::is_public)
+    }
+
     /// Returns true if the caller may see what only administrators may.
     pub(super) fn is_admin(&self) -> bool {
         self.user.as_ref().is_none_or(|user| user.role >= UserRole::Admin)

@@ -129,7 +129,7 @@ pub(super) async fn list_multiparts(
 }
 
 /// Returns the next uploads whose numbers are wanted.
-async fn list_some(
+pub(super) async fn list_some(
     call: &ClientCall,
     request: UploadsRequest,
     now: LogTime,

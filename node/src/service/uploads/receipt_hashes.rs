@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use kv_api::attributes::Attributes;
 use kv_lsm::key::Seq;
 use kv_lsm::{Fork, ScanItem, ScanRange, Store, StoreError};
-use md5::{Digest as _, Md5};
+use kv_md5::Md5Stream;
 use parking_lot::Mutex;
 
 /// Maximum number of results that are kept.
@@ -34,7 +34,7 @@ impl ReceiptHashes {
         if receipt.revision > last_fork(store)? {
             return Ok(true);
         }
-        let mut md5 = Md5::new();
+        let mut md5 = Md5Stream::default();
         for piece in pieces {
             *read_bytes += piece.slot.value_bytes();
             match store.read_scanned(piece, None) {
@@ -43,7 +43,7 @@ impl ReceiptHashes {
                 read => md5.update(&read?.value),
             }
         }
-        let is_whole = <[u8; 16]>::from(md5.finalize()) == expected;
+        let is_whole = md5.finish() == expected;
         let mut results = self.0.lock();
         if results.len() >= RESULTS_MAX {
             results.pop_first();

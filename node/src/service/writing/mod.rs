@@ -6,10 +6,11 @@
 //! admit_keys    with ranges: the keys are in one unit, which this group serves
 //! reservations  wait while another transaction has reserved a key
 //! read_ahead    read what the entry will need; copy the times to live that are kept
-//! admit         disk space and throttling
+//! admit         quotas, disk space and throttling
 //! to_ops        compress the values; then Raft replicates and applies the entry
 //! ```
 
+mod labels;
 mod operations;
 mod range_checks;
 mod reservations;
@@ -30,6 +31,8 @@ use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 
+use self::labels::note_log_time;
+pub(super) use self::labels::retag;
 use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
 use self::range_checks::check_cost;
 pub(super) use self::reservations::KeyReservations;
@@ -50,6 +53,14 @@ const JOINS_MAX: usize = 16;
 const EARLY_SESSIONS_MAX: usize = 16_384;
 /// Maximum number of additions in a write of such a session. With more, it would count twice in the table.
 const EARLY_SUMS_MAX: usize = 5;
+
+/// Write time of the new versions of a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WriteTime {
+    Now,
+    /// That of the version whose value it repeats. Such a write adds nothing to a bucket.
+    Kept(Option<u32>),
+}
 
 pub(crate) fn check_write(limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
     if write.changes.is_empty() {
@@ -80,7 +91,7 @@ fn key_checks(write: &AtomicWrite) -> impl Iterator<Item = &Check> {
 pub(super) async fn write(call: ClientCall, write: impl Into<AtomicWrite>) -> Result<WriteReply, KvError> {
     let (write, session) = (write.into(), None);
     let admitted = admit_keys(&call, &write, WriteScope::Unit).await?;
-    write_reply(propose(call, write, session, admitted).await?.outcome())
+    write_reply(propose(call, write, session, admitted, WriteTime::Now).await?.outcome())
 }
 
 /// Returns once this leader serves the keys of a write. [`propose`] needs the result.
@@ -150,7 +161,8 @@ pub(super) async fn write_once(
     };
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
     let reservation = call.reservations.wait(turn, &keys).await;
-    let reply = once_reply(&call, propose(call.clone(), write, Some(session), admitted).await?)?;
+    let reply =
+        once_reply(&call, propose(call.clone(), write, Some(session), admitted, WriteTime::Now).await?)?;
     if !is_repeated && matches!(reply, OnceReply::Refused { op: NOT_OWNED, .. }) {
         return Err(texts::moved());
     }
@@ -233,8 +245,10 @@ async fn propose(
     mut write: AtomicWrite,
     session: Option<Op>,
     admitted: u64,
+    write_time: WriteTime,
 ) -> Result<EntryEffect, KvError> {
     let described = take_attributes(&mut write);
+    let buckets = call.buckets.recent();
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
     let keeps_ttl = write.changes.iter().any(|change| change.ttl() == Some(PutTtl::Keep));
     let has_parts = write.changes.iter().any(KeyChange::has_parts);
@@ -254,6 +268,9 @@ async fn propose(
             context.kept = Box::pin(read_ahead(&call, &mut write)).await?;
         }
         admit(&call, &write).await?;
+        if write_time == WriteTime::Now {
+            call.buckets.quotas.admit(&buckets, &write).await?;
+        }
     }
     if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
         context.now = call.raft.log_time().await?;
@@ -262,8 +279,11 @@ async fn propose(
     // must not be abandoned halfway.
     run_to_end(async move {
         let (_counted, compression) = (counted, call.store.options().compression);
-        if write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES) {
+        if let WriteTime::Kept(written_at) = write_time {
+            context.written_at = written_at;
+        } else if write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES) {
             context.written_at = u32::try_from(call.store.unix_ms() / 1000).ok();
+            note_log_time(&call, &buckets, &write, &mut context);
         }
         if has_parts || keeps_ttl || has_sums {
             call.ranges.gate().check_unmoved(admitted)?;

@@ -34,6 +34,8 @@ pub struct Tls {
     ca: Pem,
     /// Certificate of this side, and its private key.
     own: Option<(Pem, Pem)>,
+    /// Certificate of a node for browsers, and its private key.
+    public: Option<(Pem, Pem)>,
 }
 
 /// A certificate chain and its private key.
@@ -45,12 +47,12 @@ pub(super) type FileState = Option<(SystemTime, u64)>;
 impl Tls {
     /// Trusts the certificates in a file.
     pub fn ca_file(path: impl Into<PathBuf>) -> Self {
-        Self { ca: Pem::file(path), own: None }
+        Self { ca: Pem::file(path), own: None, public: None }
     }
 
     /// Trusts the certificates in a PEM text.
     pub fn ca_pem(text: impl Into<Vec<u8>>) -> Self {
-        Self { ca: Pem::memory(text), own: None }
+        Self { ca: Pem::memory(text), own: None, public: None }
     }
 
     /// Presents the certificate in a file to the other side. `key` is the file with its private key.
@@ -61,6 +63,18 @@ impl Tls {
     /// Presents the certificate in a PEM text to the other side. `key` is the text with its private key.
     pub fn certificate_pem(self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
         Self { own: Some((Pem::memory(certificate), Pem::memory(key))), ..self }
+    }
+
+    /// Makes a node present this certificate to HTTP clients that ask for one of its names. Any CA may have issued it.
+    #[doc(hidden)]
+    pub fn public_files(self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        Self { public: Some((Pem::file(certificate), Pem::file(key))), ..self }
+    }
+
+    /// Reads the certificate for browsers and its key. Also returns its name, for messages.
+    pub(super) fn public(&self) -> Result<Option<(CertifiedKey, String)>, String> {
+        let Some((certificate, key)) = &self.public else { return Ok(None) };
+        Ok(Some(((certificate.certificates()?, key.private_key()?), certificate.to_string())))
     }
 
     /// Reads the certificates of the CA. There can be several, while the CA is replaced.
@@ -90,7 +104,7 @@ impl Tls {
 
     /// Returns the state of all files. If it differs from an earlier one, a file has changed.
     pub(super) fn files(&self) -> Vec<FileState> {
-        let own = self.own.iter().flat_map(|(certificate, key)| [certificate, key]);
+        let own = self.own.iter().chain(&self.public).flat_map(|(certificate, key)| [certificate, key]);
         own.chain([&self.ca]).filter_map(Pem::file_state).collect()
     }
 }

@@ -15,13 +15,14 @@ use tokio_rustls::rustls::{
     client::Resumption,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, UnixTime},
-    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
+    server::{ClientHello, NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
 use super::{
     TlsError,
     certificates::{CertifiedKey, FileState, Tls},
     named_nodes, node_name,
+    public::PublicCertificate,
 };
 
 /// Minimum time between two checks for changed files.
@@ -54,6 +55,7 @@ struct Configs {
     anonymous: Arc<ClientConfig>,
     /// Configuration for incoming connections; `None`: there is no own certificate.
     server: Option<Arc<ServerConfig>>,
+    public: Option<Arc<PublicCertificate>>,
     /// See [`TlsContext::certificate_expiry`].
     expiry: Option<UnixTime>,
     /// See [`TlsContext::ca_expiry`].
@@ -155,6 +157,13 @@ impl TlsContext {
         self.current().ca_expiry
     }
 
+    /// Returns the time at which the certificate for browsers expires, as a Unix timestamp in seconds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn public_expiry(&self) -> Option<u64> {
+        self.current().public?.expiry()
+    }
+
     fn current(&self) -> Configs {
         self.0.current.read().clone()
     }
@@ -169,9 +178,10 @@ impl TlsContext {
         self.current().anonymous
     }
 
-    /// Returns the configuration for incoming connections; `None`: there is no own certificate.
-    pub(super) fn server_config(&self) -> Option<Arc<ServerConfig>> {
-        self.current().server
+    /// Returns the configuration for an incoming connection; `None`: there is no own certificate.
+    pub(super) fn server_config(&self, hello: &ClientHello<'_>) -> Option<Arc<ServerConfig>> {
+        let Configs { server, public, .. } = self.current();
+        public.and_then(|public| public.config_for(hello)).or(server)
     }
 }
 
@@ -200,9 +210,16 @@ impl Configs {
             ca_expiry = expiry.and_then(|time| ca_expiry_of(&provider, &authorities, &own.0, time));
             server = Some(Arc::new(server_config(provider.clone(), verifier, own).map_err(unusable)?));
         }
+        let load_public = |(public, name): (CertifiedKey, String)| {
+            let config = server_config(provider.clone(), WebPkiClientVerifier::no_client_auth(), &public);
+            let own_chain = own.as_ref().map_or(&[][..], |(chain, _)| chain);
+            let loaded = config.and_then(|config| PublicCertificate::new(config, &public.0, own_chain));
+            loaded.map(Arc::new).map_err(|why| format!("{name}: {why}"))
+        };
+        let public = source.public()?.map(load_public).transpose()?;
         let anonymous = Arc::new(client_config(provider.clone(), roots.clone(), None)?);
         let client = Arc::new(client_config(provider, roots, own).map_err(unusable)?);
-        Ok(Self { client, anonymous, server, expiry, ca_expiry })
+        Ok(Self { client, anonymous, server, public, expiry, ca_expiry })
     }
 }
 
@@ -300,7 +317,7 @@ fn ca_expiry_of(
 }
 
 /// Returns the expiry in a certificate, as a Unix timestamp in seconds.
-fn not_after(certificate: &CertificateDer<'_>) -> Option<u64> {
+pub(super) fn not_after(certificate: &CertificateDer<'_>) -> Option<u64> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     Some(u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or(0))
 }

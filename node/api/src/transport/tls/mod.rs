@@ -10,6 +10,7 @@
 
 pub mod certificates;
 pub mod context;
+mod public;
 pub mod stream;
 
 use std::{io, sync::Arc};

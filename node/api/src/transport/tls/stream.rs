@@ -55,7 +55,6 @@ impl TlsContext {
         mut io: BoxIo,
         refusal: impl FnOnce(&[u8]) -> &'a [u8],
     ) -> io::Result<(BoxIo, AllowedNodes)> {
-        let config = self.server_config().ok_or_else(|| io::Error::other("a node needs a certificate"))?;
         // Reads only a part of the first message, which is always longer: `LazyConfigAcceptor` waits for more
         // bytes, even if it already has the whole message.
         let mut first = [0; 8];
@@ -69,7 +68,10 @@ impl TlsContext {
         }
         let mut hello = HelloReader::default();
         hello.read_tls(&mut first)?;
-        let handshake = LazyConfigAcceptor::new(hello, io).await?.into_stream(config);
+        let start = LazyConfigAcceptor::new(hello, io).await?;
+        let config = self.server_config(&start.client_hello());
+        let handshake =
+            start.into_stream(config.ok_or_else(|| io::Error::other("a node needs a certificate"))?);
         match handshake.into_fallible().await {
             Ok(stream) => {
                 let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();

@@ -15,6 +15,7 @@ pub fn samples() -> Vec<Sample> {
         .chain(uploads())
         .chain(watching())
         .chain(super::ranges::of_kv())
+        .chain(super::buckets::of_kv())
         .collect()
 }
 

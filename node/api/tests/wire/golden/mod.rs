@@ -8,6 +8,7 @@
 //! same for messages between nodes, and `node/src/ranges/wire/golden.rs` for those between groups.
 
 mod admin;
+mod buckets;
 mod frames;
 mod kv;
 mod preamble;

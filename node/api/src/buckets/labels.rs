@@ -1,0 +1,107 @@
+//! Tags of objects. They are a layer around the digests in the attributes, which clients of all versions leave alone.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::attributes::Attributes;
+use crate::kv::Revision;
+
+/// Maximum number of tags of an object.
+pub const OBJECT_TAGS_MAX: usize = 10;
+/// Maximum numbers of characters of a tag.
+const KEY_LETTERS_MAX: usize = 128;
+const VALUE_LETTERS_MAX: usize = 256;
+/// First byte of digests with labels. Those without them begin with a lower one.
+const MARK: u8 = 2;
+
+/// Values of tags, by their keys.
+pub type Tags = BTreeMap<String, String>;
+
+/// Tags of an object, and further facts that only bucket settings need.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectLabels {
+    /// The tags.
+    pub tags: Tags,
+    /// Revision from which the ETag of a native value comes, if new tags have given it another one since.
+    pub etag_revision: Option<Revision>,
+    /// Log time of the write, if the clock of its leader was far from it. The write time may then show a wrong age.
+    pub log_time: Option<u32>,
+    /// The digests within this layer.
+    pub digests: Bytes,
+}
+
+impl ObjectLabels {
+    /// Returns the labels in these attributes.
+    #[must_use]
+    pub fn of(attributes: &Attributes) -> Self {
+        match attributes.digests().split_first() {
+            Some((&MARK, layer)) => postcard::from_bytes(layer).unwrap_or_default(),
+            _ => Self { digests: attributes.digests().clone(), ..Self::default() },
+        }
+    }
+
+    /// Replaces the labels and the digests in these attributes.
+    #[must_use]
+    pub fn store_in(self, attributes: Attributes) -> Attributes {
+        if self.tags.is_empty() && self.etag_revision.is_none() && self.log_time.is_none() {
+            return attributes.with_digests(self.digests);
+        }
+        attributes.with_digests(super::encode(&(MARK, self)))
+    }
+
+    /// Returns tags as a client sends them.
+    #[must_use]
+    pub fn encode_tags(tags: &Tags) -> Bytes {
+        super::encode(tags)
+    }
+
+    /// Decodes and checks the result of [`ObjectLabels::encode_tags`].
+    ///
+    /// # Errors
+    /// [`KvError::Invalid`](crate::KvError::Invalid), which names the rule.
+    pub fn decode_tags(bytes: &[u8]) -> Result<Tags, crate::KvError> {
+        let tags = super::decode(bytes)?;
+        check_tags(&tags, OBJECT_TAGS_MAX).map(|()| tags).map_err(crate::KvError::Invalid)
+    }
+}
+
+/// Checks the limits of tags.
+///
+/// # Errors
+/// The rule that they break.
+pub fn check_tags(tags: &Tags, count_max: usize) -> Result<(), String> {
+    if tags.len() > count_max {
+        return Err(format!("there are {} tags; at most {count_max} are allowed", tags.len()));
+    }
+    // XML has no form for these.
+    let is_refused = |letter: char| letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}');
+    let fits = |text: &str, max| text.chars().count() <= max && !text.contains(is_refused);
+    if !tags
+        .iter()
+        .all(|(key, value)| !key.is_empty() && fits(key, KEY_LETTERS_MAX) && fits(value, VALUE_LETTERS_MAX))
+    {
+        return Err(format!(
+            "the key of a tag has 1 to {KEY_LETTERS_MAX} characters, and its value at most {VALUE_LETTERS_MAX}, \
+             without control characters"
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example of `docs/format/objects.md`. Catches: a layer around each object, which older nodes cannot read.
+    #[test]
+    fn only_an_object_with_labels_has_the_layer() {
+        let plain = ObjectLabels { digests: vec![0, 7].into(), ..ObjectLabels::default() };
+        let tagged = ObjectLabels { tags: [("k".into(), "v".into())].into(), ..plain.clone() };
+        for (labels, bytes) in [(plain, &[0, 7][..]), (tagged, &[2, 1, 1, b'k', 1, b'v', 0, 0, 2, 0, 7])] {
+            let attributes = labels.clone().store_in(Attributes::new());
+            assert_eq!((&attributes.digests()[..], ObjectLabels::of(&attributes)), (bytes, labels));
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Settings of S3 buckets, and what they mean. `docs/format/objects.md` describes their bytes.
+
+mod cors;
+mod labels;
+mod lifecycle;
+mod policy;
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub use self::cors::CorsRule;
+pub use self::labels::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
+pub use self::lifecycle::{
+    DAY_SECONDS, Expiration, LifecycleRule, LifecycleTime, ObjectFilter, due_rule, first_expiry,
+};
+pub use self::policy::{NamePattern, PolicyError, PublicGrant, PublicPolicy};
+use crate::KvError;
+
+/// Maximum length of the encoded settings of one bucket.
+pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of the name of a bucket with settings.
+const NAME_BYTES_MAX: usize = 255;
+/// Maximum number of tags of a bucket.
+pub const BUCKET_TAGS_MAX: usize = 50;
+
+/// All settings of a bucket. A bucket has the default ones until they are changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketSettings {
+    /// Rights of everyone.
+    pub policy: Option<PublicPolicy>,
+    /// Web sites whose pages may send requests. The first rule that matches counts.
+    pub cors: Vec<CorsRule>,
+    /// Rules by which objects and uploads expire.
+    pub lifecycle: Vec<LifecycleRule>,
+    /// True while these rules delete nothing.
+    pub is_paused: bool,
+    /// Tags of the bucket itself.
+    pub tags: Tags,
+    /// Limit for the lengths of all objects and unfinished uploads.
+    pub quota_bytes: Option<u64>,
+}
+
+/// Each variant is a version of the format.
+#[derive(Serialize, Deserialize)]
+enum BucketRecord<S> {
+    V1(S),
+}
+
+/// Replacement of one setting. Add new variants at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BucketChange {
+    /// The JSON of [`BucketSettings::policy`].
+    Policy(Option<String>),
+    /// See [`BucketSettings::cors`].
+    Cors(Vec<CorsRule>),
+    /// See [`BucketSettings::lifecycle`].
+    Lifecycle(Vec<LifecycleRule>),
+    /// See [`BucketSettings::is_paused`].
+    Pause(bool),
+    /// See [`BucketSettings::tags`].
+    Tags(Tags),
+    /// See [`BucketSettings::quota_bytes`].
+    Quota(Option<u64>),
+    /// Removes all settings.
+    Reset,
+}
+
+/// A bucket with settings, as a node lists it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedBucket {
+    /// Name of the bucket.
+    pub name: String,
+    /// Encoded [`BucketSettings`].
+    pub settings: Bytes,
+    /// Bytes that count for its quota; `None` without one, and before the first count.
+    pub used_bytes: Option<u64>,
+}
+
+/// Returns the bucket of a key, and the name of the object in it.
+#[must_use]
+pub fn split_key(key: &[u8]) -> Option<(&str, &[u8])> {
+    let (bucket, rest) = key.split_at(memchr::memchr(b'/', key.get(..=NAME_BYTES_MAX).unwrap_or(key))?);
+    Some((str::from_utf8(bucket).ok()?, rest.get(1..)?))
+}
+
+/// Returns the start of all keys of a bucket.
+#[must_use]
+pub fn prefix_of(bucket: &str) -> Bytes {
+    [bucket, "/"].concat().into()
+}
+
+/// Checks that a bucket with this name can have settings.
+///
+/// # Errors
+/// [`KvError::Invalid`], which names the rule.
+pub fn check_name(bucket: &str) -> Result<(), KvError> {
+    let is_refused = |letter: char| letter == '/' || letter.is_control();
+    if !(1..=NAME_BYTES_MAX).contains(&bucket.len()) || bucket.contains(is_refused) {
+        return Err(KvError::Invalid(format!(
+            "the name of a bucket has 1 to {NAME_BYTES_MAX} bytes, without / and control characters"
+        )));
+    }
+    Ok(())
+}
+
+fn encode(value: &impl Serialize) -> Bytes {
+    // Texts, numbers and lists can always be serialised.
+    postcard::to_stdvec(value).unwrap_or_default().into()
+}
+
+/// Checks the length first, because the decoded form can be many times as long.
+fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, KvError> {
+    check_length(bytes)?;
+    match postcard::take_from_bytes(bytes) {
+        Ok((value, [])) => Ok(value),
+        _ => Err(KvError::Invalid("the settings have an unknown format: upgrade all programs".into())),
+    }
+}
+
+fn check_length(encoded: &[u8]) -> Result<(), KvError> {
+    if encoded.len() > SETTINGS_BYTES_MAX {
+        return Err(KvError::Invalid(format!(
+            "the settings have {} bytes, and those of a bucket may have {SETTINGS_BYTES_MAX}: use fewer rules",
+            encoded.len()
+        )));
+    }
+    Ok(())
+}
+
+impl BucketSettings {
+    /// Returns the bytes that nodes store.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(&BucketRecord::V1(self))
+    }
+
+    /// Decodes the result of [`BucketSettings::encode`].
+    ///
+    /// # Errors
+    /// The bytes are too long, or of another format.
+    pub fn decode(bytes: &[u8]) -> Result<Self, KvError> {
+        decode(bytes).map(|BucketRecord::V1(settings)| settings)
+    }
+
+    /// Returns the settings of `bucket` after a change. `now`: the time in seconds since 1970.
+    ///
+    /// # Errors
+    /// [`KvError::Invalid`] if the change breaks a rule or a limit.
+    pub fn changed(mut self, bucket: &str, change: BucketChange, now: u64) -> Result<Self, KvError> {
+        match change {
+            BucketChange::Policy(text) => {
+                let policy = text.map(|text| PublicPolicy::parse(bucket, text)).transpose();
+                self.policy = policy.map_err(|error| KvError::Invalid(error.to_string()))?;
+            }
+            BucketChange::Cors(rules) => {
+                cors::check_rules(&rules).map_err(KvError::Invalid)?;
+                self.cors = rules;
+            }
+            BucketChange::Lifecycle(rules) => {
+                self.lifecycle = lifecycle::adopt(rules, &self.lifecycle, now).map_err(KvError::Invalid)?;
+            }
+            BucketChange::Pause(is_paused) => self.is_paused = is_paused,
+            BucketChange::Tags(tags) => {
+                check_tags(&tags, BUCKET_TAGS_MAX).map_err(KvError::Invalid)?;
+                self.tags = tags;
+            }
+            BucketChange::Quota(bytes) => self.quota_bytes = bytes,
+            BucketChange::Reset => self = Self::default(),
+        }
+        check_length(&self.encode()).map(|()| self)
+    }
+
+    /// Returns the rules that delete now.
+    pub fn active_rules(&self) -> impl Iterator<Item = &LifecycleRule> + Clone {
+        self.lifecycle.iter().filter(|rule| rule.is_enabled && !self.is_paused)
+    }
+}
+
+impl BucketChange {
+    /// Returns the bytes that a client sends.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(self)
+    }
+
+    /// Decodes the result of [`BucketChange::encode`].
+    ///
+    /// # Errors
+    /// The bytes are too long, or of another format.
+    pub fn decode(bytes: &[u8]) -> Result<Self, KvError> {
+        decode(bytes)
+    }
+}
+
+/// Describes the change for the audit log.
+impl fmt::Display for BucketChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Policy(Some(text)) => write!(f, "set the policy {text}"),
+            Self::Policy(None) => f.write_str("remove the policy"),
+            Self::Cors(rules) => write!(f, "set the CORS rules {rules:?}"),
+            Self::Lifecycle(rules) => {
+                f.write_str("set the lifecycle rules:")?;
+                rules.iter().try_for_each(|rule| write!(f, " [{rule}]"))
+            }
+            Self::Pause(true) => f.write_str("pause the lifecycle"),
+            Self::Pause(false) => f.write_str("resume the lifecycle"),
+            Self::Tags(tags) => write!(f, "set the tags {tags:?}"),
+            Self::Quota(Some(bytes)) => write!(f, "set a quota of {bytes} bytes"),
+            Self::Quota(None) => f.write_str("remove the quota"),
+            Self::Reset => f.write_str("remove all settings"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example of `docs/format/objects.md`.
+    #[test]
+    fn record_has_the_documented_bytes() {
+        let rule = LifecycleRule { id: "r".into(), created_at: 9, ..LifecycleRule::expiring("p", 30) };
+        let settings =
+            BucketSettings { lifecycle: vec![rule], quota_bytes: Some(5), ..BucketSettings::default() };
+        let rule = [1, b'r', 1, 1, b'p', 0, 0, 0, 1, 1, 0, 30, 0, 0, 0, 9];
+        assert_eq!(settings.encode(), [&[0, 0, 0, 1][..], &rule, &[0, 0, 1, 5]].concat());
+        assert_eq!(BucketSettings::decode(&settings.encode()), Ok(settings));
+    }
+
+    /// Catches: settings that no node can read again.
+    #[test]
+    fn settings_that_are_too_long_together_are_refused() {
+        let rules = |count| (0..count).map(|_| LifecycleRule::expiring(&"p".repeat(1_000), 1)).collect();
+        let change = |count| BucketSettings::default().changed("b", BucketChange::Lifecycle(rules(count)), 0);
+        assert!(change(60).is_ok_and(|settings| BucketSettings::decode(&settings.encode()).is_ok()));
+        assert!(change(70).is_err());
+    }
+}

@@ -1,0 +1,102 @@
+//! Calls for the settings of buckets and the tags of objects. The gateway and `kvadmin` make them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_api::{
+    KvError,
+    buckets::{BucketChange, BucketSettings, ListedBucket, ObjectLabels, Tags},
+    kv::{KvRequest, KvResponse},
+    ranges::FIRST_GROUP,
+};
+
+use crate::{
+    Client, Error,
+    group::call::{GroupCall, reply_of},
+    group::endpoints::{Route, Size},
+    group::retry::Repeat,
+    routing::{PlacedRange, Sought},
+};
+
+/// A bucket with settings.
+#[derive(Clone, Debug)]
+pub struct BucketStatus {
+    /// Name of the bucket.
+    pub name: String,
+    /// Its settings.
+    pub settings: BucketSettings,
+    /// See [`ListedBucket::used_bytes`].
+    pub used_bytes: Option<u64>,
+}
+
+/// Calls of one client. Older nodes answer each with [`Error::Protocol`].
+#[derive(Clone, Copy, Debug)]
+pub struct BucketCalls<'a> {
+    client: &'a Client,
+}
+
+impl<'a> BucketCalls<'a> {
+    /// Makes no call.
+    #[must_use]
+    pub fn new(client: &'a Client) -> Self {
+        Self { client }
+    }
+
+    /// Returns all buckets that have settings, or only the one with this name.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn list(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
+        let request = || KvRequest::Buckets { name: name.map(str::to_owned) };
+        let listed = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, request, reply_of!(Buckets)).await?;
+        let decode = |ListedBucket { name, settings, used_bytes }| {
+            let settings =
+                BucketSettings::decode(&settings).map_err(|error| Error::Failed(error.to_string()))?;
+            Ok(BucketStatus { name, settings, used_bytes })
+        };
+        listed.into_iter().map(decode).collect()
+    }
+
+    /// Changes one setting of a bucket in all groups.
+    ///
+    /// # Errors
+    /// See [`Client::put`]. If a group does not answer, the error says that the change may have happened.
+    pub async fn change(self, name: &str, change: &BucketChange) -> Result<(), Error> {
+        let request = || KvRequest::ChangeBucket { name: name.into(), change: change.encode() };
+        self.ask(Sought::Group(FIRST_GROUP), Repeat::WriteOnce, request, reply_of!(ChangeBucket)).await
+    }
+
+    /// Lets objects have tags from now on.
+    ///
+    /// # Errors
+    /// A node of the store is too old, or does not answer.
+    pub async fn prepare(self) -> Result<(), Error> {
+        let request = || KvRequest::PrepareBuckets {};
+        self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, request, reply_of!(PrepareBuckets)).await
+    }
+
+    /// Replaces the tags of a key. Returns false if it does not exist.
+    ///
+    /// # Errors
+    /// See [`Client::put`].
+    pub async fn retag(self, key: &Bytes, tags: &Tags) -> Result<bool, Error> {
+        let request = || KvRequest::Retag { key: key.clone(), tags: ObjectLabels::encode_tags(tags) };
+        self.ask(Sought::Key(key), Repeat::WriteOnce, request, reply_of!(Retag)).await
+    }
+
+    async fn ask<T>(
+        self,
+        sought: Sought<'_>,
+        repeat: Repeat,
+        request: impl Fn() -> KvRequest,
+        take: fn(KvResponse) -> Option<Result<T, KvError>>,
+    ) -> Result<T, Error> {
+        let until = self.client.until();
+        let request = &request;
+        let call = |group: Arc<PlacedRange>| async move {
+            let call = GroupCall { route: Route::Leader, size: Size::Bulk, repeat, until };
+            call.send(&group, |_| Ok(request()), take).await
+        };
+        self.client.router.follow_write(sought, until, &|| repeat == Repeat::Read, call).await
+    }
+}

@@ -1,0 +1,87 @@
+//! Passes of a leader over its share of a bucket. They read tables only, one page at a time.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::listing::{ListRequest, ListedKey};
+use kv_api::multipart::OpenMultipart;
+use kv_api::ranges::KeySpan;
+use kv_api::uploads::UploadsRequest;
+use tokio::time::Instant;
+
+use crate::service::call::ClientCall;
+use crate::service::{listing, uploads};
+
+/// Maximum number of keys in a page.
+const PAGE_KEYS_MAX: u32 = 1_024;
+
+/// Returns the first part of an interval that this group has. A copy that it still receives, or has handed over, is none.
+fn first_owned(call: &ClientCall, span: &KeySpan) -> Option<KeySpan> {
+    match call.ranges.gate().state() {
+        _ if span.is_empty() => None,
+        Some(state) => state.owned().within(span).next(),
+        None => Some(span.clone()),
+    }
+}
+
+/// The own keys with one prefix. After an error, the next call repeats the page.
+pub(super) struct KeyPages {
+    prefix: Bytes,
+    /// Keys that are not read yet.
+    rest: Option<KeySpan>,
+    /// Time of all reads so far.
+    pub read_time: Duration,
+}
+
+impl KeyPages {
+    pub(super) fn new(prefix: Bytes) -> Self {
+        Self { rest: Some(KeySpan::prefix(&prefix)), prefix, read_time: Duration::ZERO }
+    }
+
+    /// Returns `None` at the end.
+    pub(super) async fn next(&mut self, call: &ClientCall) -> Result<Option<Vec<ListedKey>>, KvError> {
+        let Some(own) = self.rest.as_ref().and_then(|rest| first_owned(call, rest)) else { return Ok(None) };
+        let request = ListRequest {
+            prefix: self.prefix.clone(),
+            from: own.from,
+            limit: PAGE_KEYS_MAX,
+            ..ListRequest::default()
+        };
+        let begun = Instant::now();
+        let page = listing::page(call, request).await?;
+        self.read_time += begun.elapsed();
+        self.rest = self.rest.take().zip(page.next).map(|(rest, from)| KeySpan { from, ..rest });
+        Ok(Some(page.entries))
+    }
+}
+
+/// The unfinished uploads of all own keys.
+pub(super) struct UploadPages {
+    /// Requests for the intervals that are left.
+    rest: Vec<UploadsRequest>,
+}
+
+impl UploadPages {
+    pub(super) fn new(call: &ClientCall) -> Self {
+        let state = call.ranges.gate().state();
+        let spans = state.map_or_else(|| vec![KeySpan::default()], |state| state.owned().spans().to_vec());
+        Self {
+            rest: spans
+                .into_iter()
+                .map(|KeySpan { from, to }| UploadsRequest { from, to, after: None })
+                .collect(),
+        }
+    }
+
+    /// Returns `None` at the end.
+    pub(super) async fn next(&mut self, call: &ClientCall) -> Result<Option<Vec<OpenMultipart>>, KvError> {
+        let Some(request) = self.rest.last_mut() else { return Ok(None) };
+        let page = uploads::list_some(call, request.clone(), call.raft.log_clock(), |_| true).await?;
+        match page.last() {
+            Some(last) => request.after = Some(last.upload.name.clone()),
+            None => _ = self.rest.pop(),
+        }
+        Ok(Some(page))
+    }
+}
