@@ -14,7 +14,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ),
     ("Cluster", &["top", "stats", "du", "cluster", "group", "range", "bench", "support-bundle"]),
     ("Maintenance", &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub", "cold"]),
-    ("Access", &["user", "certs"]),
+    ("Access", &["user", "bucket", "certs"]),
     ("Data directory", &["check", "report", "find", "manifest", "vlog", "sst", "repair", "recover"]),
     ("Shell", &["completions"]),
 ];

@@ -1,5 +1,6 @@
 //! Definition of the command line. Each group of commands has its own file.
 
+mod buckets;
 mod cluster;
 mod cold;
 mod files;
@@ -15,6 +16,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand};
 
 use crate::output::Format;
+pub use buckets::{Bucket, SetBucket};
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
     ManPages, Nodes, Restore, Stats, SupportBundle, Top, User, Verify,
@@ -192,6 +194,9 @@ pub enum Command {
     /// Add, list and remove users.
     #[command(subcommand)]
     User(User),
+    /// Show and change the settings of S3 buckets: public reads, CORS, expiry and quotas.
+    #[command(subcommand)]
+    Bucket(Bucket),
     /// Show the cluster, as `cluster status` does.
     #[command(hide = true)]
     Status,

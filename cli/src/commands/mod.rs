@@ -3,6 +3,7 @@
 mod backup;
 mod bench;
 mod browse;
+mod buckets;
 mod certs;
 mod check;
 mod cluster;
@@ -111,6 +112,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Group(action) => ranges::group(action, context).await,
         Command::Range(action) => ranges::range(action, context).await,
         Command::User(command) => users::run(command, context).await,
+        Command::Bucket(command) => buckets::run(command, context).await,
         Command::Status => cluster::run(&Cluster::Status, context).await,
         Command::Stats(args) => stats::run(&args, context).await,
         Command::SupportBundle(args) => node::support_bundle(&args, context).await,

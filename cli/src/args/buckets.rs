@@ -1,0 +1,99 @@
+//! Arguments of `kvadmin bucket`.
+
+use clap::{ArgGroup, Args, Subcommand};
+
+use super::keys::size;
+
+/// Settings of S3 buckets.
+#[derive(Debug, Subcommand)]
+pub enum Bucket {
+    /// List the buckets that have settings, and what is public in each.
+    List,
+    /// Show all settings of a bucket.
+    Show(NamedBucket),
+    /// Make a prefix public, allow a web site, expire a prefix, or set a quota. Other settings stay as they are.
+    Set(SetBucket),
+    /// Stop the lifecycle of a bucket, so that nothing expires. Its rules stay.
+    Pause(NamedBucket),
+    /// Continue the lifecycle of a bucket.
+    Resume {
+        #[command(flatten)]
+        bucket: NamedBucket,
+        /// Also continue if objects are due.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+/// One bucket.
+#[derive(Debug, Args)]
+pub struct NamedBucket {
+    /// Name of the bucket.
+    #[arg(value_name = "BUCKET", value_parser = bucket_name)]
+    pub name: String,
+}
+
+/// Changes of the settings of a bucket. Each prefix is one within the bucket; `''` stands for all of it.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("change").required(true).multiple(true)))]
+pub struct SetBucket {
+    /// The bucket.
+    #[command(flatten)]
+    pub bucket: NamedBucket,
+    /// Let everyone read the objects with this prefix in the bucket, without a key. '' is the whole bucket.
+    #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change")]
+    pub public: Vec<String>,
+    /// Also let everyone list these objects.
+    #[arg(long, requires = "public")]
+    pub listable: bool,
+    /// End all public access to the objects with this prefix.
+    #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change")]
+    pub private: Vec<String>,
+    /// Let the pages of a web site, such as `https://app.example`, use presigned URLs and read public objects (CORS).
+    #[arg(long, value_name = "ORIGIN", value_parser = origin, group = "change")]
+    pub allow_origin: Vec<String>,
+    /// Remove a web site from the CORS rules.
+    #[arg(long, value_name = "ORIGIN", group = "change")]
+    pub remove_origin: Vec<String>,
+    /// Delete the objects with this prefix --days after their last write. First shows how much is due now.
+    #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change", requires = "days")]
+    pub expire: Vec<String>,
+    /// Number of days for --expire.
+    #[arg(long, requires = "expire")]
+    pub days: Option<u32>,
+    /// Remove the lifecycle rules for this prefix.
+    #[arg(long, value_name = "PREFIX", group = "change")]
+    pub keep: Vec<String>,
+    /// Refuse puts once the objects and unfinished uploads have this size, such as 100GiB.
+    #[arg(long, value_name = "SIZE", value_parser = size, group = "change")]
+    pub quota: Option<u64>,
+    /// Remove the quota.
+    #[arg(long, group = "change", conflicts_with = "quota")]
+    pub no_quota: bool,
+    /// Also set a rule that deletes objects now.
+    #[arg(long)]
+    pub yes: bool,
+}
+
+fn bucket_name(text: &str) -> Result<String, String> {
+    let name = text.strip_suffix('/').unwrap_or(text);
+    kv_api::buckets::check_name(name).map(|()| name.into()).map_err(|error| error.to_string())
+}
+
+fn prefix(text: &str) -> Result<String, String> {
+    if text.ends_with('*') {
+        return Err("a prefix needs no *: leave it out, or give '' for the whole bucket".into());
+    }
+    Ok(text.into())
+}
+
+/// Browsers send an origin without a path, so a rule with one would never match.
+fn origin(text: &str) -> Result<String, String> {
+    let origin = text.strip_suffix('/').unwrap_or(text);
+    let has_only_host =
+        origin.split_once("://").is_some_and(|(_, host)| !host.is_empty() && !host.contains('/'));
+    if origin == "*" || has_only_host {
+        return Ok(origin.into());
+    }
+    Err("expected a scheme and a host, such as https://app.example, or * for all web sites".into())
+}

@@ -1,0 +1,136 @@
+//! `bucket list`, `show`, `set`, `pause` and `resume`.
+
+mod edits;
+mod view;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use futures::TryStreamExt as _;
+use kv_api::buckets::{BucketChange, BucketSettings, DAY_SECONDS, LifecycleRule, first_expiry, prefix_of};
+use kv_api::units::show_size;
+use kv_client::{Browse, BucketCalls, BucketStatus, Client, Error};
+
+use super::node::{failure_of_new_call, failure_with_advice};
+use crate::args;
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::progress::message;
+
+/// Runs the command.
+///
+/// # Errors
+/// The cluster refuses, or no node answers.
+pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, Failure> {
+    let client = context.client()?;
+    let name = match command {
+        args::Bucket::List => {
+            let buckets = BucketCalls::new(&client).list(None).await.map_err(failure_of_new_call)?;
+            return view::list(&buckets, &mut context.out).map(|()| Exit::Ok);
+        }
+        args::Bucket::Show(bucket) => {
+            return view::show(&find(&client, &bucket.name).await?, &mut context.out).map(|()| Exit::Ok);
+        }
+        args::Bucket::Set(args) => {
+            let before = find(&client, &args.bucket.name).await?;
+            change(&client, &before, edits::changes(&args, &before.settings)?, args.yes).await?;
+            before.name
+        }
+        args::Bucket::Pause(bucket) => {
+            let is_confirmed = false;
+            change(
+                &client,
+                &find(&client, &bucket.name).await?,
+                vec![BucketChange::Pause(true)],
+                is_confirmed,
+            )
+            .await?;
+            bucket.name
+        }
+        args::Bucket::Resume { bucket, yes } => {
+            change(&client, &find(&client, &bucket.name).await?, vec![BucketChange::Pause(false)], yes)
+                .await?;
+            bucket.name
+        }
+    };
+    view::show(&settings_of(&client, &name).await?, &mut context.out).map(|()| Exit::Ok)
+}
+
+/// Returns the settings of a bucket, which need not exist.
+async fn settings_of(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
+    let listed = BucketCalls::new(client).list(Some(name)).await.map_err(failure_of_new_call)?.pop();
+    Ok(listed.unwrap_or_else(|| BucketStatus {
+        name: name.into(),
+        settings: BucketSettings::default(),
+        used_bytes: None,
+    }))
+}
+
+/// Refuses a bucket that does not exist, so that a misspelt name changes nothing.
+async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
+    let status = settings_of(client, name).await?;
+    let has_settings = status.settings != BucketSettings::default();
+    if has_settings
+        || client.browse_stored(Browse::prefix(prefix_of(name)).limit(1)).try_next().await?.is_some()
+    {
+        return Ok(status);
+    }
+    Err(Failure::new(
+        Exit::NotFound,
+        format!("there is no bucket {name}: create it with `kvadmin put {name}/ ''`"),
+    ))
+}
+
+/// Checks all changes before it sends the first one.
+async fn change(
+    client: &Client,
+    before: &BucketStatus,
+    changes: Vec<BucketChange>,
+    is_confirmed: bool,
+) -> Result<(), Failure> {
+    let BucketStatus { name, settings, .. } = before;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let after = changes
+        .iter()
+        .try_fold(settings.clone(), |settings, change| settings.changed(name, change.clone(), now));
+    let after = after.map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
+    let is_new =
+        |rule: &&LifecycleRule| rule.deletes_objects() && !settings.active_rules().any(|old| old == *rule);
+    let new_rules: Vec<_> = after.active_rules().filter(is_new).collect();
+    if !new_rules.is_empty() && show_due(client, name, &new_rules, now).await? > 0 && !is_confirmed {
+        return Err(Failure::new(Exit::Refused, "nothing was changed: add --yes to delete these objects"));
+    }
+    for (done, change) in changes.iter().enumerate() {
+        let advice = format!("`kvadmin bucket show {name}` shows which settings hold");
+        BucketCalls::new(client).change(name, change).await.map_err(|error| match error {
+            Error::Protocol { .. } => failure_of_new_call(error),
+            _ if done > 0 && !error.may_have_happened() => Failure::from(error).and(&format!("; {advice}")),
+            _ => failure_with_advice(error, &advice),
+        })?;
+    }
+    Ok(())
+}
+
+/// Prints how much these rules delete now. Returns the number of such objects.
+async fn show_due(client: &Client, bucket: &str, rules: &[&LifecycleRule], now: u64) -> Result<u64, Failure> {
+    let mut prefixes: Vec<&str> = rules.iter().map(|rule| &*rule.filter.prefix).collect();
+    prefixes.sort_unstable();
+    prefixes.dedup_by(|longer, shorter| longer.starts_with(*shorter));
+    let mut selected = 0_u64;
+    let mut due = 0;
+    let mut due_bytes = 0;
+    for prefix in prefixes {
+        let mut objects = client.browse_stored(Browse::prefix(format!("{bucket}/{prefix}")));
+        while let Some(object) = objects.try_next().await? {
+            let Some((expiry, _)) = first_expiry(rules.iter().copied(), &object, DAY_SECONDS) else {
+                continue;
+            };
+            selected += 1;
+            if expiry <= now {
+                due += 1;
+                due_bytes += object.value_bytes;
+            }
+        }
+    }
+    message(&format!("objects that expire: {selected}; due now: {due}, with {}", show_size(due_bytes)));
+    Ok(due)
+}

@@ -1,0 +1,129 @@
+//! Prints the settings of buckets.
+
+use kv_api::buckets::{CorsRule, Expiration, LifecycleRule, PublicGrant, PublicPolicy, Tags};
+use kv_api::units::show_size;
+use kv_client::BucketStatus;
+use serde::Serialize;
+
+use crate::exit::Failure;
+use crate::output::{Align, Output, TextTable};
+
+/// The document of `-o json`.
+#[derive(Serialize)]
+struct BucketJson<'a> {
+    name: &'a str,
+    public: bool,
+    /// Names that everyone may read, and prefixes that everyone may list. A `*` at the end stands for any text.
+    public_reads: Vec<String>,
+    public_lists: Vec<String>,
+    cors: &'a [CorsRule],
+    lifecycle: Vec<RuleJson<'a>>,
+    paused: bool,
+    tags: &'a Tags,
+    quota_bytes: Option<u64>,
+    used_bytes: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct RuleJson<'a> {
+    id: &'a str,
+    enabled: bool,
+    #[serde(flatten)]
+    filter: &'a kv_api::buckets::ObjectFilter,
+    days: Option<u32>,
+    /// In seconds since 1970.
+    date: Option<u64>,
+    upload_days: Option<u32>,
+}
+
+impl<'a> BucketJson<'a> {
+    fn new(BucketStatus { name, settings, used_bytes }: &'a BucketStatus) -> Self {
+        let mut public_reads = Vec::new();
+        let mut public_lists = Vec::new();
+        for grant in settings.policy.iter().flat_map(PublicPolicy::grants) {
+            match grant {
+                PublicGrant::Read(names) => public_reads.push(names.to_string()),
+                PublicGrant::List(prefixes) => public_lists.push(prefixes.to_string()),
+                PublicGrant::Locate => {}
+            }
+        }
+        let rule = |rule: &'a LifecycleRule| RuleJson {
+            id: &rule.id,
+            enabled: rule.is_enabled,
+            filter: &rule.filter,
+            days: if let Some(Expiration::Days(days)) = rule.expiration { Some(days) } else { None },
+            date: if let Some(Expiration::Date(date)) = rule.expiration { Some(date) } else { None },
+            upload_days: rule.upload_days,
+        };
+        Self {
+            name,
+            public: settings.policy.is_some(),
+            public_reads,
+            public_lists,
+            cors: &settings.cors,
+            lifecycle: settings.lifecycle.iter().map(rule).collect(),
+            paused: settings.is_paused,
+            tags: &settings.tags,
+            quota_bytes: settings.quota_bytes,
+            used_bytes: *used_bytes,
+        }
+    }
+}
+
+pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Failure> {
+    if out.is_json() {
+        return out.json(&buckets.iter().map(BucketJson::new).collect::<Vec<_>>());
+    }
+    let mut table = TextTable::new(&[
+        ("BUCKET", Align::Left),
+        ("CORS RULES", Align::Right),
+        ("LIFECYCLE RULES", Align::Right),
+        ("QUOTA", Align::Left),
+        ("PUBLIC", Align::Left),
+    ]);
+    for bucket in buckets {
+        let settings = &bucket.settings;
+        let rules =
+            format!("{}{}", settings.lifecycle.len(), if settings.is_paused { ", paused" } else { "" });
+        table.row(
+            out,
+            vec![bucket.name.clone(), settings.cors.len().to_string(), rules, quota(bucket), public(bucket)],
+        )?;
+    }
+    table.end(out)
+}
+
+pub(super) fn show(bucket: &BucketStatus, out: &mut Output) -> Result<(), Failure> {
+    if out.is_json() {
+        return out.json(&BucketJson::new(bucket));
+    }
+    let settings = &bucket.settings;
+    let mut lines =
+        vec![("bucket", bucket.name.clone()), ("public", public(bucket)), ("quota", quota(bucket))];
+    lines.extend(
+        settings
+            .cors
+            .iter()
+            .map(|rule| ("origins", format!("{}: {}", rule.origins.join(" "), rule.methods.join(" ")))),
+    );
+    lines.extend(settings.lifecycle.iter().map(|rule| ("lifecycle", rule.to_string())));
+    lines.extend(
+        settings
+            .is_paused
+            .then(|| ("lifecycle", "paused: nothing expires until `kvadmin bucket resume`".into())),
+    );
+    lines.extend(settings.tags.iter().map(|(key, value)| ("tag", format!("{key}={value}"))));
+    lines.iter().try_for_each(|(name, text)| out.line(&format!("{name:<11}{text}")))
+}
+
+fn public(bucket: &BucketStatus) -> String {
+    bucket.settings.policy.as_ref().map_or("no".into(), ToString::to_string)
+}
+
+fn quota(bucket: &BucketStatus) -> String {
+    match (bucket.settings.quota_bytes, bucket.used_bytes) {
+        (None, _) => "none".into(),
+        (Some(quota), None) => show_size(quota),
+        (Some(quota), Some(used)) => format!("{} of {}", show_size(used), show_size(quota)),
+    }
+}
