@@ -80,7 +80,12 @@ impl MachineClock {
 
     /// Gives the wall clock the right time and speed.
     pub fn set_right(&self) {
-        self.set_wall(Wall { ahead_ms: 0, since: machine::now(), speed_percent: 100 });
+        self.set_error(0);
+    }
+
+    /// Gives the wall clock the right speed, and makes it so much ahead of the right time.
+    pub fn set_error(&self, ahead_ms: i64) {
+        self.set_wall(Wall { ahead_ms, since: machine::now(), speed_percent: 100 });
     }
 
     fn set_wall(&self, wall: Wall) -> Wall {

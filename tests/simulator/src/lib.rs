@@ -32,5 +32,6 @@ mod values;
 mod workload;
 
 pub use faults::Fault;
+pub use pool::{HeldWork, SlowPool};
 pub use runs::run_program;
 pub use scenario::{SimulatedCluster, World, simulate};

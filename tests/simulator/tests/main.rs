@@ -8,6 +8,7 @@
 
 mod absences;
 mod attributes;
+mod buckets;
 mod combined;
 mod downloads;
 mod expiry;
@@ -18,6 +19,7 @@ mod network;
 mod once;
 mod ranges;
 mod s3;
+mod s3_programs;
 mod scans;
 mod seeds;
 mod stops;

@@ -114,6 +114,29 @@ fn the_commands_for_three_nodes_work_in_their_order() {
     assert!(script.contains("--wait") && ended.expect_code(0).contains("healthy"));
 }
 
+/// No client may use the settings of this machine, or ask for credentials anywhere.
+const ALONE: &str = "unset ${!AWS_*} ${!RCLONE_*} ${!RESTIC_*}; export XDG_CACHE_HOME=$PWD XDG_CONFIG_HOME=$PWD \
+                     AWS_EC2_METADATA_DISABLED=true AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null";
+
+/// Catches: a step of the set-up of a web site that fails, or is missing.
+#[test]
+fn the_commands_for_a_web_site_work_in_their_order() {
+    let dir = tempfile::tempdir().unwrap();
+    if !shell("python3 -c 'import boto3'", dir.path()).output().unwrap().status.success() {
+        return kv_tests::report_skipped("there is no boto3");
+    }
+    let node = Node::start(&dir.path().join("kvnode-data"));
+    let page = text_of("docs/buckets.md");
+    let section = page.split("\n## ").find(|section| section.starts_with("Serving a web site")).unwrap();
+    let [bucket, settings, browser] = blocks(section, "sh")[..] else { panic!("{section}") };
+    let signing = format!("URL=$(python3 <<'END'\n{}END\n)\n", blocks(section, "python").concat());
+    let script = format!(
+        "{ALONE}\nhead -c 9000 /dev/urandom > cat.png\n{bucket}{settings}{signing}{browser}cmp cat.png copy.png"
+    );
+    let mut command = shell(&script.replace("127.0.0.1:7400", &node.listen), dir.path());
+    ProcessResult::from(command.env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap()).expect_code(0);
+}
+
 /// Catches: an example for a client of S3 that fails, or needs a missing step.
 #[test]
 fn the_examples_of_s3_clients_work() {
@@ -121,11 +144,8 @@ fn the_examples_of_s3_clients_work() {
     let node = Node::start(&dir.path().join("kvnode-data"));
     let section = page.split("\n## ").find(|section| section.starts_with("Clients")).unwrap();
     let [variables, aws, rclone, restic] = blocks(section, "sh")[..] else { panic!("{section}") };
-    // No client may use the settings of this machine, or ask for credentials anywhere.
-    let alone = "unset ${!AWS_*} ${!RCLONE_*} ${!RESTIC_*}; export XDG_CACHE_HOME=$PWD XDG_CONFIG_HOME=$PWD \
-                 AWS_EC2_METADATA_DISABLED=true AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null";
     let run = |script: &str| -> ProcessResult {
-        let script = format!("{alone}\n{variables}{script}").replace("127.0.0.1:7400", &node.listen);
+        let script = format!("{ALONE}\n{variables}{script}").replace("127.0.0.1:7400", &node.listen);
         shell(&script, dir.path()).env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap().into()
     };
     run("mkdir photos; head -c 9000000 /dev/urandom > photos/cat.jpg; kvadmin put shop/ ''").expect_code(0);

@@ -329,6 +329,16 @@ fn uploads(dir: &Path) -> Vec<Case> {
     vec![Case { alert: "KvnodeUploads", nodes: vec![ALONE], minutes: 5, seen: vec![before, now] }]
 }
 
+/// A bucket has 9 of its 10 bytes.
+fn quota(dir: &Path) -> Vec<Case> {
+    let node = Node::start(&dir.join("quota"));
+    node.kvadmin(["put", "shop/a", "123456789"]).expect_code(0);
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    node.kvadmin(["bucket", "set", "shop", "--quota", "10"]).expect_code(0);
+    let now = read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_bucket_used_bytes") == 9.0);
+    vec![Case { alert: "KvnodeQuota", nodes: vec![ALONE], minutes: 5, seen: vec![before, now] }]
+}
+
 /// The machine of a node was off for 40 days, or its clock is wrong.
 fn clock(dir: &Path) -> Vec<Case> {
     let launch = || Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("clock"));
@@ -559,6 +569,11 @@ fn alerts_about_object_storage_fire() {
 #[test]
 fn alerts_about_restarts_fire() {
     assert_alerts_fire(restarts);
+}
+
+#[test]
+fn alerts_about_quotas_fire() {
+    assert_alerts_fire(quota);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod bad_directory;
 mod bad_input;
 mod bit_rot;
 mod browsers;
+mod buckets;
 mod clean_stop;
 mod cold;
 mod connections;

@@ -11,13 +11,14 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 12] = [
+const LAYERS: [(&str, &[&str], &[&str]); 13] = [
     ("kv-testkit", &[], &["openraft", "tarpc"]),
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
     ("kv-vlog", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kv-manifest", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kv-lsm", &["kv-vfs", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
+    ("kv-md5", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-api", &[], &["openraft"]),
     ("kv-fake", &["kv-api"], &["openraft"]),
     ("kv-client", &["kv-api"], &["openraft"]),
@@ -27,7 +28,11 @@ const LAYERS: [(&str, &[&str], &[&str]); 12] = [
         &["openraft"],
     ),
     ("kv-proof", &["kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft", "tarpc", "tokio"]),
-    ("kvnode", &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"], &[]),
+    (
+        "kvnode",
+        &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-md5", "kv-objects", "kv-vfs"],
+        &[],
+    ),
 ];
 
 /// Files that may name openraft, the Raft library: the facade around it, the file that sets its log level,

@@ -179,6 +179,11 @@ impl SimulatedCluster {
         self.machines.disk(id)
     }
 
+    /// Makes the wall clock of a node wrong by so many seconds. With 0, it is right again.
+    pub fn set_clock_ahead(&self, id: Host, seconds: i64) {
+        self.machines.clock(id).set_error(1000 * seconds);
+    }
+
     /// Kills the process of a node.
     pub fn kill(&mut self, id: Host) {
         self.machines.kill(id);

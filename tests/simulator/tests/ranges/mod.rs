@@ -17,14 +17,14 @@ use kv_tests::s3::S3Client;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Running clusters, numbered from 1.
-struct Groups {
+pub struct Groups {
     clusters: Vec<SimulatedCluster>,
     operator: StoreOperator,
 }
 
 impl Groups {
     /// Starts these clusters as one store. It has no rule yet.
-    async fn start(prepared: impl IntoIterator<Item = SimulatedCluster>) -> Self {
+    pub async fn start(prepared: impl IntoIterator<Item = SimulatedCluster>) -> Self {
         let clusters = futures::future::join_all(prepared.into_iter().map(SimulatedCluster::start)).await;
         let operator = StoreOperator::from(clusters[0].client().with_deadline(PATIENCE));
         for (group, cluster) in (FIRST_GROUP..).zip(&clusters).skip(1) {
@@ -33,17 +33,17 @@ impl Groups {
         Self { clusters, operator }
     }
 
-    fn group(&self, group: GroupId) -> &SimulatedCluster {
+    pub fn group(&self, group: GroupId) -> &SimulatedCluster {
         &self.clusters[usize::from(group - FIRST_GROUP)]
     }
 
     /// Returns the cluster of a group, to stop and start its nodes.
-    fn cluster(&mut self, group: GroupId) -> &mut SimulatedCluster {
+    pub fn cluster(&mut self, group: GroupId) -> &mut SimulatedCluster {
         &mut self.clusters[usize::from(group - FIRST_GROUP)]
     }
 
     /// Returns a new client that knows only the first group.
-    fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         self.client_at(FIRST_GROUP)
     }
 
@@ -53,12 +53,12 @@ impl Groups {
     }
 
     /// Returns a client of the first node of a group.
-    fn http(&self, group: GroupId) -> HttpClient {
+    pub fn http(&self, group: GroupId) -> HttpClient {
         let cluster = self.group(group);
         cluster.http(cluster.ids()[0])
     }
 
-    fn s3(&self, group: GroupId) -> S3Client {
+    pub fn s3(&self, group: GroupId) -> S3Client {
         self.http(group).into()
     }
 }

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::attributes::Attributes;
+use kv_api::buckets::{BucketChange, LifecycleRule, ObjectLabels};
 use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{
     ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
@@ -65,7 +66,7 @@ impl AnyCall for KvRequest {
             p.upload_of(key)
         };
         let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
-        match p.below(51) {
+        match p.below(55) {
             0..4 => Self::Get { request: get(p) },
             4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
             5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
@@ -127,6 +128,24 @@ impl AnyCall for KvRequest {
             28 => Self::Map { known: MapStamp::default() },
             29 => Self::Locate { span: span(p), after: p.revision() },
             30 | 31 => Self::WriteEach { request: once(p) },
+            32 => Self::Buckets { name: p.rarely(2, |_| "k".into()) },
+            33 => {
+                let changes = [
+                    BucketChange::Lifecycle(vec![LifecycleRule::expiring("", p.small(3))]),
+                    BucketChange::Quota(Some(u64::MAX)),
+                    BucketChange::Reset,
+                ];
+                let valid = p.pick(&changes.each_ref()).encode();
+                Self::ChangeBucket {
+                    name: "k".into(),
+                    change: p.rarely(4, ArgumentPools::value).unwrap_or(valid),
+                }
+            }
+            34 => Self::PrepareBuckets {},
+            35 => {
+                let valid = ObjectLabels::encode_tags(&[("k".into(), p.small(3).to_string())].into());
+                Self::Retag { key: p.key(), tags: p.rarely(4, ArgumentPools::value).unwrap_or(valid) }
+            }
             _ => Self::WriteOnce { request: once(p) },
         }
     }

@@ -1,0 +1,54 @@
+//! Quotas.
+
+use std::time::Duration;
+
+use kv_api::buckets::BucketChange;
+use kv_client::Cause;
+use kv_simulator::simulate;
+use kv_tests::s3::begin;
+use kv_tests::{next_node, noise, wait};
+use tokio::time::sleep;
+
+use super::change;
+use crate::s3::node_with_bucket;
+
+/// Catches: a way to write around the quota; a quota that counts overwrites, or blocks deletes; a new leader that forgets it.
+#[test]
+fn quota_counts_objects_and_uploads_of_each_api() {
+    simulate(async |world| {
+        let (mut cluster, _) = node_with_bucket(world.nodes(3)).await;
+        let leader = cluster.leader().await;
+        let s3 = cluster.s3(next_node(leader));
+        let client = cluster.client();
+        client.put("shop/old", noise(1, 4_000)).await.unwrap();
+        let upload = begin(&s3, "/shop/film").await;
+        s3.send(&format!("PUT {upload}&partNumber=1"), &[], noise(2, 3_000)).await.ok();
+        change(&client, BucketChange::Quota(Some(10_000))).await;
+        s3.send("PUT /shop/new", &[], noise(3, 3_000)).await.ok();
+        for _ in 0..2 {
+            let refused = client.put("shop/more", "1").await.unwrap_err();
+            assert_eq!(refused.cause(), Some(Cause::QuotaReached), "{refused}");
+            s3.send("PUT /shop/more", &[], "1").await.fails(507, "InsufficientStorage");
+            s3.send(&format!("PUT {upload}&partNumber=2"), &[], "1").await.fails(507, "InsufficientStorage");
+            s3.send("PUT /shop/more", &[("x-amz-copy-source", "shop/old")], "")
+                .await
+                .fails(507, "InsufficientStorage");
+            assert_eq!(cluster.http(next_node(leader)).send("PUT /shop/more", &[], "1").await.status, 507);
+            cluster.kill(leader);
+            cluster.leader_after(leader).await;
+        }
+        client.put("shop2/free", noise(4, 20_000)).await.unwrap();
+        s3.ask(&format!("DELETE {upload}")).await.ok();
+        s3.ask("DELETE /shop/old").await.ok();
+        wait()
+            .until(
+                async || s3.send("PUT /shop/new", &[], noise(5, 3_000)).await.status,
+                |status| *status == 200,
+            )
+            .await;
+        for round in 0..6 {
+            sleep(Duration::from_secs(11)).await;
+            s3.send("PUT /shop/new", &[], noise(round, 3_000)).await.ok();
+        }
+    });
+}

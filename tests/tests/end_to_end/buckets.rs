@@ -1,0 +1,98 @@
+//! `kvadmin bucket`, and the certificate for browsers.
+
+use std::process::Command;
+
+use kv_tests::s3::S3Client;
+use kv_tests::{Launch, Node, files, wait};
+use serde_json::json;
+
+use crate::tls::Certificates;
+
+/// Catches: an option that drops other settings; success although a prefix stays public, or still expires.
+#[test]
+fn set_changes_only_what_its_options_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    let set = |options: &str| {
+        node.kvadmin(["bucket", "set", "shop", "-o", "json"].into_iter().chain(options.split(' ')))
+    };
+    set("--public img/").expect_code(4);
+    node.kvadmin(["put", "shop/", ""]).expect_code(0);
+    set("--public img/ --allow-origin https://app.example/ --expire logs/ --days 30 --quota 1KiB")
+        .expect_code(0);
+    let shown = set("--public docs/ --listable --expire logs/ --days 7").json_with_code(0);
+    assert_eq!(
+        [&shown["public_reads"], &shown["public_lists"]],
+        [&json!(["docs/*", "img/*"]), &json!(["docs/*"])]
+    );
+    assert_eq!(shown["cors"][0]["origins"], json!(["https://app.example"]));
+    assert_eq!(
+        [&shown["lifecycle"][0]["days"], &shown["lifecycle"][1], &shown["quota_bytes"]],
+        [&json!(7), &json!(null), &json!(1024)]
+    );
+    assert!(node.kvadmin(["bucket", "list"]).expect_code(0).contains("read docs/*, read img/*"));
+    assert!(node.kvadmin(["cluster", "health"]).expect_code(0).contains("note: the bucket shop is public"));
+    for (options, code) in [
+        ("--private img/secret/", 5),
+        ("--keep logs/new/", 4),
+        ("--expire logs/* --days 1", 2),
+        ("--expire logs/ --days 0", 2),
+        ("--public a?b", 2),
+        ("--allow-origin app.example", 2),
+    ] {
+        set(options).expect_code(code);
+    }
+    set("--private img/ --private docs/ --remove-origin https://app.example --keep logs/ --no-quota")
+        .expect_code(0);
+    assert_eq!(node.kvadmin(["bucket", "list", "-o", "json"]).json_with_code(0), json!([]));
+}
+
+/// Catches: a rule that begins to delete without a word.
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_that_deletes_at_once_needs_a_confirmation() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    node.client()
+        .commit(kv_client::Batch::new().put("shop/logs/a", "12345").put("shop/b", "1"))
+        .await
+        .unwrap();
+    node.kvadmin(["bucket", "pause", "shop"]).expect_code(0);
+    let rule = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix>logs/</Prefix>\
+                <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
+    S3Client::new(&node.listen).send("PUT /shop?lifecycle", &[], rule).await.ok();
+    let refused = node.kvadmin(["bucket", "resume", "shop"]);
+    assert!(refused.stderr.contains("due now: 1, with 5 B"), "{}", refused.stderr);
+    refused.expect_code(5);
+    assert!(node.kvadmin(["bucket", "show", "shop"]).expect_code(0).contains("paused"));
+    assert!(!node.kvadmin(["bucket", "resume", "shop", "--yes"]).expect_code(0).contains("paused"));
+}
+
+/// Catches: a browser that gets the certificate of the cluster; `kvadmin`, which gets the public one; a renewal without effect.
+#[test]
+fn public_certificate_is_for_http_clients_that_ask_for_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let certificates = Certificates::create(dir.path().join("certs"), &["1=localhost".into()]);
+    let renew = || {
+        let issued =
+            rcgen::generate_simple_self_signed(["media.example".into(), "localhost".into()]).unwrap();
+        files::write(certificates.path("public.key").as_ref(), issued.signing_key.serialize_pem().as_bytes());
+        files::write(certificates.path("public.crt").as_ref(), issued.cert.pem().as_bytes());
+    };
+    renew();
+    let launch = certificates.configure(Launch::new(&dir.path().join("data")), "node1");
+    let launch = launch.setting("tls.public_cert", certificates.path("public.crt"));
+    let node = launch.setting("tls.public_key", certificates.path("public.key")).start();
+    let port = node.listen.rsplit_once(':').unwrap().1;
+    let own = format!("localhost:{port}");
+    kv_tests::kvadmin(&own, ["--tls-ca", &certificates.path("ca.crt"), "put", "key", "value"]).expect_code(0);
+    let is_trusted = |host: &str, authority: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--noproxy", "*", "--cacert", &certificates.path(authority)]);
+        curl.args(["--connect-to", &format!("::{}", node.listen), &format!("https://{host}/key")]);
+        curl.output().unwrap().stdout == b"value"
+    };
+    assert!(is_trusted("media.example", "public.crt") && is_trusted("localhost", "public.crt"));
+    assert!(is_trusted("127.0.0.1", "ca.crt") && is_trusted("kvnode-1", "ca.crt"));
+    renew();
+    wait().block_until(|| is_trusted("media.example", "public.crt"), |is_trusted| *is_trusted);
+}
