@@ -196,6 +196,19 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{alertname="KvnodeUploads",instance="a",node="1"}', value: 1}]
 
+  - name: KvnodeQuota fires after 5 minutes at 90 %
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_bucket_used_bytes{job="kvnode",instance="a",bucket="shop"}', values: '90x9'}
+      - {series: 'kvnode_bucket_quota_bytes{job="kvnode",instance="a",bucket="shop"}', values: '100x9'}
+      - {series: 'kvnode_bucket_used_bytes{job="kvnode",instance="ok",bucket="logs"}', values: '89x9'}
+      - {series: 'kvnode_bucket_quota_bytes{job="kvnode",instance="ok",bucket="logs"}', values: '100x9'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="KvnodeQuota",instance="a"}', value: 1}]
+
   - name: KvnodeTokensDiffer fires after 15 minutes if another node of the job requires tokens
     interval: 1m
     input_series:

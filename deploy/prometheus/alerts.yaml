@@ -181,6 +181,15 @@ groups:
           summary: "A user has 80 % or more of the unfinished uploads that {{ $labels.instance }} allows."
           runbook_url: docs/runbook.md#kvnodeuploads
 
+      # Only leaders report the use.
+      - alert: KvnodeQuota
+        expr: kvnode_bucket_used_bytes / kvnode_bucket_quota_bytes >= 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The bucket {{ $labels.bucket }} has used 90 % or more of its quota."
+          runbook_url: docs/runbook.md#kvnodequota
+
       - alert: KvnodeTokensDiffer
         expr: kvnode_tokens_required < on (job) group_left () max by (job) (kvnode_tokens_required)
         for: 15m

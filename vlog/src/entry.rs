@@ -66,6 +66,10 @@ pub enum Payload {
 /// object storage: a node that cannot read its users refuses all tokens.
 pub const USER_PREFIX: &[u8] = b"\0kv/user/";
 
+/// Beginning of the keys that contain the settings of buckets. Their values are in tables, like those of users.
+#[doc(hidden)]
+pub const BUCKET_PREFIX: &[u8] = b"\0kv/bucket/";
+
 /// Key that says which keys a group owns. Its value is in tables, because applying an entry reads no segment.
 #[doc(hidden)]
 pub const OWNERSHIP_KEY: &[u8] = b"\0kv/own";

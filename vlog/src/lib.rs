@@ -51,8 +51,8 @@ mod tests;
 #[doc(hidden)]
 pub use entry::ATTRIBUTES_BYTES_MAX;
 pub use entry::{
-    Entry, Expect, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck, USER_PREFIX,
-    ValueRecord, Vote, seq_of, with_seqs,
+    BUCKET_PREFIX, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck,
+    USER_PREFIX, ValueRecord, Vote, seq_of, with_seqs,
 };
 pub use error::VlogError;
 pub use format::footer::{RemapCache, RemapEntry, SegmentSummary};
