@@ -106,11 +106,11 @@ def print_details(results: Results) -> None:
         print_table(work.title(), [[*head, "RSS MiB", "anon MiB", "ops", ""], *lines])
 
 
-def print_ratios(results: Results) -> None:
+def print_ratios(results: Results, system: str, protocol: str) -> None:
     def cells(systems: dict[tuple[int, str], list[Row]], figure: Callable[[list[Row]], float | None]) -> list[str]:
         line = []
         for nodes in NODES:
-            ours = figure(systems.get((nodes, "kvnode"), []))
+            ours = figure(systems.get((nodes, system), []))
             best = max(filter(None, (figure(systems.get((nodes, peer), [])) for peer in PEERS)), default=None)
             line += [text(ours), text(best), text(ratio(ours, best))]
         return line
@@ -120,28 +120,16 @@ def print_ratios(results: Results) -> None:
         lines.append([f"{work.title()}, {work.unit()}", *cells(systems, lambda runs: median(runs, rate))])
         if any(first := cells(systems, first_read)):
             lines.append(["the same, first read from the disk", *first])
-    print_table(f"kvnode over HTTP / the best of {', '.join(PEERS)}:", lines)
+    print_table(f"kvnode over {protocol} / the best of {', '.join(PEERS)}:", lines)
 
 
-def print_s3_ratios(results: Results) -> None:
-    lines = [["load", *(cell for name in NODES.values() for cell in (f"S3, {name}", "/ HTTP", "/ minio"))]]
+def print_multiples(results: Results, dear: str, cheap: str) -> None:
+    lines = [["load", *(cell for name in NODES.values() for cell in (f"{dear}, {name}", cheap, "multiple"))]]
     for work, systems in results.items():
         line = []
         for nodes in NODES:
-            s3, *others = (median(systems.get((nodes, name), []), rate) for name in ("kvnode-s3", "kvnode", "minio"))
-            line += [text(s3), *(text(ratio(s3, other)) for other in others)]
-        if any(line):
-            lines.append([f"{work.title()}, {work.unit()}", *line])
-    print_table("kvnode over S3, and its ratios to kvnode over HTTP and to minio:", lines)
-
-
-def print_multiples(results: Results) -> None:
-    lines = [["load", *(cell for name in NODES.values() for cell in (f"HTTP, {name}", "native", "multiple"))]]
-    for work, systems in results.items():
-        line = []
-        for nodes in NODES:
-            http, native = (median(systems.get((nodes, name), []), cost) for name in ("kvnode", "kvnode-native"))
-            line += [text(http), text(native), text(ratio(http, native))]
+            more, less = (median(systems.get((nodes, name), []), cost) for name in (dear, cheap))
+            line += [text(more), text(less), text(ratio(more, less))]
         if work.size >= MIB and any(line[2::3]):
             lines.append([work.title(), *line])
     print_table("Processor time of all nodes of kvnode, in seconds for each GiB:", lines)
@@ -168,6 +156,7 @@ def show(rows: list[Row]) -> None:
         results.setdefault(work, {}).setdefault((row["nodes"], row["system"]), []).append(row)
     print_details(results)
     print_notes(rows)
-    print_ratios(results)
-    print_s3_ratios(results)
-    print_multiples(results)
+    print_ratios(results, "kvnode-s3", "S3")
+    print_ratios(results, "kvnode", "HTTP")
+    print_multiples(results, "kvnode-s3", "kvnode")
+    print_multiples(results, "kvnode", "kvnode-native")

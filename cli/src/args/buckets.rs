@@ -61,7 +61,7 @@ pub struct SetBucket {
     /// Number of days for --expire.
     #[arg(long, requires = "expire")]
     pub days: Option<u32>,
-    /// Remove the lifecycle rules for this prefix.
+    /// End the expiry of all objects with this prefix.
     #[arg(long, value_name = "PREFIX", group = "change")]
     pub keep: Vec<String>,
     /// Refuse puts once the objects and unfinished uploads have this size, such as 100GiB.
@@ -87,13 +87,14 @@ fn prefix(text: &str) -> Result<String, String> {
     Ok(text.into())
 }
 
-/// Browsers send an origin without a path, so a rule with one would never match.
+/// Browsers send an origin without a path, and without the default port, so a rule with one would never match.
 fn origin(text: &str) -> Result<String, String> {
     let origin = text.strip_suffix('/').unwrap_or(text);
     let has_only_host =
         origin.split_once("://").is_some_and(|(_, host)| !host.is_empty() && !host.contains('/'));
     if origin == "*" || has_only_host {
-        return Ok(origin.into());
+        let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
+        return Ok(origin.strip_suffix(default_port).unwrap_or(origin).into());
     }
     Err("expected a scheme and a host, such as https://app.example, or * for all web sites".into())
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::{
     KvError,
-    buckets::{BucketChange, BucketSettings, ListedBucket, ObjectLabels, Tags},
+    buckets::{BucketEdit, BucketSettings, ListedBucket, ObjectLabels, Tags},
     kv::{KvRequest, KvResponse},
     ranges::FIRST_GROUP,
 };
@@ -57,12 +57,12 @@ impl<'a> BucketCalls<'a> {
         listed.into_iter().map(decode).collect()
     }
 
-    /// Changes one setting of a bucket in all groups.
+    /// Changes settings of a bucket in all groups.
     ///
     /// # Errors
     /// See [`Client::put`]. If a group does not answer, the error says that the change may have happened.
-    pub async fn change(self, name: &str, change: &BucketChange) -> Result<(), Error> {
-        let request = || KvRequest::ChangeBucket { name: name.into(), change: change.encode() };
+    pub async fn change(self, name: &str, edit: &BucketEdit) -> Result<(), Error> {
+        let request = || KvRequest::ChangeBucket { name: name.into(), change: edit.encode() };
         self.ask(Sought::Group(FIRST_GROUP), Repeat::WriteOnce, request, reply_of!(ChangeBucket)).await
     }
 

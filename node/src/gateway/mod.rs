@@ -161,8 +161,9 @@ impl Caller {
             return response;
         }
         let admitted = self.admit(&head);
-        let is_refused = admitted.is_err() || self.gateway.requires_tokens;
-        if is_refused && let Some(credential) = Box::pin(Credential::of_public(s3, &head)).await {
+        // The native API ignores a bucket in the name of the host, and would look for another key.
+        let is_for_s3 = admitted.is_err() || self.gateway.requires_tokens || s3.host_bucket(&head).is_some();
+        if is_for_s3 && let Some(credential) = Box::pin(Credential::of_public(s3, &head)).await {
             return Box::pin(self.s3.respond(head, credential, body)).await;
         }
         let answer = match admitted {

@@ -343,8 +343,13 @@ impl MemberFacts {
     }
 
     async fn write_key(&self, feature: Feature) -> Result<(), KvError> {
-        self.core.peers().disk.check_put()?;
         let key = feature.key();
+        let disk = &self.core.peers().disk;
+        match feature {
+            // The first rule of expiry may be what makes space.
+            BUCKETS => disk.admit_write(self.core.store(), key.len() as u64).await?,
+            _ => disk.check_put()?,
+        }
         let value = OpValue::Full(StoredValue::new(&key, Bytes::new(), &Compression::default()));
         self.core.write(vec![Op::Put { key, value }], self.bootstrap.gate()).await.map(drop)
     }

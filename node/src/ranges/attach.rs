@@ -208,6 +208,9 @@ impl<'a> GroupAttacher<'a> {
         self.recover_users(store).await?;
         let others = store.answers().filter(|(id, _)| *id != FIRST_GROUP).map(|(id, _)| group_in(&map, id));
         self.buckets.recover(others.collect::<Result<_, _>>()?).await?;
+        for (id, _) in claims.iter().filter(|(id, _)| *id != FIRST_GROUP) {
+            self.buckets.share_before_attach(map.store, group_in(&map, *id)?).await?;
+        }
         let known = store.answers().map(|(_, report)| report.status.last_move);
         let number =
             known.chain(map.claims.values().map(|claim| claim.number)).max().unwrap_or(0) + NUMBER_LEAP;

@@ -26,6 +26,7 @@ use tokio::time::sleep;
 use super::commands::require;
 use super::group::{OwnGroup, again, put};
 use super::links::{CALL_TIME, GroupLinks, group_call};
+use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
 use crate::raft::features::{ATTRIBUTES, BUCKETS};
@@ -209,13 +210,21 @@ impl BucketSharing {
         if silent.is_empty() { Ok(()) } else { Err(format!("no answer from {}", silent.join(", "))) }
     }
 
-    /// Takes the settings of the first group.
+    /// Tells a restored group the settings, before it serves keys or deletes by its old rules.
+    pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
+        let stored = self.stored().await?;
+        if stored.head.is_none() {
+            return Ok(());
+        }
+        let buckets = &stored.shared();
+        self.links.call(group, CALL_TIME, group_call!(share_buckets(store, buckets))).await
+    }
+
+    /// Takes the settings of the first group, also if this group is not attached yet.
     pub(super) async fn accept(&self, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {
-        let state = self.group.leading().await?;
-        require!(
-            state.record().map.store == store && state.record().group != FIRST_GROUP,
-            "this is another group"
-        );
+        let is_addressed =
+            |state: Arc<GroupState>| state.record().map.store == store && state.record().group != FIRST_GROUP;
+        require!(self.group.newest().await?.is_some_and(is_addressed), "this is another group");
         self.adopt(buckets).await
     }
 

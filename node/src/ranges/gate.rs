@@ -62,6 +62,11 @@ impl RangeGate {
         self.group.state()
     }
 
+    /// Returns false for a restored or replaced group, which serves no keys.
+    pub(crate) fn is_attached(&self) -> bool {
+        self.group.state().is_none_or(|state| self.group.check_attached(&state).is_ok())
+    }
+
     /// Returns the revision for clients of a position in the log.
     pub(crate) fn revision_of(&self, seq: u64) -> Revision {
         self.state().map_or(seq, |state| state.revision_of(seq))

@@ -1,7 +1,7 @@
 //! Settings of buckets. Input: the JSON of a policy, the XML of another setting, or a change as the client encodes it.
 #![no_main]
 
-use kv_api::buckets::{BucketChange, BucketSettings, PublicPolicy};
+use kv_api::buckets::{BucketChange, BucketEdit, BucketSettings, PublicPolicy};
 use kv_fuzz::{with_memory, write_seeds};
 use kvnode::fuzzing::{parse_setting, setting_documents};
 
@@ -24,14 +24,14 @@ libfuzzer_sys::fuzz_target!(init: write_seeds(seeds()), |input: &[u8]| {
 });
 
 fn seeds() -> Vec<Vec<u8>> {
-    let encoded = SEEDS.iter().filter_map(|text| Some(parse_setting(text.as_bytes())?.encode().into()));
+    let encoded = SEEDS.iter().filter_map(|text| Some(BucketEdit::from(parse_setting(text.as_bytes())?).encode().into()));
     encoded.chain(SEEDS.map(Vec::from)).collect()
 }
 
 fn check(input: &[u8]) {
-    let as_policy = || Some(BucketChange::Policy(Some(str::from_utf8(input).ok()?.into())));
-    let change = parse_setting(input).or_else(|| BucketChange::decode(input).ok()).or_else(as_policy);
-    let Some(Ok(settings)) = change.map(|change| BucketSettings::default().changed("b", change, 1)) else { return };
+    let as_policy = || Some(BucketChange::Policy(Some(str::from_utf8(input).ok()?.into())).into());
+    let edit = parse_setting(input).map(BucketEdit::from).or_else(|| BucketEdit::decode(input).ok()).or_else(as_policy);
+    let Some(Ok(settings)) = edit.map(|edit| edit.apply("b", &BucketSettings::default(), 1)) else { return };
     assert_eq!(BucketSettings::decode(&settings.encode()).as_ref(), Ok(&settings));
     if let Some(policy) = &settings.policy {
         // It may exceed the length of a policy.

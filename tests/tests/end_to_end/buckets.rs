@@ -18,7 +18,7 @@ fn set_changes_only_what_its_options_name() {
     };
     set("--public img/").expect_code(4);
     node.kvadmin(["put", "shop/", ""]).expect_code(0);
-    set("--public img/ --allow-origin https://app.example/ --expire logs/ --days 30 --quota 1KiB")
+    set("--public img/ --allow-origin https://app.example:443/ --expire logs/ --days 30 --quota 1KiB")
         .expect_code(0);
     let shown = set("--public docs/ --listable --expire logs/ --days 7").json_with_code(0);
     assert_eq!(
@@ -34,7 +34,10 @@ fn set_changes_only_what_its_options_name() {
     assert!(node.kvadmin(["cluster", "health"]).expect_code(0).contains("note: the bucket shop is public"));
     for (options, code) in [
         ("--private img/secret/", 5),
+        ("--public new/ --private new/secret/", 5),
+        ("--private shop/img/", 4),
         ("--keep logs/new/", 4),
+        ("--expire logs/audit/ --days 8", 5),
         ("--expire logs/* --days 1", 2),
         ("--expire logs/ --days 0", 2),
         ("--public a?b", 2),
@@ -42,6 +45,7 @@ fn set_changes_only_what_its_options_name() {
     ] {
         set(options).expect_code(code);
     }
+    set("--expire logs/tmp/ --days 1").expect_code(0);
     set("--private img/ --private docs/ --remove-origin https://app.example --keep logs/ --no-quota")
         .expect_code(0);
     assert_eq!(node.kvadmin(["bucket", "list", "-o", "json"]).json_with_code(0), json!([]));

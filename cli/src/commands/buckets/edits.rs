@@ -1,7 +1,8 @@
 //! Turns the options of `bucket set` into new settings. An option that would not do what it says is refused.
 
 use kv_api::buckets::{
-    BucketChange, BucketSettings, CorsRule, LifecycleRule, NamePattern, PublicGrant, PublicPolicy,
+    BucketChange, BucketSettings, CorsRule, Expiration, LifecycleRule, NamePattern, ObjectFilter,
+    PublicGrant, PublicPolicy,
 };
 
 use crate::args::SetBucket;
@@ -15,7 +16,6 @@ const MAX_AGE_SECONDS: u32 = 600;
 /// Returns one change for each setting that the options name.
 pub(super) fn changes(args: &SetBucket, before: &BucketSettings) -> Result<Vec<BucketChange>, Failure> {
     let mut changes = Vec::new();
-    // First, because only it needs an administrator: a refusal then leaves all as it was.
     if args.quota.is_some() || args.no_quota {
         changes.push(BucketChange::Quota(args.quota));
     }
@@ -34,18 +34,16 @@ pub(super) fn changes(args: &SetBucket, before: &BucketSettings) -> Result<Vec<B
 fn grants(args: &SetBucket, before: &BucketSettings) -> Result<Vec<PublicGrant>, Failure> {
     let mut grants = before.policy.as_ref().map_or(&[][..], PublicPolicy::grants).to_vec();
     for prefix in &args.private {
-        grants.retain(|grant| names_of(grant).is_none_or(|names| !names.text.starts_with(prefix)));
-        // A list with an exact prefix also shows all longer names.
-        let covers = |grant: &&PublicGrant| {
-            names_of(grant).is_some_and(|names| {
-                (names.is_prefix || matches!(grant, PublicGrant::List(_))) && prefix.starts_with(&names.text)
-            })
-        };
-        if let Some(wider) = grants.iter().find(covers).and_then(names_of) {
-            let why =
-                format!("{prefix} would stay public, because {wider} is: give --private '{}'", wider.text);
-            return Err(Failure::new(Exit::Refused, why));
+        let is_affected = |grant: &PublicGrant| is_within(grant, prefix) || covers(grant, prefix);
+        if !before.policy.iter().flat_map(PublicPolicy::grants).any(is_affected)
+            && !args.public.iter().any(|new| prefix.starts_with(new))
+        {
+            let why = format!(
+                "nothing with the prefix '{prefix}' is public in this bucket: see `kvadmin bucket show`"
+            );
+            return Err(Failure::new(Exit::NotFound, why));
         }
+        grants.retain(|grant| !is_within(grant, prefix));
     }
     if grants == [PublicGrant::Locate] {
         grants.clear();
@@ -56,9 +54,26 @@ fn grants(args: &SetBucket, before: &BucketSettings) -> Result<Vec<PublicGrant>,
         }
         grants.push(PublicGrant::Read(names));
     }
+    for prefix in &args.private {
+        if let Some(wider) = grants.iter().find(|grant| covers(grant, prefix)).and_then(names_of) {
+            let why =
+                format!("{prefix} would be public, because {wider} is: make only narrower prefixes public");
+            return Err(Failure::new(Exit::Refused, why));
+        }
+    }
     grants.sort();
     grants.dedup();
     Ok(grants)
+}
+
+fn is_within(grant: &PublicGrant, prefix: &str) -> bool {
+    names_of(grant).is_some_and(|names| names.text.starts_with(prefix))
+}
+
+fn covers(grant: &PublicGrant, prefix: &str) -> bool {
+    // A list with an exact prefix also shows all longer names.
+    let is_list = matches!(grant, PublicGrant::List(_));
+    names_of(grant).is_some_and(|names| (names.is_prefix || is_list) && prefix.starts_with(&names.text))
 }
 
 fn names_of(grant: &PublicGrant) -> Option<&NamePattern> {
@@ -96,15 +111,23 @@ fn cors_rules(args: &SetBucket, mut rules: Vec<CorsRule>) -> Result<Vec<CorsRule
 }
 
 fn lifecycle_rules(args: &SetBucket, mut rules: Vec<LifecycleRule>) -> Result<Vec<LifecycleRule>, Failure> {
-    for prefix in &args.keep {
-        if !rules.iter().any(|rule| rule.filter.prefix == *prefix) {
-            let why = format!("no lifecycle rule has the prefix '{prefix}': see `kvadmin bucket show`");
-            return Err(Failure::new(Exit::NotFound, why));
-        }
-        rules.retain(|rule| rule.filter.prefix != *prefix);
+    let is_within =
+        |rule: &LifecycleRule, prefix: &str| rule.deletes_objects() && rule.filter.prefix.starts_with(prefix);
+    if let Some(prefix) = args.keep.iter().find(|prefix| !rules.iter().any(|rule| is_within(rule, prefix))) {
+        let why = format!(
+            "no rule for expiry has the prefix '{prefix}', or a longer one: see `kvadmin bucket show`"
+        );
+        return Err(Failure::new(Exit::NotFound, why));
     }
+    for rule in &mut rules {
+        if args.keep.iter().any(|prefix| is_within(rule, prefix)) {
+            rule.expiration = None;
+        }
+    }
+    rules.retain(|rule| rule.expiration.is_some() || rule.upload_days.or(rule.noncurrent_days).is_some());
+    let days = args.days.unwrap_or_default();
     for prefix in &args.expire {
-        let new = LifecycleRule::expiring(prefix, args.days.unwrap_or_default());
+        let new = LifecycleRule::expiring(prefix, days);
         match rules.iter_mut().find(|rule| rule.filter == new.filter && rule.deletes_objects()) {
             Some(rule) => {
                 *rule = LifecycleRule { is_enabled: true, expiration: new.expiration, ..rule.clone() }
@@ -121,5 +144,21 @@ fn lifecycle_rules(args: &SetBucket, mut rules: Vec<LifecycleRule>) -> Result<Ve
             return Err(Failure::new(Exit::Refused, why));
         }
     }
+    for prefix in &args.expire {
+        if let Some(wider) = rules.iter().find(|rule| deletes_sooner(rule, prefix, days)) {
+            let why =
+                format!("another rule would delete all objects with the prefix '{prefix}' sooner: {wider}");
+            return Err(Failure::new(Exit::Refused, why));
+        }
+    }
     Ok(rules)
+}
+
+/// Returns true if the rule deletes all objects with a prefix after fewer days.
+fn deletes_sooner(rule: &LifecycleRule, prefix: &str, days: u32) -> bool {
+    let by_prefix = ObjectFilter { prefix: rule.filter.prefix.clone(), ..ObjectFilter::default() };
+    rule.is_enabled
+        && rule.filter == by_prefix
+        && prefix.starts_with(&by_prefix.prefix)
+        && matches!(rule.expiration, Some(Expiration::Days(own)) if own < days)
 }

@@ -6,7 +6,9 @@ mod view;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
-use kv_api::buckets::{BucketChange, BucketSettings, DAY_SECONDS, LifecycleRule, first_expiry, prefix_of};
+use kv_api::buckets::{
+    BucketChange, BucketEdit, BucketSettings, DAY_SECONDS, LifecycleRule, first_expiry, prefix_of,
+};
 use kv_api::units::show_size;
 use kv_client::{Browse, BucketCalls, BucketStatus, Client, Error};
 
@@ -80,7 +82,7 @@ async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
     ))
 }
 
-/// Checks all changes before it sends the first one.
+/// Makes all changes or none, and only if the settings are still those of `before`.
 async fn change(
     client: &Client,
     before: &BucketStatus,
@@ -89,25 +91,21 @@ async fn change(
 ) -> Result<(), Failure> {
     let BucketStatus { name, settings, .. } = before;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let after = changes
-        .iter()
-        .try_fold(settings.clone(), |settings, change| settings.changed(name, change.clone(), now));
-    let after = after.map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
+    let edit = BucketEdit::derived_from(settings, changes);
+    let after = edit
+        .clone()
+        .apply(name, settings, now)
+        .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
     let is_new =
         |rule: &&LifecycleRule| rule.deletes_objects() && !settings.active_rules().any(|old| old == *rule);
     let new_rules: Vec<_> = after.active_rules().filter(is_new).collect();
     if !new_rules.is_empty() && show_due(client, name, &new_rules, now).await? > 0 && !is_confirmed {
         return Err(Failure::new(Exit::Refused, "nothing was changed: add --yes to delete these objects"));
     }
-    for (done, change) in changes.iter().enumerate() {
-        let advice = format!("`kvadmin bucket show {name}` shows which settings hold");
-        BucketCalls::new(client).change(name, change).await.map_err(|error| match error {
-            Error::Protocol { .. } => failure_of_new_call(error),
-            _ if done > 0 && !error.may_have_happened() => Failure::from(error).and(&format!("; {advice}")),
-            _ => failure_with_advice(error, &advice),
-        })?;
-    }
-    Ok(())
+    BucketCalls::new(client).change(name, &edit).await.map_err(|error| match error {
+        Error::Protocol { .. } => failure_of_new_call(error),
+        _ => failure_with_advice(error, &format!("`kvadmin bucket show {name}` shows which settings hold")),
+    })
 }
 
 /// Prints how much these rules delete now. Returns the number of such objects.

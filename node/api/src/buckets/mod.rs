@@ -9,6 +9,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 pub use self::cors::CorsRule;
 pub use self::labels::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
@@ -22,6 +23,8 @@ use crate::KvError;
 pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
 /// Maximum length of the name of a bucket with settings.
 const NAME_BYTES_MAX: usize = 255;
+/// Maximum number of changes in one edit. Each costs a check of all settings of the bucket.
+const CHANGES_MAX: usize = 16;
 /// Maximum number of tags of a bucket.
 pub const BUCKET_TAGS_MAX: usize = 50;
 
@@ -65,6 +68,14 @@ pub enum BucketChange {
     Quota(Option<u64>),
     /// Removes all settings.
     Reset,
+}
+
+/// Changes of one bucket, which all take effect, or none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketEdit {
+    changes: Vec<BucketChange>,
+    /// SHA-256 of the encoded settings from which the changes were derived.
+    basis: Option<[u8; 32]>,
 }
 
 /// A bucket with settings, as a node lists it.
@@ -178,19 +189,57 @@ impl BucketSettings {
     }
 }
 
-impl BucketChange {
+impl BucketEdit {
+    /// Returns changes that are refused unless the bucket still has the settings `basis`.
+    #[must_use]
+    pub fn derived_from(basis: &BucketSettings, changes: Vec<BucketChange>) -> Self {
+        Self { changes, basis: Some(Sha256::digest(basis.encode()).into()) }
+    }
+
+    /// Returns the settings of `bucket` after all changes. `now`: the time in seconds since 1970.
+    ///
+    /// # Errors
+    /// [`KvError::Failed`] if the changes were derived from other settings. See also [`BucketSettings::changed`].
+    pub fn apply(self, bucket: &str, before: &BucketSettings, now: u64) -> Result<BucketSettings, KvError> {
+        if self.basis.is_some_and(|basis| Sha256::digest(before.encode())[..] != basis) {
+            return Err(KvError::Failed(format!(
+                "nothing was changed, because someone else has just changed the bucket {bucket}: repeat the command"
+            )));
+        }
+        self.changes
+            .into_iter()
+            .try_fold(before.clone(), |settings, change| settings.changed(bucket, change, now))
+    }
+
     /// Returns the bytes that a client sends.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         encode(self)
     }
 
-    /// Decodes the result of [`BucketChange::encode`].
+    /// Decodes the result of [`BucketEdit::encode`].
     ///
     /// # Errors
-    /// The bytes are too long, or of another format.
+    /// The bytes are too long, of another format, or have too many changes.
     pub fn decode(bytes: &[u8]) -> Result<Self, KvError> {
-        decode(bytes)
+        let edit: Self = decode(bytes)?;
+        if edit.changes.len() > CHANGES_MAX {
+            return Err(KvError::Invalid(format!("one call can make {CHANGES_MAX} changes of a bucket")));
+        }
+        Ok(edit)
+    }
+}
+
+/// Makes the change, whatever the settings are.
+impl From<BucketChange> for BucketEdit {
+    fn from(change: BucketChange) -> Self {
+        Self { changes: vec![change], basis: None }
+    }
+}
+
+impl fmt::Display for BucketEdit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.changes.iter().map(ToString::to_string)).join("; "))
     }
 }
 
@@ -228,6 +277,19 @@ mod tests {
         let rule = [1, b'r', 1, 1, b'p', 0, 0, 0, 1, 1, 0, 30, 0, 0, 0, 9];
         assert_eq!(settings.encode(), [&[0, 0, 0, 1][..], &rule, &[0, 0, 1, 5]].concat());
         assert_eq!(BucketSettings::decode(&settings.encode()), Ok(settings));
+    }
+
+    /// Catches: two commands at once, of which one undoes the other.
+    #[test]
+    fn edit_is_refused_after_another_change() {
+        let basis = BucketSettings::default();
+        let edit = || {
+            BucketEdit::derived_from(&basis, vec![BucketChange::Pause(true), BucketChange::Quota(Some(1))])
+        };
+        let after = edit().apply("b", &basis, 0).unwrap();
+        assert_eq!((after.is_paused, after.quota_bytes), (true, Some(1)));
+        assert!(matches!(edit().apply("b", &after, 0), Err(KvError::Failed(_))));
+        assert_eq!(BucketEdit::from(BucketChange::Reset).apply("b", &after, 0), Ok(basis));
     }
 
     /// Catches: settings that no node can read again.

@@ -86,7 +86,7 @@ pub trait Kv {
     /// Lists the buckets that have settings, or only the one with this name. Older nodes do not know this call, nor the
     /// following ones.
     async fn buckets(name: Option<String>) -> Result<Vec<ListedBucket>, KvError>;
-    /// Applies an encoded [`BucketChange`](crate::buckets::BucketChange) in the first group, and tells the others.
+    /// Applies an encoded [`BucketEdit`](crate::buckets::BucketEdit) in the first group, and tells the others.
     async fn change_bucket(name: String, change: Bytes) -> Result<(), KvError>;
     /// Switches the feature `buckets` on in all groups. Only then may objects get tags.
     async fn prepare_buckets() -> Result<(), KvError>;

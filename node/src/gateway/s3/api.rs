@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use axum::http::header::HOST;
 use axum::http::request::Parts;
 use kv_api::users::SecretKey;
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::error::{S3Code, S3Error};
-use super::request::ObjectPath;
+use super::request::{ObjectPath, S3Request, url_encoded};
 use super::spelling::HeaderSpelling;
 use crate::config::Settings;
 use crate::gateway::browser::subdomain;
@@ -49,6 +50,7 @@ pub(in crate::gateway) struct S3Api {
     pub resources: Arc<GatewayResources>,
     /// The setting `s3.enabled`.
     is_enabled: bool,
+    has_tls: bool,
     /// The setting `s3.disks_are_encrypted`.
     pub(super) is_encrypted: bool,
     pub(super) spelling: HeaderSpelling,
@@ -70,6 +72,7 @@ impl S3Api {
             shared,
             resources,
             is_enabled: settings.s3.enabled,
+            has_tls: settings.tls.is_on(),
             is_encrypted: settings.s3.disks_are_encrypted,
             spelling: HeaderSpelling::new(),
             domains,
@@ -101,8 +104,20 @@ impl S3Api {
         }
     }
 
+    /// Returns the URL of a request's object, as the sender of these headers reaches it.
+    pub(super) fn url_of(&self, headers: &HeaderMap, request: &S3Request) -> String {
+        let [bucket, object] = [&request.bucket, &request.object].map(|text| url_encoded(text));
+        let Some(host) = header(headers, HOST) else { return format!("/{bucket}/{object}") };
+        let is_behind_tls = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        let scheme = if self.has_tls || is_behind_tls { "https" } else { "http" };
+        match subdomain(host, &self.domains) {
+            Some(_) => format!("{scheme}://{host}/{object}"),
+            None => format!("{scheme}://{host}/{bucket}/{object}"),
+        }
+    }
+
     /// Returns the bucket that the header `Host` names.
-    pub(super) fn host_bucket(&self, head: &Parts) -> Option<String> {
+    pub(in crate::gateway) fn host_bucket(&self, head: &Parts) -> Option<String> {
         subdomain(header(&head.headers, HOST)?, &self.domains)
     }
 

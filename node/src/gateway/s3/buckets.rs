@@ -12,7 +12,9 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BucketChange, prefix_of};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
-use kv_client::{Batch, Browse, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, prefix_end};
+use kv_client::{
+    Batch, Browse, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, prefix_end,
+};
 
 use super::api::KNOWN_NAME_BYTES_MAX;
 use super::call::{S3Call, empty_response};
@@ -146,6 +148,11 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
             "the name of a bucket has 3 to 63 lower-case letters, digits, hyphens and dots, with a letter or digit at \
              each end and beside each dot, and is no IP address",
         ));
+    }
+    if is_public && !exists {
+        // An older node must not leave a private bucket, which the next attempt would find.
+        call.check_may_write(&marker)?;
+        BucketCalls::new(&call.client).prepare().await?;
     }
     // An existing bucket can do without its marker, whose group may be down.
     if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker.clone()).await == Ok(false)

@@ -189,7 +189,7 @@ impl From<Error> for S3Error {
             (_, Some(Cause::FeatureOff)) => S3Code::ServiceUnavailable,
             (Error::Protocol { endpoint, .. }, _) => {
                 let why = format!(
-                    "S3 is not available yet: the node at {endpoint} runs an older version of kvnode"
+                    "this part of S3 is not available yet: the node at {endpoint} runs an older version of kvnode"
                 );
                 return S3Code::ServiceUnavailable.because(why);
             }

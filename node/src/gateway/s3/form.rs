@@ -33,6 +33,8 @@ type Fields = BTreeMap<String, String>;
 
 /// The answer for which a form asks.
 pub(super) struct ReceivedForm {
+    /// URL of the object.
+    location: String,
     redirect: Option<String>,
     status: StatusCode,
 }
@@ -80,7 +82,8 @@ pub(super) async fn receive(
         Some("201") => StatusCode::CREATED,
         _ => StatusCode::NO_CONTENT,
     };
-    Ok((identity, request, ReceivedForm { redirect, status }))
+    let location = api.url_of(&head.headers, &request);
+    Ok((identity, request, ReceivedForm { location, redirect, status }))
 }
 
 /// Checks the length first: a key with many variables and a long name could take a GiB.
@@ -172,12 +175,11 @@ pub(super) async fn post_object(
     form: Option<Box<ReceivedForm>>,
     body: &mut RequestBody,
 ) -> Result<Response, S3Error> {
-    let ReceivedForm { redirect, status } =
+    let ReceivedForm { mut location, redirect, status } =
         *form.ok_or_else(|| S3Error::not_implemented("this operation"))?;
     let (stored, etag) = store_request(call, body).await?;
     let S3Request { bucket, object, .. } = &call.request;
     let etag = format!("\"{etag}\"");
-    let mut location = format!("/{}/{}", url_encoded(bucket), url_encoded(object));
     let mut response = empty_response(status);
     if let Some(url) = redirect {
         let (url, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));

@@ -17,7 +17,7 @@ use super::metadata::{
     CHECKSUM_TYPE, ChecksumPlan, ContentDigests, ObjectInfo, PartTable, attributes_of, checksum_field,
     write_part_checksum,
 };
-use super::request::{LISTED_MAX, parse_number, url_encoded};
+use super::request::{LISTED_MAX, parse_number};
 use super::write::{admit_write, check_length, digests_of, require_length};
 use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
 use super::xml_writer::XmlWriter;
@@ -262,7 +262,7 @@ pub(super) async fn complete_multipart_upload(
         tracing::warn!(%error, "unused parts remain until they expire");
     }
     let (request, mut xml) = (&call.request, XmlWriter::new("CompleteMultipartUploadResult"));
-    xml.field("Location", format!("/{}/{}", url_encoded(&request.bucket), url_encoded(&request.object)));
+    xml.field("Location", call.api.url_of(&request.headers, request));
     xml.field("Bucket", &request.bucket).field("Key", &request.object);
     digests.write_checksum(xml.field("ETag", format!("\"{}\"", digests.etag())));
     Ok(xml.into_response())

@@ -91,8 +91,10 @@ pub(super) fn check_header(name: &str, value: &HeaderValue, is_read: bool) -> Re
     let harmless = HARMLESS.iter().find(|(known, _)| *known == name).map(|(_, values)| *values);
     let is_harmless =
         harmless.unwrap_or_default().iter().any(|it| it.as_bytes().eq_ignore_ascii_case(value.as_bytes()));
-    // These only let a read leave out its answer.
-    if is_harmless || is_read && matches!(name, "if-none-match" | "if-modified-since") {
+    // These only let a read leave out its answer, or ask for tags in it.
+    if is_harmless
+        || is_read && matches!(name, "if-none-match" | "if-modified-since" | "x-amz-tagging-directive")
+    {
         return Ok(());
     }
     let with_value = if harmless.is_some() { " with this value" } else { "" };

@@ -193,7 +193,7 @@ pub(super) async fn delete(call: &S3Call, setting: BucketSetting) -> Result<Resp
 
 /// Changes a setting of the request's bucket.
 pub(super) async fn change(call: &S3Call, change: BucketChange) -> Result<(), S3Error> {
-    BucketCalls::new(&call.client).change(&call.request.bucket, &change).await?;
+    BucketCalls::new(&call.client).change(&call.request.bucket, &change.into()).await?;
     // So that the next answer of this node follows it. Otherwise a job reads the settings within a second.
     _ = call.api.newest_settings().await;
     Ok(())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::{BucketChange, BucketSettings, ListedBucket, check_name};
+use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket, PublicPolicy, check_name};
 use kv_api::cause::texts;
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::ranges::KeySpan;
@@ -66,13 +66,13 @@ async fn prepared(call: &ClientCall, table: Arc<BucketTable>) -> Result<Arc<Buck
     call.buckets.current(call).await
 }
 
-pub(in crate::service) async fn change(call: ClientCall, name: String, change: &[u8]) -> Result<(), KvError> {
+pub(in crate::service) async fn change(call: ClientCall, name: String, edit: &[u8]) -> Result<(), KvError> {
     check_name(&name)?;
-    let change = BucketChange::decode(change)?;
+    let edit = BucketEdit::decode(edit)?;
     // A change that has begun must reach the audit log, also if its caller leaves.
     run_to_end(async move {
-        let request: String = change.to_string().chars().take(LOGGED_LETTERS_MAX).collect();
-        let stored = store(&call, &name, change).await;
+        let request: String = edit.to_string().chars().take(LOGGED_LETTERS_MAX).collect();
+        let stored = store(&call, &name, edit).await;
         if matches!(stored, Ok(()) | Err(KvError::Unknown(_))) {
             let user = Some(call.user_name()).filter(|name| !name.is_empty()).unwrap_or("-");
             let result = stored.as_ref().map_or_else(ToString::to_string, |()| "done".into());
@@ -88,14 +88,16 @@ pub(in crate::service) async fn change(call: ClientCall, name: String, change: &
     .await
 }
 
-async fn store(call: &ClientCall, name: &str, change: BucketChange) -> Result<(), KvError> {
-    if matches!(change, BucketChange::Policy(Some(_))) && !call.buckets.options.allows_public {
-        return Err(KvError::denied("public buckets are turned off: see the setting s3.public_buckets"));
-    }
+async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), KvError> {
     let _turn = call.buckets.changing.lock().await;
     let table = leading(call).await?;
     let before = table.get(name).cloned().unwrap_or_default();
-    let after = before.clone().changed(name, change, call.store.unix_ms() / 1000)?;
+    let after = edit.apply(name, &before, call.store.unix_ms() / 1000)?;
+    let [old_grants, new_grants] =
+        [&before, &after].map(|it| it.policy.as_ref().map_or(&[][..], PublicPolicy::grants));
+    if !call.buckets.options.allows_public && new_grants.iter().any(|grant| !old_grants.contains(grant)) {
+        return Err(KvError::denied("public buckets are turned off: see the setting s3.public_buckets"));
+    }
     // This also keeps a user from dropping a quota by deleting its bucket.
     if (after.quota_bytes, after.is_paused) != (before.quota_bytes, before.is_paused) && !call.is_admin() {
         return Err(KvError::denied(format!(

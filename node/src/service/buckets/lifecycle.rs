@@ -57,7 +57,7 @@ impl Lifecycle {
     pub(super) async fn run(&self, call: &ClientCall) {
         let hour = Duration::from_secs(call.buckets.options.day_seconds) / 24;
         // After a restore, or a start with a wrong clock, the operator has this time to pause the rules.
-        sleep(hour).await;
+        let mut grace_end = Instant::now() + hour;
         let mut last = None::<LastPass>;
         let mut version = 0;
         let mut rules = ActiveRules::new();
@@ -67,7 +67,10 @@ impl Lifecycle {
             if std::mem::replace(&mut version, table.stored().version()) != version {
                 rules = active_rules(&table);
             }
-            if rules.is_empty() || !call.raft.is_leader() {
+            if !call.ranges.gate().is_attached() {
+                grace_end = Instant::now() + hour;
+            }
+            if rules.is_empty() || !call.raft.is_leader() || Instant::now() < grace_end {
                 last = None;
                 call.raft.set_problems("lifecycle", Vec::new());
                 continue;

@@ -12,9 +12,10 @@ use kv_api::KvError;
 use kv_api::buckets::{prefix_of, split_key};
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, KeyChange};
+use kv_api::ranges::KeySpan;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::pages::{KeyPages, UploadPages};
 use super::{BucketTable, ROUND_INTERVAL};
@@ -24,10 +25,9 @@ use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
 
 /// Minimum pause before a count for which a put has asked, as a time, and as a multiple of the last count's duration.
-const PAUSE_MIN: Duration = Duration::from_secs(10);
-const PAUSE_FACTOR: u32 = 50;
-/// Factor by which the pause is longer if no put has asked.
-const CALM_FACTOR: u32 = 6;
+const ASKED_PAUSE: (Duration, u32) = (Duration::from_secs(1), 50);
+/// The same if no put has asked.
+const CALM_PAUSE: (Duration, u32) = (Duration::from_secs(60), 300);
 /// Maximum time for which a put waits for a count.
 const COUNT_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -50,13 +50,17 @@ struct QuotaUse {
     other_bytes: u64,
     /// True if a put has asked for a count.
     is_asked_for: bool,
+    /// Intervals of the bucket that this group owns.
+    share: Vec<KeySpan>,
+    /// True if they have changed since the beginning of the last count.
+    has_moved: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct LastCount {
     bytes: u64,
     at: Instant,
-    pause: Duration,
+    duration: Duration,
     /// Newest revision of the store before the count.
     revision: u64,
 }
@@ -70,11 +74,26 @@ impl QuotaUse {
         self.own_bytes().map(|own| own.saturating_add(self.other_bytes))
     }
 
+    fn follow_share(&mut self, shared: &Shared, bucket: &str) {
+        let all = KeySpan::prefix(&prefix_of(bucket));
+        let share = match shared.ranges.gate().state() {
+            Some(state) => state.owned().within(&all).collect(),
+            None => vec![all],
+        };
+        self.has_moved |= share != self.share;
+        self.share = share;
+    }
+
+    /// Returns the time before which the next count must not begin; `None` if it can begin at once.
+    fn pause_end(&self) -> Option<Instant> {
+        let (pause_min, factor) = if self.is_asked_for { ASKED_PAUSE } else { CALM_PAUSE };
+        self.count.filter(|_| !self.has_moved).map(|count| count.at + pause_min.max(count.duration * factor))
+    }
+
     fn is_due(&self, revision: u64) -> bool {
-        let factor = if self.is_asked_for { 1 } else { CALM_FACTOR };
         // Values also expire without a write.
-        let may_differ = |count: LastCount| self.is_asked_for || count.revision != revision;
-        self.count.is_none_or(|count| may_differ(count) && count.at.elapsed() >= count.pause * factor)
+        let may_differ = self.is_asked_for || self.count.is_some_and(|count| count.revision != revision);
+        self.pause_end().is_none_or(|end| may_differ && Instant::now() >= end)
     }
 }
 
@@ -102,10 +121,11 @@ impl Quotas {
     }
 
     async fn admit_bytes(&self, name: &str, bytes: u64, quota_bytes: u64) -> Result<(), KvError> {
-        let until = Instant::now() + COUNT_WAIT_MAX;
+        let begun = Instant::now();
+        let until = begun + COUNT_WAIT_MAX;
         loop {
             let counted = self.counted.notified();
-            {
+            let next_count = {
                 let mut uses = self.uses.lock();
                 let usage = uses.entry(name.into()).or_default();
                 let is_late = Instant::now() >= until;
@@ -116,11 +136,14 @@ impl Quotas {
                     return Ok(());
                 }
                 usage.is_asked_for = true;
-                if is_late || !usage.is_due(0) {
+                let next_count = usage.pause_end().unwrap_or(begun);
+                if is_late || next_count >= until || usage.count.is_some_and(|count| count.at >= begun) {
                     self.refused_writes.fetch_add(1, Relaxed);
                     return Err(texts::quota_reached(name, used_bytes.unwrap_or(0), quota_bytes));
                 }
-            }
+                next_count
+            };
+            sleep_until(next_count).await;
             self.asked.notify_one();
             _ = timeout_at(until, counted).await;
         }
@@ -141,7 +164,9 @@ impl Quotas {
         let own = uses.iter().filter_map(|(name, usage)| Some((name.clone(), usage.own_bytes()?)));
         let others = shared.ranges.buckets().exchange_bytes(own.collect());
         for (name, _) in table.iter().filter(|(name, _)| is_leader && has_quota(name)) {
-            uses.entry(name.into()).or_default().other_bytes = others.get(name).copied().unwrap_or(0);
+            let usage = uses.entry(name.into()).or_default();
+            usage.other_bytes = others.get(name).copied().unwrap_or(0);
+            usage.follow_share(shared, name);
         }
     }
 
@@ -174,13 +199,15 @@ impl Quotas {
         let upload_time = begun.elapsed();
         for (name, admitted_bytes) in admitted_before {
             let mut bytes = in_uploads.get(&name).copied().unwrap_or(0);
+            let share = self.uses.lock().get(&name).map(|usage| usage.share.clone());
             let mut pages = KeyPages::new(prefix_of(&name));
             while let Some(page) = pages.next(call).await? {
                 bytes += page.iter().map(|key| key.value_bytes).sum::<u64>();
             }
             if let Some(usage) = self.uses.lock().get_mut(&name) {
-                let pause = PAUSE_MIN.max(PAUSE_FACTOR * (upload_time + pages.read_time));
-                usage.count = Some(LastCount { bytes, at: Instant::now(), pause, revision });
+                let duration = upload_time + pages.read_time;
+                usage.count = Some(LastCount { bytes, at: Instant::now(), duration, revision });
+                usage.has_moved = share.as_ref() != Some(&usage.share);
                 usage.admitted_bytes = usage.admitted_bytes.saturating_sub(admitted_bytes);
                 usage.is_asked_for = false;
             }

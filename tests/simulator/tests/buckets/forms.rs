@@ -37,7 +37,12 @@ fn form_stores_its_file_with_its_fields() {
             assert_eq!(found.header("content-type"), Some("image/x-cat"));
             assert_eq!(found.header("x-amz-tagging-count").is_some(), field == "tagging");
             let target = format!("{redirect}&bucket=shop&key=up/cat.png&etag=%22");
-            assert_eq!(answer.header("location").unwrap().starts_with(&target), status == 303);
+            let location = answer.header("location").unwrap();
+            assert_eq!(location.starts_with(&target), status == 303);
+            assert_eq!(
+                location.starts_with("http://") && location.ends_with("/shop/up/cat.png"),
+                status != 303
+            );
         }
     });
 }

@@ -1,9 +1,12 @@
 //! Settings in a store of several groups.
 
-use kv_api::buckets::BucketChange;
+use std::time::Duration;
+
+use kv_api::buckets::{BucketChange, LifecycleRule};
 use kv_api::ranges::{KeySpan, RangeCommand};
 use kv_simulator::{World, simulate};
 use kv_tests::{noise, wait};
+use tokio::time::sleep;
 
 use super::{change, read_policy, tagging};
 use crate::ranges::Groups;
@@ -61,6 +64,48 @@ fn restored_first_group_takes_the_newer_settings() {
         store.change(RangeCommand::Attach { addresses, lost: Default::default(), accepts_loss: false }).await;
         for group in [1, 2] {
             store.s3(group).ask("GET /shop?policy").await.fails(404, "NoSuchBucketPolicy");
+        }
+    });
+}
+
+/// Catches: a restored group that deletes by a withdrawn rule, or serves by a withdrawn policy.
+#[test]
+fn restored_group_has_the_newest_settings_when_it_is_attached() {
+    simulate(async |world| {
+        let mut store = divided_shop(&world, 1, "24000").await;
+        store.client().put("shop/far/a", "far").await.unwrap();
+        change(&store.client(), BucketChange::Policy(Some(read_policy("")))).await;
+        change(&store.client(), BucketChange::Lifecycle(vec![LifecycleRule::expiring("", 1)])).await;
+        let node = store.group(2).ids()[0];
+        store.cluster(2).terminate(node).await;
+        let copy = store.cluster(2).disk(node).backup();
+        store.cluster(2).launch(node).await;
+        change(&store.client(), BucketChange::Reset).await;
+        store.cluster(2).restore(&[copy]).await;
+        sleep(Duration::from_secs(3 * 24)).await;
+        let addresses = [(2, store.group(2).address(node))].into();
+        store.change(RangeCommand::Attach { addresses, lost: Default::default(), accepts_loss: false }).await;
+        assert_eq!(store.http(2).send("GET /shop/far/a", &OTHER_SITE, "").await.status, 403);
+        sleep(Duration::from_secs(24)).await;
+        store.s3(1).ask("GET /shop/far/a").await.ok();
+    });
+}
+
+/// Catches: a quota that counts moved bytes in both groups.
+#[test]
+fn move_does_not_change_the_use_of_a_quota() {
+    simulate(async |world| {
+        let store = divided_shop(&world, 1, "86400000").await;
+        change(&store.client(), BucketChange::Quota(Some(10_000))).await;
+        store.client().put("shop/moved/a", noise(1, 6_000)).await.unwrap();
+        store.move_to(KeySpan::prefix(b"shop/moved/"), 2).await;
+        store.client().put("shop/far/a", "1").await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        for cluster in [1, 2].map(|group| store.group(group)) {
+            assert_eq!(
+                cluster.metric(cluster.ids()[0], "kvnode_bucket_used_bytes{bucket=\"shop\"}"),
+                6_001.0
+            );
         }
     });
 }

@@ -188,3 +188,18 @@ fn nothing_expires_early_and_all_that_is_due_goes() {
         written.check(&client).await;
     });
 }
+
+/// Catches: a full disk that refuses the rule which would make space.
+#[test]
+fn first_rule_can_be_set_on_a_full_disk() {
+    simulate(async |world| {
+        let (mut node, _) = node_with_bucket(world.nodes(1).setting("s3.lifecycle_day_ms", DAY_MS)).await;
+        let client = node.client();
+        client.put("shop/logs/a", "1").await.unwrap();
+        node.disk(1).fill(1 << 20);
+        wait().until(async || client.put("other", "1").await.is_err(), |is_full| *is_full).await;
+        change(&client, expiry("logs/", 1)).await;
+        sleep(3 * DAY).await;
+        assert_eq!(names(&client).await, [""]);
+    });
+}

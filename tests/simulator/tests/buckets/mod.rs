@@ -36,7 +36,7 @@ fn tagging(key: &str, value: &str) -> String {
 }
 
 async fn change(client: &Client, change: BucketChange) {
-    BucketCalls::new(client).change("shop", &change).await.unwrap();
+    BucketCalls::new(client).change("shop", &change.into()).await.unwrap();
 }
 
 /// Adds a user who may write the keys with a prefix, and returns its client of a node.
@@ -109,7 +109,7 @@ fn setting_needs_the_right_to_the_whole_bucket() {
         ] {
             let token = node.client().admin().add_user(&user).await.unwrap().reveal();
             let client = world.client().endpoints(node.addresses()).token(token).build().unwrap();
-            let refused = BucketCalls::new(&client).change("shop", &change).await;
+            let refused = BucketCalls::new(&client).change("shop", &change.into()).await;
             assert!(matches!(refused, Err(Error::Denied(_))), "{refused:?}");
         }
         change(&node.client(), BucketChange::Quota(Some(1))).await;
@@ -132,6 +132,8 @@ fn settings_and_tags_wait_for_the_last_upgrade() {
             s3.send("PUT /shop?policy", &[], read_policy("")).await.fails(503, "ServiceUnavailable");
         assert!(refused.text().contains("node 3"), "{}", refused.text());
         s3.send("PUT /shop/a", &[("x-amz-tagging", "k=v")], "").await.fails(503, "ServiceUnavailable");
+        s3.send("PUT /site", &[("x-amz-acl", "public-read")], "").await.fails(503, "ServiceUnavailable");
+        assert_eq!(s3.ask("HEAD /site").await.status, 404);
         cluster.upgrade(3).await;
         let put = async || s3.send("PUT /shop?policy", &[], read_policy("")).await.status;
         kv_tests::wait().until(put, |status| *status == 204).await;

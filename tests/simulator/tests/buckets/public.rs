@@ -79,7 +79,7 @@ fn everyone_can_read_only_what_the_policy_names() {
 #[test]
 fn without_tokens_a_policy_changes_only_refusals() {
     simulate(async |world| {
-        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let (node, s3) = node_with_bucket(world.nodes(1).setting("s3.domains", "s3.example")).await;
         let revision = node.client().put("shop/img/a", "1").await.unwrap();
         s3.send("PUT /shop/img/b", &[("x-amz-acl", "public-read")], "").await.fails(501, "NotImplemented");
         let list = r#"}, {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:ListBucket"],
@@ -89,6 +89,8 @@ fn without_tokens_a_policy_changes_only_refusals() {
         let http = node.http(1);
         assert_eq!(http.ask("GET /shop/img/a").await.ok().header("etag"), Some(&*format!("\"{revision}\"")));
         assert_eq!(http.send("GET /shop/img/a", &[OTHER_SITE], "").await.ok().text(), "1");
+        assert_eq!(http.send("GET /img/a", &[("host", "shop.s3.example")], "").await.ok().text(), "1");
+        s3.send("GET /shop/img/a", &[("x-amz-tagging-directive", "ACCESS")], "").await.ok();
         assert_eq!(
             http.ask("GET /shop?list-type=2&prefix=img/").await.ok().fields("Key"),
             ["img/a", "img/b"]
@@ -117,6 +119,7 @@ fn node_can_turn_policies_off() {
         node.set(&[1], "s3.public_buckets", false);
         node.launch(1).await;
         s3.send("PUT /shop?policy", &[], read_policy("a")).await.fails(403, "AccessDenied");
+        s3.send("PUT /shop?policy", &[], read_policy("").replace('\n', "")).await.ok();
         assert_eq!(node.http(1).send("GET /shop/a", &[OTHER_SITE], "").await.status, 403);
         s3.ask("DELETE /shop?policy").await.ok();
     });

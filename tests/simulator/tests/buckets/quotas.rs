@@ -1,13 +1,10 @@
 //! Quotas.
 
-use std::time::Duration;
-
 use kv_api::buckets::BucketChange;
 use kv_client::Cause;
 use kv_simulator::simulate;
 use kv_tests::s3::begin;
-use kv_tests::{next_node, noise, wait};
-use tokio::time::sleep;
+use kv_tests::{next_node, noise};
 
 use super::change;
 use crate::s3::node_with_bucket;
@@ -40,15 +37,19 @@ fn quota_counts_objects_and_uploads_of_each_api() {
         client.put("shop2/free", noise(4, 20_000)).await.unwrap();
         s3.ask(&format!("DELETE {upload}")).await.ok();
         s3.ask("DELETE /shop/old").await.ok();
-        wait()
-            .until(
-                async || s3.send("PUT /shop/new", &[], noise(5, 3_000)).await.status,
-                |status| *status == 200,
-            )
-            .await;
         for round in 0..6 {
-            sleep(Duration::from_secs(11)).await;
             s3.send("PUT /shop/new", &[], noise(round, 3_000)).await.ok();
         }
+    });
+}
+
+/// Catches: the first parts of a refused value, which keep others out.
+#[test]
+fn refused_value_leaves_its_space_to_the_next() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        change(&node.client(), BucketChange::Quota(Some(10 << 20))).await;
+        s3.send("PUT /shop/long", &[], noise(1, 11 << 20)).await.fails(507, "InsufficientStorage");
+        s3.send("PUT /shop/short", &[], noise(2, 3 << 20)).await.ok();
     });
 }

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::attributes::Attributes;
-use kv_api::buckets::{BucketChange, LifecycleRule, ObjectLabels};
+use kv_api::buckets::{BucketChange, BucketEdit, LifecycleRule, ObjectLabels};
 use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{
     ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
@@ -135,7 +135,7 @@ impl AnyCall for KvRequest {
                     BucketChange::Quota(Some(u64::MAX)),
                     BucketChange::Reset,
                 ];
-                let valid = p.pick(&changes.each_ref()).encode();
+                let valid = BucketEdit::from(p.pick(&changes.each_ref()).clone()).encode();
                 Self::ChangeBucket {
                     name: "k".into(),
                     change: p.rarely(4, ArgumentPools::value).unwrap_or(valid),

@@ -1,7 +1,8 @@
 //! Calls for the settings of buckets, and for tags.
 
 use kv_api::buckets::{
-    BucketChange, BucketSettings, CorsRule, Expiration, LifecycleRule, ListedBucket, ObjectLabels, Tags,
+    BucketChange, BucketEdit, BucketSettings, CorsRule, Expiration, LifecycleRule, ListedBucket,
+    ObjectLabels, Tags,
 };
 use kv_api::kv::{KvRequest, KvResponse};
 
@@ -39,9 +40,12 @@ pub fn of_kv() -> Vec<Sample> {
     let mut samples = Vec::new();
     let mut settings = BucketSettings::default();
     for (name, change) in changes {
-        samples
-            .push(request_of(name, &KvRequest::ChangeBucket { name: "b".into(), change: change.encode() }));
-        settings = settings.changed("b", change, 80_000).unwrap();
+        let edit = match change {
+            BucketChange::Quota(_) => BucketEdit::derived_from(&settings, vec![change]),
+            change => change.into(),
+        };
+        samples.push(request_of(name, &KvRequest::ChangeBucket { name: "b".into(), change: edit.encode() }));
+        settings = edit.apply("b", &settings, 80_000).unwrap();
     }
     let listed = ListedBucket { name: "b".into(), settings: settings.encode(), used_bytes: Some(300) };
     samples.extend([
