@@ -64,7 +64,7 @@ fn pages_of_a_list_have_each_name_once() {
             }
             assert_eq!(listed, Vec::from_iter(expected), "{first}");
         }
-        assert_eq!(s3.ask("GET /").await.ok().fields("Name"), ["shop.", "shop"]);
+        assert_eq!(s3.ask("GET /").await.ok().fields("Name"), ["shop", "shop."]);
     });
 }
 

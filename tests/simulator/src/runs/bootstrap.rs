@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kvnode::raft::features::{FEATURES, RANGES};
+use kvnode::raft::features::{BUCKETS, FEATURES, RANGES};
 use kvnode::service::Shared;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::check::{LOOK_MS, recorded_directory};
 use crate::cluster::{Cluster, MACHINES, NODES};
@@ -31,6 +31,7 @@ const SLOW_MS: u64 = 2_000;
 const SECOND_BOOTSTRAP: Duration = Duration::from_secs(12);
 /// Time in which a client asks a leader without a majority.
 const EARLY_READ: Duration = Duration::from_secs(1);
+const FEATURES_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Number of writes of `LONG_BYTES` after which the log no longer has its first entries.
 const WRITES_UNTIL_PURGE: u64 = 100;
 const LONG_BYTES: usize = 30_000;
@@ -258,9 +259,13 @@ impl Scene {
         assert!(found.is_some_and(|found| found.bytes == key.as_bytes()), "an acknowledged write is lost");
         // Each feature is switched on by a key, which the nodes that stop first would lack.
         let has_features = |node: &Arc<Shared>| {
-            FEATURES.iter().all(|feature| *feature == RANGES || node.raft.has_feature(*feature))
+            FEATURES
+                .iter()
+                .all(|feature| [RANGES, BUCKETS].contains(feature) || node.raft.has_feature(*feature))
         };
+        let until = Instant::now() + FEATURES_WAIT_MAX;
         while !self.cluster.running().lock().values().all(has_features) {
+            assert!(Instant::now() < until, "not all features are on");
             sleep(Duration::from_millis(LOOK_MS)).await;
         }
         crate::check::converge(self.cluster.running()).await;

@@ -39,10 +39,14 @@ const HTTP_ROUTES: [Route; 11] = [
     ("Batch", "POST /?batch", "content-type: application/json; long"),
 ];
 
-const S3_ROUTES: [Route; 29] = [
+const S3_ROUTES: [Route; 35] = [
     ("GetObjectAttributes", "GET /B/k?attributes", "x-amz-object-attributes: ETag"),
     ("GetObjectAcl", "GET /B/k?acl", ""),
     ("GetObjectTagging", "GET /B/k?tagging", ""),
+    ("PutObjectAcl", "PUT /B/k?acl", "x-amz-acl: private"),
+    ("PutObjectTagging", "PUT /B/k?tagging", ""),
+    ("DeleteObjectTagging", "DELETE /B/k?tagging", ""),
+    ("PostObject", "POST /B", "content-type: multipart/form-data; boundary=BOUNDARY"),
     ("ListParts", "GET /B/k?uploadId=ID", ""),
     ("GetObject", "GET /B/k", ""),
     ("HeadObject", "HEAD /B/k", ""),
@@ -55,10 +59,12 @@ const S3_ROUTES: [Route; 29] = [
     ("DeleteObject", "DELETE /B/k", ""),
     ("CreateMultipartUpload", "POST /B/k?uploads", ""),
     ("CompleteMultipartUpload", "POST /B/k?uploadId=ID", ""),
-    ("GetBucketLocation", "GET /B?location", ""),
-    ("GetBucketVersioning", "GET /B?versioning", ""),
-    ("GetBucketAcl", "GET /B?acl", ""),
-    ("GetBucketTagging", "GET /B?tagging", ""),
+    ("GetSetting", "GET /B?location", ""),
+    ("GetSetting", "GET /B?versioning", ""),
+    ("GetSetting", "GET /B?acl", ""),
+    ("GetSetting", "GET /B?tagging", ""),
+    ("PutSetting", "PUT /B?tagging", ""),
+    ("DeleteSetting", "DELETE /B?tagging", ""),
     ("ListMultipartUploads", "GET /B?uploads", ""),
     ("ListObjectVersions", "GET /B?versions", ""),
     ("ListObjectsV2", "GET /B?list-type=2", ""),
@@ -101,6 +107,7 @@ impl Bucket {
             "Put" | "PutObject" | "UploadPart" => "new".into(),
             "Batch" => format!(r#"{{"ops": [{{"put": "{}/k", "value": "new"}}]}}"#, self.name),
             "DeleteObjects" => "<Delete><Object><Key>k</Key></Object></Delete>".into(),
+            "PutObjectTagging" | "PutSetting" => "<Tagging><TagSet/></Tagging>".into(),
             "CompleteMultipartUpload" => format!(
                 "<{name}><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></{name}>",
                 self.part_etag
@@ -118,7 +125,11 @@ impl Bucket {
         let body = self.body(route);
         let began = Instant::now();
         let http = node.clone().with_deadline(patience);
-        let answer = if S3_ROUTES.contains(&route) {
+        let answer = if route.0 == "PostObject" {
+            let conditions = format!(r#"{{"bucket": "{}"}}, {{"key": "k"}}"#, self.name);
+            let form = S3Client::from(http.clone()).form(&conditions, &[("key", "k")], b"new");
+            http.try_send(&request, &headers, form).await
+        } else if S3_ROUTES.contains(&route) {
             S3Client::from(http).try_send(&request, &headers, body).await
         } else {
             http.try_send(&request, &headers, body).await
@@ -133,13 +144,16 @@ impl Bucket {
 }
 
 /// Returns the first word of each line with this indentation in a block of a source file of the gateway.
+/// The routes of bucket settings have the name of the handler that they share.
 fn names_in(file: &str, start: &str, indentation: &str) -> BTreeSet<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/src/gateway").join(file);
     let text = String::from_utf8(files::read(&path)).unwrap();
     let block = text.split_once(start).unwrap().1.split_once("\n}").unwrap().0;
     let lines = block.lines().filter_map(|line| line.strip_prefix(indentation));
     let names = lines.filter(|line| line.starts_with(char::is_uppercase));
-    names.map(|line| line.chars().take_while(char::is_ascii_alphanumeric).collect()).collect()
+    let handlers = names
+        .map(|line| line.split_once(" as ").filter(|_| line.contains("Setting(")).map_or(line, |it| it.1));
+    handlers.map(|line| line.chars().take_while(char::is_ascii_alphanumeric).collect()).collect()
 }
 
 /// Catches: a new route that the tests of this file do not send.
@@ -153,8 +167,16 @@ fn all_routes_of_the_gateway_are_listed() {
 /// Catches: a handler with a lock, a channel or a budget of its own. Its waits need a deadline, and a row in `docs/design.md`.
 #[test]
 fn handlers_wait_only_for_their_client_and_their_answer_memory() {
-    let allowed =
-        ["answer_memory.rs", "body.rs", "group_check.rs", "mod.rs", "pacing.rs", "resources.rs", "s3/mod.rs"];
+    let allowed = [
+        "answer_memory.rs",
+        "body.rs",
+        "group_check.rs",
+        "md5_lanes.rs",
+        "mod.rs",
+        "pacing.rs",
+        "resources.rs",
+        "s3/mod.rs",
+    ];
     let gateway = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/src/gateway");
     let may_wait = |path: &PathBuf| {
         let text = String::from_utf8(files::read(path)).unwrap();
