@@ -36,6 +36,7 @@ pub struct NamedBucket {
 /// Changes of the settings of a bucket. Each prefix is one within the bucket; `''` stands for all of it.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true)))]
+#[command(override_usage = "kvadmin bucket set <BUCKET> <OPTIONS>")]
 pub struct SetBucket {
     /// The bucket.
     #[command(flatten)]

@@ -276,6 +276,7 @@ async fn each_header_is_verified_or_refused() {
         (&["x-amz-decoded-content-length:4"], "IncompleteBody"),
         (&["x-amz-decoded-content-length:-9"], "InvalidRequest"),
         (&["transfer-encoding:gzip, chunked"], "NotImplemented"),
+        (&["content-encoding:gzip, aws-chunked"], "InvalidRequest"),
     ] {
         assert_eq!(Form::unsigned(lines).open(DIGITS.into(), memory()).err(), Some(expected), "{lines:?}");
     }
@@ -284,7 +285,7 @@ async fn each_header_is_verified_or_refused() {
 /// Catches: a compressed object that is stored decompressed, or that has no length.
 #[tokio::test]
 async fn content_encoding_is_not_decoded() {
-    for line in ["content-encoding:gzip", "content-encoding:br", "content-encoding:gzip, aws-chunked"] {
+    for line in ["content-encoding:gzip", "content-encoding:br"] {
         let mut body = Form::unsigned(&[line]).open(DIGITS.into(), memory()).unwrap();
         assert_eq!((body.length, read_all(&mut body).await), (Some(9), Ok(DIGITS.into())));
     }
@@ -352,6 +353,8 @@ async fn part_keeps_its_memory_until_it_is_hashed() {
     let all_threads = memory.hashing_threads.available_permits() as u32;
     let busy = memory.hashing_threads.acquire_many(all_threads).await.unwrap();
     let mut body = Form::unsigned(&[]).open(vec![7; 2 * MIB].into(), memory.clone()).unwrap();
+    // MD5 has other threads.
+    body.compute(ChecksumAlgorithm::Crc64Nvme);
     drop(body.read_part(CHUNK_BYTES..=MIB / 2).await.unwrap());
     assert_eq!(memory.bytes - memory.budget.free_bytes(), MIB as u64 / 2);
     let mut second = Box::pin(body.read_part(CHUNK_BYTES..=MIB / 2));

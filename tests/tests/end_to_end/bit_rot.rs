@@ -146,9 +146,9 @@ async fn conditional_writes_go_on_while_a_follower_cannot_read_their_keys() {
     let data_dir = cluster.data_dir(ill);
     for name in files::names(&data_dir).iter().filter(|name| name.ends_with(".sst")) {
         let table = data_dir.join(name);
-        // The data blocks come first.
+        // The data blocks come first. The very first has the reserved keys, whose readers would have the table repaired too soon.
         let data_bytes = files::read(&table).len() as u64 / 2;
-        (0..data_bytes).step_by(1_000).for_each(|offset| files::flip_bit(&table, offset));
+        (data_bytes / 4..data_bytes).step_by(1_000).for_each(|offset| files::flip_bit(&table, offset));
     }
     let change = async |number: usize| {
         let wrong = client.compare_and_set(&keys[number], Expect::Absent, "wrong").await.unwrap();

@@ -9,7 +9,7 @@ use futures::TryStreamExt as _;
 use kv_api::buckets::{
     BucketChange, BucketEdit, BucketSettings, DAY_SECONDS, LifecycleRule, first_expiry, prefix_of,
 };
-use kv_api::units::show_size;
+use kv_api::overview::short_size;
 use kv_client::{Browse, BucketCalls, BucketStatus, Client, Error};
 
 use super::node::{failure_of_new_call, failure_with_advice};
@@ -129,6 +129,6 @@ async fn show_due(client: &Client, bucket: &str, rules: &[&LifecycleRule], now: 
             }
         }
     }
-    message(&format!("objects that expire: {selected}; due now: {due}, with {}", show_size(due_bytes)));
+    message(&format!("objects that expire: {selected}; due now: {due}, with {}", short_size(due_bytes)));
     Ok(due)
 }

@@ -1,7 +1,7 @@
 //! Prints the settings of buckets.
 
 use kv_api::buckets::{CorsRule, Expiration, LifecycleRule, PublicGrant, PublicPolicy, Tags};
-use kv_api::units::show_size;
+use kv_api::overview::short_size;
 use kv_client::BucketStatus;
 use serde::Serialize;
 
@@ -123,7 +123,7 @@ fn public(bucket: &BucketStatus) -> String {
 fn quota(bucket: &BucketStatus) -> String {
     match (bucket.settings.quota_bytes, bucket.used_bytes) {
         (None, _) => "none".into(),
-        (Some(quota), None) => show_size(quota),
-        (Some(quota), Some(used)) => format!("{} of {}", show_size(used), show_size(quota)),
+        (Some(quota), None) => short_size(quota),
+        (Some(quota), Some(used)) => format!("{} of {}", short_size(used), short_size(quota)),
     }
 }

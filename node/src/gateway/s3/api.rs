@@ -35,7 +35,7 @@ const SETTINGS_WAIT_MAX: Duration = Duration::from_secs(10);
 const SECOND_LOOK_MAX: Duration = Duration::from_secs(1);
 
 /// The verified sender of a request.
-pub(super) struct Identity {
+pub(super) struct S3Identity {
     /// `None`: `anonymous`, or the public.
     pub user: Option<Arc<User>>,
     /// Has the rights of the sender.
@@ -143,11 +143,11 @@ impl S3Api {
         signature: &Signature,
         last_key: &RememberedKey,
         is_invited: bool,
-    ) -> Result<Identity, S3Error> {
+    ) -> Result<S3Identity, S3Error> {
         let (user, secret) = self.find_user(signature.access_key()).await?;
         let signer =
             signature.verify(head, &secret, self.now(), self.host_bucket(head).as_deref(), last_key)?;
-        Ok(Identity { signer, ..self.identity(head, user, &secret, is_invited)? })
+        Ok(S3Identity { signer, ..self.identity(head, user, &secret, is_invited)? })
     }
 
     /// Returns the identity of a sender whose signature is verified.
@@ -157,14 +157,14 @@ impl S3Api {
         user: Option<Arc<User>>,
         secret: &str,
         is_invited: bool,
-    ) -> Result<Identity, S3Error> {
+    ) -> Result<S3Identity, S3Error> {
         let GatewayResources { rules, clients, .. } = &*self.resources;
         // Any page can sign as `anonymous`, so no setting of a bucket lets that in.
         if !is_invited || user.is_none() {
             rules.check(&head.headers, user.is_some(), || clients.member_addresses())?;
         }
         let client = clients.with_token(user.is_some().then_some(secret))?;
-        Ok(Identity { user, client, signer: None })
+        Ok(S3Identity { user, client, signer: None })
     }
 
     /// Returns the settings of all buckets, after each change that was acknowledged before this call.

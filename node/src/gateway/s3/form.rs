@@ -12,7 +12,7 @@ use kv_api::buckets::OBJECT_TAGS_MAX;
 use kv_client::ContentHeader;
 use ring::hmac;
 
-use super::api::{Identity, S3Api};
+use super::api::{S3Api, S3Identity};
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::form_policy::FormPolicy;
@@ -51,7 +51,7 @@ pub(super) async fn receive(
     head: &Parts,
     mut request: S3Request,
     body: &mut RequestBody,
-) -> Result<(Identity, S3Request, ReceivedForm), S3Error> {
+) -> Result<(S3Identity, S3Request, ReceivedForm), S3Error> {
     if request.operation != S3Operation::PostObject || head.headers.contains_key(CONTENT_ENCODING) {
         return Err(S3Error::not_implemented("a form with this parameter, or with a Content-Encoding"));
     }

@@ -47,8 +47,8 @@ use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use kv_api::transport::budget::Account;
 
-use self::api::Identity;
 pub(super) use self::api::S3Api;
+use self::api::S3Identity;
 use self::call::S3Call;
 use self::cors::CorsGrant;
 pub(super) use self::cors::preflight;
@@ -118,7 +118,7 @@ impl S3Connection {
                     (Box::pin(public::admit(api, buckets, &request)).await?, request, None)
                 }
             };
-            let Identity { user, client, signer } = identity;
+            let S3Identity { user, client, signer } = identity;
             let answer = AnswerMemory::new(self.replies.clone());
             let mut call = S3Call { api: api.clone(), client, user, request, signer, answer, id: id.clone() };
             public::widen(&mut call).await?;

@@ -4,7 +4,7 @@ use axum::response::Response;
 use kv_api::buckets::{BucketChange, NamePattern, PublicGrant, PublicPolicy};
 use kv_client::{Client, UserRole};
 
-use super::api::{Identity, S3Api};
+use super::api::{S3Api, S3Identity};
 use super::buckets::missing_object;
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
@@ -41,7 +41,7 @@ pub(super) async fn admit(
     api: &S3Api,
     buckets: &BucketTable,
     request: &S3Request,
-) -> Result<Identity, S3Error> {
+) -> Result<S3Identity, S3Error> {
     // Otherwise a link could turn any public file into a page, or into a download with another name.
     if request.parameters_after("response-").next().is_some() {
         return Err(S3Code::InvalidRequest.because("response-* needs a signature: use a presigned URL"));
@@ -51,7 +51,7 @@ pub(super) async fn admit(
         None => api.find_setting(|buckets| client_for(api, buckets, request)).await,
     };
     let why = "the request has no signature, and the policy of the bucket does not allow it to everyone";
-    Ok(Identity {
+    Ok(S3Identity {
         user: None,
         client: client.ok_or_else(|| S3Code::AccessDenied.because(why))?,
         signer: None,

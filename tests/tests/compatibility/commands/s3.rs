@@ -140,7 +140,12 @@ async fn transcript(node: &Node) -> BTreeSet<String> {
         let title = line.split(" | ").next().unwrap();
         for (path, value) in facts_of(&client.send(&request, &headers, body).await) {
             let name = path.rsplit('/').next().unwrap();
-            let shown = if CHANGING.contains(&name) { "..." } else { &value };
+            let shown = match name {
+                // The port differs between runs.
+                "Location" => value.strip_prefix(&format!("http://{}", node.listen)).unwrap(),
+                _ if CHANGING.contains(&name) => "...",
+                _ => &value,
+            };
             // The suffix keeps a recorded `null` from matching any value.
             found.insert(format!("{number:02} {title} -> {path} = {shown};"));
             known.insert(name.to_owned(), value);
