@@ -3,7 +3,7 @@
 mod admin;
 mod kv;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kv_api::Limits;
 use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::buckets::BucketSettings;
 use kv_api::kv::{KvRequest, KvResponse};
 use kv_api::members::MemberChange;
 use kv_api::once::SessionGrant;
@@ -50,6 +51,7 @@ pub struct State {
     pub backups: (u32, u32),
     /// Users that were added.
     pub users: Vec<User>,
+    pub buckets: BTreeMap<String, BucketSettings>,
     /// Number of `trust-clock` requests.
     pub trusted: usize,
     /// True if garbage collection is paused.

@@ -114,6 +114,13 @@ const NODE: &[&str] = &[
     "vlog gc resume",
     "user add shop --role write --s3",
     "user add shop --role write --s3 --out NEW",
+    "bucket set photos --public 2024/ --allow-origin https://app.example --expire tmp/ --days 30 --quota 100GiB",
+    "bucket set photos --private 2024/secret/",
+    "bucket pause photos",
+    "bucket list",
+    "bucket resume photos",
+    "bucket show photos",
+    "bucket show missing",
     "completions bash",
 ];
 
@@ -233,6 +240,7 @@ const OLD_NODE_FAILURES: &[&str] = &[
     "import tree --times",
     "export NEW --times",
     "user add shop --role write --s3",
+    "bucket list",
     "range allow photos/",
 ];
 

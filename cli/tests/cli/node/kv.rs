@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket};
 use kv_api::kv::{KvRequest, KvResponse, ScanRequest, WriteReply, WriteRequest};
 use kv_api::once::{KeyChange, OnceReply};
 use kv_api::ranges::MapReply;
@@ -18,7 +19,15 @@ impl State {
 
     pub(super) fn answer_kv(&mut self, call: KvRequest) -> Option<KvResponse> {
         let refusal = match &call {
-            KvRequest::List { .. } | KvRequest::Map { .. } if self.is_old => return None,
+            KvRequest::List { .. } | KvRequest::Map { .. } | KvRequest::Buckets { .. } if self.is_old => {
+                return None;
+            }
+            KvRequest::Buckets { name } => {
+                return Some(KvResponse::Buckets(Ok(self.list_buckets(name.as_ref()))));
+            }
+            KvRequest::ChangeBucket { name, change } => {
+                return Some(KvResponse::ChangeBucket(self.change_bucket(name, change)));
+            }
             KvRequest::Map { .. } => {
                 let map = self
                     .stores
@@ -45,6 +54,26 @@ impl State {
             _ => None,
         };
         refusal.or_else(|| self.answer_from_keys(call))
+    }
+
+    fn list_buckets(&self, wanted: Option<&String>) -> Vec<ListedBucket> {
+        let listed = |(name, settings): (&String, &BucketSettings)| ListedBucket {
+            name: name.clone(),
+            settings: settings.encode(),
+            used_bytes: settings.quota_bytes.map(|_| 5_000),
+        };
+        self.buckets
+            .iter()
+            .filter(|(name, _)| wanted.is_none_or(|wanted| wanted == *name))
+            .map(listed)
+            .collect()
+    }
+
+    fn change_bucket(&mut self, name: &str, edit: &[u8]) -> Result<(), KvError> {
+        let settings = self.buckets.entry(name.into()).or_default();
+        let now = 0;
+        *settings = BucketEdit::decode(edit)?.apply(name, settings, now)?;
+        Ok(())
     }
 
     fn answer_from_keys(&mut self, call: KvRequest) -> Option<KvResponse> {
