@@ -41,7 +41,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::checksum::{BodyHasher, ChecksumAlgorithm};
 use super::coding::{BodyDecoder, BodyDigests, BodyFault, BodyRole, CodingError, ContentCheck};
 use super::form_data::{FieldReader, FileDecoder, FormError, FormFields};
-use super::md5_lanes::Md5Lanes;
+use super::md5_lanes::{CountedUpload, Md5Lanes};
 use super::signature::ChunkSigner;
 use crate::tasks::run_blocking;
 
@@ -123,6 +123,7 @@ struct ContentHashing {
     running: Option<JoinHandle<Result<Vec<BodyHasher>, BodyError>>>,
     /// Exists when the content has ended, and is verified.
     digests: Option<BodyDigests>,
+    counted: Option<CountedUpload>,
 }
 
 /// State of a body that is being read.
@@ -173,7 +174,7 @@ impl RequestBody {
         let (decoder, check) = decoding.map_err(|error| self.fail(error))?;
         self.length = decoder.s3_length();
         self.decoder = Ok(decoder);
-        self.hashing = Some(Box::new(ContentHashing { check, running: None, digests: None }));
+        self.hashing = Some(Box::new(ContentHashing { check, running: None, digests: None, counted: None }));
         Ok(())
     }
 
@@ -205,7 +206,7 @@ impl RequestBody {
         decoder.push(std::mem::take(&mut self.rest));
         self.length = None;
         self.decoder = Ok(decoder);
-        self.hashing = Some(Box::new(ContentHashing { check, running: None, digests: None }));
+        self.hashing = Some(Box::new(ContentHashing { check, running: None, digests: None, counted: None }));
         Ok(())
     }
 
@@ -480,6 +481,7 @@ impl ContentHashing {
         if content.len() <= HASHED_IN_PLACE_BYTES_MAX {
             return self.check.hashers.iter_mut().for_each(|hasher| hasher.update(content));
         }
+        self.counted.get_or_insert_with(|| memory.md5_lanes.count_upload());
         let jobs = self.check.hashers.drain(..).map(|mut hasher| {
             let content = content.clone();
             let reservation = reservation.clone();

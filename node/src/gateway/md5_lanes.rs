@@ -1,25 +1,46 @@
 //! Computes the MD5 of the bodies that are ready at the same time on one thread, in the lanes of its vector registers.
 //!
-//! No body waits for company: a thread starts with the first one, and takes further ones into its free lanes after each
-//! slice. Another thread starts only if all lanes are taken.
+//! A thread takes further bodies into its free lanes after each slice. Another thread starts only if all lanes are taken.
+//! Behind a busy disk, many uploads become ready one by one, and each would be hashed alone. So only then the first thread
+//! waits briefly for company.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use kv_md5::{Md5Stream, lanes, update_together};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout;
 
 use crate::tasks::run_blocking;
 
 /// Bytes of each body that a thread hashes before it looks for further ones. That takes about 0.1 ms.
 const SLICE_BYTES: usize = 32 << 10;
+/// Number of uploads from which the first thread waits for company.
+const BUSY_UPLOADS: usize = 8;
+/// Number of jobs that end this wait.
+const COMPANY_JOBS: usize = 4;
+/// Maximum time of this wait for each MiB of the first job. Alone, its hash takes half as long.
+const WAIT_PER_MIB: Duration = Duration::from_millis(5);
 
 /// The threads for MD5, and the bodies that wait for a lane.
 pub(super) struct Md5Lanes {
     threads_max: usize,
     queue: Mutex<LaneQueue>,
+    uploads: AtomicUsize,
+    has_company: Notify,
+}
+
+/// Counts a request with long content until it is answered.
+pub(super) struct CountedUpload(Arc<Md5Lanes>);
+
+impl Drop for CountedUpload {
+    fn drop(&mut self) {
+        self.0.uploads.fetch_sub(1, Relaxed);
+    }
 }
 
 #[derive(Default)]
@@ -39,7 +60,17 @@ struct Md5Job {
 
 impl Md5Lanes {
     pub(super) fn new(threads_max: usize) -> Arc<Self> {
-        Arc::new(Self { threads_max, queue: Mutex::default() })
+        Arc::new(Self {
+            threads_max,
+            queue: Mutex::default(),
+            uploads: AtomicUsize::new(0),
+            has_company: Notify::new(),
+        })
+    }
+
+    pub(super) fn count_upload(self: &Arc<Self>) -> CountedUpload {
+        self.uploads.fetch_add(1, Relaxed);
+        CountedUpload(self.clone())
     }
 
     /// Returns the stream after this content, and keeps `reservation` until then. `None`: the thread has panicked.
@@ -50,12 +81,23 @@ impl Md5Lanes {
         reservation: Arc<dyn Send + Sync>,
     ) -> Option<Md5Stream> {
         let (done, hashed) = oneshot::channel();
+        let patience = WAIT_PER_MIB.mul_f64(content.len() as f64 / f64::from(1 << 20));
         if self.add(Md5Job { stream, rest: content, _reservation: reservation, done }) {
             let own = self.clone();
             // In a task of its own, because the thread goes on for other bodies.
-            tokio::spawn(run_blocking(move || own.work()));
+            tokio::spawn(async move {
+                own.wait_for_company(patience).await;
+                run_blocking(move || own.work()).await
+            });
         }
         hashed.await.ok()
+    }
+
+    async fn wait_for_company(&self, patience: Duration) {
+        let has_company = self.has_company.notified();
+        if self.uploads.load(Relaxed) >= BUSY_UPLOADS && self.queue.lock().jobs < COMPANY_JOBS.min(lanes()) {
+            _ = timeout(patience, has_company).await;
+        }
     }
 
     /// Returns true if the caller must start a thread.
@@ -63,6 +105,9 @@ impl Md5Lanes {
         let mut queue = self.queue.lock();
         queue.waiting.push_back(job);
         queue.jobs += 1;
+        if queue.jobs == COMPANY_JOBS {
+            self.has_company.notify_waiters();
+        }
         let needs_thread = queue.jobs > queue.threads * lanes() && queue.threads < self.threads_max;
         queue.threads += usize::from(needs_thread);
         needs_thread
@@ -119,5 +164,24 @@ mod tests {
         };
         join_all((0..40).map(body)).await;
         assert_eq!(shared.queue.lock().jobs, 0);
+    }
+
+    /// Catches: a wait on a quiet node, or although there is company; a wait without an end.
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lone_body_among_many_uploads_waits() {
+        let shared = Md5Lanes::new(1);
+        let time_of = async |bodies| {
+            let begun = tokio::time::Instant::now();
+            join_all(
+                (0..bodies).map(|_| shared.hash(Md5Stream::default(), vec![0; 1 << 20].into(), Arc::new(()))),
+            )
+            .await;
+            begun.elapsed()
+        };
+        let uploads = Vec::from_iter((0..BUSY_UPLOADS).map(|_| shared.count_upload()));
+        assert_eq!(time_of(1).await >= WAIT_PER_MIB, lanes() > 1);
+        assert_eq!(time_of(COMPANY_JOBS).await, Duration::ZERO);
+        drop(uploads);
+        assert_eq!(time_of(1).await, Duration::ZERO);
     }
 }
