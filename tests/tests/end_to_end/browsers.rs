@@ -126,7 +126,8 @@ impl OtherSite {
         let got = tokio::time::timeout(Duration::from_secs(180), reports.recv()).await;
         browser.kill().unwrap();
         browser.wait().unwrap();
-        got.expect("the report of the page").unwrap()
+        assert!(got.is_ok(), "the page has sent no report");
+        got.unwrap().unwrap()
     }
 }
 
