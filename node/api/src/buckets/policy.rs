@@ -19,14 +19,14 @@ pub struct PublicPolicy {
     grants: Vec<PublicGrant>,
 }
 
-/// One right of everyone.
+/// An action that a policy allows without a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PublicGrant {
-    /// To read the objects with these names.
+    /// Reading the objects with these names.
     Read(NamePattern),
-    /// To list with these values of the parameter `prefix`.
+    /// Listing with these values of the parameter `prefix`.
     List(NamePattern),
-    /// To ask for the region of the bucket.
+    /// Asking for the region of the bucket.
     Locate,
 }
 

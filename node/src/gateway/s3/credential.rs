@@ -17,7 +17,7 @@ use crate::service::BucketTable;
 /// Parameters that only the native API has. With one of them, an unsigned request is never S3.
 const NATIVE_PARAMETERS: [&str; 4] = ["list", "watch", "key", "batch"];
 
-/// What a request offers as its right. Nothing of it is verified yet.
+/// The credential of a request, before it is verified.
 pub(in crate::gateway) enum Credential {
     Signature(Result<Signature, S3Error>),
     /// The signature is among the fields in the body.

@@ -58,7 +58,7 @@ const EARLY_SUMS_MAX: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteTime {
     Now,
-    /// That of the version whose value it repeats. Such a write adds nothing to a bucket.
+    /// The time of the previous version, whose value stays. Such a write does not count for a quota.
     Kept(Option<u32>),
 }
 
