@@ -2,7 +2,7 @@
 //!
 //! A thread takes further bodies into its free lanes after each slice. Another thread starts only if all lanes are taken.
 //! Behind a busy disk, many uploads become ready one by one, and each would be hashed alone. So only then the first thread
-//! waits briefly for company.
+//! waits for company. If none comes, the other uploads are slow, and the next bodies do not wait.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,8 +23,10 @@ const SLICE_BYTES: usize = 32 << 10;
 const BUSY_UPLOADS: usize = 8;
 /// Number of jobs that end this wait.
 const COMPANY_JOBS: usize = 4;
-/// Maximum time of this wait for each MiB of the first job. Alone, its hash takes half as long.
-const WAIT_PER_MIB: Duration = Duration::from_millis(5);
+/// Maximum time of this wait for each MiB of the first job. A disk that writes 250 MB/s lets three others pass in 13 ms.
+const WAIT_PER_MIB: Duration = Duration::from_millis(15);
+/// Number of waits that are skipped after one in which no body has come.
+const SKIPPED_WAITS: usize = 15;
 
 /// The threads for MD5, and the bodies that wait for a lane.
 pub(super) struct Md5Lanes {
@@ -49,6 +51,16 @@ struct LaneQueue {
     /// Number of jobs, whether they wait or have a lane.
     jobs: usize,
     threads: usize,
+    /// Number of waits for company that are still to be skipped.
+    skipped_waits: usize,
+}
+
+impl LaneQueue {
+    fn begins_wait(&mut self) -> bool {
+        let is_skipped = self.skipped_waits > 0;
+        self.skipped_waits = self.skipped_waits.saturating_sub(1);
+        !is_skipped && self.jobs < COMPANY_JOBS.min(lanes())
+    }
 }
 
 struct Md5Job {
@@ -95,8 +107,12 @@ impl Md5Lanes {
 
     async fn wait_for_company(&self, patience: Duration) {
         let has_company = self.has_company.notified();
-        if self.uploads.load(Relaxed) >= BUSY_UPLOADS && self.queue.lock().jobs < COMPANY_JOBS.min(lanes()) {
+        if self.uploads.load(Relaxed) >= BUSY_UPLOADS && self.queue.lock().begins_wait() {
             _ = timeout(patience, has_company).await;
+            let mut queue = self.queue.lock();
+            if queue.jobs == 1 {
+                queue.skipped_waits = SKIPPED_WAITS;
+            }
         }
     }
 
@@ -166,7 +182,7 @@ mod tests {
         assert_eq!(shared.queue.lock().jobs, 0);
     }
 
-    /// Catches: a wait on a quiet node, or although there is company; a wait without an end.
+    /// Catches: a wait on a quiet node, or although there is company; a fast upload that waits each time for slow ones.
     #[tokio::test(start_paused = true)]
     async fn only_a_lone_body_among_many_uploads_waits() {
         let shared = Md5Lanes::new(1);
@@ -178,10 +194,11 @@ mod tests {
             .await;
             begun.elapsed()
         };
-        let uploads = Vec::from_iter((0..BUSY_UPLOADS).map(|_| shared.count_upload()));
-        assert_eq!(time_of(1).await >= WAIT_PER_MIB, lanes() > 1);
-        assert_eq!(time_of(COMPANY_JOBS).await, Duration::ZERO);
-        drop(uploads);
         assert_eq!(time_of(1).await, Duration::ZERO);
+        let _uploads = Vec::from_iter((0..BUSY_UPLOADS).map(|_| shared.count_upload()));
+        assert_eq!(time_of(COMPANY_JOBS).await, Duration::ZERO);
+        for number in 0..=SKIPPED_WAITS + 1 {
+            assert_eq!(time_of(1).await >= WAIT_PER_MIB, lanes() > 1 && number % (SKIPPED_WAITS + 1) == 0);
+        }
     }
 }

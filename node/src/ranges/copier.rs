@@ -12,6 +12,7 @@ use kv_lsm::{LogTime, ScanItem, ScanStep, Store, StoreError};
 use kv_vlog::PartList;
 use tokio::time::{Instant, sleep};
 
+use super::ages::MovedAges;
 use super::group::OwnGroup;
 use super::links::{GroupLinks, group_call};
 use super::record::MoveTicket;
@@ -45,6 +46,7 @@ pub(super) struct RangeCopier<'a> {
     links: &'a GroupLinks,
     target: &'a MappedGroup,
     ticket: &'a MoveTicket,
+    ages: MovedAges,
     changed: ChangedKeys,
     /// Keys of uploads that the target has, with their sequence numbers here.
     sent_uploads: BTreeMap<Bytes, u64>,
@@ -126,12 +128,14 @@ impl<'a> RangeCopier<'a> {
         links: &'a GroupLinks,
         target: &'a MappedGroup,
         ticket: &'a MoveTicket,
+        ages: MovedAges,
     ) -> Self {
         Self {
             group,
             links,
             target,
             ticket,
+            ages,
             changed: ChangedKeys {
                 position: group.store().newest_revision(),
                 keys: BTreeSet::new(),
@@ -212,7 +216,7 @@ impl<'a> RangeCopier<'a> {
 
     async fn add_whole(&mut self, item: ScanItem) -> Result<(), KvError> {
         let bytes = 0..item.slot.value_bytes();
-        self.add((described(&item), Some((item, bytes)))).await
+        self.add((self.described(&item), Some((item, bytes)))).await
     }
 
     async fn add_delete(&mut self, key: Bytes) -> Result<(), KvError> {
@@ -233,7 +237,7 @@ impl<'a> RangeCopier<'a> {
         self.flush().await?;
         let content =
             MovedContent::Joined(list.upload.0, list.parts.iter().map(|part| part.number).collect());
-        self.add((MovedVersion { content, ..described(&item) }, None)).await
+        self.add((MovedVersion { content, ..self.described(&item) }, None)).await
     }
 
     async fn add_uploads(&mut self) -> Result<(), KvError> {
@@ -320,16 +324,16 @@ impl<'a> RangeCopier<'a> {
     fn rate(&self) -> u64 {
         self.group.state().map_or(0, |state| state.record().map.settings.bytes_per_second_max).max(1)
     }
-}
 
-fn described(item: &ScanItem) -> MovedVersion {
-    MovedVersion {
-        key: item.key.clone(),
-        content: MovedContent::Deleted,
-        revision: item.client_revision(),
-        written_at: item.written_at(),
-        attributes: item.attributes(),
-        expires: item.slot.expires().time(),
+    fn described(&self, item: &ScanItem) -> MovedVersion {
+        MovedVersion {
+            key: item.key.clone(),
+            content: MovedContent::Deleted,
+            revision: item.client_revision(),
+            written_at: item.written_at(),
+            attributes: self.ages.attributes_of(item),
+            expires: item.slot.expires().time(),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Ranges: several groups, each a cluster of its own, share the keys of one store. `docs/design.md` has the protocol.
 
+mod ages;
 mod attach;
 mod buckets;
 mod cleaner;

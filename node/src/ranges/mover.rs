@@ -10,6 +10,8 @@ use kv_lsm::{LogTime, ScanRange, Store, StoreError, VersionUse};
 use kv_vfs::planted_bug;
 use tokio::time::{sleep, timeout};
 
+use super::ages::MovedAges;
+use super::buckets::StoredBuckets;
 use super::cleaner::clean;
 use super::commands::{check_move, group_in};
 use super::copier::{PAGE_BYTES, RangeCopier};
@@ -242,7 +244,8 @@ impl RangeMover {
         let time = group.raft().log_time().await?;
         let (reception, target_map) =
             self.links.call(target, CALL_TIME, group_call!(begin(ticket, map, time))).await?;
-        let mut copier = RangeCopier::new(group, &self.links, target, ticket);
+        let ages = MovedAges::new(reception, &group.read(StoredBuckets::read).await?);
+        let mut copier = RangeCopier::new(group, &self.links, target, ticket, ages);
         self.catch_up(&mut copier).await?;
         check_expiry_wait(&mut copier, reception.translate(group.raft().log_time().await?)).await?;
         group.update(|record, _| record.advance(ticket, MoveStep::Sending, Some(MoveStep::Frozen))).await?;

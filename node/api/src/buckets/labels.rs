@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::attributes::Attributes;
+use crate::attributes::{ATTRIBUTES_BYTES_MAX, Attributes};
 use crate::kv::Revision;
 
 /// Maximum number of tags of an object.
@@ -13,6 +13,8 @@ pub const OBJECT_TAGS_MAX: usize = 10;
 /// Maximum numbers of characters of a tag.
 const KEY_LETTERS_MAX: usize = 128;
 const VALUE_LETTERS_MAX: usize = 256;
+/// Difference between a write time and log time, in seconds, from which the write time may be wrong.
+const SKEW_MAX: u32 = 60;
 /// First byte of digests with labels. Those without them begin with a lower one.
 const MARK: u8 = 2;
 
@@ -49,6 +51,18 @@ impl ObjectLabels {
             return attributes.with_digests(self.digests);
         }
         attributes.with_digests(super::encode(&(MARK, self)))
+    }
+
+    /// Returns encoded attributes that tell the log time of a write; `None` if they do so already, or would be too long.
+    /// A write time that is near the log time stands for it.
+    #[must_use]
+    pub fn with_log_time(encoded: &[u8], written_at: u32, log_time: u32) -> Option<Bytes> {
+        let attributes = Attributes::decode(encoded).ok()?;
+        let labels = Self::of(&attributes);
+        let log_time = (log_time.abs_diff(written_at) > SKEW_MAX).then_some(log_time);
+        let changed =
+            (labels.log_time != log_time).then(|| Self { log_time, ..labels }.store_in(attributes).encode());
+        changed.filter(|encoded| encoded.len() <= ATTRIBUTES_BYTES_MAX)
     }
 
     /// Returns tags as a client sends them.

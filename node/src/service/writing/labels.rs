@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::attributes::{ATTRIBUTES_BYTES_MAX, Attributes};
+use kv_api::attributes::Attributes;
 use kv_api::buckets::ObjectLabels;
 use kv_api::cause::texts;
 use kv_api::kv::WriteReply;
@@ -19,9 +19,6 @@ use crate::ranges::WriteScope;
 use crate::service::BucketTable;
 use crate::service::call::ClientCall;
 use crate::service::hidden_keys::check_keys;
-
-/// Difference between the wall clock and log time, in seconds, from which a write time may be wrong.
-const SKEW_MAX: u32 = 60;
 
 /// Replaces the tags of a key. Its version keeps value, write time and expiry, but gets a new revision.
 pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8]) -> Result<bool, KvError> {
@@ -87,15 +84,11 @@ pub(super) fn note_log_time(
     let now = call.raft.log_clock();
     // The attributes of each version are an operation of the entry.
     let has_space = write.ops_count() + 2 * (write.changes.len() as u64) + 2 < BATCH_OPS_MAX.into();
-    let log_time = (now.abs_diff(written_at) > SKEW_MAX && has_space).then_some(now);
+    let log_time = if has_space { now } else { written_at };
     for (number, _) in write.changes.iter().enumerate().filter(|(_, change)| has_rules(change)) {
-        let encoded = context.attributes.get(&number).map_or(&[][..], |encoded| encoded);
-        let Ok(attributes) = Attributes::decode(encoded) else { continue };
-        let labels = ObjectLabels::of(&attributes);
         // A touch has the labels of the version before it.
-        if labels.log_time != log_time {
-            let encoded = ObjectLabels { log_time, ..labels }.store_in(attributes).encode();
-            context.attributes.extend((encoded.len() <= ATTRIBUTES_BYTES_MAX).then_some((number, encoded)));
-        }
+        let encoded = context.attributes.get(&number).map_or(&[][..], |encoded| encoded);
+        let changed = ObjectLabels::with_log_time(encoded, written_at, log_time);
+        context.attributes.extend(changed.map(|encoded| (number, encoded)));
     }
 }

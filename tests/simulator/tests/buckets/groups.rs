@@ -84,8 +84,12 @@ fn restored_group_has_the_newest_settings_when_it_is_attached() {
         store.cluster(2).restore(&[copy]).await;
         sleep(Duration::from_secs(3 * 24)).await;
         let addresses = [(2, store.group(2).address(node))].into();
-        store.change(RangeCommand::Attach { addresses, lost: Default::default(), accepts_loss: false }).await;
-        assert_eq!(store.http(2).send("GET /shop/far/a", &OTHER_SITE, "").await.status, 403);
+        let attach = RangeCommand::Attach { addresses, lost: Default::default(), accepts_loss: false };
+        let read_until_refused = async {
+            let status = async || store.http(2).send("GET /shop/far/a", &OTHER_SITE, "").await.status;
+            assert_eq!(wait().until(status, |status| *status < 500).await, 403);
+        };
+        tokio::join!(read_until_refused, store.change(attach));
         sleep(Duration::from_secs(24)).await;
         store.s3(1).ask("GET /shop/far/a").await.ok();
     });
@@ -100,12 +104,9 @@ fn move_does_not_change_the_use_of_a_quota() {
         store.client().put("shop/moved/a", noise(1, 6_000)).await.unwrap();
         store.move_to(KeySpan::prefix(b"shop/moved/"), 2).await;
         store.client().put("shop/far/a", "1").await.unwrap();
-        sleep(Duration::from_secs(5)).await;
         for cluster in [1, 2].map(|group| store.group(group)) {
-            assert_eq!(
-                cluster.metric(cluster.ids()[0], "kvnode_bucket_used_bytes{bucket=\"shop\"}"),
-                6_001.0
-            );
+            let used = async || cluster.metric(cluster.ids()[0], "kvnode_bucket_used_bytes{bucket=\"shop\"}");
+            wait().until(used, |bytes| *bytes == 6_001.0).await;
         }
     });
 }

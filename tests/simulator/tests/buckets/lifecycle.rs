@@ -103,6 +103,33 @@ fn decided_delete_yields_to_a_write_and_to_a_change_of_the_rules() {
     });
 }
 
+/// Catches: an age that is read by the log time of another group, so that a moved object goes early or never.
+#[test]
+fn moved_object_keeps_its_age() {
+    simulate(async |world| {
+        let store = divided_shop(&world, 1, DAY_MS).await;
+        let client = store.client();
+        change(&client, expiry("", 1)).await;
+        let set_days = |group, days: i64| {
+            store.group(group).set_clock_ahead(store.group(group).ids()[0], days * DAY.as_secs() as i64);
+        };
+        set_days(2, 400);
+        store.group(2).client().admin().trust_clock().await.unwrap();
+        set_days(1, -400);
+        let begun = Instant::now();
+        for key in ["shop/far/ahead", "shop/near/behind"] {
+            client.put(key, "1").await.unwrap();
+        }
+        set_days(1, 0);
+        set_days(2, 0);
+        store.move_to(KeySpan::prefix(b"shop/far/"), 1).await;
+        store.move_to(KeySpan::prefix(b"shop/near/"), 2).await;
+        wait().within(3 * DAY).until(async || names(&client).await, |names| names.len() < 3).await;
+        assert!(begun.elapsed() >= DAY);
+        wait().within(2 * DAY).until(async || names(&client).await, |names| *names == [""]).await;
+    });
+}
+
 /// The objects that clients have written, and when each write began.
 struct Written(BTreeMap<String, (Revision, Instant)>);
 
@@ -199,7 +226,6 @@ fn first_rule_can_be_set_on_a_full_disk() {
         node.disk(1).fill(1 << 20);
         wait().until(async || client.put("other", "1").await.is_err(), |is_full| *is_full).await;
         change(&client, expiry("logs/", 1)).await;
-        sleep(3 * DAY).await;
-        assert_eq!(names(&client).await, [""]);
+        wait().within(3 * DAY).until(async || names(&client).await, |names| *names == [""]).await;
     });
 }
