@@ -29,6 +29,7 @@ use super::access::is_settled;
 use super::call::ClientCall;
 use super::shared::Shared;
 use crate::metrics::Metrics;
+use crate::raft::features::BUCKETS;
 use crate::ranges::StoredBuckets;
 
 /// Time between two looks of the jobs at the settings.
@@ -79,6 +80,14 @@ impl Buckets {
     /// Returns settings that may be a second old. Never waits, so they must decide no right.
     pub(crate) fn recent(&self) -> Arc<BucketTable> {
         self.last.lock().0.clone()
+    }
+
+    /// Returns the settings for a write. It must see a rule that was just set, but must not fail for unreadable settings.
+    pub(super) async fn for_write(&self, shared: &Arc<Shared>) -> Arc<BucketTable> {
+        if !shared.raft.has_feature(BUCKETS) {
+            return self.recent();
+        }
+        self.current(shared).await.unwrap_or_else(|_| self.recent())
     }
 
     /// Returns the settings that this node has applied.

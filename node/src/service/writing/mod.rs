@@ -248,7 +248,7 @@ async fn propose(
     write_time: WriteTime,
 ) -> Result<EntryEffect, KvError> {
     let described = take_attributes(&mut write);
-    let buckets = call.buckets.recent();
+    let buckets = call.buckets.for_write(&call).await;
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
     let keeps_ttl = write.changes.iter().any(|change| change.ttl() == Some(PutTtl::Keep));
     let has_parts = write.changes.iter().any(KeyChange::has_parts);

@@ -103,7 +103,8 @@ fn decided_delete_yields_to_a_write_and_to_a_change_of_the_rules() {
     });
 }
 
-/// Catches: an age that is read by the log time of another group, so that a moved object goes early or never.
+/// Catches: an object that goes early or never, because its age is read by the log time of another group, or because its
+/// write has missed a rule that was just set.
 #[test]
 fn moved_object_keeps_its_age() {
     simulate(async |world| {
