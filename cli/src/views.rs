@@ -274,14 +274,16 @@ pub const GROUP_COLUMNS: [(&str, Align); 7] = [
 /// Returns the cells of a group in a table.
 pub fn group_row(group: &GroupOverview) -> Vec<String> {
     let size = |bytes: Option<u64>| bytes.map_or("-".into(), short_size);
-    let percent =
-        |(live, capacity): (u64, u64)| format!("{:.0} %", 100.0 * live as f64 / capacity.max(1) as f64);
+    let percent = |(live, free): (u64, u64)| match free {
+        0 => "100 %".into(),
+        _ => format!("{:.0} %", 100.0 * live as f64 / live.saturating_add(free) as f64),
+    };
     vec![
         group.group.to_string(),
         group.state.clone(),
         or_dash(group.ranges),
         size(group.live_bytes),
-        group.live_bytes.zip(group.capacity_bytes).map_or("-".into(), percent),
+        group.live_bytes.zip(group.free_bytes).map_or("-".into(), percent),
         size(group.free_bytes),
         or_dash(group.writes_per_s),
     ]

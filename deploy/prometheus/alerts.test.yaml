@@ -234,3 +234,23 @@ tests:
             exp_annotations:
               summary: a has restarted 3 times within an hour.
               runbook_url: docs/runbook.md#kvnoderestarts
+
+  - name: problems of members, groups and jobs fire after their times
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_problem{job="kvnode",instance="a",kind="keys-lost"}', values: '1x20'}
+      - {series: 'kvnode_problem{job="kvnode",instance="a",kind="group-settings"}', values: '1x20'}
+      - {series: 'kvnode_problem{job="kvnode",instance="a",kind="move-stuck"}', values: '1x20'}
+      - {series: 'kvnode_problem{job="kvnode",instance="a",kind="stuck",node="2"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m}
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: [{labels: '{alertname="KvnodeGroups",instance="a"}', value: 1}]
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="KvnodeGroups",instance="a"}', value: 1}
+          - {labels: '{alertname="KvnodeGroupsDiffer",instance="a"}', value: 1}
+          - {labels: '{alertname="KvnodeJobStuck",instance="a"}', value: 1}
+          - {labels: '{alertname="KvnodeMembers",instance="a",node="2"}', value: 1}

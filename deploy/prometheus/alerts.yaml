@@ -31,7 +31,7 @@ groups:
           runbook_url: docs/runbook.md#kvnodenotargets
 
       - alert: KvnodeNoLeader
-        expr: kvnode_ready == 0
+        expr: kvnode_ready == 0 or max without (kind) (kvnode_problem{kind="no-quorum"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -41,7 +41,7 @@ groups:
       # A node that is down is reported by KvnodeDown or KvnodeMissing only.
       - alert: KvnodeUnreachable
         expr: >-
-          kvnode_peer_reachable == 0 unless on (job) up == 0
+          (kvnode_peer_reachable == 0 or max without (kind) (kvnode_problem{kind="down"}) == 1) unless on (job) up == 0
           unless on (job) (max by (job) (kvnode_members) > on (job) count by (job) (up))
         for: 5m
         labels: {severity: warning}
@@ -56,6 +56,40 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lacks log entries that are older than 5 minutes."
           runbook_url: docs/runbook.md#kvnodebehind
+
+      - alert: KvnodeMembers
+        expr: kvnode_problem{kind=~"behind|cloned|copy|distant|hangs|joining|refuses|replaced|stranger|stuck"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A member does not take part ({{ $labels.kind }}), reports {{ $labels.instance }}."
+          runbook_url: docs/runbook.md#kvnodemembers
+
+      # The leader of group 1 reports the problems of a store. A detached or replaced group also reports itself.
+      - alert: KvnodeGroups
+        expr: kvnode_problem{kind=~"group-down|group-detached|group-replaced|keys-lost|no-owner|two-owners"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some keys of the store are not served ({{ $labels.kind }}), reports {{ $labels.instance }}."
+          runbook_url: docs/runbook.md#kvnodegroups
+
+      # A rolling restart with a new setting ends before this alert fires.
+      - alert: KvnodeGroupsDiffer
+        expr: kvnode_problem{kind="group-settings"} == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The groups of the store of {{ $labels.instance }} differ in tokens or limits."
+          runbook_url: docs/runbook.md#kvnodegroupsdiffer
+
+      - alert: KvnodeJobStuck
+        expr: kvnode_problem{kind=~"cannot-move|lifecycle|move-behind|move-stuck"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Keys do not move or expire as they should ({{ $labels.kind }}), reports {{ $labels.instance }}."
+          runbook_url: docs/runbook.md#kvnodejobstuck
 
       - alert: KvnodeDiskFull
         expr: max without (kind) (kvnode_problem{kind=~"disk-low|disk-full"}) == 1

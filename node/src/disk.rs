@@ -232,6 +232,10 @@ impl DiskGuard {
         (available.load(Ordering::Relaxed), put_free_min.load(Ordering::Relaxed))
     }
 
+    pub(crate) fn reserve_file_bytes(&self) -> u64 {
+        self.0.reserve_file.bytes()
+    }
+
     /// Returns the number of free inodes; `None`: the file system has no fixed number.
     #[must_use]
     pub fn free_files(&self) -> Option<u64> {

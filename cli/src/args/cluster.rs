@@ -368,28 +368,35 @@ pub struct Target {
 
 /// Options of `restore`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("keys").multiple(true).conflicts_with_all(["data_dir", "node_id", "cold"]))]
 pub struct Restore {
     /// Where the backups are.
     #[command(flatten)]
     pub target: Target,
     /// The new data directory. It appears when it is complete. An existing directory must be empty.
-    #[arg(long, value_name = "DIR", required_unless_present = "prefix")]
+    #[arg(long, value_name = "DIR", required_unless_present = "keys")]
     pub data_dir: Option<PathBuf>,
     /// Instead of creating a data directory, write the keys with this prefix to the running cluster. Keys with another
     /// value there are kept (exit 1), unless you add --overwrite.
-    #[arg(long, value_name = "PREFIX", value_parser = key(), conflicts_with_all = ["data_dir", "node_id"])]
+    #[arg(long, value_name = "PREFIX", value_parser = key(), group = "keys")]
     pub prefix: Option<Key>,
-    /// With --prefix: also replace keys that have another value in the cluster.
-    #[arg(long, requires = "prefix", conflicts_with = "data_dir")]
+    /// Like --prefix, for the keys from this one on. Repeat it with --until for several intervals.
+    #[arg(long, value_name = "KEY", value_parser = key(), group = "keys")]
+    pub from: Vec<Key>,
+    /// End of an interval, exclusive.
+    #[arg(long, value_name = "KEY", value_parser = key(), group = "keys")]
+    pub until: Vec<Key>,
+    /// With --prefix or --from: also replace keys that have another value in the cluster.
+    #[arg(long, requires = "keys", conflicts_with = "data_dir")]
     pub overwrite: bool,
-    /// With --prefix: only show what would be written.
-    #[arg(long, requires = "prefix", conflicts_with = "data_dir")]
+    /// With --prefix or --from: only show what would be written.
+    #[arg(long, requires = "keys", conflicts_with = "data_dir")]
     pub dry_run: bool,
-    /// With --prefix: directory for a temporary copy of the whole backup. [default: $TMPDIR, or /tmp]
-    #[arg(long, value_name = "DIR", requires = "prefix", conflicts_with = "data_dir")]
+    /// With --prefix or --from: directory for a temporary copy of the tables, and of these values. [default: $TMPDIR, or /tmp]
+    #[arg(long, value_name = "DIR", requires = "keys", conflicts_with = "data_dir")]
     pub temp_dir: Option<PathBuf>,
     /// Move files that do not fit on the disk to this object storage. Start the node with it as `cold.url`.
-    #[arg(long, value_name = "URL", conflicts_with = "prefix")]
+    #[arg(long, value_name = "URL")]
     pub cold: Option<StorageUrl>,
     /// The backup to restore, as `backup list` shows it. Required if there are backups of several clusters.
     /// [default: the newest]

@@ -10,7 +10,7 @@ use super::keys::{Key, key};
 /// Commands for the groups of a store.
 #[derive(Debug, Subcommand)]
 pub enum GroupAction {
-    /// Add a running, empty cluster to the store. It owns no keys at first.
+    /// Add a running, empty cluster to the store. With --spread, keys then move to it.
     ///
     /// The cluster that began the store is group 1. Afterwards, versions without ranges cannot open the data.
     Add {
@@ -20,6 +20,9 @@ pub enum GroupAction {
         /// Address of one of its nodes.
         #[arg(value_name = "HOST:PORT", value_parser = endpoint)]
         address: String,
+        /// Also let all keys move, like `range allow --all`.
+        #[arg(long)]
+        spread: bool,
     },
     /// List the groups with their state, data and load.
     List,
@@ -53,7 +56,7 @@ pub enum GroupAction {
         /// Remove this group, which is lost without a backup. Can be repeated.
         #[arg(long, value_name = "N", value_parser = group)]
         lost: Vec<GroupId>,
-        /// Continue even if some ranges are in no group. They are then empty.
+        /// Treat keys that no group has as deleted. Otherwise their reads fail until you restore them.
         #[arg(long)]
         accept_loss: bool,
     },
@@ -62,13 +65,16 @@ pub enum GroupAction {
 /// Commands for the placement of keys.
 #[derive(Debug, Subcommand)]
 pub enum RangeAction {
-    /// Divide the keys with a prefix into units, which may be in different groups.
+    /// Divide all keys, or those with a prefix, into units, which may be in different groups.
     ///
     /// Batches and transactions then work only within a unit. Afterwards, versions without ranges cannot open the data.
     Allow {
         /// Start of the keys.
-        #[arg(value_parser = key())]
-        prefix: Key,
+        #[arg(value_parser = key(), required_unless_present = "all")]
+        prefix: Option<Key>,
+        /// Make each key a unit that no other rule covers, in later buckets too. This is enforced at once.
+        #[arg(long, conflicts_with_all = ["prefix", "depth"])]
+        all: bool,
         /// A unit is a folder so many levels below the prefix; 0: each key is a unit. [default: as before, or 0]
         #[arg(long, value_name = "N")]
         depth: Option<u8>,
@@ -76,11 +82,14 @@ pub enum RangeAction {
         #[arg(long)]
         enforce: bool,
     },
-    /// Remove the rule of a prefix. Group 1 must own all its keys. Exit 4 if there is none.
+    /// Remove the rule of a prefix. Group 1 must own all its keys, unless the rule for all keys takes them. Exit 4 if there is none.
     Forbid {
         /// Prefix of the rule.
-        #[arg(value_parser = key())]
-        prefix: Key,
+        #[arg(value_parser = key(), required_unless_present = "all")]
+        prefix: Option<Key>,
+        /// Remove the rule of `range allow --all`.
+        #[arg(long, conflicts_with = "prefix")]
+        all: bool,
     },
     /// List the ranges with their groups, and the rules, pins and running moves.
     List,

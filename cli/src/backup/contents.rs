@@ -196,7 +196,7 @@ fn describe(name: &str, backup: &str, error: &StoreError) -> Option<String> {
     Some(format!("{what} (copied from the node; last in backup {backup})"))
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -17,6 +17,7 @@
 pub mod contents;
 pub mod lease;
 pub mod losses;
+pub mod on_demand;
 pub mod retention;
 pub mod sources;
 pub mod target;
@@ -228,6 +229,11 @@ impl StoredFile {
             bytes,
             checksum: checksum.clone(),
         })
+    }
+
+    /// Returns true for a file with values.
+    pub fn is_segment(&self) -> bool {
+        matches!(names::parse(&self.name), Some(FileName::Segment(_)))
     }
 
     /// Returns true if a restore can create this file: its name is that of a data file, without a path, and no

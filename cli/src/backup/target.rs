@@ -91,6 +91,23 @@ impl Target {
         }
     }
 
+    /// Reads and verifies a part of the file `name`.
+    ///
+    /// # Errors
+    /// Its object is damaged, or cannot be read.
+    pub async fn part_of(&self, name: &str, part: &super::CataloguePart) -> Result<Bytes, Failure> {
+        let why = match self.get(&part.object).await? {
+            Some(bytes) if super::checksum(&bytes) == part.checksum => return Ok(bytes),
+            Some(_) => "the checksum does not match",
+            None => "the object is missing",
+        };
+        let why = format!(
+            "offset {}: {why} ({}); `kvadmin backup verify` lists all damage",
+            part.offset, part.object
+        );
+        Err(Failure::new(crate::exit::Exit::Corruption, why).of(name))
+    }
+
     /// Returns all objects in a folder, also in folders below it.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kv_api::ranges::FIRST_GROUP;
 use kv_api::transport::TlsContext;
 use kv_api::transport::tls::nodes::node_name;
 use kv_client::Tls;
@@ -41,6 +42,10 @@ const HTTP_PORT: usize = 7481;
 pub fn run(command: &Certs, context: &mut Context) -> Result<Exit, Failure> {
     let Certs::Create(args) = command;
     let directory = &args.directory;
+    // The nodes of all groups have the same numbers.
+    let group =
+        context.global.group.filter(|group| *group != FIRST_GROUP).map(|group| format!("group{group}-"));
+    let file_prefix = group.unwrap_or_default();
     let mut ids = BTreeSet::new();
     if let Some(CertifiedNode { id, .. }) = args.nodes.iter().find(|node| !ids.insert(node.id)) {
         let why =
@@ -56,7 +61,7 @@ pub fn run(command: &Certs, context: &mut Context) -> Result<Exit, Failure> {
         names.extend(node.hosts.iter().cloned());
         let (certificate, key) = authority.issue(&node_name(node.id), names)?;
         authority.check(node.id, &certificate, &key)?;
-        files.extend(pair(directory, &format!("node{}", node.id), certificate, key));
+        files.extend(pair(directory, &format!("{file_prefix}node{}", node.id), certificate, key));
     }
     // A call that only adds nodes keeps the certificate of the clients.
     if !local::is_file(&directory.join("client.crt")) {
@@ -66,7 +71,8 @@ pub fn run(command: &Certs, context: &mut Context) -> Result<Exit, Failure> {
     local::create_all(&files).map_err(|error| {
         let hint = match error.kind() {
             ErrorKind::AlreadyExists => {
-                "; to renew certificates, copy ca.crt and ca.key to an empty directory"
+                "; to renew certificates, copy ca.crt and ca.key to an empty directory; for the nodes of another \
+                 group, add --group N"
             }
             _ => "",
         };
@@ -80,7 +86,7 @@ pub fn run(command: &Certs, context: &mut Context) -> Result<Exit, Failure> {
     }
     let paths: Vec<&PathBuf> = files.iter().map(|file| &file.path).collect();
     let mut lines: Vec<String> = paths.iter().map(|path| format!("created {}", path.display())).collect();
-    lines.extend(next_steps(args, is_new_ca));
+    lines.extend(next_steps(args, is_new_ca, &file_prefix));
     context.out.result(&json!({ "files": paths }), &lines.join("\n"))?;
     Ok(Exit::Ok)
 }
@@ -225,7 +231,7 @@ fn failed(error: rcgen::Error) -> Failure {
 }
 
 /// Returns the commands that start the nodes and connect to them.
-fn next_steps(args: &CreateCerts, is_new_ca: bool) -> Vec<String> {
+fn next_steps(args: &CreateCerts, is_new_ca: bool, file_prefix: &str) -> Vec<String> {
     let directory = args.directory.display();
     let hosts: Vec<&str> = args.nodes.iter().map(first_host).collect();
     let is_one_machine = hosts.len() > 1 && hosts.iter().all(|host| Some(host) == hosts.first());
@@ -245,10 +251,11 @@ fn next_steps(args: &CreateCerts, is_new_ca: bool) -> Vec<String> {
         lines.push("Copy ca.crt and the two files of a new node to its machine, and start it:".into());
     }
     // With an existing CA, most nodes run already: one command is enough as an example.
-    let shown = if is_new_ca { args.nodes.len() } else { 1 };
+    let is_new_cluster = is_new_ca || !file_prefix.is_empty();
+    let shown = if is_new_cluster { args.nodes.len() } else { 1 };
     for (index, (node, address)) in args.nodes.iter().zip(&addresses).enumerate().take(shown) {
         let id = node.id;
-        let cluster = match (is_new_ca, args.nodes.len()) {
+        let cluster = match (is_new_cluster, args.nodes.len()) {
             (true, 1) => String::new(),
             (true, _) => format!(" --initial-cluster {members}"),
             (false, _) => " --join HOST:PORT".into(),
@@ -260,8 +267,8 @@ fn next_steps(args: &CreateCerts, is_new_ca: bool) -> Vec<String> {
             String::new()
         };
         lines.push(format!(
-            "  kvnode --node-id {id} --listen {address}{own}{cluster} --tls-cert {directory}/node{id}.crt \
-             --tls-key {directory}/node{id}.key --tls-ca {directory}/ca.crt"
+            "  kvnode --node-id {id} --listen {address}{own}{cluster} --tls-cert {directory}/{file_prefix}node{id}.crt \
+             --tls-key {directory}/{file_prefix}node{id}.key --tls-ca {directory}/ca.crt"
         ));
     }
     lines.push("Connect:".into());
@@ -286,7 +293,7 @@ mod tests {
     fn running_nodes_need_no_restart_after_a_renewal() {
         let node = |id| CertifiedNode { id, hosts: vec![format!("10.0.0.{id}")] };
         let args = CreateCerts { directory: "certs".into(), nodes: vec![node(1), node(2)] };
-        let steps = |is_new_ca| next_steps(&args, is_new_ca).join("\n");
+        let steps = |is_new_ca| next_steps(&args, is_new_ca, "").join("\n");
         let (created, renewed) = (steps(true), steps(false));
         assert!(
             renewed.contains("running nodes read them") && !created.contains("running nodes"),

@@ -81,7 +81,9 @@ fn is_for_one_group(command: &Command) -> bool {
 }
 
 async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failure> {
-    if let Some(group) = context.global.group.filter(|_| !matches!(command, Command::Restore(_))) {
+    if let Some(group) =
+        context.global.group.filter(|_| !matches!(command, Command::Restore(_) | Command::Certs(_)))
+    {
         // Otherwise `delete --all --group 2` would delete the keys of all groups.
         if !is_for_one_group(&command) {
             return Err(Failure::new(
@@ -123,7 +125,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Compact(args) => node::compact(args, context).await,
         Command::Checkpoint(args) => node::checkpoint(&args, context).await,
         Command::Backup(args) => backup::run(args, context).await,
-        Command::Restore(args) if args.prefix.is_some() => restore_keys::run(args, context).await,
+        Command::Restore(args) if args.data_dir.is_none() => restore_keys::run(args, context).await,
         Command::Restore(args) => restore::run(args, context).await,
         Command::Verify(args) => verify::run(args, context).await,
         Command::Cold(command) => cold::run(command, context).await,

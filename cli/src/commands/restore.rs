@@ -8,7 +8,7 @@ use kv_lsm::cold::ColdOptions;
 use kv_lsm::restore::{ColdRestore, RestoreOptions, RestoreOutcome, restore_copy};
 use kv_lsm::{ClockOffsets, Environment, Options, StoreError};
 use kv_manifest::Manifest;
-use kv_manifest::names::{self, FileName};
+use kv_manifest::names;
 use kv_vfs::{DirLock, IoMode, LockError, RealVfs, Vfs as _};
 use serde_json::json;
 
@@ -16,7 +16,7 @@ use super::repair::{report_json, report_lines};
 use crate::args::Restore;
 use crate::backup::retention::CLOCK_ERROR_SECONDS;
 use crate::backup::target::Target;
-use crate::backup::{Catalogue, GroupBackup, StoredFile, checksum};
+use crate::backup::{Catalogue, GroupBackup, StoredFile};
 use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -47,7 +47,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         );
     }
     let cold = cold_storage::for_new_directory(args.cold.as_ref())?;
-    let stays = catalogue.files.iter().filter(|file| args.cold.is_none() || !is_segment(file));
+    let stays = catalogue.files.iter().filter(|file| args.cold.is_none() || !file.is_segment());
     let advice = match args.cold {
         None => "with --cold URL, values that do not fit go to object storage",
         Some(_) => {
@@ -261,7 +261,7 @@ fn in_use(work: &Path, holder: &str) -> Failure {
 ///
 /// # Errors
 /// An object of the backup is damaged, or a file cannot be read or written.
-pub async fn fill(
+async fn fill(
     target: &Target,
     catalogue: &Catalogue,
     dir: &Path,
@@ -271,7 +271,7 @@ pub async fn fill(
 ) -> Result<RestoreOutcome, Failure> {
     let progress = ProgressLine::start(context.progress(), "restore", Unit::Bytes, Some(catalogue.bytes()));
     let (movable, others): (Vec<_>, Vec<_>) =
-        catalogue.files.iter().partition(|file| cold.objects.is_some() && is_segment(file));
+        catalogue.files.iter().partition(|file| cold.objects.is_some() && file.is_segment());
     let copies = others.into_iter().map(|file| copy(target, file, dir, &progress));
     futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
     record_clock_offset(catalogue, dir)?;
@@ -285,10 +285,41 @@ pub async fn fill(
     }
     drop(progress);
     RealVfs.sync_dir(dir)?;
+    finish(&environment(), catalogue, dir, options)
+}
+
+/// Ends the log of a copied directory at the position in the catalogue. Blocks.
+///
+/// # Errors
+/// A file cannot be read or written.
+pub fn finish(
+    environment: &Environment,
+    catalogue: &Catalogue,
+    dir: &Path,
+    options: RestoreOptions,
+) -> Result<RestoreOutcome, Failure> {
     let options = RestoreOptions { last_entry: catalogue.applied, ..options };
-    restore_copy(&environment(), dir, options).map_err(|error| {
+    restore_copy(environment, dir, options).map_err(|error| {
         failure(error).on_full_disk("a damaged backup needs space for a second copy of its keys")
     })
+}
+
+/// Copies all files but the segments to `dir`.
+///
+/// # Errors
+/// An object of the backup is damaged, or a file cannot be read or written.
+pub async fn fill_without_segments(
+    target: &Target,
+    catalogue: &Catalogue,
+    dir: &Path,
+    context: &Context,
+) -> Result<(), Failure> {
+    let files = || catalogue.files.iter().filter(|file| !file.is_segment());
+    let bytes = files().map(|file| file.bytes).sum();
+    let progress = ProgressLine::start(context.progress(), "restore", Unit::Bytes, Some(bytes));
+    let copies = files().map(|file| copy(target, file, dir, &progress));
+    futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
+    record_clock_offset(catalogue, dir)
 }
 
 /// Records how far the wall clock was ahead of log time, so that the time since the backup counts for keys that expire.
@@ -311,10 +342,6 @@ fn record_clock_offset(catalogue: &Catalogue, dir: &Path) -> Result<(), Failure>
     Ok(ClockOffsets { wall_offset_ms, ..ClockOffsets::default() }.write(&RealVfs, dir)?)
 }
 
-fn is_segment(file: &StoredFile) -> bool {
-    matches!(names::parse(&file.name), Some(FileName::Segment(_)))
-}
-
 /// Copies a file. Its contents are durable on return.
 async fn copy(
     target: &Target,
@@ -324,17 +351,7 @@ async fn copy(
 ) -> Result<(), Failure> {
     let written = RealVfs.create(&dir.join(&file.name), IoMode::Buffered)?;
     for part in file.parts() {
-        let damaged = |why: &str| {
-            let why = format!(
-                "offset {}: {why} ({}); `kvadmin backup verify` lists all damage",
-                part.offset, part.object
-            );
-            Failure::new(Exit::Corruption, why).of(&file.name)
-        };
-        let bytes = target.get(&part.object).await?.ok_or_else(|| damaged("the object is missing"))?;
-        if checksum(&bytes) != part.checksum {
-            return Err(damaged("the checksum does not match"));
-        }
+        let bytes = target.part_of(&file.name, &part).await?;
         let (written, offset, length) = (written.clone(), part.offset, part.bytes);
         blocking(move || written.write_at(&bytes, offset)).await?;
         progress.advance(length);

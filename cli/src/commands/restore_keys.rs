@@ -1,4 +1,4 @@
-//! `restore --prefix`: writes some keys of a backup to a running cluster.
+//! `restore --prefix` and `restore --from`: write some keys of a backup to a running cluster.
 //!
 //! Backup -> temporary data directory -> keys that the cluster lacks. Each key is compared first, so the command can be
 //! repeated after an interruption. Of a store with several groups, it reads those that had such keys, one at a time.
@@ -8,30 +8,31 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_api::ranges::{KeySpan, SpanSet};
+use kv_api::ranges::{KEYS_LOST, KeySpan, RangeCommand, SpanSet};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use kv_client::{Attributes, Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::restore::RestoreOptions;
-use kv_lsm::{Found, IterOptions, LogTime, Ownership, ScanRange, Snapshot, StoreError};
+use kv_lsm::{Environment, Found, IterOptions, LogTime, Ownership, ScanRange, Snapshot, StoreError};
 use kv_vfs::RealVfs;
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::node::failure_of_new_call;
-use super::restore::{check_space, chosen, fill, group_in};
-use crate::args::Restore;
+use super::restore::{check_space, chosen, fill_without_segments, finish, group_in};
+use crate::args::{Key, Restore};
 use crate::backup::Catalogue;
 use crate::backup::losses::BackupLosses;
+use crate::backup::on_demand::OnDemandCopy;
 use crate::backup::target::Target;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::local::UnfinishedDirectory;
+use crate::local::{UnfinishedDirectory, blocking};
 use crate::offline::{environment, failure};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::tree::{BYTES_MAX, Budget, STREAM_BYTES};
 use crate::views::count;
-use crate::{keys, offline};
+use crate::{groups, keys, offline};
 
 /// Maximum number of keys that are written at the same time.
 const PARALLEL: usize = 16;
@@ -41,6 +42,9 @@ const KEYS_AHEAD: usize = 256;
 const PIECE_BYTES: u64 = 4 << 20;
 /// Maximum number of attempts for a key that other clients change at the same time.
 const ATTEMPTS: u32 = 10;
+
+/// Advice for a temporary directory that is too small.
+const ADVICE: &str = "name another directory with --temp-dir";
 
 /// Numbers of keys by what happened to them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,47 +83,96 @@ enum Done {
 /// # Errors
 /// There is no backup, or it is damaged; there is no space for a copy of it; no node answers; or the user lacks a right.
 pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> {
-    let prefix = args.prefix.as_ref().map(|prefix| Bytes::from(prefix.0.clone())).unwrap_or_default();
+    let wanted = wanted_keys(&args)?;
     let target = Target::open(&args.target.url)?;
     let catalogue = chosen(&target, args.at.as_deref()).await?;
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     context.client()?.limits().await?;
-    let (span, mut summary) = (KeySpan::prefix(&prefix), Summary::default());
+    let (mut summary, mut covered) = (Summary::default(), SpanSet::default());
     let groups = match context.global.group {
         Some(group) => std::slice::from_ref(group_in(&catalogue, group)?),
         None => &catalogue.groups,
     };
-    let owners = groups.iter().filter(|group| group.keys.within(&span).next().is_some());
+    let owners = groups.iter().filter(|group| !common(&group.keys, &wanted).is_empty());
     let owners = owners.map(|group| (&group.catalogue, Some(&group.keys)));
     for (cluster, owned) in owners.chain(groups.is_empty().then_some((&catalogue, None))) {
-        summary = restore_cluster(&args, &prefix, &target, cluster, owned, summary, context).await?;
+        let keys = restore_cluster(&args, &wanted, &target, cluster, owned, &mut summary, context).await?;
+        covered = covered.with(&keys);
     }
-    print(&args, &prefix, &catalogue, summary, context)
+    // Without any key, it may be the backup of another store.
+    if !args.dry_run && summary != Summary::default() && summary.damaged == 0 && !summary.has_gaps {
+        end_loss(&context.client()?, covered).await?;
+    }
+    print(&args, &catalogue, summary, context)
 }
 
-/// Writes the keys that one cluster had, and adds them to `summary`. `owned`: its keys, if the backup is of a whole store.
+/// Returns the keys that the options select.
+fn wanted_keys(args: &Restore) -> Result<SpanSet, Failure> {
+    let bytes = |key: &Key| Bytes::from(key.0.clone());
+    let starts =
+        if args.from.is_empty() { vec![Bytes::new()] } else { args.from.iter().map(bytes).collect() };
+    if !(starts.len() - 1..=starts.len()).contains(&args.until.len()) {
+        return Err(Failure::new(Exit::Usage, "each --from needs one --until; only the last may have none"));
+    }
+    let ends = args.until.iter().map(|key| Some(bytes(key))).chain([None]);
+    let prefix = KeySpan::prefix(&args.prefix.as_ref().map(bytes).unwrap_or_default());
+    let spans = starts.into_iter().zip(ends).map(|(from, to)| KeySpan { from, to }.overlap(&prefix));
+    let empty = || {
+        Failure::new(Exit::Usage, "an interval is empty: --from is not before --until, or outside --prefix")
+    };
+    spans.collect::<Option<SpanSet>>().ok_or_else(empty)
+}
+
+fn common(a: &SpanSet, b: &SpanSet) -> SpanSet {
+    a.without(&b.complement())
+}
+
+/// Makes the store answer for these keys again, if they were lost.
+async fn end_loss(client: &Client, keys: SpanSet) -> Result<(), Failure> {
+    let status = client.admin().store_status().await?;
+    if status.is_some_and(|status| status.problems.iter().any(|problem| problem.kind == KEYS_LOST)) {
+        match client.admin().change_ranges(RangeCommand::Restored(keys)).await {
+            Err(Error::Denied(_)) => {
+                message("some keys of the store are lost: only an administrator can end that")
+            }
+            ended => ended.map_err(groups::failure_of_change)?,
+        }
+    }
+    Ok(())
+}
+
+/// Writes the wanted keys that one cluster had, and adds them to `summary`. Returns the intervals that it has covered. `owned`:
+/// its keys, if the backup is of a whole store.
 async fn restore_cluster(
     args: &Restore,
-    prefix: &Bytes,
+    wanted: &SpanSet,
     target: &Target,
     catalogue: &Catalogue,
     owned: Option<&SpanSet>,
-    mut summary: Summary,
+    summary: &mut Summary,
     context: &Context,
-) -> Result<Summary, Failure> {
+) -> Result<SpanSet, Failure> {
     let dir = args.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
     let dir = dir.join(format!("kvadmin-restore-{:016x}", rand::random::<u64>()));
     offline::require_outside(&dir)?;
-    check_space(&dir, catalogue.bytes())
-        .map_err(|failure| failure.and(": name another directory with --temp-dir"))?;
+    check_space(&dir, catalogue.files.iter().filter(|file| !file.is_segment()).map(|file| file.bytes).sum())
+        .map_err(|failure| failure.and(": ").and(ADVICE))?;
     kv_vfs::create_dir(&RealVfs, &dir)?;
     let unfinished = UnfinishedDirectory::new(dir.clone());
-    let listed_keys = Some(ScanRange::prefix(prefix));
+    fill_without_segments(target, catalogue, &dir, context).await?;
+    let files = OnDemandCopy::create(target.clone(), catalogue, &dir)?;
+    let explain = |failure| files.cause_of(failure).on_full_disk(ADVICE);
+    let ends = wanted.spans().first().zip(wanted.spans().last());
+    let listed_keys = ends.map(|(first, last)| ScanRange { from: first.from.clone(), to: last.to.clone() });
     let options = RestoreOptions { node_id: catalogue.node_id, listed_keys, ..RestoreOptions::default() };
-    let outcome = fill(target, catalogue, &dir, options, Default::default(), context).await?;
-    let store = kv_lsm::restore::open_copy(&environment(), &dir).map_err(failure)?;
-    let owned = owned.cloned().unwrap_or_else(|| keys_of_cluster(Ownership::of(&store).as_deref(), prefix));
-    let wanted = owned.within(&KeySpan::prefix(prefix)).collect();
+    let (environment, copied) = (Environment { vfs: files.clone(), ..environment() }, catalogue.clone());
+    let open = move || -> Result<_, Failure> {
+        let outcome = finish(&environment, &copied, &dir, options)?;
+        Ok((outcome, kv_lsm::restore::open_copy(&environment, &dir).map_err(failure)?))
+    };
+    let (outcome, store) = blocking(move || Ok(open())).await?.map_err(explain)?;
+    let owned = owned.cloned().unwrap_or_else(|| keys_of_cluster(Ownership::of(&store).as_deref(), wanted));
+    let wanted = common(&owned, wanted);
     let losses = outcome.repair.map(|report| BackupLosses::of(&report, &wanted)).unwrap_or_default();
     for key in losses.keys() {
         message(&format!("{}: the value is lost, or may be outdated, in the backup", keys::format(key)));
@@ -130,7 +183,7 @@ async fn restore_cluster(
     summary.damaged += losses.keys().len() as u64;
     summary.has_gaps |= !losses.gaps().is_empty();
     let copier = Arc::new(Copier {
-        owned,
+        wanted: wanted.clone(),
         losses,
         client: context.patient_client()?,
         contents: store.snapshot(),
@@ -140,30 +193,30 @@ async fn restore_cluster(
         budget: Budget::new(PARALLEL, BYTES_MAX),
     });
     let progress = ProgressLine::start(context.progress(), "restore", Unit::Bytes, TOTAL_FOLLOWS);
-    let copied = copy_all(&copier, prefix.clone(), summary, &progress).await;
+    let copied = copy_all(&copier, *summary, &progress).await;
     drop(progress);
     store.stop();
     drop(unfinished);
-    copied.map_err(|failure| failure.and("; run the command again to go on"))
+    *summary = copied.map_err(|failure| explain(failure).and("; run the command again to go on"))?;
+    Ok(wanted)
 }
 
-/// Returns the keys that the cluster of a backup served. Warns if other groups had some with the prefix.
-fn keys_of_cluster(ownership: Option<&Ownership>, prefix: &[u8]) -> SpanSet {
+/// Returns the keys that the cluster of a backup served. Warns if other groups had some of the wanted ones.
+fn keys_of_cluster(ownership: Option<&Ownership>, wanted: &SpanSet) -> SpanSet {
     let Some(ownership) = ownership else { return KeySpan::default().into() };
     let owned: SpanSet = ownership
         .writable()
         .iter()
         .map(|range| KeySpan { from: range.from.clone(), to: range.to.clone() })
         .collect();
-    if !owned.covers(&KeySpan::prefix(prefix)) {
-        message("this backup has only one group of a store, which did not own all keys with the prefix");
+    if !wanted.without(&owned).is_empty() {
+        message("this backup has only one group of a store, which did not own all of these keys");
     }
     owned
 }
 
 fn print(
     args: &Restore,
-    prefix: &Bytes,
     catalogue: &Catalogue,
     summary: Summary,
     context: &mut Context,
@@ -171,7 +224,12 @@ fn print(
     let Summary { written, replaced, unchanged, different, expired, damaged, has_gaps, bytes } = summary;
     let name = &catalogue.backup;
     if summary == Summary::default() {
-        let why = format!("backup {name} has no key with the prefix '{}'", keys::format(prefix));
+        let why = match &args.prefix {
+            Some(Key(prefix)) if args.from.is_empty() && args.until.is_empty() => {
+                format!("backup {name} has no key with the prefix '{}'", keys::format(prefix))
+            }
+            _ => format!("backup {name} has no key in these intervals"),
+        };
         return Err(Failure::new(Exit::NotFound, why).of(&args.target.url));
     }
     let json = json!({
@@ -203,11 +261,10 @@ fn print(
 
 async fn copy_all(
     copier: &Arc<Copier>,
-    prefix: Bytes,
     summary: Summary,
     progress: &ProgressLine,
 ) -> Result<Summary, Failure> {
-    let found = copier.keys(prefix).map(|found| async {
+    let found = copier.keys().map(|found| async {
         let (key, bytes) = found?;
         let (done, bytes) = match copier.copy(&key).await {
             Err(_) if copier.is_damaged(&key).await => {
@@ -249,8 +306,8 @@ struct Copier {
     client: Client,
     /// The contents of the backup.
     contents: Snapshot,
-    /// Other keys are outdated or incomplete copies of a move.
-    owned: SpanSet,
+    /// The selected keys that the cluster owned. Others are outdated or incomplete copies of a move.
+    wanted: SpanSet,
     losses: BackupLosses,
     /// Time by which the clock was ahead of log time when the backup was created, in seconds.
     clock_ahead: i64,
@@ -260,32 +317,36 @@ struct Copier {
 }
 
 impl Copier {
-    /// Returns the keys of the backup with this prefix, and the lengths of their values. Omits parts of long values,
-    /// keys of the system, and doubtful keys. Dropping the stream ends the search.
-    fn keys(self: &Arc<Self>, prefix: Bytes) -> impl Stream<Item = Result<(Bytes, u64), Failure>> + use<> {
+    /// Returns the wanted keys of the backup, and the lengths of their values. Omits parts of long values, keys of the system,
+    /// and doubtful keys. Dropping the stream ends the search.
+    fn keys(self: &Arc<Self>) -> impl Stream<Item = Result<(Bytes, u64), Failure>> + use<> {
         let (sender, mut receiver) = mpsc::channel(KEYS_AHEAD);
         let copier = self.clone();
         tokio::task::spawn_blocking(move || {
-            let options = IterOptions { range: ScanRange::prefix(&prefix), ..IterOptions::default() };
-            let mut iter = copier.contents.iter(options);
-            loop {
-                let found = match iter.next() {
-                    Ok(true) => Ok((iter.key().unwrap_or_default(), iter.value_bytes().unwrap_or_default())),
-                    Ok(false) => return,
-                    Err(error) => Err(failure(error)),
-                };
-                if found.as_ref().is_ok_and(|(key, _)| {
-                    key.starts_with(RESERVED_PREFIX)
-                        || !copier.owned.contains(key)
-                        || copier.losses.withholds(key)
-                        || copier.is_part(key)
-                }) {
-                    continue;
-                }
-                let is_last = found.is_err();
-                let found = found.map(|(key, bytes)| (Bytes::copy_from_slice(key), bytes));
-                if sender.blocking_send(found).is_err() || is_last {
-                    return;
+            for KeySpan { from, to } in copier.wanted.spans().iter().cloned() {
+                let mut iter = copier
+                    .contents
+                    .iter(IterOptions { range: ScanRange { from, to }, ..IterOptions::default() });
+                loop {
+                    let found = match iter.next() {
+                        Ok(true) => {
+                            Ok((iter.key().unwrap_or_default(), iter.value_bytes().unwrap_or_default()))
+                        }
+                        Ok(false) => break,
+                        Err(error) => Err(failure(error)),
+                    };
+                    if found.as_ref().is_ok_and(|(key, _)| {
+                        key.starts_with(RESERVED_PREFIX)
+                            || copier.losses.withholds(key)
+                            || copier.is_part(key)
+                    }) {
+                        continue;
+                    }
+                    let is_last = found.is_err();
+                    let found = found.map(|(key, bytes)| (Bytes::copy_from_slice(key), bytes));
+                    if sender.blocking_send(found).is_err() || is_last {
+                        return;
+                    }
                 }
             }
         });
@@ -324,7 +385,11 @@ impl Copier {
         };
         let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
         for _ in 0..ATTEMPTS {
-            let (done, expect) = match self.client.get_stream(key.clone()).await? {
+            let current = match self.client.get_stream(key.clone()).await {
+                Err(error) if error.cause() == Some(Cause::KeysLost) => None,
+                current => current?,
+            };
+            let (done, expect) = match current {
                 None => (Done::Written, Expect::Absent),
                 Some(current) => {
                     let expect = Expect::Revision(current.revision);

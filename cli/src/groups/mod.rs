@@ -29,10 +29,15 @@ pub async fn status(client: &Client) -> Result<StoreStatus, Failure> {
 /// # Errors
 /// The group refuses, or does not answer.
 pub async fn change(client: &Client, command: RangeCommand) -> Result<(), Failure> {
-    client.admin().change_ranges(command).await.map_err(|error| match error {
+    client.admin().change_ranges(command).await.map_err(failure_of_change)
+}
+
+/// Adds advice to the error of a command for the first group.
+pub fn failure_of_change(error: kv_client::Error) -> Failure {
+    match error {
         kv_client::Error::Protocol { .. } => failure_of_new_call(error),
         error => failure_with_advice(error, "you can repeat the command"),
-    })
+    }
 }
 
 /// Returns the groups that have answered.

@@ -404,6 +404,9 @@ pub trait Admin {
     /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running. Nodes of
     /// commit 7dcde7b8 do not support it.
     async fn release_backup(backup: u64, before: String) -> Result<(), KvError>;
+    /// Like `change_ranges`, but returns the keys that an `Attach` has found lost, where that call fails for them. Nodes of
+    /// commit 7dcde7b8 do not support it.
+    async fn attach_groups(command: crate::ranges::RangeCommand) -> Result<SpanSet, KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

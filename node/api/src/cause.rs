@@ -39,6 +39,10 @@ pub enum Cause {
     GroupDown,
     /// The bucket of the key has reached its quota. `kvadmin bucket show` has the figures.
     QuotaReached,
+    /// The cluster serves no keys, because it is a restored, emptied or replaced group. `kvadmin cluster health` has advice.
+    GroupDetached,
+    /// The keys were lost with a group, and are not restored yet. They may have existed.
+    KeysLost,
 }
 
 /// Starts of the texts of a missing right.
@@ -46,7 +50,7 @@ const OF_DENIAL: [(&str, Cause); 2] =
     [("this node requires a token", Cause::NoToken), ("no user has this token", Cause::UnknownToken)];
 
 /// Starts of the texts of [`KvError::Failed`].
-const OF_FAILURE: [(&str, Cause); 11] = [
+const OF_FAILURE: [(&str, Cause); 15] = [
     ("the value was replaced while it was read", Cause::Replaced),
     ("the disk is nearly full", Cause::DiskFull),
     ("the disk is full", Cause::DiskFull),
@@ -58,6 +62,10 @@ const OF_FAILURE: [(&str, Cause); 11] = [
     ("the cluster lacks a feature: ", Cause::FeatureOff),
     ("the quota of the bucket ", Cause::QuotaReached),
     (texts::NEEDS_MAP, Cause::Moved),
+    ("this is a restored copy of group ", Cause::GroupDetached),
+    ("this cluster has started without the data of group ", Cause::GroupDetached),
+    ("`kvadmin group attach` has replaced this cluster", Cause::GroupDetached),
+    ("these keys were lost with a group", Cause::KeysLost),
 ];
 
 /// Starts of the texts of [`KvError::Invalid`].
@@ -241,6 +249,35 @@ pub mod texts {
         KvError::Failed(format!(
             "{NEEDS_MAP}, because its keys can be in several groups of nodes: upgrade the client, or use HTTP"
         ))
+    }
+
+    /// Text of the failure of a cluster that `group attach` has replaced, or given up.
+    pub const GROUP_REPLACED: &str = "`kvadmin group attach` has replaced this cluster, so it serves no keys: stop it, and use another group's address";
+
+    /// Returns the error of a restored group.
+    #[must_use]
+    pub fn restored_group(group: u8) -> KvError {
+        KvError::Failed(format!(
+            "this is a restored copy of group {group}, whose keys may have moved since: it serves none until \
+             `kvadmin group attach`"
+        ))
+    }
+
+    /// Returns the error of a new cluster at the addresses of a group.
+    #[must_use]
+    pub fn emptied_group(group: u8) -> KvError {
+        KvError::Failed(format!(
+            "this cluster has started without the data of group {group}, at its addresses, so it serves no keys: mount \
+             the right disks, or restore the group from a backup, and run `kvadmin group attach`"
+        ))
+    }
+
+    /// Returns the error for a request whose answer depends on lost keys.
+    #[must_use]
+    pub fn keys_lost() -> KvError {
+        KvError::Failed(
+            "these keys were lost with a group, and are not restored yet: `kvadmin group attach` prints the command".into(),
+        )
     }
 
     /// Returns the text of an invalid request with [`SpansUnits`](super::Cause::SpansUnits). `keys` names them.

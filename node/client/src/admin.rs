@@ -154,6 +154,20 @@ impl Admin {
         self.ask_first_group(Repeat::WriteAgain, request, reply!(ChangeRanges)).await
     }
 
+    /// Runs [`RangeCommand::Attach`], and returns the keys that are lost.
+    ///
+    /// # Errors
+    /// See [`Admin::change_ranges`].
+    #[doc(hidden)]
+    pub async fn attach_groups(&self, command: RangeCommand) -> Result<SpanSet, Error> {
+        let request = || AdminRequest::AttachGroups { command: command.clone() };
+        match self.ask_first_group(Repeat::WriteAgain, request, reply!(AttachGroups)).await {
+            // The node does not know the call.
+            Err(Error::Protocol { .. }) => self.change_ranges(command).await.map(|()| SpanSet::default()),
+            lost => lost,
+        }
+    }
+
     /// Returns the state of all groups; `None`: the store has no ranges.
     ///
     /// # Errors

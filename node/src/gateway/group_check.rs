@@ -45,6 +45,15 @@ impl GroupCheck {
         shares.unwrap_or_default().into_values().collect()
     }
 
+    /// Gives a client the map while a rule is tried. Without it, the client sends independent deletes as a batch, which the rule
+    /// would count.
+    pub(super) async fn before_deletes(&self, client: &Client) {
+        if self.shared.ranges.gate().state().is_some_and(|state| state.has_tried_rule()) {
+            // After a failure, only the count is too high.
+            _ = Box::pin(client.store_map()).await;
+        }
+    }
+
     /// Returns once the group of the key has answered. Call this before the first read of a body with this length.
     pub(super) async fn before_body(
         &self,

@@ -78,7 +78,9 @@ impl From<Error> for HttpError {
                     Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes | Cause::QuotaReached,
                 ),
             ) => StatusCode::INSUFFICIENT_STORAGE,
-            (_, Some(Cause::FeatureOff)) => StatusCode::SERVICE_UNAVAILABLE,
+            (_, Some(Cause::FeatureOff | Cause::GroupDetached | Cause::KeysLost)) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             (_, Some(Cause::UploadEnded)) => StatusCode::CONFLICT,
             (Error::Refused { key, current }, _) => {
                 let now =

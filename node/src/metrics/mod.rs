@@ -6,19 +6,22 @@
 //! The crate `prometheus-client` does not fit: it writes OpenMetrics, where the type of a counter has another
 //! name than its values. Readers of version 0.0.4 take such a counter for a metric without a type.
 
+mod problems;
 pub mod requests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 use std::ops::Range;
 
-use kv_api::admin::{Problem, ScrubReport};
+use kv_api::admin::ScrubReport;
 use kv_api::stats::{Level, Stalls, Stats};
 use kv_api::transport::SlotStats;
 use kv_lsm::Store;
 use kv_vfs::HistogramCounts;
 use kv_vlog::LogStats;
 
+#[doc(hidden)]
+pub use self::problems::PROBLEM_KINDS;
 use crate::disk::DiskGuard;
 use crate::process;
 use crate::raft::transfer::progress::TransferFigures;
@@ -156,7 +159,6 @@ impl<'a> Metrics<'a> {
         self.gauge("kvnode_members", "Number of members of the cluster.", raft.members().len() as u64);
         self.peers(&raft.peers());
         self.transfers(&raft.core().peers().contacts.transfers());
-        self.problems(&raft.problems());
         let help = "1 if this node leads and a majority has acknowledged it recently, else 0.";
         self.gauge("kvnode_raft_is_leader", help, (leader == Some(raft.id())).into());
         let help = "Number of the leader that a majority has acknowledged recently; 0: none.";
@@ -214,22 +216,6 @@ impl<'a> Metrics<'a> {
         add("kvnode_transfer_bytes_per_second", help, |figures| Some(figures.bytes_per_second()));
         let help = "Seconds that the lacking values take at the mean rate.";
         add("kvnode_transfer_left_seconds", help, |figures| figures.seconds_left().map(|left| left as f64));
-    }
-
-    /// Adds the problems that this node knows.
-    fn problems(&mut self, problems: &[Problem]) {
-        let name = "kvnode_problem";
-        self.head(
-            name,
-            "1 for each problem that this node reports; kinds as in kvadmin cluster health.",
-            "gauge",
-        );
-        // There can be several problems of one kind. Prometheus refuses a page with equal lines.
-        let kinds: BTreeSet<_> = problems.iter().map(|Problem { node, kind, .. }| (kind, node)).collect();
-        for (kind, node) in kinds {
-            let node = node.map(|node| format!(",node=\"{node}\"")).unwrap_or_default();
-            self.line(&format!("{name}{{kind=\"{kind}\"{node}}}"), 1);
-        }
     }
 
     /// Adds the metrics of the log, and of the applied entries. Never waits for a disk.

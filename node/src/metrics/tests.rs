@@ -3,6 +3,8 @@
 use kv_api::stats::{Disk, Waits};
 use kv_vfs::Histogram;
 
+use kv_api::admin::Problem;
+
 use super::*;
 
 #[test]

@@ -23,7 +23,11 @@ pub struct Feature {
 
 /// Features that this version supports.
 pub const FEATURES: &[Feature] =
-    &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES, TRANSFER, BUCKETS];
+    &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES, TRANSFER, BUCKETS, LOST_KEYS];
+
+/// Features that only their first use switches on.
+#[doc(hidden)]
+pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -51,6 +55,9 @@ pub const TRANSFER: Feature = Feature { name: "transfer", title: "the transfer o
 
 /// Settings of buckets, and tags of objects. Only their first use switches it on, in all groups.
 pub const BUCKETS: Feature = Feature { name: "buckets", title: "the storage of bucket settings and tags" };
+
+/// Keys in the record of a group that wait for their restore.
+pub const LOST_KEYS: Feature = Feature { name: "lost-keys", title: "the marking of lost keys" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

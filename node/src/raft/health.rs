@@ -132,6 +132,7 @@ impl Health {
     pub(crate) fn set_problems(&self, part: &'static str, problems: Vec<Problem>) {
         // Filters in `RUST_LOG` depend on the target.
         const LOG: &str = "kvnode::raft::reports";
+        debug_assert!(problems.iter().all(|problem| crate::metrics::PROBLEM_KINDS.contains(&&*problem.kind)));
         let previous = self.problems.lock().insert(part, problems.clone()).unwrap_or_default();
         let is_new =
             |now: &&Problem| !previous.iter().any(|old| (old.node, &old.kind) == (now.node, &now.kind));

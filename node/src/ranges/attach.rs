@@ -45,8 +45,12 @@ impl<'a> GroupAttacher<'a> {
         Self { group, links, buckets, lost, accepts_loss, places: BTreeMap::new() }
     }
 
-    /// Attaches the first group if it needs that, and the groups at these addresses. Returns the new map.
-    pub(super) async fn attach(mut self, addresses: &BTreeMap<GroupId, String>) -> Result<StoreMap, KvError> {
+    /// Attaches the first group if it needs that, and the groups at these addresses. Returns the new map, and the keys
+    /// that no group had.
+    pub(super) async fn attach(
+        mut self,
+        addresses: &BTreeMap<GroupId, String>,
+    ) -> Result<(StoreMap, SpanSet), KvError> {
         for id in self.lost {
             require!(
                 *id != FIRST_GROUP,
@@ -201,10 +205,11 @@ impl<'a> GroupAttacher<'a> {
     }
 
     /// Gives the groups their keys.
-    async fn reset(&self, store: &StoreReports) -> Result<StoreMap, KvError> {
+    async fn reset(&self, store: &StoreReports) -> Result<(StoreMap, SpanSet), KvError> {
         let mut map = self.placed(store.map());
         map.settings.version += NUMBER_LEAP;
-        let mut claims = Vec::from_iter(reconcile(store, self.accepts_loss)?);
+        let Reconciliation { claims, lost } = reconcile(store, self.accepts_loss)?;
+        let mut claims = Vec::from_iter(claims);
         self.recover_users(store).await?;
         let others = store.answers().filter(|(id, _)| *id != FIRST_GROUP).map(|(id, _)| group_in(&map, id));
         self.buckets.recover(others.collect::<Result<_, _>>()?).await?;
@@ -223,15 +228,57 @@ impl<'a> GroupAttacher<'a> {
             (store.of(*id).is_ok_and(|report| is_behind(store.map(), *id, report)), Reverse(*id))
         });
         for (id, keys) in claims {
+            let marked =
+                if self.accepts_loss { SpanSet::default() } else { lost.without(&keys.complement()) };
             map.claims.insert(id, GroupClaim { number, keys });
-            let before = &store.of(id)?.status;
-            let reset =
-                self.links.call(group_in(&map, id)?, CALL_TIME, group_call!(reset(map, before, floor))).await;
+            let (group, before) = (group_in(&map, id)?, &store.of(id)?.status);
+            let reset = match marked.is_empty() {
+                true => self.links.call(group, CALL_TIME, group_call!(reset(map, before, floor))).await,
+                false => {
+                    self.links
+                        .call(group, CALL_TIME, group_call!(reset_with_loss(map, before, floor, marked)))
+                        .await
+                }
+            };
             reset
                 .map_err(|error| KvError::Unknown(format!("group {id} may not be attached yet: {error}")))?;
         }
-        Ok(map)
+        if self.accepts_loss {
+            unmark(self.links, store, &map, &lost).await?;
+        }
+        Ok((map, lost))
     }
+}
+
+/// Makes those of these keys readable that are marked as lost.
+pub(super) async fn unmark(
+    links: &GroupLinks,
+    store: &StoreReports,
+    map: &StoreMap,
+    keys: &SpanSet,
+) -> Result<(), KvError> {
+    let ids =
+        Vec::from_iter(store.answers().filter(|(_, report)| !report.lost().is_empty()).map(|(id, _)| id));
+    for id in ids {
+        links.call(group_in(map, id)?, CALL_TIME, group_call!(restored(keys))).await?;
+    }
+    Ok(())
+}
+
+/// Names the first of these intervals.
+pub(super) fn named(keys: &SpanSet) -> String {
+    let mut named = Vec::from_iter(keys.spans().iter().take(NAMED_MAX).map(KeySpan::to_string));
+    let more = keys.spans().len() - named.len();
+    named.extend((more > 0).then(|| format!("and {more} more ranges")));
+    named.join(", ")
+}
+
+/// Result of [`reconcile`].
+struct Reconciliation {
+    /// Keys of each group that is behind, or in a move with such a group or a lost one.
+    claims: BTreeMap<GroupId, SpanSet>,
+    /// Keys that no group has, also those from an earlier command.
+    lost: SpanSet,
 }
 
 /// Returns true for a restored group, and for one that has forgotten a move.
@@ -240,8 +287,8 @@ fn is_behind(map: &StoreMap, id: GroupId, report: &GroupReport) -> bool {
         || map.claims.get(&id).is_some_and(|claim| claim.number > report.status.last_move)
 }
 
-/// Returns the keys of each group that is behind, or in a move with such a group or a lost one.
-fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<BTreeMap<GroupId, SpanSet>, KvError> {
+/// Gives each key to the group with its newest whole copy.
+fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<Reconciliation, KvError> {
     let ids = store.map().settings.groups.keys();
     let report = |id: &GroupId| {
         store.of(*id).map(|report| (*id, report)).map_err(|error| {
@@ -252,12 +299,21 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<BTreeMap<GroupI
         })
     };
     let mut reports = ids.map(report).collect::<Result<Vec<_>, KvError>>()?;
+    for (id, _) in reports.iter().filter(|(_, report)| report.is_emptied() && !report.status.owned.is_empty())
+    {
+        require!(
+            accepts_loss,
+            "group {id} has started without its ranges, and has keys. It would delete those that other groups own: save \
+             them with `kvadmin backup create URL --group {id}` at its address, and add --accept-loss"
+        );
+    }
     let behind: BTreeSet<GroupId> = reports
         .iter()
         .filter(|(id, report)| is_behind(store.map(), *id, report))
         .map(|(id, _)| *id)
         .collect();
-    reports.sort_by_key(|(id, report)| (behind.contains(id), Reverse(report.claim_number)));
+    reports
+        .sort_by_key(|(id, report)| (behind.contains(id), Reverse(report.claim_number), report.is_emptied()));
     let is_out = |id: &GroupId| behind.contains(id) || group_in(store.map(), *id).is_err();
     // A group whose move goes on.
     let mut undisturbed = None;
@@ -293,23 +349,25 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<BTreeMap<GroupI
     // A restored group may have older versions of the keys of a lost one.
     let of_lost =
         store.map().placement().into_iter().filter(|(_, owner)| group_in(store.map(), *owner).is_err());
-    let lost = missing.with(&of_lost.map(|(span, _)| span).collect());
-    if !lost.is_empty() {
-        let mut named = Vec::from_iter(lost.spans().iter().take(NAMED_MAX).map(KeySpan::to_string));
-        let more = lost.spans().len() - named.len();
-        named.extend((more > 0).then(|| format!("and {more} more ranges")));
-        require!(
-            accepts_loss,
-            "restore all groups from one backup, or use --accept-loss to give up these keys, or their last changes: {}",
-            named.join(", ")
-        );
+    let given_up: SpanSet = of_lost.map(|(span, _)| span).collect();
+    let heir = behind.first().copied().unwrap_or(FIRST_GROUP);
+    // The removal of a group cannot be undone, and an older version cannot mark keys.
+    let can_wait = given_up.is_empty() && (missing.is_empty() || store.of(heir)?.facts.is_some());
+    require!(
+        accepts_loss || can_wait,
+        "restore all groups from one backup, or use --accept-loss to give up these keys, or their last changes: {}",
+        named(&missing.with(&given_up))
+    );
+    let mut lost = missing.with(&given_up);
+    for (id, report) in &reports {
+        lost =
+            lost.with(&report.lost().without(&claims.get(id).unwrap_or(&report.status.owned).complement()));
     }
     if !missing.is_empty() {
-        let heir = behind.first().copied().unwrap_or(FIRST_GROUP);
         let own = claims.get(&heir).unwrap_or(&store.of(heir)?.status.owned);
         claims.insert(heir, own.with(&missing));
     }
-    Ok(claims)
+    Ok(Reconciliation { claims, lost })
 }
 
 #[cfg(test)]
@@ -341,7 +399,7 @@ mod tests {
             [(1, report(first, 5)), (2, report(GroupStatus { owned: second, ..GroupStatus::default() }, 3))];
         let mut map = StoreMap::default();
         map.settings.groups = [1, 2].map(|id| (id, MappedGroup::default())).into();
-        let claims = reconcile(&StoreReports::new(map, reports.into()), accepts_loss)?;
+        let claims = reconcile(&StoreReports::new(map, reports.into()), accepts_loss)?.claims;
         Ok(claims.into_iter().filter(|(_, keys)| keys.contains(b"k")).map(|(id, _)| id).collect())
     }
 

@@ -5,7 +5,6 @@
 //! other groups have in the buckets with a quota.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,12 +19,11 @@ use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
 use kv_vlog::{BUCKET_PREFIX, Expect, Op};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tarpc::client::RpcError;
 use tokio::time::sleep;
 
 use super::commands::require;
 use super::group::{OwnGroup, again, put};
-use super::links::{CALL_TIME, GroupLinks, group_call};
+use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
@@ -332,14 +330,6 @@ impl BucketSharing {
             WriteOutcome::Refused { .. } => Err(again()),
             _ => Ok(()),
         }
-    }
-}
-
-/// Replaces the error of a group that is older than a call.
-fn unless_unknown<T>(answer: Result<T, RpcError>, of_older: impl FnOnce() -> T) -> Result<T, RpcError> {
-    match answer {
-        Err(RpcError::Server(error)) if error.kind == ErrorKind::InvalidData => Ok(of_older()),
-        answer => answer,
     }
 }
 

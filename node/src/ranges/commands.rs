@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::ranges::{
     FIRST_GROUP, GROUPS_MAX, GroupId, KeySpan, MappedGroup, MovePhase, RangeCommand, SpanSet, StoreMap,
-    StoreSettings, UnitRule, quoted,
+    StoreSettings, UnitRule, UnitRules, quoted,
 };
 
 use super::record::GroupRecord;
@@ -56,10 +56,8 @@ pub(super) fn group_in(map: &StoreMap, id: GroupId) -> Result<&MappedGroup, KvEr
 pub(super) fn change_settings(record: &mut GroupRecord, command: &RangeCommand) -> Result<(), KvError> {
     match command {
         RangeCommand::Allow(rule) => allow(record, rule)?,
-        RangeCommand::Forbid(prefix) => {
-            check_unused(record, prefix)?;
-            record.map.settings.rules.0.retain(|rule| rule.prefix != prefix);
-        }
+        RangeCommand::AllowAll => allow_all(&mut record.map.settings.rules)?,
+        RangeCommand::Forbid(prefix) => forbid(record, prefix)?,
         RangeCommand::Pin(prefix, group) => pin(&mut record.map, prefix, *group)?,
         RangeCommand::Drain(id, is_draining) => {
             let group = MappedGroup { is_draining: *is_draining, ..group_in(&record.map, *id)?.clone() };
@@ -91,39 +89,89 @@ fn allow(record: &mut GroupRecord, rule: &UnitRule) -> Result<(), KvError> {
         prefix.first().is_some_and(|first| *first != 0) && prefix.len() <= CUT_BYTES_MAX,
         "the prefix of a rule must have 1 to {CUT_BYTES_MAX} bytes, and must not begin with a zero byte"
     );
-    match rules.iter().find(|other| overlap(&other.prefix, prefix)) {
+    let has_all = rules.contains(&UnitRule::ALL);
+    require!(
+        rule.is_enforced || !has_all,
+        "`range allow --all` is in force, so each rule must be enforced: add --enforce"
+    );
+    let before = match rules.iter().find(|other| **other != UnitRule::ALL && overlap(&other.prefix, prefix)) {
         Some(other) if other == rule => return Ok(()),
         Some(other) => {
             let (new, old) = (quoted(prefix), quoted(&other.prefix));
             require!(
                 other.prefix == prefix,
-                "{new} overlaps the rule for {old}: choose another prefix, or remove that rule"
+                "{new} overlaps the rule for {old}: choose another prefix, or change that rule"
             );
-            check_unused(record, prefix)?;
+            Some(other.clone())
         }
         None => {
             require!(
-                rules.len() < PREFIXES_MAX,
+                rules.len() < PREFIXES_MAX + usize::from(has_all),
                 "a store may have {PREFIXES_MAX} rules: use a shorter prefix for several"
             );
+            has_all.then_some(UnitRule::ALL)
         }
+    };
+    // Smaller units keep each cut valid, also those of moves that this group does not know yet.
+    if before.is_some_and(|before| !rule.refines(&before)) {
+        check_unused(record, &rule.span().into(), &quoted(prefix))?;
     }
     let rules = &mut record.map.settings.rules.0;
     rules.retain(|other| other.prefix != prefix);
-    rules.insert(rules.partition_point(|other| other.prefix < prefix), rule.clone());
+    rules.insert(
+        rules.partition_point(|other| *other != UnitRule::ALL && other.prefix < prefix),
+        rule.clone(),
+    );
     Ok(())
 }
 
-/// Returns an error if a cut or a pin depends on the rule with this prefix.
-fn check_unused(record: &GroupRecord, prefix: &[u8]) -> Result<(), KvError> {
-    let span = KeySpan::prefix(prefix);
-    let is_moving =
-        record.moving.as_ref().is_some_and(|(ticket, _)| ticket.planned.span.overlap(&span).is_some());
-    let is_pinned = record.map.settings.pins.iter().any(|(pinned, _)| overlap(pinned, prefix));
+fn allow_all(UnitRules(rules): &mut UnitRules) -> Result<(), KvError> {
+    // Clients know only the enforced rules, so its keys would fall under the new one.
+    if let Some(tried) = rules.iter().find(|rule| !rule.is_enforced) {
+        return Err(KvError::Invalid(format!(
+            "the rule for {} is not enforced: enforce or remove it first, see `kvadmin range list`",
+            quoted(&tried.prefix)
+        )));
+    }
+    rules.extend((!rules.contains(&UnitRule::ALL)).then_some(UnitRule::ALL));
+    Ok(())
+}
+
+fn forbid(record: &mut GroupRecord, prefix: &[u8]) -> Result<(), KvError> {
+    let rules = &record.map.settings.rules.0;
+    match (prefix.is_empty(), rules.contains(&UnitRule::ALL)) {
+        (true, true) => {
+            let others: SpanSet =
+                rules.iter().filter(|rule| **rule != UnitRule::ALL).map(UnitRule::span).collect();
+            check_unused(record, &others.complement(), "all keys")?;
+        }
+        (false, false) => check_unused(record, &KeySpan::prefix(prefix).into(), &quoted(prefix))?,
+        // There is no such rule, or its keys get the smallest units.
+        (true, false) | (false, true) => {}
+    }
+    record.map.settings.rules.0.retain(|rule| rule.prefix != prefix);
+    Ok(())
+}
+
+/// Returns an error if a cut or a pin depends on the rule for these keys.
+fn check_unused(record: &GroupRecord, keys: &SpanSet, name: &str) -> Result<(), KvError> {
+    let is_touched = |span: &KeySpan| keys.within(span).next().is_some();
+    let is_moving = record.moving.as_ref().is_some_and(|(ticket, _)| is_touched(&ticket.planned.span));
+    let is_pinned = record.map.settings.pins.iter().any(|(pinned, _)| is_touched(&KeySpan::prefix(pinned)));
     require!(
-        record.claim.keys.covers(&span) && !is_moving && !is_pinned,
-        "the rule for {} is in use: remove its pins, pause the planner, and move all its keys to group {FIRST_GROUP} first",
-        quoted(prefix)
+        keys.without(&record.claim.keys).is_empty() && !is_moving && !is_pinned,
+        "the rule for {name} is in use, so it can only get smaller units, with --enforce. For any other change, remove \
+         its pins, pause the planner, and move all its keys to group {FIRST_GROUP} first"
+    );
+    Ok(())
+}
+
+/// Returns an error if a set of keys is too large for the record of a group.
+pub(super) fn check_bounds(keys: &SpanSet) -> Result<(), KvError> {
+    let mut bounds = keys.spans().iter().flat_map(|span| [&span.from].into_iter().chain(&span.to));
+    require!(
+        keys.spans().len() <= RANGES_MAX && bounds.all(|bound| bound.len() <= CUT_BYTES_MAX),
+        "the lost keys would be in too many intervals, or have too long bounds: restore whole intervals"
     );
     Ok(())
 }
@@ -159,7 +207,7 @@ pub(super) fn check_move(map: &StoreMap, span: &KeySpan, target: GroupId) -> Res
     let rules = map.settings.rules.enforced();
     require!(
         rules.0.iter().map(UnitRule::span).collect::<SpanSet>().covers(span),
-        "{span} is not within enforced rules: run `kvadmin range allow PREFIX --enforce` first"
+        "{span} is not within enforced rules: run `kvadmin range allow --all` or `range allow PREFIX --enforce` first"
     );
     for cut in [&span.from].into_iter().chain(&span.to) {
         require!(cut.len() <= CUT_BYTES_MAX, "the bounds of a range may have at most {CUT_BYTES_MAX} bytes");

@@ -8,19 +8,26 @@ use futures::future::join_all;
 use kv_api::KvError;
 use kv_api::cause::texts;
 use kv_api::ranges::{
-    FIRST_GROUP, GroupId, KeySpan, MappedGroup, PlannedMove, RangeCommand, StoreMap, StoreStatus,
+    FIRST_GROUP, GroupId, KeySpan, MappedGroup, PlannedMove, RangeCommand, SpanSet, StoreMap, StoreStatus,
 };
 use parking_lot::Mutex;
+use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 
-use super::attach::GroupAttacher;
+use super::attach::{GroupAttacher, named, unmark};
 use super::buckets::BucketSharing;
-use super::commands::{change_settings, check_move, check_new_group, check_removal, first_record, group_in};
-use super::group::{OwnGroup, REPLACED, no_ranges};
+use super::commands::{
+    change_settings, check_move, check_new_group, check_removal, first_record, group_in, require,
+};
+use super::departures::Departures;
+use super::emptied::recall;
+use super::fit::FitCheck;
+use super::group::{OwnGroup, no_ranges};
 use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports, problem};
+use super::watch::StoreWatch;
 use super::wire::{GroupTerms, ReportDetail, SharedUsers};
 
 /// Pause between two rounds.
@@ -36,10 +43,13 @@ pub(crate) struct Coordinator {
     links: Arc<GroupLinks>,
     buckets: Arc<BucketSharing>,
     terms: GroupTerms,
+    watch: Arc<StoreWatch>,
     /// Held by a command, and while the planner starts a move. It has the time until which the planner starts none.
     turn: tokio::sync::Mutex<Instant>,
     /// Last planned move of each source.
     attempts: Mutex<BTreeMap<GroupId, MoveAttempt>>,
+    departures: Mutex<Departures>,
+    started: Instant,
 }
 
 struct MoveAttempt {
@@ -55,8 +65,19 @@ impl Coordinator {
         links: Arc<GroupLinks>,
         buckets: Arc<BucketSharing>,
         terms: GroupTerms,
+        watch: Arc<StoreWatch>,
     ) -> Self {
-        Self { group, links, buckets, terms, turn: Instant::now().into(), attempts: Mutex::default() }
+        Self {
+            group,
+            links,
+            buckets,
+            terms,
+            watch,
+            turn: Instant::now().into(),
+            attempts: Mutex::default(),
+            departures: Mutex::default(),
+            started: Instant::now(),
+        }
     }
 
     /// Asks all groups for their state. Works on any node.
@@ -69,37 +90,72 @@ impl Coordinator {
         {
             store = StoreReports::collect(&self.links, store.map().clone(), ReportDetail::Slices).await;
         }
-        let mut status = store.into_status(state.record().group);
+        let mut status = store.into_status(state.record().group, &self.departures.lock());
         if self.group.is_replaced(&state) {
-            status.problems = vec![problem("group-replaced", REPLACED.into(), None)];
+            status.problems = vec![problem("group-replaced", texts::GROUP_REPLACED.into(), None)];
         }
         Some(status)
     }
 
+    /// Waits until no other command runs. Returns the time until which the planner is held, and the newest state.
+    async fn take_turn(&self) -> Result<(MutexGuard<'_, Instant>, Option<Arc<GroupState>>), KvError> {
+        let check_first = |state: Option<Arc<GroupState>>| match state {
+            Some(state) if state.record().group != FIRST_GROUP => Err(texts::moved()),
+            state => Ok(state),
+        };
+        check_first(self.group.state())?;
+        let held_until = self.turn.lock().await;
+        Ok((held_until, check_first(self.group.newest().await?)?))
+    }
+
+    /// Runs [`RangeCommand::Attach`]. Returns the keys that no group had.
+    pub(crate) async fn attach(&self, command: RangeCommand) -> Result<SpanSet, KvError> {
+        let RangeCommand::Attach { addresses, lost, accepts_loss } = command else {
+            return Err(KvError::Invalid("this call only attaches groups".into()));
+        };
+        let _turn = self.take_turn().await?;
+        let attacher = GroupAttacher::new(&self.group, &self.links, &self.buckets, &lost, accepts_loss);
+        let (map, lost_keys) = attacher.attach(&addresses).await?;
+        self.learn(&StoreReports::new(map, BTreeMap::new())).await?;
+        // Later rounds tell the groups that do not answer now.
+        let _ = self.share(|_| true).await;
+        Ok(lost_keys)
+    }
+
     /// Runs a command of the operator.
     pub(crate) async fn command(&self, command: RangeCommand) -> Result<(), KvError> {
-        if self.group.state().is_some_and(|state| state.record().group != FIRST_GROUP) {
-            return Err(texts::moved());
+        if let RangeCommand::Attach { accepts_loss, .. } = command {
+            let lost = Box::pin(self.attach(command)).await?;
+            require!(
+                lost.is_empty() || accepts_loss,
+                "the groups are attached, but the reads of these keys fail until you restore them, or add \
+                 --accept-loss: {}",
+                named(&lost)
+            );
+            return Ok(());
         }
-        let mut held_until = self.turn.lock().await;
-        let state = self.group.newest().await?;
+        let (mut held_until, state) = self.take_turn().await?;
         match (&command, &state) {
-            (_, Some(state)) if state.record().group != FIRST_GROUP => return Err(texts::moved()),
             (RangeCommand::AddGroup(id, address), _) => self.add_group(*id, address).await?,
-            (RangeCommand::Allow(_), None) => {
+            (RangeCommand::Allow(_) | RangeCommand::AllowAll, None) => {
                 change_settings(&mut first_record(0, self.group.place()), &command)?;
                 self.found().await?;
                 self.change(|record| change_settings(record, &command)).await?;
             }
-            (RangeCommand::Attach { addresses, lost, accepts_loss }, _) => {
-                let map = GroupAttacher::new(&self.group, &self.links, &self.buckets, lost, *accepts_loss)
-                    .attach(addresses)
-                    .await?;
-                self.learn(&StoreReports::new(map, BTreeMap::new())).await?;
-            }
             (_, None) => return Err(no_ranges()),
             (RangeCommand::RemoveGroup(id), _) => self.remove_group(*id).await?,
             (RangeCommand::Move(span, target), _) => return self.move_first_part(span, *target).await,
+            (RangeCommand::Drain(_, true) | RangeCommand::Pin(_, Some(_)), Some(state)) => {
+                change_settings(&mut state.record().clone(), &command)?;
+                self.check_fit(&command).await?;
+                self.change(|record| change_settings(record, &command)).await?;
+            }
+            (RangeCommand::Restored(keys), _) => {
+                let store = self.collect(ReportDetail::Totals).await?;
+                let owners = keys.spans().iter().flat_map(|span| store.map().shares_of(span).into_keys());
+                owners.collect::<Vec<_>>().into_iter().try_for_each(|owner| store.of(owner).map(drop))?;
+                return unmark(&self.links, &store, store.map(), keys).await;
+            }
             (RangeCommand::Abort, _) => return self.abort_moves().await,
             (RangeCommand::Hold(seconds), _) => {
                 let until = Instant::now() + Duration::from_secs(HOLD_SECONDS_MAX.min(*seconds).into());
@@ -111,6 +167,16 @@ impl Coordinator {
         // Later rounds tell the groups that do not answer now.
         let _ = self.share(|_| true).await;
         Ok(())
+    }
+
+    async fn check_fit(&self, command: &RangeCommand) -> Result<(), KvError> {
+        let store = self.collect(ReportDetail::Totals).await?;
+        let check = FitCheck::new(&self.links, &store);
+        match command {
+            RangeCommand::Drain(id, true) => check.drain(*id).await,
+            RangeCommand::Pin(prefix, Some(id)) => check.pin(prefix, *id).await,
+            _ => Ok(()),
+        }
     }
 
     /// Tells all groups the users, after a change. The error names the groups that have not confirmed them.
@@ -158,7 +224,7 @@ impl Coordinator {
         let learn = |record: &mut GroupRecord| {
             record.map.merge(store.map());
             if !group_in(&record.map, FIRST_GROUP)?.cluster.may_be(record.cluster) {
-                return Err(KvError::Failed(REPLACED.into()));
+                return Err(KvError::Failed(texts::GROUP_REPLACED.into()));
             }
             for (id, report) in store.answers().filter(|(_, report)| report.status.is_attached) {
                 if let Some(known) = record
@@ -294,7 +360,13 @@ impl Coordinator {
 
     async fn round(&self) -> Result<(), KvError> {
         let store = self.collect(ReportDetail::Totals).await?;
+        let needs_plan = !store.map().settings.is_paused && !store.is_settled();
+        if !needs_plan {
+            self.watch.note(&store, Vec::new());
+        }
         self.learn(&store).await?;
+        join_all(Vec::from_iter(store.failures().map(|(id, why)| recall(&self.links, store.map(), id, why))))
+            .await;
         let (state, users_hash) = (self.group.leading().await?, SharedUsers::of(&self.group).await?.hash());
         let is_behind = |id| {
             store.of(id).is_ok_and(|report| {
@@ -304,10 +376,13 @@ impl Coordinator {
         if state.record().map.settings.groups.keys().copied().any(is_behind) {
             let _ = self.share(is_behind).await;
         }
-        if store.map().settings.is_paused || store.is_settled() {
+        if !needs_plan {
             return Ok(());
         }
         let mut store = self.collect(ReportDetail::Slices).await?;
+        let reports = Vec::from_iter(store.answers().map(|(_, report)| report));
+        self.departures.lock().forget_if_changed(&reports, self.started.elapsed());
+        self.watch.note(&store, store.plan(&self.departures.lock()).obstacles);
         let held_until = self.turn.lock().await;
         let settings = &store.map().settings;
         let is_current =
@@ -323,9 +398,9 @@ impl Coordinator {
 
     /// Returns the next move. Skips groups with an old count, and sources whose last move has failed lately.
     fn next_move(&self, store: &mut StoreReports) -> Option<PlannedMove> {
-        let mut attempts = self.attempts.lock();
+        let (mut attempts, mut departures) = (self.attempts.lock(), self.departures.lock());
         loop {
-            let plan = store.plan();
+            let plan = store.plan(&departures);
             let PlannedMove { span, source, target } = plan.next.as_ref()?;
             if let Some(old) = [*source, *target]
                 .into_iter()
@@ -347,7 +422,7 @@ impl Coordinator {
                 why = plan.reasons.first(),
                 "the planner moves {span} from group {source} to group {target}"
             );
-            return plan.next;
+            return plan.next.inspect(|planned| departures.note(planned));
         }
     }
 }

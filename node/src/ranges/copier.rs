@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::ranges::{KeySpan, MappedGroup};
+use kv_api::ranges::{KeySpan, MappedGroup, quoted};
 use kv_lsm::{LogTime, ScanItem, ScanStep, Store, StoreError};
 use kv_vlog::PartList;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::ages::MovedAges;
@@ -156,8 +157,10 @@ impl<'a> RangeCopier<'a> {
         self.has_expiring_keys
     }
 
-    /// Sends all keys of the range. Returns their length.
+    /// Sends all keys that have not changed since the start. Returns their length. The others are in the next round: with
+    /// them, a scan would never overtake a client that appends keys.
     pub(super) async fn scan(&mut self) -> Result<u64, KvError> {
+        let start = self.changed.position;
         let mut rest = Some(self.ticket.planned.span.clone());
         while let Some(span) = rest {
             let items;
@@ -165,7 +168,7 @@ impl<'a> RangeCopier<'a> {
                 .group
                 .read(move |store| first_items(store, &span, |item| item.slot.value_bytes()))
                 .await?;
-            for item in items {
+            for item in items.into_iter().filter(|item| item.revision <= start) {
                 self.add_key(item).await?;
             }
             self.follow_changes()?;
@@ -282,10 +285,7 @@ impl<'a> RangeCopier<'a> {
         if page.is_empty() {
             return Ok(());
         }
-        let versions = self
-            .group
-            .read(move |store| page.iter().map(|pending| with_value(store, pending)).collect())
-            .await?;
+        let versions = self.read_values(page).await?;
         self.send(versions, bytes).await?;
         self.group.note_progress(bytes);
         self.ahead.0 += bytes as f64;
@@ -301,6 +301,28 @@ impl<'a> RangeCopier<'a> {
                 .await;
             self.group.note_progress(0);
         }
+    }
+
+    /// The error names the key that cannot be read, because each further attempt will fail for it.
+    async fn read_values(&self, page: Vec<PendingVersion>) -> Result<Vec<MovedVersion>, KvError> {
+        let last_key = Arc::new(Mutex::new(Bytes::new()));
+        let read = {
+            let last_key = last_key.clone();
+            move |store: &Arc<Store>| {
+                let read_one = |pending: &PendingVersion| {
+                    *last_key.lock() =
+                        pending.1.as_ref().map_or(&pending.0.key, |(item, _)| &item.key).clone();
+                    with_value(store, pending)
+                };
+                page.iter().map(read_one).collect()
+            }
+        };
+        self.group.read(read).await.map_err(|error| {
+            let key = quoted(&last_key.lock());
+            KvError::Failed(format!(
+                "cannot read the value of {key}: {error}; if it is damaged, write or delete this key"
+            ))
+        })
     }
 
     async fn send(&mut self, versions: Vec<MovedVersion>, bytes: u64) -> Result<LogTime, KvError> {
@@ -321,7 +343,8 @@ impl<'a> RangeCopier<'a> {
         self.changed.follow(self.group.store(), &self.ticket.planned.span)
     }
 
-    fn rate(&self) -> u64 {
+    /// Returns the limit, in bytes per second.
+    pub(super) fn rate(&self) -> u64 {
         self.group.state().map_or(0, |state| state.record().map.settings.bytes_per_second_max).max(1)
     }
 

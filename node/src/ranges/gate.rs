@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use kv_api::KvError;
-use kv_api::cause::texts;
+use kv_api::admin::Problem;
+use kv_api::cause::{Cause, texts};
 use kv_api::kv::Revision;
-use kv_api::once::{AtomicWrite, Condition};
+use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::ranges::{KeySpan, MapReply, MapStamp, UnitRules, quoted};
 use kv_api::watch::{WatchPage, WatchRequest};
 use kv_lsm::StoreError;
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep};
 use super::group::{OwnGroup, again};
 use super::record::MoveStep;
 use super::state::GroupState;
+use super::status::problem;
 
 /// Time for which a request waits for a frozen range, and between two looks at it.
 const FROZEN_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(5));
@@ -67,6 +69,13 @@ impl RangeGate {
         self.group.state().is_none_or(|state| self.group.check_attached(&state).is_ok())
     }
 
+    /// Returns the reason why the group serves no keys.
+    pub(super) fn problem(&self) -> Option<Problem> {
+        let state = self.state()?;
+        let kind = if self.group.is_replaced(&state) { "group-replaced" } else { "group-detached" };
+        self.group.check_attached(&state).err().map(|why| problem(kind, why.to_string(), None))
+    }
+
     /// Returns the revision for clients of a position in the log.
     pub(crate) fn revision_of(&self, seq: u64) -> Revision {
         self.state().map_or(seq, |state| state.revision_of(seq))
@@ -81,6 +90,29 @@ impl RangeGate {
     pub(crate) fn has_other_groups(&self) -> bool {
         self.state()
             .is_some_and(|state| state.record().map.settings.groups.keys().ne([&state.record().group]))
+    }
+
+    /// Returns an error if some of these keys wait for their restore. A detached group refuses all keys anyway.
+    pub(crate) fn check_not_lost(&self, span: &KeySpan) -> Result<(), KvError> {
+        let is_lost = self.state().is_some_and(|state| state.lost().within(span).next().is_some());
+        if is_lost && self.is_attached() { Err(texts::keys_lost()) } else { Ok(()) }
+    }
+
+    /// Adds the command with which a full group gets more space, unless the planner can move all its keys already.
+    pub(crate) fn with_advice_to_grow(&self, error: KvError) -> KvError {
+        let advice = match self.state().filter(|_| self.has_other_groups()) {
+            None => "to add machines, run `kvadmin group add 2 HOST:PORT --spread`",
+            Some(state) if state.enforced().0.is_empty() => {
+                "to use the other groups, run `kvadmin range allow --all`"
+            }
+            Some(_) => "`kvadmin range plan` shows whether keys move to other groups",
+        };
+        match error {
+            KvError::Failed(why) if Cause::of_failure(&why) == Some(Cause::DiskFull) => {
+                KvError::Failed(format!("{why}; {advice}"))
+            }
+            other => other,
+        }
     }
 
     /// Answers a client that asks for the map. A restored copy must not lead it to the groups of the original.
@@ -162,6 +194,7 @@ impl RangeGate {
             match spanned(state.enforced(), &spans) {
                 Some(keys) if has_map => return Err(KvError::Invalid(texts::spans_units(keys))),
                 Some(_) => return Err(texts::moved()),
+                None if deletes_empty_bucket(write) => 0,
                 None if !has_map && write.conditions.is_empty() => {
                     self.spanning_batches.fetch_add(1, Relaxed)
                 }
@@ -169,6 +202,15 @@ impl RangeGate {
             };
         }
         self.admit(has_map, &spans).await?;
+        // A restore would revive a deleted key, and skip a counter that has begun at zero.
+        let needs_old_key =
+            |change: &&KeyChange| matches!(change, KeyChange::Delete { .. } | KeyChange::Add { .. });
+        let lost = self.state().filter(|now| !now.lost().is_empty());
+        if lost.is_some_and(|now| {
+            write.changes.iter().filter(needs_old_key).any(|change| now.lost().contains(change.key()))
+        }) {
+            return Err(texts::keys_lost());
+        }
         if let Some((ticket, MoveStep::Sending)) = &state.record().moving
             && write.changes.iter().any(|change| ticket.planned.span.contains(change.key()))
             && self.slowed_writes.fetch_add(1, Relaxed).trailing_zeros() < self.slowdown.load(Relaxed)
@@ -246,6 +288,14 @@ impl RangeGate {
     pub(super) fn spanning(&self) -> (u64, u64) {
         (self.spanning_requests.load(Relaxed), self.spanning_batches.load(Relaxed))
     }
+}
+
+/// Returns true for the write of `DeleteBucket`. If a rule refuses it, the gateway sends one without the range.
+fn deletes_empty_bucket(write: &AtomicWrite) -> bool {
+    matches!(
+        (&*write.conditions, &*write.changes),
+        ([Condition::Range { from, keys: 1, .. }], [KeyChange::Delete { key }]) if from == key && key.ends_with(b"/")
+    )
 }
 
 /// Names keys that are in different units; `None` if all are in one.

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::cause::texts::{self, GROUP_REPLACED};
+use kv_api::members::BootstrapId;
 use kv_api::ranges::{FIRST_GROUP, MappedGroup, StoreMap};
 use kv_lsm::{EntryEffect, Fork, Ownership, ScanRange, Store, StoreError, WriteOutcome};
 use kv_vfs::Patience;
@@ -18,13 +20,11 @@ use super::record::GroupRecord;
 use super::state::GroupState;
 use crate::disk::DiskGuard;
 use crate::raft::RaftNode;
-use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, RANGES, SESSIONS};
+use crate::raft::features::{ATTRIBUTES, LOST_KEYS, NUMBERED_PARTS, PARTS, RANGES, SESSIONS};
 use crate::tasks::run_blocking;
 
 /// Time after which a job looks again whether this node leads: with ranges, and without.
 const JOB_INTERVALS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
-
-pub(super) const REPLACED: &str = "`kvadmin group attach` has replaced this cluster, so it serves no keys: stop it, and use another group's address";
 
 /// Access to the own group.
 pub(super) struct OwnGroup {
@@ -103,7 +103,7 @@ impl OwnGroup {
     /// Makes this node refuse all keys until its record has the settings of this version, which then decide.
     pub(super) fn note_replacement(&self, version: u64) {
         if self.replaced_in.fetch_max(version, SeqCst) == 0 {
-            tracing::error!("{REPLACED}");
+            tracing::error!("{GROUP_REPLACED}");
         }
     }
 
@@ -120,17 +120,18 @@ impl OwnGroup {
     /// Returns an error if this cluster is a copy of the group, or is replaced. Others may own its keys by now.
     pub(super) fn check_attached(&self, state: &GroupState) -> Result<(), KvError> {
         if self.is_replaced(state) {
-            return Err(KvError::Failed(REPLACED.into()));
+            return Err(KvError::Failed(GROUP_REPLACED.into()));
         }
         let GroupRecord { group, map, .. } = state.record();
         let is_alone = *group == FIRST_GROUP && map.settings.groups.len() == 1;
         if is_alone || self.is_original(state) {
             return Ok(());
         }
-        Err(KvError::Failed(format!(
-            "this is a restored copy of group {group}, whose keys may have moved since: it serves none until \
-             `kvadmin group attach`"
-        )))
+        Err(if state.record().is_emptied() {
+            texts::emptied_group(*group)
+        } else {
+            texts::restored_group(*group)
+        })
     }
 
     /// Returns the present identity and addresses of this cluster.
@@ -195,14 +196,15 @@ impl OwnGroup {
         Ok(record)
     }
 
-    /// Writes the first record, and switches on the features that moves need. `conditions` must hold.
+    /// Writes the first record, and switches on the features that moves need. `conditions` must hold. A record
+    /// without a cluster is for this one.
     pub(super) async fn found(
         &self,
         record: impl FnOnce(MappedGroup) -> GroupRecord,
         mut conditions: Vec<Op>,
     ) -> Result<(), KvError> {
         let facts = self.raft.facts();
-        facts.can_switch_on(RANGES).await?.map_err(kv_api::cause::texts::feature_off)?;
+        facts.can_switch_on(RANGES).await?.map_err(texts::feature_off)?;
         // A cluster gets its identity with its first write.
         self.write(vec![Op::Check { key: RANGES.key(), expect: Expect::Absent }]).await?;
         let features = [SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES].into_iter();
@@ -211,8 +213,11 @@ impl OwnGroup {
                 .filter(|feature| !facts.has_feature(*feature))
                 .map(|feature| put(feature.key(), Bytes::new())),
         );
-        let place = self.place();
-        self.replace(None, &GroupRecord { cluster: place.cluster, ..record(place) }, conditions).await?;
+        let mut record = record(self.place());
+        if record.cluster == BootstrapId::default() {
+            record.cluster = self.raft.cluster();
+        }
+        self.replace(None, &record, conditions).await?;
         facts.require(RANGES).await.map(drop)
     }
 
@@ -223,6 +228,9 @@ impl OwnGroup {
         record: &GroupRecord,
         more: Vec<Op>,
     ) -> Result<(), KvError> {
+        if !record.lost.is_empty() {
+            self.raft.facts().require(LOST_KEYS).await?.map_err(texts::feature_off)?;
+        }
         let ops = GroupState::change(before, record)?.into_iter().chain(more).collect();
         let WriteOutcome::Done { .. } = self.write(ops).await?.outcome() else { return Err(again()) };
         match before.map(|state| &state.record().moving) {

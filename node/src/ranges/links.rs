@@ -1,6 +1,7 @@
 //! Connections to the leaders of the groups.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,23 @@ pub(super) const CALL_TIME: Duration = Duration::from_secs(4);
 const CONNECT_TIME: Duration = Duration::from_secs(1);
 /// Pauses before the first repetition of a call, and before late ones.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+
+/// Reason why a call fails if the cluster at the addresses of a group has another identity.
+pub(super) const OTHER_CLUSTER: &str =
+    "another cluster answers there; after a restore, run `kvadmin group attach N=HOST:PORT`";
+
+/// Replaces the error of a group that is older than a call.
+pub(super) fn unless_unknown<T>(
+    answer: Result<T, RpcError>,
+    of_older: impl FnOnce() -> T,
+) -> Result<T, RpcError> {
+    if is_unknown(&answer) { Ok(of_older()) } else { answer }
+}
+
+/// Returns true for the answer of a group that is older than a call.
+pub(super) fn is_unknown<T>(answer: &Result<T, RpcError>) -> bool {
+    matches!(answer, Err(RpcError::Server(error)) if error.kind == ErrorKind::InvalidData)
+}
 
 /// Returns the call of a method for [`GroupLinks::call`]. Each attempt clones the arguments.
 macro_rules! group_call {
@@ -117,10 +135,7 @@ impl GroupLinks {
             error => crate::tls::explain(&error),
         })?;
         if !is_wanted(welcome.cluster()) {
-            return Err(
-                "another cluster answers there; after a restore, run `kvadmin group attach N=HOST:PORT`"
-                    .into(),
-            );
+            return Err(OTHER_CLUSTER.into());
         }
         let new =
             GroupPeerClient::new(tarpc::client::Config::default(), ClientTransport::new(io, FRAME_BYTES_MAX));

@@ -8,7 +8,10 @@ mod commands;
 mod coordinator;
 mod copier;
 mod count_schedule;
+mod departures;
+mod emptied;
 mod fence;
+mod fit;
 mod gate;
 mod group;
 mod handovers;
@@ -18,16 +21,19 @@ mod planner;
 mod receiver;
 mod record;
 mod responder;
+mod space;
 mod state;
 mod status;
 mod survey;
 mod uploads;
 mod users;
+mod watch;
 mod wire;
 
 use std::sync::Arc;
 
 use kv_api::Limits;
+use kv_api::admin::Problem;
 use kv_api::ranges::{MovePhase, SpanSet, StoreStatus};
 
 pub(crate) use self::buckets::{BucketSharing, StoredBuckets};
@@ -39,10 +45,13 @@ use self::links::GroupLinks;
 use self::mover::RangeMover;
 use self::receiver::RangeReceiver;
 use self::responder::GroupResponder;
+use self::space::GroupSpace;
 pub(crate) use self::state::{GroupState, PastState};
 use self::survey::Surveyor;
+use self::watch::StoreWatch;
 use self::wire::GroupTerms;
 pub(crate) use self::wire::{BucketBytes, GROUPS, GroupPeer, GroupPeerResponse};
+use crate::metrics::Metrics;
 use crate::raft::RaftNode;
 
 /// All parts of ranges on one node.
@@ -52,6 +61,7 @@ pub struct Ranges {
     surveyor: Arc<Surveyor>,
     buckets: Arc<BucketSharing>,
     coordinator: Coordinator,
+    watch: Arc<StoreWatch>,
     fence: GroupFence,
     responder: GroupResponder,
 }
@@ -63,20 +73,22 @@ impl Ranges {
         let cold_url = group.store().options().cold.objects.as_ref().map(|objects| objects.url());
         let terms = GroupTerms { limits: limits.clone(), requires_tokens, cold_url };
         let gate = Arc::new(RangeGate::new(group.clone()));
-        let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone()));
-        let surveyor = Arc::new(Surveyor::new(group.clone(), gate.clone()));
+        let (space, watch) = (Arc::new(GroupSpace::new(group.clone())), Arc::<StoreWatch>::default());
+        let surveyor = Arc::new(Surveyor::new(group.clone(), gate.clone(), space.clone()));
+        let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone(), surveyor.clone()));
         let fence = GroupFence::new(group.clone(), links.clone());
         let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
-        let coordinator = Coordinator::new(group.clone(), links, buckets.clone(), terms.clone());
+        let coordinator =
+            Coordinator::new(group.clone(), links, buckets.clone(), terms.clone(), watch.clone());
         let responder = GroupResponder::new(
             group.clone(),
             mover.clone(),
-            RangeReceiver::new(group),
+            RangeReceiver::new(group, space),
             surveyor.clone(),
             buckets.clone(),
             terms,
         );
-        Arc::new(Self { gate, mover, surveyor, buckets, coordinator, fence, responder })
+        Arc::new(Self { gate, mover, surveyor, buckets, coordinator, watch, fence, responder })
     }
 
     pub(crate) fn gate(&self) -> &RangeGate {
@@ -104,6 +116,15 @@ impl Ranges {
     /// Asks all groups for their state; `None`: the store has no ranges.
     pub(crate) async fn status(&self) -> Option<StoreStatus> {
         Box::pin(self.coordinator.status()).await
+    }
+
+    /// Returns the problems of the store that this node knows without a call.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        self.gate.problem().into_iter().chain(self.watch.problems()).collect()
+    }
+
+    pub(crate) fn metrics(&self, metrics: &mut Metrics<'_>) {
+        self.watch.metrics(metrics);
     }
 
     /// Runs the jobs, until aborted.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::ranges::{KeySpan, OBJECT_PART_INFIX, PlannedMove, StoreMap, quoted};
-use kv_lsm::{LogTime, ScanRange, Store, StoreError, VersionUse};
+use kv_lsm::{LogTime, ScanRange, Store, StoreError};
 use kv_vfs::planted_bug;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::ages::MovedAges;
 use super::buckets::StoredBuckets;
@@ -19,20 +19,22 @@ use super::gate::RangeGate;
 use super::group::OwnGroup;
 use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, in_another_move};
-use super::state::{GroupState, scan_range};
-use super::survey::stored_bytes;
+use super::state::GroupState;
+use super::status::report_of;
+use super::survey::Surveyor;
 use super::wire::ReportDetail;
 
 /// Time after which a frozen range is served again.
 const FROZEN_MAX: Duration = Duration::from_secs(5);
 /// Number of rounds that do not shrink after which a move is aborted.
 const STALLED_ROUNDS_MAX: u32 = 10;
+/// Time for all rounds: at least this time, and this multiple of the time of the first pass. Rounds that shrink by a quarter each need
+/// three times as long as that pass.
+const ROUNDS_TIME: (Duration, u32) = (Duration::from_secs(30), 4);
 /// Maximum time in seconds for which a target may have to wait until expired keys have expired there, too.
 const EXPIRY_WAIT_MAX: LogTime = 3;
 /// Time between two checks whether a running copy is still wanted.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of versions after which the size of a range is not counted further.
-const COUNTED_MAX: u64 = 250_000;
 /// Pause between two attempts to tell a target of an abort.
 const CANCEL_PAUSE: Duration = Duration::from_secs(1);
 const NEW_LEADER: &str = "the source has got a new leader";
@@ -42,13 +44,19 @@ pub(super) struct RangeMover {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
     gate: Arc<RangeGate>,
+    surveyor: Arc<Surveyor>,
     /// Nonce of the move that this node has started, until its copy begins. No copy runs twice.
     started: AtomicU64,
 }
 
 impl RangeMover {
-    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>, gate: Arc<RangeGate>) -> Self {
-        Self { group, links, gate, started: AtomicU64::new(0) }
+    pub(super) fn new(
+        group: Arc<OwnGroup>,
+        links: Arc<GroupLinks>,
+        gate: Arc<RangeGate>,
+        surveyor: Arc<Surveyor>,
+    ) -> Self {
+        Self { group, links, gate, surveyor, started: AtomicU64::new(0) }
     }
 
     /// Starts a move, unless it runs already.
@@ -64,17 +72,14 @@ impl RangeMover {
         {
             self.cancel_again(earlier, &map).await?;
         }
-        let (known, detail) = (map.stamp(), ReportDetail::Totals);
-        let reported = self.links.call(
-            group_in(&map, planned.target)?,
-            CALL_TIME / 2,
-            group_call!(report(known, detail)),
-        );
-        let target = reported.await?.status;
+        let report =
+            report_of(&self.links, group_in(&map, planned.target)?, &map.stamp(), ReportDetail::Totals)
+                .await?;
+        let target = &report.status;
         if target.moving.is_some() {
             return Err(in_another_move(planned.target));
         }
-        self.check_keys(&planned, target.free_bytes).await?;
+        self.check_keys(&state, &planned, report.space_for_next_move()).await?;
         let start = |record: &mut GroupRecord, _: &GroupState| {
             record.map.merge(&map);
             check_move(&record.map, &planned.span, planned.target)?;
@@ -86,14 +91,14 @@ impl RangeMover {
     }
 
     /// Refuses a range that does not fit into the target, or that this node cannot send.
-    async fn check_keys(&self, planned: &PlannedMove, free_bytes: u64) -> Result<(), KvError> {
+    async fn check_keys(&self, state: &GroupState, planned: &PlannedMove, space: u64) -> Result<(), KvError> {
         let PlannedMove { span, source, target } = planned.clone();
-        let (bytes, object) =
-            self.group.read(move |store| Ok((bytes_of(store, &span)?, cut_object(store, &span)?))).await?;
-        Err(KvError::Invalid(if bytes >= free_bytes {
+        let bytes = self.surveyor.weigh(state, span.clone()).await?;
+        let object = self.group.read(move |store| cut_object(store, &span)).await?;
+        Err(KvError::Invalid(if bytes > space {
             format!(
                 "group {target} has space for {} MiB, and {} needs {} MiB or more: move fewer keys, or choose another group",
-                free_bytes >> 20,
+                space >> 20,
                 planned.span,
                 bytes.div_ceil(1 << 20)
             )
@@ -276,18 +281,26 @@ impl RangeMover {
 
     /// Sends all keys, then rounds until one is short. Slows the writers down while the rounds do not shrink.
     async fn catch_up(&self, copier: &mut RangeCopier<'_>) -> Result<(), KvError> {
+        let begun = Instant::now();
         let (mut before, mut stalled) = (copier.scan().await?, 0);
-        while stalled < STALLED_ROUNDS_MAX {
-            let bytes = copier.round().await?;
-            if bytes < PAGE_BYTES {
-                return Ok(());
+        let rounds = async {
+            while stalled < STALLED_ROUNDS_MAX {
+                let bytes = copier.round().await?;
+                if bytes < PAGE_BYTES {
+                    return Ok(true);
+                }
+                stalled += u32::from(bytes > std::mem::replace(&mut before, bytes) / 4 * 3);
+                self.gate.set_slowdown(stalled);
             }
-            stalled += u32::from(bytes > std::mem::replace(&mut before, bytes) / 4 * 3);
-            self.gate.set_slowdown(stalled);
+            Ok::<_, KvError>(false)
+        };
+        if timeout(ROUNDS_TIME.0.max(begun.elapsed() * ROUNDS_TIME.1), rounds).await.unwrap_or(Ok(false))? {
+            return Ok(());
         }
-        Err(KvError::Failed(
-            "clients write to the range faster than it moves: raise `kvadmin range limit`".into(),
-        ))
+        Err(KvError::Failed(format!(
+            "clients write to the range faster than it moves, at {} KiB/s at most: raise `kvadmin range limit`",
+            copier.rate() >> 10
+        )))
     }
 }
 
@@ -297,17 +310,6 @@ async fn check_expiry_wait(copier: &mut RangeCopier<'_>, time: LogTime) -> Resul
         return Err(KvError::Failed("the log time of the target has fallen behind during the move".into()));
     }
     Ok(())
-}
-
-/// Returns the size of a range, or of its first keys.
-fn bytes_of(store: &Store, span: &KeySpan) -> Result<u64, StoreError> {
-    let (mut bytes, mut versions) = (0, 0);
-    store.visit_versions(scan_range(span), |version| {
-        bytes += if version.usage == VersionUse::Live { stored_bytes(version) } else { 0 };
-        versions += 1;
-        versions < COUNTED_MAX
-    })?;
-    Ok(bytes)
 }
 
 /// Names an object of an earlier version whose key and parts may be on both sides of a bound of the interval.

@@ -1,17 +1,21 @@
-//! Chooses the next move, as a pure function of the settings and the reports. In order: pins, drains, bytes, writes.
+//! Chooses the next move, as a pure function of the settings and the reports. In order: pins, drains, bytes, writes, empty ranges.
 //!
-//! A move for bytes or writes makes the difference between its two groups smaller, and one for writes never makes one for
-//! bytes necessary. So no range goes back and forth.
+//! The *use* of a group is its live bytes divided by its [usable](super::space) ones. The *level* is the use that all groups would
+//! have if the movable keys were spread evenly. A move for bytes takes its source down to the level at most, and its target up to
+//! it. One for writes never makes one for bytes necessary. So ranges hardly ever have a reason to return, and
+//! [`Departures`] keeps the others from it.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use kv_api::ranges::{GroupId, KeySpan, PlannedMove, StoreSettings};
 
+use super::departures::Departures;
 use super::survey::ALL_WRITES;
 use super::wire::{GroupReport, KeySlice};
 
-/// Difference in live bytes per capacity from which ranges move.
-const USE_DIFFERENCE_MAX: f64 = 0.10;
+/// Bounds for the difference in use from which ranges move. Between them, it is a quarter of the unused share of the store.
+const TOLERANCES: (f64, f64) = (0.02, 0.10);
 /// Preferred size of a move.
 const MOVE_BYTES: u64 = 1 << 30;
 /// Lasting changes per second below which a group keeps its writes.
@@ -27,22 +31,63 @@ pub(super) struct MovePlan {
 }
 
 /// A group that can begin a move now.
-#[derive(Clone, Copy)]
 struct IdleGroup<'a> {
     id: GroupId,
     report: &'a GroupReport,
     live: f64,
+    /// Usable bytes.
     capacity: f64,
     is_draining: bool,
+    slices: Vec<WeighedSlice<'a>>,
 }
 
-impl IdleGroup<'_> {
+/// A slice, and what its move would do.
+#[derive(Clone, Copy)]
+struct WeighedSlice<'a> {
+    slice: &'a KeySlice,
+    /// Bytes on the disk of the source. The target gets the cold ones on its disk, too.
+    freed_bytes: u64,
+    pin: Option<GroupId>,
+}
+
+impl WeighedSlice<'_> {
+    /// Returns false for a pinned slice, and for one whose move would mostly download cold values.
+    fn evens_out(&self) -> bool {
+        self.pin.is_none() && self.freed_bytes >= self.slice.bytes / 2
+    }
+}
+
+impl<'a> IdleGroup<'a> {
+    fn new(id: GroupId, report: &'a GroupReport, live: u64, settings: &StoreSettings) -> Self {
+        let cold_bytes = report.facts.iter().flat_map(|facts| &facts.cold_bytes).chain(std::iter::repeat(&0));
+        let weigh = |(slice, cold_bytes): (&'a KeySlice, &u64)| {
+            let pin = settings.pins.iter().find(|(prefix, _)| slice.span.from.starts_with(prefix));
+            WeighedSlice {
+                slice,
+                freed_bytes: slice.bytes.saturating_sub(*cold_bytes),
+                pin: pin.map(|(_, group)| *group),
+            }
+        };
+        Self {
+            id,
+            report,
+            live: live as f64,
+            capacity: report.usable_bytes().max(1) as f64,
+            is_draining: settings.groups.get(&id).is_some_and(|group| group.is_draining),
+            slices: report.slices.iter().zip(cold_bytes).map(weigh).collect(),
+        }
+    }
+
     fn used(&self) -> f64 {
         self.live / self.capacity
     }
 
-    fn is_fuller_than(&self, target: &Self) -> bool {
-        self.used() - target.used() > USE_DIFFERENCE_MAX
+    /// Returns true if the group has a range that ends where this interval begins, or begins where it ends.
+    fn borders_on(&self, from: &Bytes, to: Option<&Bytes>) -> bool {
+        let owned = &self.report.status.owned;
+        let before = owned.spans().partition_point(|span| span.from < from).checked_sub(1);
+        before.and_then(|at| owned.spans().get(at)).is_some_and(|span| span.to.as_ref() == Some(from))
+            || to.is_some_and(|to| owned.contains(to))
     }
 
     fn is_busier_than(&self, target: &Self) -> bool {
@@ -50,9 +95,9 @@ impl IdleGroup<'_> {
         writes >= BUSY_WRITES_MIN && writes / 2 >= target.report.status.writes_per_second
     }
 
-    /// Returns the bytes below which a move to this group must stay.
+    /// Returns the bytes that a move to this group may have.
     fn space(&self) -> u64 {
-        self.report.status.free_bytes / 10 * 9
+        self.report.space_for_next_move()
     }
 
     /// Returns the bytes after whose move the target uses `lead` more of its capacity than this group.
@@ -66,22 +111,43 @@ impl IdleGroup<'_> {
 struct MoveBudget {
     /// The group to which the slices are pinned.
     pin: Option<GroupId>,
-    /// What the move should have much of.
-    gain: fn(&KeySlice) -> u64,
+    /// What the move should have much of; `None` for a slice that must stay.
+    gain: fn(&WeighedSlice<'_>) -> Option<u64>,
     /// Least gain; most gain of several slices; most gain of a single one.
     gains: [u64; 3],
     bytes_max: u64,
+    /// True if slices may go to a group that they have left.
+    may_return: bool,
 }
 
 impl MoveBudget {
-    const ANY: Self =
-        Self { pin: None, gain: |slice| slice.bytes, gains: [0, u64::MAX, u64::MAX], bytes_max: u64::MAX };
+    const ANY: Self = Self {
+        pin: None,
+        gain: |it| Some(it.slice.bytes),
+        gains: [0, u64::MAX, u64::MAX],
+        bytes_max: u64::MAX,
+        may_return: true,
+    };
+
+    /// Returns the budget of a move that should free `wanted` bytes, and may have `bytes_max` if it cannot be cut.
+    fn to_free(wanted: u64, bytes_max: u64) -> Self {
+        Self {
+            pin: None,
+            gain: |it| it.evens_out().then_some(it.freed_bytes),
+            gains: [1, wanted, bytes_max],
+            bytes_max,
+            may_return: false,
+        }
+    }
 }
 
 struct Planner<'a> {
     settings: &'a StoreSettings,
+    departures: &'a Departures,
     /// By ascending use.
     idle: Vec<IdleGroup<'a>>,
+    /// Difference in use from which ranges move.
+    tolerance: f64,
 }
 
 type Reports = BTreeMap<GroupId, Result<GroupReport, String>>;
@@ -92,20 +158,25 @@ pub(super) fn is_settled(settings: &StoreSettings, reports: &Reports) -> bool {
         let mut pins = settings.pins.iter().filter(|(_, group)| *group == target);
         pins.any(|(prefix, _)| source.report.status.owned.within(&KeySpan::prefix(prefix)).next().is_some())
     };
-    !Planner::new(settings, reports, &mut Vec::new()).pairs().any(|(source, target)| {
+    let departures = Departures::default();
+    let planner = Planner::new(settings, reports, &departures, &mut Vec::new());
+    let needs_move = planner.pairs().any(|(source, target)| {
         has_pin_of(source, target.id)
             || source.is_draining && !source.report.status.owned.is_empty()
-            || source.is_fuller_than(target)
+            || planner.is_uneven(source, target)
             || source.is_busier_than(target)
-    })
+    });
+    !needs_move && planner.for_empty_ranges().is_none()
 }
 
-pub(super) fn plan(settings: &StoreSettings, reports: &Reports) -> MovePlan {
+pub(super) fn plan(settings: &StoreSettings, reports: &Reports, departures: &Departures) -> MovePlan {
     let mut plan = MovePlan::default();
-    let (planner, obstacles) = (Planner::new(settings, reports, &mut plan.reasons), &mut plan.obstacles);
+    let (planner, obstacles) =
+        (Planner::new(settings, reports, departures, &mut plan.reasons), &mut plan.obstacles);
     let found = (planner.for_pins(obstacles).or_else(|| planner.for_drains(obstacles)))
         .or_else(|| planner.for_bytes(obstacles))
-        .or_else(|| planner.for_writes());
+        .or_else(|| planner.for_writes())
+        .or_else(|| planner.for_empty_ranges());
     // Another group may take the keys once it is idle.
     if found.is_some() || !plan.reasons.is_empty() {
         plan.obstacles.clear();
@@ -115,9 +186,11 @@ pub(super) fn plan(settings: &StoreSettings, reports: &Reports) -> MovePlan {
         plan.reasons.insert(0, why);
         plan.next = Some(next);
     } else if settings.rules.enforced().0.is_empty() {
-        plan.reasons.push("no keys can move: enforce a rule with `kvadmin range allow`".into());
+        plan.reasons.push("no keys can move: run `kvadmin range allow --all`".into());
     } else if plan.reasons.is_empty() {
-        plan.reasons.push("all pins hold, and the groups use their disks to within 10 points".into());
+        let points = 100.0 * planner.tolerance;
+        plan.reasons
+            .push(format!("all pins hold, and the groups use their disks to within {points:.0} points"));
     }
     if settings.is_paused {
         plan.reasons.push("the planner is paused: `kvadmin range resume` starts it".into());
@@ -129,9 +202,14 @@ type Choice = Option<(PlannedMove, String)>;
 
 impl<'a> Planner<'a> {
     /// Adds a reason for each group that cannot begin a move.
-    fn new(settings: &'a StoreSettings, reports: &'a Reports, reasons: &mut Vec<String>) -> Self {
+    fn new(
+        settings: &'a StoreSettings,
+        reports: &'a Reports,
+        departures: &'a Departures,
+        reasons: &mut Vec<String>,
+    ) -> Self {
         let mut idle = Vec::new();
-        for (&id, group) in &settings.groups {
+        for &id in settings.groups.keys() {
             let why = match reports.get(&id) {
                 None | Some(Err(_)) => "does not answer",
                 Some(Ok(report)) if !report.status.is_attached => "is not attached",
@@ -139,14 +217,7 @@ impl<'a> Planner<'a> {
                 Some(Ok(report)) => match report.status.live_bytes {
                     None => "counts its keys",
                     Some(live) => {
-                        let capacity = report.status.capacity_bytes.max(1) as f64;
-                        idle.push(IdleGroup {
-                            id,
-                            report,
-                            live: live as f64,
-                            capacity,
-                            is_draining: group.is_draining,
-                        });
+                        idle.push(IdleGroup::new(id, report, live, settings));
                         continue;
                     }
                 },
@@ -154,7 +225,33 @@ impl<'a> Planner<'a> {
             reasons.push(format!("group {id} {why}"));
         }
         idle.sort_by(|a, b| a.used().total_cmp(&b.used()));
-        Self { settings, idle }
+        let staying = || idle.iter().filter(|group| !group.is_draining);
+        let mean = staying().map(|group| group.live).sum::<f64>()
+            / staying().map(|group| group.capacity).sum::<f64>().max(1.0);
+        Self { settings, departures, idle, tolerance: ((1.0 - mean) / 4.0).clamp(TOLERANCES.0, TOLERANCES.1) }
+    }
+
+    fn is_uneven(&self, source: &IdleGroup<'_>, target: &IdleGroup<'_>) -> bool {
+        source.used() - target.used() > self.tolerance
+    }
+
+    /// Returns the use at which the groups have space for all movable bytes, above the bytes that must stay in each.
+    fn level(&self) -> f64 {
+        const HALVINGS: u32 = 40;
+        let staying = || self.idle.iter().filter(|group| !group.is_draining);
+        let movable = |group: &IdleGroup<'_>| {
+            group.slices.iter().filter(|it| it.evens_out()).map(|it| it.freed_bytes as f64).sum::<f64>()
+        };
+        let fixed: Vec<(f64, f64)> =
+            staying().map(|group| (group.live - movable(group), group.capacity)).collect();
+        let live: f64 = staying().map(|group| group.live).sum();
+        let (mut low, mut high) = (0.0, 1.0);
+        for _ in 0..HALVINGS {
+            let level = f64::midpoint(low, high);
+            let held: f64 = fixed.iter().map(|(bytes, capacity)| bytes.max(level * capacity)).sum();
+            *(if held > live { &mut high } else { &mut low }) = level;
+        }
+        low
     }
 
     /// Returns sources and targets: first the fullest group with the emptiest one.
@@ -164,19 +261,11 @@ impl<'a> Planner<'a> {
         pairs.filter(|(source, target)| source.id != target.id && !target.is_draining)
     }
 
-    fn pin_of(&self, slice: &KeySlice) -> Option<GroupId> {
-        self.settings
-            .pins
-            .iter()
-            .find(|(prefix, _)| slice.span.from.starts_with(prefix))
-            .map(|(_, group)| *group)
-    }
-
     fn for_pins(&self, obstacles: &mut Vec<String>) -> Choice {
         let is_pinned_to = |id| self.settings.pins.iter().any(|(_, group)| *group == id);
         self.pairs().filter(|(_, target)| is_pinned_to(target.id)).find_map(|(source, target)| {
             let (id, pin) = (target.id, Some(target.id));
-            let first = source.report.slices.iter().find(|slice| self.pin_of(slice) == pin)?;
+            let first = source.slices.iter().find(|it| it.pin == pin)?.slice;
             obstacles.push(format!("{} is pinned to group {id}, which has no space for it", first.span));
             Some((
                 self.choose(source, target, MoveBudget { pin, ..MoveBudget::ANY })?,
@@ -193,7 +282,7 @@ impl<'a> Planner<'a> {
             obstacles.extend(source.report.slices.first().map(stays));
         }
         self.pairs().filter(|(source, _)| source.is_draining).find_map(|(source, target)| {
-            let gains = [0, target.report.status.free_bytes / 2, u64::MAX];
+            let gains = [0, target.space() / 2, u64::MAX];
             Some((
                 self.choose(source, target, MoveBudget { gains, ..MoveBudget::ANY })?,
                 format!("group {} is draining", source.id),
@@ -202,7 +291,7 @@ impl<'a> Planner<'a> {
     }
 
     fn for_bytes(&self, obstacles: &mut Vec<String>) -> Choice {
-        let uneven = || self.pairs().filter(|(source, target)| source.is_fuller_than(target));
+        let uneven = || self.pairs().filter(|(source, target)| self.is_uneven(source, target));
         let uses = |source: &IdleGroup<'_>, target: &IdleGroup<'_>| {
             let (high, low) = (100.0 * source.used(), 100.0 * target.used());
             format!(
@@ -212,13 +301,13 @@ impl<'a> Planner<'a> {
         };
         let (source, target) = uneven().next()?;
         let largest = source
-            .report
             .slices
             .iter()
-            .filter(|slice| self.pin_of(slice).is_none())
+            .filter(|it| it.evens_out())
+            .map(|it| it.slice)
             .max_by_key(|slice| slice.bytes);
         obstacles.push(match largest.filter(|slice| slice.bytes > 0) {
-            Some(slice) if slice.bytes >= target.space() => {
+            Some(slice) if slice.bytes > target.space() => {
                 format!(
                     "{}, but {} cannot be cut, and group {} has no space for it",
                     uses(source, target),
@@ -234,16 +323,43 @@ impl<'a> Planner<'a> {
                 )
             }
             None => {
-                format!("{}, but its keys are pinned, or outside of enforced rules", uses(source, target))
+                format!(
+                    "{}, but its keys are pinned, cold, or outside of enforced rules",
+                    uses(source, target)
+                )
             }
         });
-        uneven().find_map(|(source, target)| {
+        let choose = |budget_of: &dyn Fn(&IdleGroup<'_>, &IdleGroup<'_>) -> MoveBudget| {
+            uneven().find_map(|(source, target)| {
+                Some((self.choose(source, target, budget_of(source, target))?, uses(source, target)))
+            })
+        };
+        let level = self.level();
+        let to_level = |source: &IdleGroup<'_>, target: &IdleGroup<'_>| {
+            let bytes_within = |margin: f64| {
+                let surplus = (source.used() - level + margin) * source.capacity;
+                surplus.min((level - target.used() + margin) * target.capacity) as u64
+            };
+            MoveBudget::to_free(bytes_within(0.0), bytes_within(self.tolerance / 2.0))
+        };
+        // Units may be too large for the level. The target then becomes no fuller than a move back would need.
+        let to_middle = |source: &IdleGroup<'_>, target: &IdleGroup<'_>| {
             let even = source.bytes_until(target, 0.0);
-            let gains = [1, even, even.saturating_add(even / 2)];
-            Some((
-                self.choose(source, target, MoveBudget { gains, ..MoveBudget::ANY })?,
-                uses(source, target),
-            ))
+            MoveBudget::to_free(
+                even,
+                source.bytes_until(target, self.tolerance).min(even.saturating_add(even / 2)),
+            )
+        };
+        choose(&to_level).or_else(|| choose(&to_middle))
+    }
+
+    /// Gives an empty range to a neighbour, so that the map stays small.
+    fn for_empty_ranges(&self) -> Choice {
+        self.pairs().find_map(|(source, target)| {
+            let span = source.report.facts.as_ref()?.empty_range.clone()?;
+            let is_fit = target.borders_on(&span.from, span.to.as_ref()) && target.space() > 0;
+            let why = format!("group {} has an empty range beside one of group {}", source.id, target.id);
+            is_fit.then_some((PlannedMove { span, source: source.id, target: target.id }, why))
         })
     }
 
@@ -251,15 +367,16 @@ impl<'a> Planner<'a> {
         self.pairs().filter(|(source, target)| source.is_busier_than(target)).find_map(|(source, target)| {
             let (high, low) = (source.report.lasting_writes, target.report.status.writes_per_second);
             let (emptiest, fullest) = (self.idle.first()?.used(), self.idle.last()?.used());
-            let room = (emptiest + USE_DIFFERENCE_MAX - target.used()) * target.capacity;
-            let spare = (source.used() + USE_DIFFERENCE_MAX - fullest) * source.capacity;
-            let bytes_max = source.bytes_until(target, USE_DIFFERENCE_MAX).min(room.min(spare) as u64) / 2;
+            let room = (emptiest + self.tolerance - target.used()) * target.capacity;
+            let spare = (source.used() + self.tolerance - fullest) * source.capacity;
+            let bytes_max = source.bytes_until(target, self.tolerance).min(room.min(spare) as u64) / 2;
             let even = ALL_WRITES.saturating_mul(high - low) / 2 / high;
             let budget = MoveBudget {
                 pin: None,
-                gain: |slice| slice.write_share,
+                gain: |it| it.evens_out().then_some(it.slice.write_share),
                 gains: [even / 8, even, even],
                 bytes_max,
+                may_return: false,
             };
             let why = format!(
                 "group {} takes {high} writes per second, and group {} only {low}",
@@ -277,26 +394,27 @@ impl<'a> Planner<'a> {
         target: &IdleGroup<'_>,
         budget: MoveBudget,
     ) -> Option<PlannedMove> {
-        let slices: Vec<&KeySlice> =
-            source.report.slices.iter().filter(|slice| self.pin_of(slice) == budget.pin).collect();
-        let (status, [least, most, most_of_one]) = (&target.report.status, budget.gains);
-        let bytes_end = budget.bytes_max.min(target.space());
+        let may_go =
+            |slice: &KeySlice| budget.may_return || !self.departures.has_left(target.id, &slice.span);
+        let slices = source.slices.iter().filter(|it| it.pin == budget.pin && may_go(it.slice));
+        let slices: Vec<(&KeySlice, u64)> =
+            slices.filter_map(|it| Some((it.slice, (budget.gain)(it)?))).collect();
+        let ([least, most, most_of_one], bytes_max) = (budget.gains, budget.bytes_max.min(target.space()));
         let mut best = None;
-        for (at, first) in slices.iter().enumerate() {
-            let follows_target =
-                status.owned.spans().iter().any(|span| span.to.as_ref() == Some(&first.span.from));
+        for (at, (first, _)) in slices.iter().enumerate() {
             let (mut bytes, mut gain, mut end) = (0u64, 0u64, Some(&first.span.from));
-            for (count, slice) in slices.iter().skip(at).enumerate() {
-                (bytes, gain) =
-                    (bytes.saturating_add(slice.bytes), gain.saturating_add((budget.gain)(slice)));
+            for (count, (slice, its_gain)) in slices.iter().skip(at).enumerate() {
+                (bytes, gain) = (bytes.saturating_add(slice.bytes), gain.saturating_add(*its_gain));
                 let is_within =
                     if count == 0 { gain <= most_of_one } else { gain <= most && bytes <= MOVE_BYTES };
-                if end != Some(&slice.span.from) || bytes >= bytes_end || !is_within {
+                if end != Some(&slice.span.from) || bytes > bytes_max || !is_within {
                     break;
                 }
                 end = slice.span.to.as_ref();
-                let is_beside = follows_target || end.is_some_and(|end| status.owned.contains(end));
-                let score = (gain.saturating_mul(if is_beside { 4 } else { 1 }), count);
+                let score = (
+                    gain.saturating_mul(if target.borders_on(&first.span.from, end) { 4 } else { 1 }),
+                    count,
+                );
                 if gain >= least && best.is_none_or(|(best, _, _)| score > best) {
                     best = Some((score, &first.span.from, end));
                 }

@@ -14,6 +14,7 @@ use kv_vlog::{
 use super::commands::group_in;
 use super::group::{OwnGroup, again};
 use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, Reception, move_is_over};
+use super::space::GroupSpace;
 use super::state::GroupState;
 use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
 
@@ -21,6 +22,7 @@ use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
 #[derive(Clone)]
 pub(super) struct RangeReceiver {
     group: Arc<OwnGroup>,
+    space: Arc<GroupSpace>,
 }
 
 fn reception_in(record: &GroupRecord, ticket: &MoveTicket) -> Result<Reception, KvError> {
@@ -32,8 +34,8 @@ fn reception_in(record: &GroupRecord, ticket: &MoveTicket) -> Result<Reception, 
 }
 
 impl RangeReceiver {
-    pub(super) fn new(group: Arc<OwnGroup>) -> Self {
-        Self { group }
+    pub(super) fn new(group: Arc<OwnGroup>, space: Arc<GroupSpace>) -> Self {
+        Self { group, space }
     }
 
     pub(super) async fn begin(
@@ -83,6 +85,7 @@ impl RangeReceiver {
                 });
                 group.disk().pace_put(group.store(), Entry::log_bytes_of(&ops)).await;
                 group.disk().wait_for_put(group.store(), || group.raft().check_space_of_voters()).await?;
+                self.space.check_headroom()?;
                 group.write(ops).await?
             }
         };

@@ -7,6 +7,7 @@
 //! Any message may come late or twice, so each step names its move. `tests/src/bin/ranges_model` checks these rules.
 
 use kv_api::KvError;
+use kv_api::cause::texts;
 use kv_api::kv::Revision;
 use kv_api::members::BootstrapId;
 use kv_api::ranges::{GroupClaim, GroupId, KeySpan, MovePhase, PlannedMove, SpanSet, StoreMap};
@@ -35,6 +36,9 @@ pub(super) struct GroupRecord {
     pub last_abort: Option<String>,
     /// Aborted moves whose targets have not confirmed that yet: at most one for each group.
     pub uncancelled: Vec<MoveTicket>,
+    /// Keys that no group had after a restore, and whose loss the operator has not accepted. All keys in an emptied group.
+    #[serde(skip)]
+    pub lost: SpanSet,
 }
 
 /// Identity of a move.
@@ -114,6 +118,11 @@ impl GroupRecord {
         }
     }
 
+    /// Returns true for a cluster that has started without the data of its group, until it is attached.
+    pub(super) fn is_emptied(&self) -> bool {
+        self.claim.number == 0 && !self.lost.is_empty()
+    }
+
     /// Returns true if, by this map, another cluster is the group, or its keys were given up.
     pub(super) fn is_replaced_in(&self, map: &StoreMap) -> bool {
         let named = map.settings.groups.get(&self.group);
@@ -129,6 +138,9 @@ impl GroupRecord {
                 "group {} does not own all of {span}: try again",
                 self.group
             )));
+        }
+        if self.lost.within(span).next().is_some() {
+            return Err(texts::keys_lost());
         }
         if self.uncancelled.iter().any(|earlier| earlier.planned.target == ticket.planned.target) {
             return Err(in_another_move(ticket.planned.target));

@@ -4,22 +4,26 @@ use std::sync::Arc;
 
 use kv_api::KvError;
 use kv_api::kv::Revision;
-use kv_api::ranges::{FIRST_GROUP, GroupId, GroupStatus, MapStamp, MappedGroup, PlannedMove, StoreMap};
+use kv_api::ranges::{
+    FIRST_GROUP, GroupId, GroupStatus, KeySpan, MapStamp, MappedGroup, PlannedMove, SpanSet, StoreMap,
+};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{LogTime, ScanRange, Store};
 use kv_vlog::{Op, RangeCheck};
 use tarpc::context::Context;
 
 use super::buckets::{BucketSharing, StoredBuckets};
-use super::commands::{check_empty, require};
+use super::commands::{check_bounds, check_empty, require};
+use super::emptied;
 use super::group::{OwnGroup, no_ranges};
 use super::mover::RangeMover;
 use super::receiver::RangeReceiver;
 use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
+use super::state::GroupState;
 use super::survey::Surveyor;
 use super::wire::{
-    BucketBytes, BucketReport, ClusterDescription, GroupPeer, GroupReport, GroupTerms, MovedVersion,
-    ReportDetail, SharedBuckets, SharedUsers,
+    BucketBytes, BucketReport, ClusterDescription, GroupFacts, GroupPeer, GroupReport, GroupTerms,
+    MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
 };
 
 /// Implementation of [`GroupPeer`].
@@ -83,7 +87,7 @@ impl GroupPeer for GroupResponder {
                 record.map.merge(&map);
                 if record.map.settings.version == map.settings.version {
                     (record.group, record.cluster) = (group, self.group.raft().cluster());
-                    record.last_move = record.last_move.max(last_move);
+                    (record.last_move, record.lost) = (record.last_move.max(last_move), SpanSet::default());
                     self.group.replace(Some(&state), &record, Vec::new()).await?;
                 }
                 require!(record.group == group, "this cluster is already group {}", record.group);
@@ -92,18 +96,51 @@ impl GroupPeer for GroupResponder {
         Ok(self.group.place())
     }
 
-    async fn report(self, _: Context, known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError> {
+    async fn report(
+        self,
+        context: Context,
+        known: MapStamp,
+        detail: ReportDetail,
+    ) -> Result<GroupReport, KvError> {
+        Ok(self.survey(context, known, detail).await?.0)
+    }
+
+    async fn survey(
+        self,
+        _: Context,
+        known: MapStamp,
+        detail: ReportDetail,
+    ) -> Result<(GroupReport, GroupFacts), KvError> {
         let state = self.group.newest().await?.ok_or_else(no_ranges)?;
         let GroupRecord { map, claim, .. } = state.record();
-        Ok(GroupReport {
-            users_hash: SharedUsers::of(&self.group).await?.hash(),
+        let users_hash = SharedUsers::of(&self.group).await?.hash();
+        let (report, facts) = self.surveyor.report(&state, detail);
+        let report = GroupReport {
+            users_hash,
             place: self.group.place(),
-            cold_url: self.terms.cold_url,
+            cold_url: self.terms.cold_url.clone(),
             claim_number: claim.number,
             stamp: map.stamp(),
             map: map.is_newer_than(&known).then(|| map.clone()),
-            ..self.surveyor.report(&state, detail)
-        })
+            ..report
+        };
+        Ok((report, GroupFacts { terms: Some(self.terms), ..facts }))
+    }
+
+    async fn weigh(self, _: Context, span: KeySpan) -> Result<u64, KvError> {
+        self.surveyor.weigh(&*self.group.leading().await?, span).await
+    }
+
+    async fn restored(self, _: Context, keys: SpanSet) -> Result<(), KvError> {
+        let unmark = |record: &mut GroupRecord, _: &GroupState| {
+            record.lost = record.lost.without(&keys);
+            check_bounds(&record.lost)
+        };
+        self.group.update(unmark).await.map(drop)
+    }
+
+    async fn recall(self, context: Context, group: GroupId, map: StoreMap) -> Result<(), KvError> {
+        emptied::detach(&self.group, self.clone().describe(context).await?, group, map).await
     }
 
     async fn share(self, _: Context, map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError> {
@@ -120,13 +157,24 @@ impl GroupPeer for GroupResponder {
 
     async fn reset(
         self,
-        _: Context,
+        context: Context,
         map: StoreMap,
         before: GroupStatus,
         revision_floor: Revision,
     ) -> Result<(), KvError> {
+        self.reset_with_loss(context, map, before, revision_floor, SpanSet::default()).await
+    }
+
+    async fn reset_with_loss(
+        self,
+        _: Context,
+        map: StoreMap,
+        before: GroupStatus,
+        revision_floor: Revision,
+        lost: SpanSet,
+    ) -> Result<(), KvError> {
         let state = self.group.newest().await?.ok_or_else(no_ranges)?;
-        let mut record = GroupRecord { cluster: self.group.raft().cluster(), ..state.record().clone() };
+        let mut record = GroupRecord { cluster: self.group.raft().cluster(), lost, ..state.record().clone() };
         if map.claims.get(&record.group).is_none_or(|claim| claim.number <= record.claim.number) {
             return Ok(());
         }

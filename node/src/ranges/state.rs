@@ -19,6 +19,8 @@ use super::record::GroupRecord;
 #[derive(Serialize, Deserialize)]
 enum StoredRecord<R> {
     V1(R),
+    /// With the lost keys, if there are any.
+    V2(R, SpanSet),
 }
 
 /// A decoded ownership.
@@ -57,18 +59,25 @@ pub(super) fn cut_at<'a>(span: &KeySpan, cuts: impl Iterator<Item = &'a Bytes>) 
 impl GroupState {
     /// A record that cannot be decoded counts as that of a group which serves nothing.
     pub(super) fn of(ownership: Arc<Ownership>) -> Self {
-        let StoredRecord::V1(record) = postcard::from_bytes(ownership.detail()).unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot decode the ranges of this group: install the version of the other nodes");
-            StoredRecord::V1(GroupRecord::default())
-        });
+        let record = match postcard::from_bytes(ownership.detail()) {
+            Ok(StoredRecord::V1(record)) => record,
+            Ok(StoredRecord::V2(record, lost)) => GroupRecord { lost, ..record },
+            Err(error) => {
+                tracing::error!(%error, "cannot decode the ranges of this group: install the version of the other nodes");
+                GroupRecord::default()
+            }
+        };
         let (enforced, placement) = (record.map.settings.rules.enforced(), record.map.placement());
         Self { ownership, served: record.served(), enforced, placement, record }
     }
 
     /// Returns the first operations of an entry that replaces the state `before` by this record.
     pub(super) fn change(before: Option<&Self>, record: &GroupRecord) -> Result<Vec<Op>, KvError> {
-        let detail = postcard::to_stdvec(&StoredRecord::V1(record))
-            .map_err(|error| KvError::Failed(error.to_string()))?;
+        let stored = match record.lost.is_empty() {
+            true => StoredRecord::V1(record),
+            false => StoredRecord::V2(record, record.lost.clone()),
+        };
+        let detail = postcard::to_stdvec(&stored).map_err(|error| KvError::Failed(error.to_string()))?;
         let writable: Vec<ScanRange> = record.served().spans().iter().map(scan_range).collect();
         Ok(Ownership::change(before.map(Self::ownership), &writable, record.revision_floor, &detail))
     }
@@ -85,12 +94,22 @@ impl GroupState {
         &self.enforced
     }
 
+    /// Returns true while a rule only counts the requests that it would refuse.
+    pub(crate) fn has_tried_rule(&self) -> bool {
+        self.record.map.settings.rules != self.enforced
+    }
+
     /// Returns the keys that the group owns.
     pub(crate) fn owned(&self) -> &SpanSet {
         &self.record.claim.keys
     }
 
-    /// Returns the number of the last change of these keys.
+    /// Returns those of them that wait for their restore.
+    pub(crate) fn lost(&self) -> &SpanSet {
+        &self.record.lost
+    }
+
+    /// Returns the number of the last change of the owned keys.
     pub(crate) fn claim_number(&self) -> u64 {
         self.record.claim.number
     }

@@ -6,19 +6,21 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::ranges::{
-    GroupId, MOVE_BEHIND, MappedGroup, MovePhase, MoveStatus, PlannedMove, SpanSet, StoreMap, StoreStatus,
+    GroupId, KEYS_LOST, MOVE_BEHIND, MapStamp, MappedGroup, MovePhase, MoveStatus, PlannedMove, SpanSet,
+    StoreMap, StoreStatus,
 };
 
 use super::commands::group_in;
-use super::links::{GroupLinks, group_call};
+use super::departures::Departures;
+use super::links::{GroupLinks, is_unknown};
 use super::planner::{MovePlan, is_settled, plan};
-use super::wire::{GroupReport, ReportDetail};
+use super::wire::{GroupPeerClient, GroupReport, GroupTerms, ReportDetail};
 
 /// Time in which a group must answer.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(2);
 /// Time without progress after which a move counts as stuck, in seconds.
 const STUCK_SECONDS: u64 = 30;
-/// Share of its disk below which the free space of a group makes an obstacle of the planner a problem.
+/// Share of its usable bytes below which the free space of a group makes an obstacle of the planner a problem.
 const SCARCE_SHARE: u64 = 5;
 
 /// Answers of the groups, and their maps merged.
@@ -39,13 +41,7 @@ impl StoreReports {
     pub(super) async fn collect(links: &GroupLinks, map: StoreMap, detail: ReportDetail) -> Self {
         let known = &map.stamp();
         let ask = |(id, group): (GroupId, MappedGroup)| async move {
-            let report = links.call(&group, REPORT_TIME, group_call!(report(known, detail))).await;
-            (
-                id,
-                report.map_err(
-                    |error| if let KvError::Unavailable(why) = error { why } else { error.to_string() },
-                ),
-            )
+            (id, report_of(links, &group, known, detail).await.map_err(failure_text))
         };
         let reports = futures::future::join_all(map.settings.groups.clone().into_iter().map(ask)).await;
         Self::new(map, reports.into_iter().collect())
@@ -77,30 +73,71 @@ impl StoreReports {
     }
 
     /// Needs [`ReportDetail::Slices`].
-    pub(super) fn plan(&self) -> MovePlan {
-        plan(&self.map.settings, &self.reports)
+    pub(super) fn plan(&self, departures: &Departures) -> MovePlan {
+        plan(&self.map.settings, &self.reports, departures)
     }
 
     /// `group`: that of this node.
-    pub(super) fn into_status(mut self, group: GroupId) -> StoreStatus {
-        let MovePlan { next, reasons, obstacles } = self.plan();
+    pub(super) fn into_status(mut self, group: GroupId, departures: &Departures) -> StoreStatus {
+        let MovePlan { next, reasons, obstacles } = self.plan(departures);
+        let problems = self.problems(obstacles);
+        for report in self.reports.values_mut().flatten() {
+            report.status.problems.retain(|problem| problem.kind != MOVE_BEHIND);
+        }
+        let groups =
+            self.reports.into_iter().map(|(id, report)| (id, report.map(|report| report.status))).collect();
+        StoreStatus { group, map: self.map, groups, next_move: next, reasons, problems }
+    }
+
+    /// Returns the problems of the store. `obstacles`: those of the planner.
+    pub(super) fn problems(&self, obstacles: Vec<String>) -> Vec<Problem> {
         let mut problems: Vec<Problem> =
             self.reports.iter().filter_map(|(id, report)| problem_of_group(*id, report)).collect();
-        problems.extend(self.problem_of_owners());
-        if self
-            .answers()
-            .any(|(_, report)| report.status.free_bytes < report.status.capacity_bytes / SCARCE_SHARE)
+        problems.extend(self.problem_of_owners().into_iter().chain(self.problem_of_settings()));
+        if self.answers().any(|(_, report)| report.status.free_bytes <= report.usable_bytes() / SCARCE_SHARE)
         {
             problems.extend(
                 obstacles.into_iter().map(|why| problem("cannot-move", why, Some("kvadmin range plan"))),
             );
         }
-        for report in self.reports.values_mut().flatten() {
-            problems.extend(report.status.problems.extract_if(.., |problem| problem.kind == MOVE_BEHIND));
+        for (id, report) in self.answers() {
+            problems
+                .extend(report.status.problems.iter().filter(|problem| problem.kind == MOVE_BEHIND).cloned());
+            if report.status.is_attached && !report.lost().is_empty() {
+                let message = format!("group {id} has lost keys, whose reads fail until they are restored");
+                problems.push(problem(KEYS_LOST, message, Some("kvadmin group attach")));
+            }
         }
-        let groups =
-            self.reports.into_iter().map(|(id, report)| (id, report.map(|report| report.status))).collect();
-        StoreStatus { group, map: self.map, groups, next_move: next, reasons, problems }
+        problems
+    }
+
+    /// Returns the groups that do not answer, and the reasons.
+    pub(super) fn failures(&self) -> impl Iterator<Item = (GroupId, &str)> {
+        self.reports.iter().filter_map(|(id, report)| Some((*id, report.as_ref().err()?.as_str())))
+    }
+
+    /// Finds leaders whose settings must be equal, and are not.
+    fn problem_of_settings(&self) -> Option<Problem> {
+        let terms: Vec<(GroupId, &GroupTerms)> = self
+            .answers()
+            .filter_map(|(id, report)| Some((id, report.facts.as_ref()?.terms.as_ref()?)))
+            .collect();
+        let with_tokens =
+            |are_required| terms.iter().find(|(_, terms)| terms.requires_tokens == are_required);
+        let message = if let Some(((open, _), (closed, _))) = with_tokens(false).zip(with_tokens(true)) {
+            format!(
+                "group {open} serves its keys without a token, although group {closed} requires one: set require_tokens \
+                 on all nodes of all groups"
+            )
+        } else {
+            let (first, wanted) = terms.first()?;
+            let (other, _) = terms.iter().find(|(_, terms)| terms.limits != wanted.limits)?;
+            format!(
+                "the groups {first} and {other} have different limits, so a write may fail after its key has moved: give \
+                 all nodes the same limits for keys, values, batches and pages"
+            )
+        };
+        Some(problem("group-settings", message, None))
     }
 
     /// Finds keys with no owner or two.
@@ -131,6 +168,28 @@ impl StoreReports {
     }
 }
 
+/// Asks a group for its state, with all facts that its version knows.
+pub(super) async fn report_of(
+    links: &GroupLinks,
+    group: &MappedGroup,
+    known: &MapStamp,
+    detail: ReportDetail,
+) -> Result<GroupReport, KvError> {
+    let call = |peer: GroupPeerClient, context| async move {
+        let answer = peer.survey(context, known.clone(), detail).await;
+        if is_unknown(&answer) {
+            return peer.report(context, known.clone(), detail).await;
+        }
+        Ok(answer?.map(|(report, facts)| GroupReport { facts: Some(facts), ..report }))
+    };
+    links.call(group, REPORT_TIME, call).await
+}
+
+/// Returns the reason why a call to a group has failed.
+pub(super) fn failure_text(error: KvError) -> String {
+    if let KvError::Unavailable(why) = error { why } else { error.to_string() }
+}
+
 pub(super) fn problem(kind: &str, message: String, command: Option<&str>) -> Problem {
     Problem { node: None, kind: kind.into(), message, command: command.map(Into::into) }
 }
@@ -145,6 +204,13 @@ pub(super) fn move_behind(source: GroupId) -> Problem {
 
 fn problem_of_group(id: GroupId, report: &Result<GroupReport, String>) -> Option<Problem> {
     let status = match report {
+        Ok(report) if report.is_emptied() => {
+            let message = format!(
+                "group {id} has started without its data, and serves no keys: mount the right disks, or restore it from \
+                 a backup"
+            );
+            return Some(problem("group-detached", message, None));
+        }
         Ok(report) => &report.status,
         Err(why) => return Some(problem("group-down", format!("group {id} does not answer: {why}"), None)),
     };

@@ -1,12 +1,11 @@
 //! Counts the live bytes and the writes of a group, and chooses the cuts at which its keys can move.
-//!
-//! Used disk space would mislead the planner: a move thins many files, and their space returns only later.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_api::KvError;
 use kv_api::ranges::{GroupStatus, KeySpan, MoveStatus, SpanSet, UnitRule};
 use kv_lsm::key::{InternalValue, RESERVED_PREFIX};
 use kv_lsm::{KeptVersion, Store, StoreError, VersionUse};
@@ -17,9 +16,10 @@ use super::commands::CUT_BYTES_MAX;
 use super::count_schedule::CountSchedule;
 use super::gate::RangeGate;
 use super::group::OwnGroup;
+use super::space::GroupSpace;
 use super::state::{GroupState, cut_at, scan_range};
 use super::status::move_behind;
-use super::wire::{GroupReport, KeySlice, ReportDetail};
+use super::wire::{GroupFacts, GroupReport, KeySlice, ReportDetail};
 
 /// Maximum number of cuts that a group offers, besides those at the bounds of ranges, rules and pins.
 const CUTS_MAX: usize = 512;
@@ -27,6 +27,11 @@ const CUTS_MAX: usize = 512;
 const SAMPLED_CHANGES: usize = 4096;
 /// Length and number of the periods over which the rate of writes is known.
 const PERIODS: (Duration, usize) = (Duration::from_secs(10), 30);
+/// Number of ranges from which a group gives an empty one away at once. With fewer, it waits until all periods have passed
+/// without a change of its ranges, because the operator may have prepared the range for new keys.
+const CROWDED_RANGES: usize = 64;
+/// Number of versions after which the size of an interval is not counted further.
+const WEIGHED_MAX: u64 = 250_000;
 /// The whole of [`KeySlice::write_share`].
 pub(super) const ALL_WRITES: u64 = 1_000_000;
 
@@ -34,6 +39,7 @@ pub(super) const ALL_WRITES: u64 = 1_000_000;
 pub(super) struct Surveyor {
     group: Arc<OwnGroup>,
     gate: Arc<RangeGate>,
+    space: Arc<GroupSpace>,
     last: Mutex<Option<Arc<KeySurvey>>>,
     schedule: Mutex<CountSchedule>,
     /// Changes per second in the last periods since the last move.
@@ -45,29 +51,82 @@ struct KeySurvey {
     basis: SurveyBasis,
     /// Sequence number at its start.
     position: u64,
+    /// Without the cold values.
     live_bytes: u64,
+    past_bytes: u64,
     capacity_bytes: u64,
     slices: Vec<KeySlice>,
+    /// For each slice.
+    cold_bytes: Vec<u64>,
+    empty_range: Option<KeySpan>,
 }
 
-/// Term of the leader, number of the claim, and version of the settings.
-type SurveyBasis = (Option<u64>, u64, u64);
+/// Term of the leader, number of the claim, version of the settings, and number of lost intervals.
+type SurveyBasis = (Option<u64>, u64, u64, usize);
 
-/// Returns the disk space of a version.
-pub(super) fn stored_bytes(version: &KeptVersion<'_>) -> u64 {
-    let parts: u64 =
-        version.parts.iter().flat_map(|parts| parts.iter()).map(|part| u64::from(part.pointer.length)).sum();
-    let value = if let InternalValue::Pointer(at, _) = &version.value {
-        at.length.into()
-    } else {
-        version.value.value_bytes()
+/// Returns the stored bytes of a version, and those of them that are in these segments.
+fn stored_bytes(version: &KeptVersion<'_>, cold: &BTreeSet<u64>) -> (u64, u64) {
+    let parts = version
+        .parts
+        .iter()
+        .flat_map(|parts| parts.iter())
+        .map(|part| (part.pointer.segment, part.pointer.length));
+    let (whole, in_table) = match &version.value {
+        InternalValue::Pointer(at, _) => (Some((at.segment, at.length)), 0),
+        other => (None, other.value_bytes()),
     };
-    version.key.len() as u64 + value + parts
+    parts.chain(whole).fold((version.key.len() as u64 + in_table, 0), |(all, in_cold), (segment, length)| {
+        let bytes = u64::from(length);
+        (all + bytes, in_cold + if cold.contains(&segment) { bytes } else { 0 })
+    })
+}
+
+/// Returns the segments that are in object storage.
+fn cold_segments(store: &Store) -> BTreeSet<u64> {
+    if store.options().cold.objects.is_none() {
+        return BTreeSet::new();
+    }
+    let state = store.state();
+    state
+        .segments
+        .values()
+        .filter(|meta| state.cold.object_of(meta.file).is_some())
+        .map(|meta| meta.segment)
+        .collect()
 }
 
 impl Surveyor {
-    pub(super) fn new(group: Arc<OwnGroup>, gate: Arc<RangeGate>) -> Self {
-        Self { group, gate, last: Mutex::default(), schedule: Mutex::default(), rates: Mutex::default() }
+    pub(super) fn new(group: Arc<OwnGroup>, gate: Arc<RangeGate>, space: Arc<GroupSpace>) -> Self {
+        Self {
+            group,
+            gate,
+            space,
+            last: Mutex::default(),
+            schedule: Mutex::default(),
+            rates: Mutex::default(),
+        }
+    }
+
+    /// Returns a lower bound for the stored bytes of the owned keys in an interval. It is exact unless they are very many.
+    pub(super) async fn weigh(&self, state: &GroupState, span: KeySpan) -> Result<u64, KvError> {
+        let last = self.last.lock().clone().filter(|last| last.basis == self.basis(state));
+        let slices = last.iter().flat_map(|last| &last.slices).filter(|slice| span.covers(&slice.span));
+        let counted: u64 = slices.map(|slice| slice.bytes).sum();
+        let spans = Vec::from_iter(state.owned().within(&span));
+        let read = move |store: &Arc<Store>| {
+            let (mut bytes, mut versions, no_segments) = (0, 0, BTreeSet::new());
+            for span in &spans {
+                store.visit_versions(scan_range(span), |version| {
+                    let is_moved =
+                        version.usage == VersionUse::Live && !version.key.starts_with(RESERVED_PREFIX);
+                    bytes += if is_moved { stored_bytes(version, &no_segments).0 } else { 0 };
+                    versions += 1;
+                    versions < WEIGHED_MAX
+                })?;
+            }
+            Ok(if versions < WEIGHED_MAX { bytes } else { bytes.max(counted) })
+        };
+        self.group.read(read).await
     }
 
     fn basis(&self, state: &GroupState) -> SurveyBasis {
@@ -75,12 +134,13 @@ impl Surveyor {
             self.group.raft().core().leading_term(),
             state.record().claim.number,
             state.record().map.settings.version,
+            state.lost().spans().len(),
         )
     }
 
     /// Runs until aborted.
     pub(super) async fn run(&self) {
-        let (mut period, mut last_basis) = ((Instant::now(), 0), None);
+        let (mut period, mut last_basis, mut counted_cold_bytes) = ((Instant::now(), 0), None, 0);
         loop {
             let state = self.group.next_turn().await;
             let (basis, now, changes) = (self.basis(&state), Instant::now(), self.gate.changes());
@@ -92,21 +152,31 @@ impl Surveyor {
                 period = (now, changes);
             }
             let last = self.last.lock().clone().filter(|last| last.basis == basis);
-            let (before, capacity_bytes) = last.map_or((0, 0), |last| (last.position, last.capacity_bytes));
+            let (before, capacity_bytes, past_bytes) =
+                last.map_or((0, 0, 0), |last| (last.position, last.capacity_bytes, last.past_bytes));
+            if self.gate.has_other_groups()
+                && let Err(error) = self.space.measure_if_due(past_bytes).await
+            {
+                tracing::debug!(%error, "the disk space of this group is not measured");
+            }
             let (free_bytes, _) = self.group.disk().bytes();
-            let has_changed = before != self.group.store().newest_revision();
+            // Values become cold without a write.
+            let cold_bytes = self.space.cold_bytes();
+            let has_changed =
+                before != self.group.store().newest_revision() || cold_bytes != counted_cold_bytes;
             if is_new || has_changed && self.schedule.lock().note_changes(free_bytes, capacity_bytes) {
                 match self.group.read(move |store| survey(store, &state, basis, before)).await {
                     Ok(survey) => *self.last.lock() = Some(Arc::new(survey)),
                     Err(error) => tracing::debug!(%error, "the keys of this group are not counted"),
                 }
+                counted_cold_bytes = cold_bytes;
                 self.schedule.lock().note_count(now.elapsed(), free_bytes);
             }
         }
     }
 
     /// Returns the figures of the group.
-    pub(super) fn report(&self, state: &GroupState, detail: ReportDetail) -> GroupReport {
+    pub(super) fn report(&self, state: &GroupState, detail: ReportDetail) -> (GroupReport, GroupFacts) {
         let wants_slices = detail == ReportDetail::Slices;
         if wants_slices {
             self.schedule.lock().note_plan();
@@ -116,9 +186,6 @@ impl Surveyor {
         let (group, record, rates) = (&*self.group, state.record(), self.rates.lock().clone());
         let last = self.last.lock().clone();
         let survey = last.as_ref().filter(|last| last.basis == self.basis(state));
-        let (own_free, reserve) = group.disk().bytes();
-        let free_of_members =
-            group.raft().facts().figures().into_values().filter_map(|figures| figures?.free_bytes);
         let ((idle, sent_bytes), (spanning_requests, spanning_batches)) =
             (group.progress(), self.gate.spanning());
         let mut problems = group.raft().last_health().0.problems;
@@ -129,7 +196,7 @@ impl Surveyor {
             owned: state.owned().clone(),
             live_bytes: survey.map(|survey| survey.live_bytes),
             capacity_bytes: last.as_ref().map_or(0, |last| last.capacity_bytes),
-            free_bytes: free_of_members.fold(own_free, u64::min).saturating_sub(reserve),
+            free_bytes: self.space.free_bytes(),
             writes_per_second: rates.iter().sum::<u64>() / rates.len().max(1) as u64,
             revision: state.revision_of(group.store().newest_revision()),
             last_move: record.last_move,
@@ -143,13 +210,23 @@ impl Surveyor {
             spanning_requests,
             spanning_batches,
         };
-        GroupReport {
+        let (with_slices, is_calm) = (survey.filter(|_| wants_slices), rates.len() == PERIODS.1);
+        let gives_range = is_calm || state.owned().spans().len() >= CROWDED_RANGES;
+        let facts = GroupFacts {
+            usable_bytes: self.space.usable_bytes(),
+            cold_bytes: with_slices.map(|survey| survey.cold_bytes.clone()).unwrap_or_default(),
+            empty_range: survey.filter(|_| gives_range).and_then(|survey| survey.empty_range.clone()),
+            lost: record.lost.clone(),
+            terms: None,
+        };
+        let report = GroupReport {
             status,
             has_old_count,
-            slices: survey.filter(|_| wants_slices).map(|survey| survey.slices.clone()).unwrap_or_default(),
-            lasting_writes: rates.iter().copied().min().filter(|_| rates.len() == PERIODS.1).unwrap_or(0),
+            slices: with_slices.map(|survey| survey.slices.clone()).unwrap_or_default(),
+            lasting_writes: rates.iter().copied().min().filter(|_| is_calm).unwrap_or(0),
             ..GroupReport::default()
-        }
+        };
+        (report, facts)
     }
 }
 
@@ -160,36 +237,46 @@ fn survey(
     basis: SurveyBasis,
     since: u64,
 ) -> Result<KeySurvey, StoreError> {
-    let (position, rules, mut live_bytes, mut slicer) =
-        (store.newest_revision(), state.enforced(), 0, Slicer::default());
-    let pinned = state.record().map.settings.pins.iter().map(|(prefix, _)| KeySpan::prefix(prefix));
-    let areas = rules.0.iter().map(UnitRule::span).chain(pinned);
+    let (position, rules, cold) = (store.newest_revision(), state.enforced(), cold_segments(store));
+    let (mut live_bytes, mut past_bytes, mut slicer) = (0, 0, Slicer::default());
+    let pinned: Vec<KeySpan> =
+        state.record().map.settings.pins.iter().map(|(prefix, _)| KeySpan::prefix(prefix)).collect();
+    let areas = rules.0.iter().map(UnitRule::span).chain(pinned.iter().chain(state.lost().spans()).cloned());
     let bounds: Vec<Bytes> = areas.flat_map(|span| [span.from].into_iter().chain(span.to)).collect();
     let owned = state.owned().without(&SpanSet::from(KeySpan::prefix(RESERVED_PREFIX)));
     for area in owned.spans().iter().flat_map(|span| cut_at(span, bounds.iter())) {
-        let rule = rules.rule_of(&area.from);
+        let rule = rules.rule_of(&area.from).filter(|_| !state.lost().contains(&area.from));
         if rule.is_some() {
             slicer.begin(area.clone());
         }
         store.visit_versions(scan_range(&area), |version| {
-            if version.usage == VersionUse::Live {
-                let bytes = stored_bytes(version);
-                live_bytes += bytes;
-                rule.inspect(|rule| slicer.add(rule, version.key, bytes));
+            let (bytes, cold_bytes) = stored_bytes(version, &cold);
+            match version.usage {
+                VersionUse::Live => {
+                    live_bytes += bytes - cold_bytes;
+                    rule.inspect(|rule| slicer.add(rule, version.key, bytes, cold_bytes));
+                }
+                VersionUse::Past => past_bytes += bytes - cold_bytes,
+                VersionUse::Dead => {}
             }
             true
         })?;
     }
-    let mut slices = slicer.finish();
+    let (mut slices, cold_bytes) = slicer.finish();
     share_writes(store, since, &mut slices);
-    let cold_bytes = if store.options().cold.objects.is_some() { store.stats()?.cold_live_bytes } else { 0 };
+    let empty: SpanSet =
+        slices.iter().filter(|slice| slice.bytes == 0).map(|slice| slice.span.clone()).collect();
+    let spare = empty.without(&pinned.into());
     let (vfs, dir) = store.data_dir();
     Ok(KeySurvey {
         basis,
         position,
-        live_bytes: live_bytes.saturating_sub(cold_bytes),
+        live_bytes,
+        past_bytes,
         capacity_bytes: vfs.space(dir)?.total,
         slices,
+        cold_bytes,
+        empty_range: state.owned().spans().iter().find(|range| spare.covers(range)).cloned(),
     })
 }
 
@@ -216,45 +303,62 @@ fn share_writes(store: &Store, since: u64, slices: &mut [KeySlice]) {
 /// Divides intervals between their units, into slices of similar sizes. It gets the keys in ascending order.
 #[derive(Default)]
 struct Slicer {
-    /// Each with true if it continues the interval of the one before it.
-    slices: Vec<(KeySlice, bool)>,
+    slices: Vec<GrowingSlice>,
     intervals: usize,
     /// Size from which a slice ends with its unit. It doubles when there are too many.
     slice_bytes: u64,
     last_key: Vec<u8>,
 }
 
+struct GrowingSlice {
+    slice: KeySlice,
+    cold_bytes: u64,
+    /// True if it continues the interval of the one before it.
+    continues: bool,
+}
+
 impl Slicer {
     fn begin(&mut self, span: KeySpan) {
         self.intervals += 1;
-        self.slices.push((KeySlice { span, ..KeySlice::default() }, false));
+        self.slices.push(GrowingSlice {
+            slice: KeySlice { span, ..KeySlice::default() },
+            cold_bytes: 0,
+            continues: false,
+        });
     }
 
-    fn add(&mut self, rule: &UnitRule, key: &[u8], bytes: u64) {
-        let Some((last, _)) = self.slices.last_mut() else { return };
-        let is_due = last.bytes > 0 && last.bytes + bytes > self.slice_bytes;
+    fn add(&mut self, rule: &UnitRule, key: &[u8], bytes: u64, cold_bytes: u64) {
+        let Some(last) = self.slices.last_mut() else { return };
+        let is_due = last.slice.bytes > 0 && last.slice.bytes + bytes > self.slice_bytes;
         match is_due.then(|| cut_between(rule, &self.last_key, key)).flatten() {
             Some(cut) => {
-                let span = KeySpan { to: last.span.to.replace(cut.clone()), from: cut };
-                self.slices.push((KeySlice { span, bytes, write_share: 0 }, true));
+                let span = KeySpan { to: last.slice.span.to.replace(cut.clone()), from: cut };
+                let slice = KeySlice { span, bytes, write_share: 0 };
+                self.slices.push(GrowingSlice { slice, cold_bytes, continues: true });
             }
-            None => last.bytes += bytes,
+            None => {
+                last.slice.bytes += bytes;
+                last.cold_bytes += cold_bytes;
+            }
         }
         key.clone_into(&mut self.last_key);
         while self.slices.len() > self.intervals + CUTS_MAX {
             self.slice_bytes = self.slice_bytes.saturating_mul(2).max(1);
-            self.slices.dedup_by(|(next, continues), (last, _)| {
-                let fits = *continues && last.bytes + next.bytes <= self.slice_bytes;
+            self.slices.dedup_by(|next, last| {
+                let fits = next.continues && last.slice.bytes + next.slice.bytes <= self.slice_bytes;
                 if fits {
-                    (last.span.to, last.bytes) = (next.span.to.take(), last.bytes + next.bytes);
+                    last.slice.span.to = next.slice.span.to.take();
+                    last.slice.bytes += next.slice.bytes;
+                    last.cold_bytes += next.cold_bytes;
                 }
                 fits
             });
         }
     }
 
-    fn finish(self) -> Vec<KeySlice> {
-        self.slices.into_iter().map(|(slice, _)| slice).collect()
+    /// Returns the slices, and the cold bytes of each.
+    fn finish(self) -> (Vec<KeySlice>, Vec<u64>) {
+        self.slices.into_iter().map(|grown| (grown.slice, grown.cold_bytes)).unzip()
     }
 }
 
@@ -275,8 +379,9 @@ mod tests {
         let (rule, mut slicer) =
             (UnitRule { prefix: "p/".into(), depth: 1, is_enforced: true }, Slicer::default());
         slicer.begin(rule.span());
-        (0..30_000).for_each(|n| slicer.add(&rule, format!("p/{:05}/{}", n / 3, n % 3).as_bytes(), 10));
-        let slices = slicer.finish();
+        (0..30_000).for_each(|n| slicer.add(&rule, format!("p/{:05}/{}", n / 3, n % 3).as_bytes(), 10, 5));
+        let (slices, cold_bytes) = slicer.finish();
+        assert!(slices.iter().map(|slice| slice.bytes / 2).eq(cold_bytes));
         assert!((CUTS_MAX / 4..=CUTS_MAX + 1).contains(&slices.len()), "{}", slices.len());
         assert!(
             slices.iter().all(|slice| rule.allows_cut(&slice.span.from)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv_api::kv::Revision;
-use kv_api::ranges::{GroupId, GroupStatus, KeySpan, MapStamp, MappedGroup, PlannedMove, StoreMap};
+use kv_api::ranges::{GroupId, GroupStatus, KeySpan, MapStamp, MappedGroup, PlannedMove, SpanSet, StoreMap};
 use kv_api::transport::Service;
 use kv_api::{KvError, Limits};
 use kv_lsm::LogTime;
@@ -65,6 +65,21 @@ pub(crate) trait GroupPeer {
     async fn buckets() -> Result<SharedBuckets, KvError>;
     /// Tells how many bytes the other groups have in the buckets with a quota.
     async fn report_buckets(others: BucketBytes) -> Result<BucketReport, KvError>;
+    /// Like `report`, with more facts.
+    async fn survey(known: MapStamp, detail: ReportDetail) -> Result<(GroupReport, GroupFacts), KvError>;
+    /// Returns a lower bound for the bytes that the group has in this interval, cold ones included.
+    async fn weigh(span: KeySpan) -> Result<u64, KvError>;
+    /// Like `reset`, and marks some of the keys as lost.
+    async fn reset_with_loss(
+        map: StoreMap,
+        before: GroupStatus,
+        revision_floor: Revision,
+        lost: SpanSet,
+    ) -> Result<(), KvError>;
+    /// Removes the mark from those of these keys that are lost.
+    async fn restored(keys: SpanSet) -> Result<(), KvError>;
+    /// Tells a cluster without ranges that it runs at the addresses of this group. It then serves no keys.
+    async fn recall(group: GroupId, map: StoreMap) -> Result<(), KvError>;
 }
 
 /// Settings of a node that must suit those of the other groups.
@@ -112,6 +127,35 @@ pub(crate) struct GroupReport {
     pub slices: Vec<KeySlice>,
     /// Lowest rate of changes per second during the last minutes; 0 soon after a move.
     pub lasting_writes: u64,
+    /// `None` for a group that does not know [`GroupPeer::survey`].
+    #[serde(skip)]
+    pub facts: Option<GroupFacts>,
+}
+
+/// Further state of a group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct GroupFacts {
+    /// Settings of its leader.
+    pub terms: Option<GroupTerms>,
+    /// Live bytes with which it would refuse puts; `None` until they are measured.
+    pub usable_bytes: Option<u64>,
+    /// For each slice, the bytes that are in object storage.
+    pub cold_bytes: Vec<u64>,
+    /// A whole range without keys that the group wants to give to a neighbour.
+    pub empty_range: Option<KeySpan>,
+    /// Keys that wait for their restore.
+    pub lost: SpanSet,
+}
+
+impl GroupReport {
+    pub(super) fn lost(&self) -> SpanSet {
+        self.facts.as_ref().map(|facts| facts.lost.clone()).unwrap_or_default()
+    }
+
+    /// Returns true for a cluster that has started without the data of its group.
+    pub(super) fn is_emptied(&self) -> bool {
+        self.claim_number == 0 && !self.lost().is_empty()
+    }
 }
 
 /// An interval that can move by itself.

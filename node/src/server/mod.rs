@@ -326,6 +326,8 @@ impl HealthSource for NodeHealth {
 #[doc(hidden)]
 pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     metrics.raft(&shared.raft);
+    metrics.health(&shared.raft, shared.ranges.problems());
+    shared.ranges.metrics(metrics);
     metrics.requests(&shared.requests);
     let help = "Requests of clients without a token, see docs/security.md.";
     metrics.counter("kvnode_requests_without_token_total", help, shared.requests_without_token());

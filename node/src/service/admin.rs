@@ -11,7 +11,7 @@ use kv_api::admin::{
 };
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage, ROWS_MAX};
-use kv_api::ranges::{RangeCommand, SpanSet, StoreStatus};
+use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::stats::Stats;
 use kv_api::users::{SecretKey, TokenHash, User};
 use kv_lsm::ScanRange;
@@ -207,6 +207,10 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         Box::pin(self.0.into().ranges.coordinator().command(command)).await
     }
 
+    async fn attach_groups(self, _: Context, command: RangeCommand) -> Result<SpanSet, KvError> {
+        Box::pin(self.0.into().ranges.coordinator().attach(command)).await
+    }
+
     async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
         Ok(self.0.into().ranges.status().await)
     }
@@ -229,7 +233,10 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn begin_group_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
-        backups::begin(self.0.into()).await
+        let call = self.0.into();
+        // A restore would take the lost keys for deleted ones.
+        call.ranges.gate().check_not_lost(&KeySpan::default())?;
+        backups::begin(call).await
     }
 
     async fn backup_files(self, _: Context, backup: u64, after: String) -> Result<Vec<BackupFile>, KvError> {

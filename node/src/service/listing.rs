@@ -23,6 +23,7 @@ pub(super) async fn page(call: &ClientCall, request: ListRequest) -> Result<List
         return Ok(ListedPage::default());
     }
     call.admit(|| vec![if call.has_map { KeySpan::of_key(&span.from) } else { span.clone() }]).await?;
+    call.ranges.gate().check_not_lost(&span)?;
     // The last entry and the next position may each have a key of the maximum length.
     call.memory.reserve(PAGE_BYTES + 3 * u64::from(KEY_BYTES_MAX) + FRAME_BYTES_EXTRA).await;
     call.read(Threads::Page, move |shared, _| fill(shared, &request, &span)).await

@@ -49,6 +49,7 @@ impl ScannedState {
     ) -> Result<Self, KvError> {
         call.barrier(request.consistency).await?;
         let take = async {
+            call.ranges.gate().check_not_lost(span)?;
             let group = call.ranges.gate().state();
             let snapshot = match request.at_revision {
                 None => call.store.snapshot(),

@@ -150,6 +150,7 @@ fn wanted_bytes(change: &StoredChange, value_bytes_max: Option<u32>) -> Option<u
 pub(super) async fn keys(call: &ClientCall, request: WatchRequest) -> Result<KeysPage, KvError> {
     let WatchRequest { from, to, after, value_bytes_max, .. } = request;
     let span = KeySpan { from: from.clone(), to: to.clone() };
+    call.ranges.gate().check_not_lost(&span)?;
     let snapshot =
         call.while_served(span, async { Ok(Arc::new(call.store.snapshot().without_uploads())) }).await?;
     let revision = call.ranges.gate().revision_of(snapshot.seq());

@@ -414,6 +414,25 @@ impl Cluster {
         self.watch.note_replaced_disk(id);
     }
 
+    /// Makes a node a new cluster of its own, as `kvadmin restore` does. Without files, it is an emptied node.
+    #[expect(clippy::expect_used, reason = "the disk works, and the backup is intact")]
+    pub fn restore_alone(&mut self, id: Host, backup: &Backup) {
+        self.restore(id, backup);
+        self.joined.remove(&id);
+        self.begin_alone(id);
+        self.watch.begin_again();
+        if !backup.is_empty() {
+            let rng = self.rng.clone();
+            let machine = self.machine(id);
+            let executor = Arc::new(TaskExecutor::new(rng, machine.step_time.clone()));
+            let environment =
+                Environment { vfs: machine.disk.vfs(), clock: Arc::new(machine.clock.clone()), executor };
+            kv_lsm::restore::make_independent(&environment, Path::new(DATA_DIR), id)
+                .expect("an intact backup");
+            self.declare_moved(id);
+        }
+    }
+
     /// Does what `kvnode --moved` does before the start.
     #[expect(clippy::expect_used, reason = "the disk works")]
     pub fn declare_moved(&mut self, id: Host) {

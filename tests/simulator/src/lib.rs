@@ -31,6 +31,7 @@ mod trace;
 mod values;
 mod workload;
 
+pub use disk::Backup;
 pub use faults::Fault;
 pub use pool::{HeldWork, SlowPool};
 pub use runs::run_program;

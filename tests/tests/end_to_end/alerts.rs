@@ -504,6 +504,53 @@ fn object_storage(dir: &Path) -> Vec<Case> {
     vec![fails, case("KvnodeColdObjects", "cold-lost")]
 }
 
+/// The first group fills up while no key may move. Then the second one starts with another limit, and later ends.
+fn groups(dir: &Path) -> Vec<Case> {
+    let mut first = Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("first")).start();
+    let address = crate::ranges::free_address();
+    let launch_second = || Launch::new(&dir.join("second")).listen(&address);
+    let second = launch_second().start();
+    first.kvadmin(["bench", "--ops=64", "--value-size=256KiB"]).expect_code(0);
+    first.kvadmin(["group", "add", "2", &address]).expect_code(0);
+    let before = read_until(|| Samples::of(&first), Samples::are_healthy);
+    let case = |node: &Node, alert, kind: &str| {
+        let now = read_until(
+            || Samples::of(node),
+            |now| now.sum(ALONE, &format!("kvnode_problem{{kind=\"{kind}\"")) == 1.0,
+        );
+        Case { alert, nodes: vec![ALONE], minutes: 15, seen: vec![before.clone(), now] }
+    };
+    first.process.ask("space 1000000");
+    let mut cases = vec![case(&first, "KvnodeJobStuck", "cannot-move")];
+    first.process.ask("space all");
+    second.terminate().expect_code(0);
+    cases.push(case(&first, "KvnodeGroups", "group-down"));
+    let _second = launch_second().setting("limits.batch_ops_max", 99).start();
+    cases.push(case(&first, "KvnodeGroupsDiffer", "group-settings"));
+    cases
+}
+
+/// A member has started with an empty directory.
+fn emptied_member(dir: &Path) -> Vec<Case> {
+    let mut cluster = Cluster::new(dir, &kv_tests::programs().kvnode).start();
+    kvadmin(&cluster.addresses[&1], ["put", "key", "value"]).expect_code(0);
+    let before = read_until(|| Samples::of_cluster(&cluster), Samples::are_healthy);
+    let data = cluster.nodes[&3].dir.clone();
+    cluster.kill(3);
+    cold::rename(&data, &dir.join("unmounted"));
+    cluster.launch(3);
+    let reports = |now: &Samples, id| {
+        ["replaced", "joining"]
+            .iter()
+            .any(|kind| now.sum(id, &format!("kvnode_problem{{kind=\"{kind}\"")) > 0.0)
+    };
+    let mut now = read_until(|| Samples::of_cluster(&cluster), |now| reports(now, 1) || reports(now, 2));
+    let node = if reports(&now, 1) { 1 } else { 2 };
+    // Which of the others report it, too, depends on time.
+    now.values.retain(|(id, name), _| *id == node || !name.starts_with("kvnode_problem"));
+    vec![Case { alert: "KvnodeMembers", nodes: vec![node], minutes: 15, seen: vec![before, now] }]
+}
+
 /// A node is killed three times. Before each kill it writes much, so that its counters are lower afterwards.
 fn restarts(dir: &Path) -> Vec<Case> {
     let written = |samples: &Samples| {
@@ -564,6 +611,16 @@ fn alerts_about_certificates_fire() {
 #[test]
 fn alerts_about_object_storage_fire() {
     assert_alerts_fire(object_storage);
+}
+
+#[test]
+fn alerts_about_groups_fire() {
+    assert_alerts_fire(groups);
+}
+
+#[test]
+fn alerts_about_members_fire() {
+    assert_alerts_fire(emptied_member);
 }
 
 #[test]

@@ -311,3 +311,40 @@ async fn writes_after_one_that_read_a_damaged_block_are_restored() {
         assert_eq!([&summary["written"], &summary["replaced"], &summary["damaged"]], [0, 1, 1]);
     }
 }
+
+/// Catches: a restore of one key that downloads the whole backup, or that takes a missing object for an empty value.
+#[test]
+fn some_keys_are_restored_without_the_segments_of_the_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let launch = Launch::new(&dir.path().join("data"));
+    let node = launch
+        .setting("engine.segment_bytes_min", "64KiB")
+        .setting("engine.segment_bytes_max", "64KiB")
+        .start();
+    let [tree, backups] = ["tree", "backups"].map(|name| dir.path().join(name).display().to_string());
+    let value = |number: u64| noise(number, 100_000);
+    for number in 0..6 {
+        files::write(tree.as_ref(), &value(number));
+        node.kvadmin(["put", &format!("k{number}"), "--file", &tree]).expect_code(0);
+    }
+    // Until the next flush, the segment of the last entry is the end of the log.
+    for _ in 0..2 {
+        node.kvadmin(["put", "last", "--file", &tree]).expect_code(0);
+        node.kvadmin(["flush"]).expect_code(0);
+    }
+    node.kvadmin(["backup", "create", &backups]).expect_code(0);
+    node.kvadmin(["delete", "--prefix", "k", "--yes"]).expect_code(0);
+    let needle = value(1)[..32].to_vec();
+    let objects = files::tree(backups.as_ref());
+    let (second, _) = objects
+        .iter()
+        .find(|(_, bytes)| bytes.iter().any(|bytes| bytes.windows(32).any(|it| it == needle)))
+        .unwrap();
+    files::write(&Path::new(&backups).join(second), b"damaged");
+
+    node.kvadmin(["restore", &backups, "--until", "k1"]).expect_code(0);
+    node.kvadmin(["restore", &backups, "--from", "k3", "--until", "k4", "--from", "k5"]).expect_code(0);
+    assert_eq!(node.kvadmin(["ls", "k", "--plain"]).expect_code(0), "k0\nk3\nk5\n");
+    node.kvadmin(["restore", &backups, "--prefix", "k1"]).fails_with_code(6, &["checksum does not match"]);
+    node.kvadmin(["restore", &backups, "--from", "k1", "--from", "k2"]).fails_with_code(2, &["--until"]);
+}

@@ -75,6 +75,7 @@ async fn rules_and_dashboard_use_only_metrics_that_a_node_has() {
     let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
     cluster.client().put("key", "value").await.unwrap();
     let node = &cluster.nodes[&cluster.leader().await];
+    kv_tests::s3::S3Client::new(&node.listen).ask("GET /").await.ok();
     for (file, text) in [("alerts.yaml", RULES), ("dashboard.json", DASHBOARD)] {
         let used = metrics(text);
         assert!(!used.is_empty(), "{file} uses no metrics");
@@ -85,16 +86,24 @@ async fn rules_and_dashboard_use_only_metrics_that_a_node_has() {
     cluster.terminate();
 }
 
-/// Catches: a rule for a kind of problem that no node reports.
+/// Catches: a problem that pages nobody, or for which the runbook has no advice; a rule for one that no node reports.
 #[test]
-fn rules_use_only_documented_kinds_of_problems() {
-    let selectors = RULES.split("kvnode_problem{kind=").skip(1);
-    let kinds: Vec<_> =
-        selectors.filter_map(|rest| rest.split('"').nth(1)).flat_map(|kinds| kinds.split('|')).collect();
-    assert!(!kinds.is_empty());
-    for kind in kinds {
-        assert!(KVADMIN_PAGE.contains(&format!("\n| `{kind}` | ")), "docs/kvadmin.md has no problem {kind}");
+fn each_kind_of_problem_has_its_metric_alert_and_entry_in_the_runbook() {
+    let in_metrics = BTreeSet::from_iter(kvnode::metrics::PROBLEM_KINDS.iter().copied());
+    let (_, table) = KVADMIN_PAGE.split_once("| kind | meaning |\n|---|---|\n").unwrap();
+    let in_manual = table.lines().map_while(|row| row.strip_prefix("| `")?.split('`').next());
+    assert_eq!(BTreeSet::from_iter(in_manual), in_metrics);
+    let mut in_rules = BTreeSet::new();
+    for alert in RULES.split("- alert: ").skip(1) {
+        let name = alert.lines().next().unwrap();
+        let entry = RUNBOOK.split("\n## ").find(|entry| entry.lines().next() == Some(name)).unwrap();
+        let selectors = alert.split("kvnode_problem{kind=").skip(1).filter_map(|rest| rest.split('"').nth(1));
+        for kind in selectors.flat_map(|kinds| kinds.split('|')) {
+            assert!(entry.contains(&format!("`{kind}`")), "the runbook does not name {kind} under {name}");
+            in_rules.insert(kind);
+        }
     }
+    assert_eq!(in_rules, in_metrics);
 }
 
 /// Catches: a new alert that the runbook does not describe.

@@ -148,6 +148,9 @@ pub(super) fn rule_json(rule: &UnitRule) -> Value {
 }
 
 pub(super) fn rule_text(UnitRule { prefix, depth, is_enforced }: &UnitRule) -> String {
+    if prefix.is_empty() {
+        return "rule for all other keys: each key is a unit; enforced".into();
+    }
     let unit = if *depth == 0 { "key".into() } else { format!("folder at depth {depth}") };
     let state = if *is_enforced { "enforced" } else { "not enforced" };
     format!("rule '{}': each {unit} is a unit; {state}", keys::format(prefix))

@@ -1,9 +1,8 @@
 //! `group` and `range`: change and show the groups of a store, and the keys that each owns.
 
+mod attach;
 mod lists;
 mod moves;
-
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv_api::overview::short_size;
@@ -15,7 +14,12 @@ use crate::args::{GroupAction, Key, RangeAction};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Base64;
+use crate::progress::message;
 use crate::{groups, keys};
+
+/// Said before each key becomes a unit.
+const UNITS_NOTICE: &str = "from now on, a batch or a transaction may have only one key, and a scan cannot read a past revision, \
+                            unless a rule of `kvadmin range allow PREFIX` covers their keys. S3 needs none of these";
 
 /// Runs `group`.
 ///
@@ -25,7 +29,7 @@ pub async fn group(action: GroupAction, context: &mut Context) -> Result<Exit, F
     let (command, json, text) = match action {
         GroupAction::List => return lists::groups(context).await,
         GroupAction::Attach { addresses, lost, accept_loss } => {
-            return attach(addresses, lost, accept_loss, context).await;
+            return attach::run(addresses, lost, accept_loss, context).await;
         }
         GroupAction::Drain { number, undo: false, no_wait } => {
             return moves::drain(number, !no_wait, context).await;
@@ -35,11 +39,7 @@ pub async fn group(action: GroupAction, context: &mut Context) -> Result<Exit, F
             json!({ "group": number, "draining": false, "complete": false }),
             format!("group {number} takes keys again"),
         ),
-        GroupAction::Add { number, address } => (
-            RangeCommand::AddGroup(number, address.clone()),
-            json!({ "added": number, "address": address }),
-            format!("the cluster at {address} is group {number}"),
-        ),
+        GroupAction::Add { number, address, spread } => return add(number, address, spread, context).await,
         GroupAction::Remove { number } => (
             RangeCommand::RemoveGroup(number),
             json!({ "removed": number }),
@@ -58,10 +58,19 @@ pub async fn range(action: RangeAction, context: &mut Context) -> Result<Exit, F
         RangeAction::List => return lists::ranges(context).await,
         RangeAction::Plan => return lists::plan(context).await,
         RangeAction::Move(args) => return moves::move_keys(args, context).await,
-        RangeAction::Allow { prefix, depth, enforce } => {
-            return allow(prefix.0.into(), depth, enforce, context).await;
+        RangeAction::Allow { prefix: Some(Key(prefix)), depth, enforce, .. } => {
+            return allow(prefix.into(), depth, enforce, context).await;
         }
-        RangeAction::Forbid { prefix: Key(prefix) } => (
+        RangeAction::Allow { prefix: None, .. } => {
+            message(UNITS_NOTICE);
+            (RangeCommand::AllowAll, lists::rule_json(&UnitRule::ALL), lists::rule_text(&UnitRule::ALL))
+        }
+        RangeAction::Forbid { prefix: None, .. } => (
+            RangeCommand::Forbid(Bytes::new()),
+            json!({ "forbidden": Base64(&[]) }),
+            "removed the rule for all keys".into(),
+        ),
+        RangeAction::Forbid { prefix: Some(Key(prefix)), .. } => (
             RangeCommand::Forbid(prefix.clone().into()),
             json!({ "forbidden": Base64(&prefix) }),
             format!("removed the rule '{}'", keys::format(&prefix)),
@@ -151,6 +160,33 @@ async fn settings(client: &Client) -> Result<StoreSettings, Failure> {
     Ok(client.admin().store_status().await?.unwrap_or_default().map.settings)
 }
 
+async fn add(
+    number: GroupId,
+    address: String,
+    spreads: bool,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let (client, command) = (context.client()?, RangeCommand::AddGroup(number, address.clone()));
+    // With --spread, a repetition may have the second step to do.
+    if spreads {
+        message(UNITS_NOTICE);
+    } else {
+        refuse_without_effect(&client, &command).await?;
+    }
+    // The group first: if its address is wrong, batches still work.
+    groups::change(&client, command).await?;
+    let mut text = format!("the cluster at {address} is group {number}");
+    if spreads {
+        let failed = |failure: Failure| failure.of(format!("{text}, but --spread has failed"));
+        groups::change(&client, RangeCommand::AllowAll).await.map_err(failed)?;
+        text.push_str("\nThe planner now moves keys to it: see `kvadmin group list`.");
+    } else if settings(&client).await?.rules.enforced().0.is_empty() {
+        text.push_str("\nNo keys can move to it yet. To allow that, run `kvadmin range allow --all`.");
+    }
+    context.out.result(&json!({ "added": number, "address": address }), &text)?;
+    Ok(Exit::Ok)
+}
+
 async fn allow(
     prefix: Bytes,
     depth: Option<u8>,
@@ -168,23 +204,4 @@ async fn allow(
         text.push_str("\nIf there are none, repeat this command with --enforce.");
     }
     change(RangeCommand::Allow(rule), &json, &text, context).await
-}
-
-async fn attach(
-    named: Vec<(GroupId, String)>,
-    lost: Vec<GroupId>,
-    accepts_loss: bool,
-    context: &mut Context,
-) -> Result<Exit, Failure> {
-    let mut addresses = BTreeMap::new();
-    for (group, address) in named {
-        if addresses.insert(group, address).is_some() {
-            return Err(Failure::new(
-                Exit::Usage,
-                format!("group {group} is named twice: one address is enough"),
-            ));
-        }
-    }
-    let command = RangeCommand::Attach { addresses, lost: lost.into_iter().collect(), accepts_loss };
-    change(command, &json!({ "attached": true }), "all groups are attached", context).await
 }

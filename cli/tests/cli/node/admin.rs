@@ -24,6 +24,7 @@ impl State {
             {
                 return None;
             }
+            Request::AttachGroups { .. } => return None,
             Request::ClusterStatus {} => Response::ClusterStatus(Ok(self.cluster_status())),
             Request::ClusterHealth {} => Response::ClusterHealth(Ok(self.cluster_health())),
             Request::Notices {} => {

@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Overview;
 use crate::admin::Problem;
-use crate::ranges::{GroupId, MappedGroup, MoveStatus, StoreStatus};
+use crate::ranges::{GroupId, KEYS_LOST, MappedGroup, MoveStatus, StoreStatus};
 
 /// Problems of the store whose texts are shown. All others may quote keys.
-const KINDS_WITHOUT_KEYS: [&str; 2] = ["group-down", "group-detached"];
+const KINDS_WITHOUT_KEYS: [&str; 4] = ["group-down", "group-detached", "group-settings", KEYS_LOST];
+/// Commands of `kvadmin` that ask no node, so that `--group` would fail, or mean something else.
+const OFFLINE_COMMANDS: [&str; 5] = ["certs", "check", "recover", "repair", "restore"];
 
 /// A group of the store. Figures are `None` if its leader does not answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,7 +128,7 @@ pub fn running_moves(status: &StoreStatus) -> Vec<&MoveStatus> {
 pub fn problems_of_other_groups(status: &StoreStatus) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (group, answer) in status.groups.iter().filter(|(group, _)| **group != status.group) {
-        let in_group = |text: &String| text.replace("kvadmin ", &format!("kvadmin --group {group} "));
+        let in_group = |text: &String| with_group(text, *group);
         problems.extend(answer.iter().flat_map(|answer| &answer.problems).map(|problem| Problem {
             node: None,
             kind: problem.kind.clone(),
@@ -137,10 +139,28 @@ pub fn problems_of_other_groups(status: &StoreStatus) -> Vec<Problem> {
     problems
 }
 
+/// Makes the commands in a text go to this group.
+fn with_group(text: &str, group: GroupId) -> String {
+    let mut pieces = text.split("kvadmin ");
+    let start = pieces.next().unwrap_or_default().to_owned();
+    pieces.fold(start, |text, rest| match OFFLINE_COMMANDS.iter().any(|name| rest.starts_with(name)) {
+        true => format!("{text}kvadmin {rest}"),
+        false => format!("{text}kvadmin --group {group} {rest}"),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::ranges::{GroupStatus, KeySpan, MovePhase, PlannedMove};
+
+    #[test]
+    fn only_commands_that_ask_a_node_get_the_group() {
+        assert_eq!(
+            with_group("run `kvadmin scrub run`, or `kvadmin repair`", 2),
+            "run `kvadmin --group 2 scrub run`, or `kvadmin repair`"
+        );
+    }
 
     /// Catches: keys on a page that needs no token; a move that is shown twice; a command for a node of the wrong group.
     #[test]

@@ -52,7 +52,7 @@ pub enum RangeCommand {
         addresses: BTreeMap<GroupId, String>,
         /// Groups to remove, although they do not answer, and may own keys.
         lost: BTreeSet<GroupId>,
-        /// Continues even if no group has some keys.
+        /// Treats keys that no group has as deleted. Otherwise their reads fail until they are restored.
         accepts_loss: bool,
     },
     /// Adds a rule, or changes the one with this prefix.
@@ -72,6 +72,10 @@ pub enum RangeCommand {
     Hold(u32),
     /// Sets the rate limit of each move, in bytes per second.
     Limit(u64),
+    /// Adds [`UnitRule::ALL`]. `Forbid` with an empty prefix removes it.
+    AllowAll,
+    /// Makes lost keys readable again, after they were restored.
+    Restored(SpanSet),
 }
 
 /// State of all groups, as one node has collected it.
@@ -93,6 +97,9 @@ pub struct StoreStatus {
 
 /// Kind of the problem of a move that slows the writers to its range down.
 pub const MOVE_BEHIND: &str = "move-behind";
+
+/// Kind of the problem of keys that wait for their restore.
+pub const KEYS_LOST: &str = "keys-lost";
 
 /// State of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ pub const OBJECT_PART_INFIX: &[u8] = b"\0part\0";
 /// Declares that the units below a prefix are independent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitRule {
-    /// Start of the keys.
+    /// Start of the keys. It is empty in [`UnitRule::ALL`].
     pub prefix: Bytes,
     /// A unit is a folder that ends with this many `/` after the prefix, or a key with fewer. 0: each key is a unit.
     pub depth: u8,
@@ -20,10 +20,26 @@ pub struct UnitRule {
 }
 
 impl UnitRule {
-    /// Returns the keys of the rule.
+    /// Makes each key a unit that no other rule covers. Keys that begin with a zero byte stay in the first group.
+    pub const ALL: Self = Self { prefix: Bytes::new(), depth: 0, is_enforced: true };
+
+    /// Returns the keys of the rule. Those of [`UnitRule::ALL`] include the keys of the other rules.
     #[must_use]
     pub fn span(&self) -> KeySpan {
-        KeySpan::prefix(&self.prefix)
+        match self.prefix.is_empty() {
+            true => KeySpan { from: Bytes::from_static(&[1]), to: None },
+            false => KeySpan::prefix(&self.prefix),
+        }
+    }
+
+    /// Returns true if each unit of this rule is within one unit of `other`, which has the same keys or more.
+    #[must_use]
+    pub fn refines(&self, other: &Self) -> bool {
+        self.is_enforced && other.is_enforced && (self.depth == 0 || (1..=self.depth).contains(&other.depth))
+    }
+
+    fn has(&self, key: &[u8]) -> bool {
+        key.starts_with(&self.prefix) && key.first().is_some_and(|first| *first != 0)
     }
 
     /// Returns the name of the unit of a key with the prefix: its folder, or the key of its object.
@@ -55,7 +71,8 @@ impl UnitRule {
     }
 }
 
-/// Rules whose keys do not overlap. All keys outside of them are one unit, whose name is empty.
+/// Rules whose keys do not overlap, and then perhaps [`UnitRule::ALL`]. The first rule of a key counts, also in earlier
+/// versions. All keys outside of rules are one unit, whose name is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitRules(pub Vec<UnitRule>);
 
@@ -69,13 +86,16 @@ impl UnitRules {
     /// Returns the rule of a key.
     #[must_use]
     pub fn rule_of(&self, key: &[u8]) -> Option<&UnitRule> {
-        self.0.iter().find(|rule| key.starts_with(&rule.prefix))
+        self.0.iter().find(|rule| rule.has(key))
     }
 
     /// Returns a rule that has keys of the interval.
     #[must_use]
     pub fn touched_by(&self, span: &KeySpan) -> Option<&UnitRule> {
-        let touches = |rule: &&UnitRule| span.from.starts_with(&rule.prefix) || span.contains(&rule.prefix);
+        let touches = |rule: &&UnitRule| {
+            let first_key = if rule.prefix.is_empty() { &[1] } else { &*rule.prefix };
+            rule.has(&span.from) || span.contains(first_key)
+        };
         self.0.iter().find(touches).filter(|_| !span.is_empty())
     }
 
@@ -88,7 +108,6 @@ impl UnitRules {
     /// Returns true if all keys of the interval are in the unit of its first key.
     #[must_use]
     pub fn is_one_unit(&self, span: &KeySpan) -> bool {
-        self.touched_by(span)
-            .is_none_or(|rule| span.from.starts_with(&rule.prefix) && rule.has_one_unit(span))
+        self.touched_by(span).is_none_or(|rule| rule.has(&span.from) && rule.has_one_unit(span))
     }
 }

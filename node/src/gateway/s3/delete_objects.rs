@@ -129,6 +129,7 @@ async fn delete_in_groups(
         shares.entry(group).or_default().push(object);
     }
     let is_divided = shares.len() > 1;
+    call.api.resources.groups.before_deletes(&call.client).await;
     let deleting = shares.into_values().map(|share| delete_share(call, share, body_bytes, is_divided));
     for share in join_all(deleting).await {
         ended.extend(share?);

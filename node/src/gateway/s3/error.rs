@@ -186,7 +186,9 @@ impl From<Error> for S3Error {
                 ),
             ) => S3Code::InsufficientStorage,
             (_, Some(Cause::UploadEnded)) => return no_such_upload(),
-            (_, Some(Cause::FeatureOff)) => S3Code::ServiceUnavailable,
+            (_, Some(Cause::FeatureOff | Cause::GroupDetached | Cause::KeysLost)) => {
+                S3Code::ServiceUnavailable
+            }
             (Error::Protocol { endpoint, .. }, _) => {
                 let why = format!(
                     "this part of S3 is not available yet: the node at {endpoint} runs an older version of kvnode"

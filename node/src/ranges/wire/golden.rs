@@ -81,7 +81,16 @@ fn memberships() -> Vec<Sample> {
         has_old_count: true,
         slices: vec![KeySlice { span: span(), bytes: 33, write_share: 34 }],
         lasting_writes: 35,
+        facts: None,
     };
+    let facts = GroupFacts {
+        terms: Some(description.terms.clone()),
+        usable_bytes: Some(70_000),
+        cold_bytes: vec![36],
+        empty_range: Some(span()),
+        lost: span().into(),
+    };
+    let (survey, lost) = ((report.clone(), facts), span().into());
     let users = SharedUsers { revision: 70_000, records: vec![("key".into(), "record".into())] };
     let buckets = SharedBuckets { head: "head".into(), records: [("shop".into(), "record".into())].into() };
     let bytes = BucketBytes::from([("shop".into(), 70_000)]);
@@ -110,6 +119,19 @@ fn memberships() -> Vec<Sample> {
         reply_of("buckets", &Response::Buckets(Ok(buckets))),
         request_of("report buckets", &Request::ReportBuckets { others: bytes.clone() }),
         reply_of("report buckets", &Response::ReportBuckets(Ok(BucketReport { head: "head".into(), bytes }))),
+        request_of("survey", &Request::Survey { known: map().stamp(), detail: ReportDetail::Slices }),
+        reply_of("survey", &Response::Survey(Ok(survey))),
+        request_of("weigh", &Request::Weigh { span: span() }),
+        reply_of("weigh", &Response::Weigh(Ok(70_000))),
+        request_of(
+            "reset with loss",
+            &Request::ResetWithLoss { map: map(), before: status(), revision_floor: 70_000, lost },
+        ),
+        reply_of("reset with loss", &Response::ResetWithLoss(Ok(()))),
+        request_of("restored", &Request::Restored { keys: span().into() }),
+        reply_of("restored", &Response::Restored(Ok(()))),
+        request_of("recall", &Request::Recall { group: 4, map: map() }),
+        reply_of("recall", &Response::Recall(Ok(()))),
     ]
 }
 

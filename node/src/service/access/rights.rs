@@ -215,6 +215,7 @@ methods! {
         VerifyCold { } needs Admin, Keys::None, "";
         AddS3User { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
         ChangeRanges { } needs Admin, Keys::All, "all keys";
+        AttachGroups { } needs Admin, Keys::All, "all keys";
         StoreStatus { } needs Read, Keys::None, "";
         BeginGroupBackup { } needs Admin, Keys::All, "all keys";
         ReleaseBackup { } needs Admin, Keys::All, "all keys";

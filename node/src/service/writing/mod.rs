@@ -267,7 +267,7 @@ async fn propose(
         if has_sums || keeps_ttl || !write.conditions.is_empty() {
             context.kept = Box::pin(read_ahead(&call, &mut write)).await?;
         }
-        admit(&call, &write).await?;
+        admit(&call, &write).await.map_err(|error| call.ranges.gate().with_advice_to_grow(error))?;
         if write_time == WriteTime::Now {
             call.buckets.quotas.admit(&buckets, &write).await?;
         }

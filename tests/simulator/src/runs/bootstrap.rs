@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kvnode::raft::features::{BUCKETS, FEATURES, RANGES};
+use kvnode::raft::features::{FEATURES, ON_DEMAND};
 use kvnode::service::Shared;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -259,9 +259,7 @@ impl Scene {
         assert!(found.is_some_and(|found| found.bytes == key.as_bytes()), "an acknowledged write is lost");
         // Each feature is switched on by a key, which the nodes that stop first would lack.
         let has_features = |node: &Arc<Shared>| {
-            FEATURES
-                .iter()
-                .all(|feature| [RANGES, BUCKETS].contains(feature) || node.raft.has_feature(*feature))
+            FEATURES.iter().all(|feature| ON_DEMAND.contains(feature) || node.raft.has_feature(*feature))
         };
         let until = Instant::now() + FEATURES_WAIT_MAX;
         while !self.cluster.running().lock().values().all(has_features) {

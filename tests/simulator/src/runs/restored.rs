@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kvnode::raft::features::{BUCKETS, FEATURES, RANGES};
+use kvnode::raft::features::{FEATURES, ON_DEMAND};
 use kvnode::service::Shared;
 use tokio::time::{Instant, sleep};
 
@@ -156,9 +156,7 @@ fn is_whole(cluster: &Cluster) -> bool {
         let view = node.raft.observed();
         // Features and the checksum begin with a write, which must not come while the nodes stop one by one.
         node.raft.problems().is_empty()
-            && FEATURES
-                .iter()
-                .all(|feature| [RANGES, BUCKETS].contains(feature) || node.raft.has_feature(*feature))
+            && FEATURES.iter().all(|feature| ON_DEMAND.contains(feature) || node.raft.has_feature(*feature))
             && node.store.log_checksum().is_some()
             && Some(node.store.applied()) == last_applied
             && view.voters.iter().all(|voters| voters.iter().eq(NODES.iter()))

@@ -255,6 +255,13 @@ impl SimulatedCluster {
         self.launch_all().await;
     }
 
+    /// Replaces a cluster of one node by a new one, which `kvadmin restore` has made of these files, or which has none.
+    pub async fn restore_as_new(&mut self, copy: &Backup) {
+        let id = self.ids()[0];
+        self.machines.restore_alone(id, copy);
+        self.launch(id).await;
+    }
+
     /// Injects these faults, so that they overlap, and waits. Then repairs everything, until all nodes are voters again.
     pub async fn strike(&mut self, faults: &[Fault]) {
         faults::strike(&mut self.machines, &self.rng, faults).await;

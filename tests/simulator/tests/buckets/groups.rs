@@ -81,7 +81,7 @@ fn restored_group_has_the_newest_settings_when_it_is_attached() {
         let copy = store.cluster(2).disk(node).backup();
         store.cluster(2).launch(node).await;
         change(&store.client(), BucketChange::Reset).await;
-        store.cluster(2).restore(&[copy]).await;
+        store.cluster(2).restore_as_new(&copy).await;
         sleep(Duration::from_secs(3 * 24)).await;
         let addresses = [(2, store.group(2).address(node))].into();
         let attach = RangeCommand::Attach { addresses, lost: Default::default(), accepts_loss: false };

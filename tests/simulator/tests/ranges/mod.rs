@@ -1,6 +1,8 @@
 //! Stores that consist of several groups.
 
+mod growth;
 mod outages;
+mod recovery;
 mod ways;
 
 use std::ops::Deref;
@@ -40,6 +42,11 @@ impl Groups {
     /// Returns the cluster of a group, to stop and start its nodes.
     pub fn cluster(&mut self, group: GroupId) -> &mut SimulatedCluster {
         &mut self.clusters[usize::from(group - FIRST_GROUP)]
+    }
+
+    /// Gives the operator a new client, because the first group may be another cluster now.
+    fn reconnect(&mut self) {
+        self.operator = self.client().into();
     }
 
     /// Returns a new client that knows only the first group.

@@ -410,7 +410,8 @@ impl AnyCall for AdminRequest {
             33 => Self::Recall { files: (!p.one_in(4)).then(|| p.list(|p| p.small(40).into())) },
             34 => Self::VerifyCold {},
             39 => Self::StoreStatus {},
-            40..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },
+            40 if p.has_ranges => Self::AttachGroups { command: range_command(p) },
+            41..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },
             _ => Self::ChangeMembers { change: member_change(p), dry_run: p.one_in(3) },
         }
     }
@@ -464,6 +465,7 @@ fn range_command(p: &mut ArgumentPools) -> RangeCommand {
         4 => RangeCommand::Forbid(prefix),
         5 => RangeCommand::Pin(prefix, yes.then_some(group)),
         6 => RangeCommand::Move(if yes { KeySpan::prefix(&prefix) } else { span(p) }, group),
+        7 if yes => RangeCommand::Restored(span(p).into()),
         7 => RangeCommand::Abort,
         8 => RangeCommand::Pause(yes),
         9 => RangeCommand::Hold(p.small(62)),

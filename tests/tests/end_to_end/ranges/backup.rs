@@ -98,13 +98,20 @@ async fn group_is_restored_from_a_backup_older_than_its_moves() {
 
     let (first, second) = (groups.node(1), restored(&groups, &url, 2));
     let attach = format!("group attach 2={}", second.listen);
-    run(first, &attach).fails_with_code(1, &["u/a/", "--accept-loss"]);
     run(&second, "get u/c/short").fails_with_code(1, &["group attach"]);
-    json(first, &format!("{attach} --accept-loss"));
-    assert!(contents(&second).await == expected);
+    run(first, &attach)
+        .fails_with_code(1, &["kvadmin restore URL --from 'u/a/' --until 'u/a0'", "--accept-loss"]);
+    run(&second, "get u/a/short").fails_with_code(1, &["were lost"]);
+    run(first, &format!("backup create {url}")).fails_with_code(1, &["were lost"]);
     json(first, "range move --prefix u/c/ --to 2");
-    assert!(contents(first).await == expected, "the deleted key must not return from the old copy");
-    assert_eq!(json(first, &format!("restore {url} --prefix u/a/"))["written"], 3);
+    assert_eq!(json(first, &format!("restore {url} --from u/a/ --until u/a/m"))["written"], 2);
+    run(first, "get u/a/a").expect_code(4);
+    run(first, "get u/a/short").fails_with_code(1, &["were lost"]);
+    json(first, "group attach --accept-loss");
+    let (restored, others): (Vec<_>, Vec<_>) =
+        contents(&second).await.into_iter().partition(|(key, ..)| key.starts_with(b"u/a/"));
+    assert!(restored.len() == 2 && others == expected, "the deleted key must not return from the old copy");
+    assert_eq!(json(first, &format!("restore {url} --from u/a/ --until u/a0 --from u/d/"))["written"], 1);
     run(first, "cluster health").expect_code(0);
 }
 

@@ -108,7 +108,7 @@ fn new_cluster(dir: &Path, program: &Path, group: GroupId, nodes: u64) -> Cluste
 }
 
 /// Returns an address that is still free when its node restarts: the kernel assigns only higher ports.
-fn free_address() -> String {
+pub(crate) fn free_address() -> String {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let first = 10_000 + std::process::id() % 100 * 200;
     let next = || format!("127.0.0.1:{}", first + TAKEN.fetch_add(1, Ordering::Relaxed));

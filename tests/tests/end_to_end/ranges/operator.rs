@@ -29,15 +29,17 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     }
     json(first, &format!("import {dir}/tree --prefix photos/"));
     let revision = json(first, "get photos/ann/1")["revision"].take();
-    let script =
-        include_str!("../../../../docs/ranges.md").split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
-    let script = script
-        .replace("10.0.2.1:7400", &groups.node(2).listen)
-        .replace("10.0.3.1:7400", &groups.node(3).listen);
-    assert!(script.lines().count() == 10 && !script.contains("10.0."), "{script}");
-    for line in script.replace("/mnt/disk", &dir).lines() {
+    let blocks = include_str!("../../../../docs/ranges.md")
+        .split("```")
+        .filter_map(|block| block.strip_prefix("sh\n"));
+    let [add, rules, place]: [&str; 3] = Vec::from_iter(blocks.take(3)).try_into().unwrap();
+    let add = |group| add.replace("2 10.0.2.1:7400", &format!("{group} {}", groups.node(group).listen));
+    let script = [rules, &add(2), &add(3), place].concat();
+    assert!(script.lines().count() == 11 && !script.contains("10.0."), "{script}");
+    for line in script.lines() {
         run(first, line.split('#').next().unwrap().strip_prefix("kvadmin ").unwrap()).expect_code(0);
     }
+    json(first, &format!("backup create {dir}/backups"));
     let status =
         groups.wait_until(|now| is_idle(now) && owns(now, 3, &KeySpan::prefix(b"photos/archive/"))).await;
     assert!(owns(&status, 2, &KeySpan::prefix(b"photos/ann/")));

@@ -67,6 +67,15 @@ pub fn of_admin() -> Vec<Sample> {
         command("pause the planner", RangeCommand::Pause(true)),
         command("hold the planner", RangeCommand::Hold(30)),
         command("limit moves", RangeCommand::Limit(70_000)),
+        command("allow all keys", RangeCommand::AllowAll),
+        command("end a loss", RangeCommand::Restored(span().into())),
+        request_of(
+            "attach groups, with lost keys",
+            &AdminRequest::AttachGroups {
+                command: RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false },
+            },
+        ),
+        reply_of("attach groups", &AdminResponse::AttachGroups(Ok(span().into()))),
         reply_of("change ranges", &AdminResponse::ChangeRanges(Ok(()))),
         request_of("begin the backup of a group", &AdminRequest::BeginGroupBackup {}),
         request_of(

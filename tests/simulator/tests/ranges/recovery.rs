@@ -1,0 +1,211 @@
+//! Single groups are restored from old backups, or start again without their data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kv_api::ranges::{GroupId, KeySpan, RangeCommand, SpanSet};
+use kv_client::{Cause, Error, Scan, User, UserRole};
+use kv_simulator::{Backup, World, simulate};
+use kv_tests::ranges::is_idle;
+use kv_tests::wait;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+
+use super::Groups;
+
+const KEYS: [&str; 6] = ["a/1", "a/2", "b/1", "b/2", "c/1", "d/1"];
+
+type Contents = BTreeMap<&'static str, Bytes>;
+
+/// A store, and what it must answer.
+struct ModelledStore {
+    store: Groups,
+    groups: GroupId,
+    contents: Contents,
+    users: BTreeSet<String>,
+    /// Files of each group, its keys, and the contents of the store at that time.
+    backups: BTreeMap<GroupId, (Backup, SpanSet, Contents)>,
+}
+
+fn cause<T>(result: Result<T, Error>) -> Option<Cause> {
+    result.err().as_ref().and_then(Error::cause)
+}
+
+impl ModelledStore {
+    async fn start(world: &World, groups: GroupId) -> Self {
+        let store = Groups::start((0..groups).map(|_| world.nodes(1))).await;
+        store.change(RangeCommand::Pause(true)).await;
+        store.change(RangeCommand::AllowAll).await;
+        Self { store, groups, contents: Contents::new(), users: BTreeSet::new(), backups: BTreeMap::new() }
+    }
+
+    async fn owned_by(&self, group: GroupId) -> SpanSet {
+        self.store.wait_until(is_idle).await.groups[&group].clone().unwrap().owned
+    }
+
+    async fn write(&mut self, key: &'static str, value: Option<Bytes>) {
+        match value {
+            Some(value) => {
+                self.store.put(key, value.clone()).await.unwrap();
+                self.contents.insert(key, value);
+            }
+            None => {
+                self.store.delete(key).await.unwrap();
+                self.contents.remove(key);
+            }
+        }
+    }
+
+    async fn work(&mut self, rng: &mut StdRng) {
+        let key = *KEYS.choose(rng).unwrap();
+        match rng.random_range(0..8) {
+            0..=2 => self.write(key, Some(rng.random::<u32>().to_string().into())).await,
+            3 => self.write(key, None).await,
+            4 if self.users.remove(&key[..1]) => {
+                assert!(self.store.admin().remove_user(&key[..1]).await.unwrap())
+            }
+            4 => {
+                let user = User { name: key[..1].into(), role: UserRole::Read, prefixes: Vec::new() };
+                self.store.admin().add_user(&user).await.unwrap();
+                self.users.insert(user.name);
+            }
+            _ => {
+                self.store
+                    .move_to(KeySpan::prefix(&key.as_bytes()[..2]), rng.random_range(1..=self.groups))
+                    .await
+            }
+        }
+    }
+
+    async fn back_up(&mut self, group: GroupId) {
+        let (owned, node) = (self.owned_by(group).await, self.store.group(group).ids()[0]);
+        let cluster = self.store.cluster(group);
+        cluster.terminate(node).await;
+        self.backups.insert(group, (cluster.disk(node).backup(), owned, self.contents.clone()));
+        cluster.launch(node).await;
+    }
+
+    /// Replaces a group by its backup, or by nothing. Returns the keys that no group has then.
+    async fn lose(&mut self, group: GroupId, uses_backup: bool) -> SpanSet {
+        let owned = self.owned_by(group).await;
+        let (files, kept, before) =
+            self.backups.get(&group).filter(|_| uses_backup).cloned().unwrap_or_default();
+        self.store.cluster(group).restore_as_new(&files).await;
+        for key in
+            KEYS.into_iter().filter(|key| owned.contains(key.as_bytes()) && kept.contains(key.as_bytes()))
+        {
+            self.contents.remove(key);
+            self.contents.extend(before.get(key).map(|value| (key, value.clone())));
+        }
+        let own = self.store.client_at(group);
+        wait()
+            .until(async || cause(own.get("a/1").await), |cause| *cause == Some(Cause::GroupDetached))
+            .await;
+        assert_eq!(cause(own.put("stray", "1").await), Some(Cause::GroupDetached));
+        assert_eq!(self.store.http(group).send("GET /a/1", &[], "").await.status, 503);
+        owned.without(&kept)
+    }
+
+    async fn attach(&mut self, accepts_loss: bool) -> SpanSet {
+        self.store.reconnect();
+        let addresses =
+            (2..=self.groups).map(|group| (group, self.store.group(group).addresses().remove(0))).collect();
+        let command = RangeCommand::Attach { addresses, lost: BTreeSet::new(), accepts_loss };
+        self.store.admin().attach_groups(command).await.unwrap()
+    }
+
+    /// No answer may tell that a lost key is missing.
+    async fn check(&self, lost: &SpanSet) {
+        let client = self.store.client();
+        for key in KEYS {
+            let found = client.get(key).await.map(|found| found.map(|value| value.bytes));
+            if lost.contains(key.as_bytes()) {
+                let others = [cause(client.delete(key).await), cause(client.count(Scan::prefix(key)).await)];
+                assert_eq!(
+                    (cause(found), others),
+                    (Some(Cause::KeysLost), [Some(Cause::KeysLost); 2]),
+                    "{key}"
+                );
+            } else {
+                assert_eq!(found.unwrap().as_ref(), self.contents.get(key), "{key}");
+            }
+        }
+        let users = client.admin().users().await.unwrap();
+        assert!(users.iter().map(|user| &user.name).eq(&self.users), "{users:?}");
+    }
+}
+
+/// Catches: a lost key that is called missing; a deleted key or a removed user that returns; a write that an emptied group takes.
+#[test]
+fn lost_groups_never_give_a_wrong_answer() {
+    simulate(async |world| {
+        let mut rng = StdRng::seed_from_u64(world.seed());
+        let mut model = ModelledStore::start(&world, rng.random_range(2..=3)).await;
+        for _ in 0..3 {
+            let group = rng.random_range(1..=model.groups);
+            for step in 0..10 {
+                model.work(&mut rng).await;
+                if step == 4 && rng.random_ratio(3, 4) {
+                    model.back_up(group).await;
+                }
+            }
+            let lost = model.lose(group, rng.random_ratio(2, 3)).await;
+            assert_eq!(model.attach(false).await, lost);
+            model.check(&lost).await;
+            if rng.random() {
+                let node = model.store.group(group).ids()[0];
+                model.store.cluster(group).kill(node);
+                model.store.cluster(group).launch(node).await;
+                assert_eq!(model.attach(false).await, lost);
+                model.check(&lost).await;
+            }
+            if rng.random() {
+                assert_eq!(model.attach(true).await, lost);
+                model.contents.retain(|key, _| !lost.contains(key.as_bytes()));
+            } else {
+                for (key, value) in
+                    model.contents.clone().into_iter().filter(|(key, _)| lost.contains(key.as_bytes()))
+                {
+                    model.write(key, Some(value)).await;
+                    assert!(model.store.exists(key).await.unwrap());
+                }
+                model.store.change(RangeCommand::Restored(lost)).await;
+            }
+            model.check(&SpanSet::default()).await;
+            assert_eq!(model.store.wait_until(is_idle).await.problems, []);
+        }
+    });
+}
+
+/// Catches: writes that an emptied group has acknowledged before the store found it, and that `attach` deletes without a word.
+#[test]
+fn keys_of_an_emptied_group_go_only_with_consent() {
+    simulate(async |world| {
+        let mut model = ModelledStore::start(&world, 2).await;
+        model.write("a/1", Some("kept".into())).await;
+        model.store.move_to(KeySpan::prefix(b"b/"), 2).await;
+        model.store.cluster(1).kill_all();
+        model.store.cluster(2).restore_as_new(&Backup::new()).await;
+        let own = model.store.client_at(2);
+        own.put("a/1", "stray").await.unwrap();
+        model.store.cluster(1).launch_all().await;
+        wait()
+            .until(async || cause(own.get("a/1").await), |cause| *cause == Some(Cause::GroupDetached))
+            .await;
+        let addresses = [(2, model.store.group(2).addresses().remove(0))].into();
+        let attach = RangeCommand::Attach { addresses, lost: BTreeSet::new(), accepts_loss: false };
+        assert!(
+            model
+                .store
+                .admin()
+                .change_ranges(attach)
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains("backup create")
+        );
+        assert_eq!(model.attach(true).await, KeySpan::prefix(b"b/").into());
+        model.check(&SpanSet::default()).await;
+    });
+}
