@@ -111,7 +111,7 @@ impl<'a> IdleGroup<'a> {
 struct MoveBudget {
     /// The group to which the slices are pinned.
     pin: Option<GroupId>,
-    /// What the move should have much of; `None` for a slice that must stay.
+    /// Measure that the move should have much of; `None` for a slice that must stay.
     gain: fn(&WeighedSlice<'_>) -> Option<u64>,
     /// Least gain; most gain of several slices; most gain of a single one.
     gains: [u64; 3],

@@ -103,8 +103,8 @@ fn decided_delete_yields_to_a_write_and_to_a_change_of_the_rules() {
     });
 }
 
-/// Catches: an object that goes early or never, because its age is read by the log time of another group, or because its
-/// write has missed a rule that was just set.
+/// Catches: an object that goes early or never. Its age is read by the log time of another group, or its write has missed a
+/// rule that was just set.
 #[test]
 fn moved_object_keeps_its_age() {
     simulate(async |world| {
