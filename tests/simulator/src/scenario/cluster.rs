@@ -257,9 +257,11 @@ impl SimulatedCluster {
 
     /// Replaces a cluster of one node by a new one, which `kvadmin restore` has made of these files, or which has none.
     pub async fn restore_as_new(&mut self, copy: &Backup) {
-        let id = self.ids()[0];
-        self.machines.restore_alone(id, copy);
-        self.launch(id).await;
+        assert_eq!(self.ids().len(), 1, "a restore makes one node");
+        for id in self.ids() {
+            self.machines.restore_alone(id, copy);
+            self.launch(id).await;
+        }
     }
 
     /// Injects these faults, so that they overlap, and waits. Then repairs everything, until all nodes are voters again.

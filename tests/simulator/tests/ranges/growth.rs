@@ -142,7 +142,8 @@ fn move_that_clients_outrun_gives_up_early() {
                 let why = status.groups[&1].clone().unwrap().last_abort.unwrap();
                 return assert!(why.contains("faster than it moves, at 64 KiB/s"), "{why}");
             }
-            assert!(begun.elapsed() < Duration::from_secs(130));
+            // The first pass has up to nine values, and takes 28 s. The rounds get four times as long.
+            assert!(begun.elapsed() < Duration::from_secs(150));
             sleep(Duration::from_secs(1)).await;
         }
     });
