@@ -440,9 +440,11 @@ fn reason_to_stop<'a>(
         messages.iter().filter(|(from, their_refusal)| has_other_bootstrap(from, *their_refusal)).count();
     // A single node continues if another cluster has its address by mistake. But if both have the same
     // cluster id, this node has started that cluster, and runs with a copy of its directory from before the
-    // others joined. Then it must stop.
+    // others joined. Then it must stop. A message of its own proves nothing: after `add-node` with its own
+    // address, it remembers itself from before its bootstrap.
     let has_started_theirs = |from: &Credentials| {
-        different_bootstraps(from).is_some_and(|(ours, theirs)| ours.cluster_id == theirs.cluster_id)
+        (from.node, from.directory) != (own.node, own.directory)
+            && different_bootstraps(from).is_some_and(|(ours, theirs)| ours.cluster_id == theirs.cluster_id)
     };
     let is_outdated = match view.directories.len() {
         1 => messages.iter().any(|(from, _)| has_started_theirs(from)),
@@ -490,5 +492,6 @@ mod tests {
         let reason = |other| reason_to_stop(&view, [(&other, None)].into_iter());
         assert_eq!(reason(from(2, 7, 5)), Some(MessageRefusal::OtherBootstrap));
         assert_eq!(reason(from(2, 8, 5)), None, "a cluster with another id");
+        assert_eq!(reason(from(1, 7, 5)), None, "the node itself, with its other bootstrap");
     }
 }
