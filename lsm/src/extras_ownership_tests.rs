@@ -58,6 +58,39 @@ fn ownership_and_revisions_survive_each_copy() {
     }
 }
 
+/// Catches: a past that is dropped for keys that stay, for an open snapshot, or after the return of its keys.
+#[test]
+fn merges_drop_the_past_of_departed_keys() {
+    let replica = Replica::new(Options { keep_versions: 1000, ..options() });
+    Ownership::drop_past_of(&replica.store, |ownership| match ownership.writable() {
+        [_] => vec![ScanRange::prefix("b/")],
+        _ => Vec::new(),
+    });
+    let overwrite = |key| (0..3).for_each(|length| _ = replica.write(vec![put(key, noise(length))]));
+    let versions = |prefix: &'static str| {
+        replica.store.compact_range(&ScanRange::default()).unwrap();
+        let mut count = 0;
+        let counted = replica.store.visit_versions(ScanRange::prefix(prefix), |_| {
+            count += 1;
+            true
+        });
+        counted.map(|()| count).unwrap()
+    };
+    own(&replica, &["a/", "b/"], 0);
+    overwrite("b/read");
+    let snapshot = replica.store.snapshot();
+    overwrite("a/stays");
+    overwrite("b/leaves");
+    assert_eq!((versions("a/"), versions("b/")), (3, 6));
+    let deletes = ["b/leaves", "b/read"].map(|key| Op::Delete { key: key.into() });
+    replica.write([own(&replica, &["a/"], 0).unchanged()].into_iter().chain(deletes).collect());
+    assert_eq!((versions("a/"), versions("b/read"), versions("b/leaves")), (3, 2, 1));
+    assert_eq!(snapshot.get("b/read", None).unwrap().unwrap().value.len(), 2);
+    own(&replica, &["a/", "b/"], 0);
+    overwrite("b/returned");
+    assert_eq!(versions("b/returned"), 3);
+}
+
 #[test]
 fn conditions_and_positions_use_revisions_for_clients() {
     let (replica, revision) = after_arrival();

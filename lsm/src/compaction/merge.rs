@@ -15,6 +15,7 @@ use crate::cursor::Cursor;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::key_space;
 use crate::merge::MergeCursor;
+use crate::read::values::ScanRange;
 use crate::table::{GapCursor, LevelCursor, TableError, TableOptions, TableReader};
 
 /// Returns true for a key if no older version of it exists outside the merged tables.
@@ -286,6 +287,8 @@ pub struct Horizon {
     history: Seq,
     /// No read needs the keys of the key spaces that are dropped here.
     key_spaces: Option<Arc<KeySpaces>>,
+    /// Keys with fewer past revisions, in ascending order, and their horizon.
+    exception: Option<(Arc<[ScanRange]>, Arc<Self>)>,
 }
 
 impl Default for Horizon {
@@ -308,12 +311,25 @@ impl Horizon {
         // earliest time of all reads that see it: `earliest_read_time` relies on that.
         read_points.iter_mut().for_each(|read_point| read_point.time = read_point.time.min(now));
         read_points.sort_unstable();
-        Self { read_points, now, history: history.map_or(Seq::MAX, |oldest| oldest.seq), key_spaces: None }
+        let history = history.map_or(Seq::MAX, |oldest| oldest.seq);
+        Self { read_points, now, history, key_spaces: None, exception: None }
     }
 
     /// Returns a horizon at which the dropped key spaces of `key_spaces` are not read.
     pub(crate) fn without_dropped(self, key_spaces: Option<Arc<KeySpaces>>) -> Self {
         Self { key_spaces, ..self }
+    }
+
+    /// Returns a horizon in which the keys of these ascending ranges have another one.
+    pub(crate) fn except_in(self, ranges: Arc<[ScanRange]>, other: Self) -> Self {
+        Self { exception: Some((ranges, Arc::new(other))), ..self }
+    }
+
+    fn of_key(&self, key: &[u8]) -> &Self {
+        match &self.exception {
+            Some((ranges, other)) if ScanRange::with_key(ranges, key).is_some() => other,
+            _ => self,
+        }
     }
 
     fn is_dropped(&self, key: &[u8]) -> bool {
@@ -433,9 +449,10 @@ impl<F: Fn(&[u8]) -> bool> VersionFilter<F> {
     /// # Panics
     /// The versions are not in order: a bug of the caller.
     pub fn decide(&mut self, key: &[u8], seq: Seq, value: &InternalValue) -> VersionDecision {
+        let horizon = self.horizon.of_key(key);
         // The first `points_before` read points are too old to see the version. The others see it, unless a newer
         // version of the key hides it.
-        let points_before = self.horizon.read_points_before(seq);
+        let points_before = horizon.read_points_before(seq);
         let newer_version = if self.key == key { self.last } else { None };
         assert!(newer_version.is_some() || self.last.is_none() || *self.key < *key, "keys out of order");
         if newer_version.is_none() {
@@ -449,18 +466,16 @@ impl<F: Fn(&[u8]) -> bool> VersionFilter<F> {
                 assert!(newer > seq, "versions of a key out of order");
                 // A read point between the two versions sees this one.
                 let seen_between = newer_points_before != points_before;
-                if !seen_between && !self.horizon.is_previous_revision_readable(newer) {
+                if !seen_between && !horizon.is_previous_revision_readable(newer) {
                     return VersionDecision::Shadowed;
                 }
             }
             None => {}
         }
-        let has_expired = self
-            .horizon
-            .earliest_read_time(seq, points_before)
-            .is_some_and(|time| value.expires().is_past(time));
+        let has_expired =
+            horizon.earliest_read_time(seq, points_before).is_some_and(|time| value.expires().is_past(time));
         // True if this version hides all older ones at every read point.
-        let hides_all = points_before == 0 && !self.horizon.is_previous_revision_readable(seq);
+        let hides_all = points_before == 0 && !horizon.is_previous_revision_readable(seq);
         if (has_expired || *value == InternalValue::Tombstone) && hides_all && (self.bottommost)(key) {
             return VersionDecision::Spent;
         }

@@ -66,6 +66,13 @@ impl ScanRange {
         let to = to.split_last().map(|(last, rest)| Bytes::from([rest, &[last + 1]].concat()));
         Self { from: Bytes::copy_from_slice(prefix), to }
     }
+
+    /// Returns the one of these ascending ranges that has a key.
+    #[inline]
+    pub(crate) fn with_key<'a>(ranges: &'a [Self], key: &[u8]) -> Option<&'a Self> {
+        let range = ranges.get(ranges.partition_point(|range| *range.from <= *key).checked_sub(1)?)?;
+        range.to.as_ref().is_none_or(|to| *key < **to).then_some(range)
+    }
 }
 
 impl RangeBounds<Bytes> for ScanRange {

@@ -181,6 +181,8 @@ pub(crate) fn flush(
     let table = summary.as_ref().map(open).transpose()?;
     commit(tree.flush_edits(frozen, summary.as_ref()))?;
     tree.set_flushed(frozen.last_entry);
+    // Before a merge can see the table: in the deepest level, its tombstones would wait for the history floor.
+    tree.read_points.lock().departed.flushed(frozen.ownership.clone(), frozen.last_entry.index);
     tree.update_view(|view| {
         view.frozen.retain(|other| !Arc::ptr_eq(other, frozen));
         if let Some(table) = table {

@@ -16,6 +16,7 @@ mod checkpoint;
 pub(crate) mod clock;
 mod contents;
 mod deletion;
+mod departed;
 pub(crate) mod disk_map;
 pub(crate) mod entry;
 mod files_export;

@@ -139,23 +139,18 @@ impl Ownership {
         let is_writable = |op: &Op| match op {
             // With this, a leader makes the session of a write remember a refusal.
             Op::Owned { key } if key.is_empty() => false,
-            Op::CheckRange(range) => self
-                .range_with(&range.start())
+            Op::CheckRange(range) => ScanRange::with_key(&self.writable, &range.start())
                 .is_some_and(|own| own.to.as_ref().is_none_or(|to| range.end().is_some_and(|end| end <= to))),
             Op::Put { key, .. }
             | Op::Delete { key }
             | Op::Add { key, .. }
             | Op::Check { key, .. }
-            | Op::Owned { key } => key.starts_with(RESERVED_PREFIX) || self.range_with(key).is_some(),
+            | Op::Owned { key } => {
+                key.starts_with(RESERVED_PREFIX) || ScanRange::with_key(&self.writable, key).is_some()
+            }
             Op::Session { .. } | Op::Attributes { .. } | Op::WriteTime { .. } | Op::Kept { .. } => true,
         };
         Self::is_move(ops) || ops.iter().all(is_writable)
-    }
-
-    fn range_with(&self, key: &[u8]) -> Option<&ScanRange> {
-        let range =
-            self.writable.get(self.writable.partition_point(|range| *range.from <= *key).checked_sub(1)?)?;
-        range.to.as_ref().is_none_or(|to| *key < **to).then_some(range)
     }
 
     /// Returns the ownership that an entry sets if it takes effect.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kv_manifest::{Edit, KeySpaces, ManifestState, TimeStep};
 use kv_vlog::{LogTime, seq_of};
 
+use super::departed::DepartedKeys;
 use super::view::TreeView;
 use crate::compaction::Horizon;
 use crate::error::StoreError;
@@ -25,6 +26,7 @@ pub(crate) struct SnapshotTracker {
     pub history: History,
     /// Flushes and compactions remove the keys of the key spaces that are dropped here.
     pub removable: Option<Arc<KeySpaces>>,
+    pub departed: DepartedKeys,
 }
 
 impl SnapshotTracker {
@@ -121,11 +123,18 @@ impl SnapshotTracker {
     /// Returns the read points whose results a flush or compaction must not change. `now` is the earliest log
     /// time that a later read of the newest state may have.
     pub(crate) fn horizon(&self, now: LogTime) -> Horizon {
-        let oldest = self.history.floor().map(|floor| {
-            let time = self.history.time_at(floor);
-            ReadPoint { seq: visible_after(floor), time }
-        });
-        Horizon::new(self.open.keys().copied().collect(), now, oldest).without_dropped(self.removable.clone())
+        let with_floor = |floor: Option<u64>| {
+            let oldest = floor.map(|at| ReadPoint { seq: visible_after(at), time: self.history.time_at(at) });
+            Horizon::new(self.open.keys().copied().collect(), now, oldest)
+        };
+        let floor = self.history.floor();
+        let horizon = with_floor(floor).without_dropped(self.removable.clone());
+        match self.departed.ranges() {
+            Some((ranges, index)) if floor.is_some_and(|floor| floor < index) => {
+                horizon.except_in(ranges, with_floor(Some(index)))
+            }
+            _ => horizon,
+        }
     }
 }
 

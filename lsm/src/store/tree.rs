@@ -128,6 +128,8 @@ impl LsmTree {
             AppliedState { applied, membership, time, changed, log_checksum, ..AppliedState::default() };
         let disposal = Arc::default();
         let (ownership, sessions) = Ownership::load(&state.sessions).map_err(StoreError::Damaged)?;
+        let mut read_points = SnapshotTracker::new(applied.map(|at| at.index), history);
+        read_points.departed.flushed(ownership.clone(), applied.map_or(0, |at| at.index));
         let tree = Self {
             vfs,
             dir: dir.into(),
@@ -150,7 +152,7 @@ impl LsmTree {
             sessions: Mutex::new(sessions),
             ownership: RwLock::new(ownership),
             flushed: Mutex::new(applied),
-            read_points: Mutex::new(SnapshotTracker::new(applied.map(|at| at.index), history)),
+            read_points: Mutex::new(read_points),
         };
         let mut tables = Levels::default();
         for meta in state.tables.values() {
@@ -461,6 +463,7 @@ impl LsmTree {
                 membership,
                 log_checksum,
                 sessions,
+                ownership,
                 since,
                 log_bytes,
             }));

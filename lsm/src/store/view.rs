@@ -23,6 +23,7 @@ use kv_vfs::planted_bug;
 use kv_vlog::{FileUsers, LogTime, Position, Vlog};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::Ownership;
 use super::holds::SegmentHolds;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
@@ -158,6 +159,8 @@ pub(crate) struct ImmutableMemtable {
     pub log_checksum: Option<u64>,
     /// Encoded client sessions as of that entry; `None`: those of the previous memtable.
     pub sessions: Option<Vec<u8>>,
+    /// The ownership as of that entry.
+    pub ownership: Option<Arc<Ownership>>,
     /// Monotonic time at which the memtable began; `None`: before this process.
     pub since: Option<Duration>,
     /// Bytes of log that were applied to the memtable.

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use kv_api::Limits;
 use kv_api::admin::Problem;
 use kv_api::ranges::{MovePhase, SpanSet, StoreStatus};
+use kv_lsm::Ownership;
 
 pub(crate) use self::buckets::{BucketSharing, StoredBuckets};
 use self::coordinator::Coordinator;
@@ -70,10 +71,12 @@ impl Ranges {
     pub(crate) fn new(raft: RaftNode, limits: &Limits, requires_tokens: bool) -> Arc<Self> {
         let links = Arc::new(GroupLinks::new(raft.core().peers().dialer.clone()));
         let group = Arc::new(OwnGroup::new(raft));
+        Ownership::drop_past_of(group.store(), state::without_past);
         let cold_url = group.store().options().cold.objects.as_ref().map(|objects| objects.url());
         let terms = GroupTerms { limits: limits.clone(), requires_tokens, cold_url };
         let gate = Arc::new(RangeGate::new(group.clone()));
-        let (space, watch) = (Arc::new(GroupSpace::new(group.clone())), Arc::<StoreWatch>::default());
+        let space = Arc::new(GroupSpace::new(group.clone()));
+        let watch = Arc::<StoreWatch>::default();
         let surveyor = Arc::new(Surveyor::new(group.clone(), gate.clone(), space.clone()));
         let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone(), surveyor.clone()));
         let fence = GroupFence::new(group.clone(), links.clone());

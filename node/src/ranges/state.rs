@@ -8,12 +8,13 @@ use kv_api::KvError;
 use kv_api::cause::texts;
 use kv_api::kv::Revision;
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, SpanSet, UnitRules};
+use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{Ownership, ScanRange};
-use kv_vlog::Op;
+use kv_vlog::{Op, PART_PREFIX};
 use serde::{Deserialize, Serialize};
 
 use super::handovers::KeyHolder;
-use super::record::GroupRecord;
+use super::record::{GroupRecord, MoveStep};
 
 /// Each variant is a version of the format.
 #[derive(Serialize, Deserialize)]
@@ -38,7 +39,7 @@ pub(crate) struct GroupState {
 pub(crate) enum PastState {
     /// At this sequence number.
     At(u64),
-    /// Another group had the unit.
+    /// Another group had the unit, then or later.
     Elsewhere,
     /// Nowhere, and a restore may have lost the revision.
     Unknown,
@@ -56,28 +57,45 @@ pub(super) fn cut_at<'a>(span: &KeySpan, cuts: impl Iterator<Item = &'a Bytes>) 
     starts.zip(ends).map(|(from, to)| KeySpan { from, to }).collect()
 }
 
+pub(super) fn encode(record: &GroupRecord) -> postcard::Result<Vec<u8>> {
+    postcard::to_stdvec(&match record.lost.is_empty() {
+        true => StoredRecord::V1(record),
+        false => StoredRecord::V2(record, record.lost.clone()),
+    })
+}
+
+fn decode(ownership: &Ownership) -> postcard::Result<GroupRecord> {
+    Ok(match postcard::from_bytes(ownership.detail())? {
+        StoredRecord::V1(record) => record,
+        StoredRecord::V2(record, lost) => GroupRecord { lost, ..record },
+    })
+}
+
+/// Returns the keys whose past revisions no read reaches: see [`GroupState::past`].
+pub(super) fn without_past(ownership: Arc<Ownership>) -> Vec<ScanRange> {
+    let Ok(GroupRecord { claim, moving, .. }) = decode(&ownership) else { return Vec::new() };
+    // The past of arriving keys begins with their last page.
+    let arriving = moving.filter(|(_, step)| matches!(step, MoveStep::Incoming(_)));
+    let arriving = arriving.map(|(ticket, _)| ticket.keys()).unwrap_or_default();
+    let read = claim.keys.with(&arriving).with(&KeySpan::prefix(RESERVED_PREFIX).into());
+    // The keys of an ended upload point to the same bytes as its value.
+    read.complement().with(&KeySpan::prefix(PART_PREFIX).into()).spans().iter().map(scan_range).collect()
+}
+
 impl GroupState {
     /// A record that cannot be decoded counts as that of a group which serves nothing.
     pub(super) fn of(ownership: Arc<Ownership>) -> Self {
-        let record = match postcard::from_bytes(ownership.detail()) {
-            Ok(StoredRecord::V1(record)) => record,
-            Ok(StoredRecord::V2(record, lost)) => GroupRecord { lost, ..record },
-            Err(error) => {
-                tracing::error!(%error, "cannot decode the ranges of this group: install the version of the other nodes");
-                GroupRecord::default()
-            }
-        };
+        let record = decode(&ownership).unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot decode the ranges of this group: install the version of the other nodes");
+            GroupRecord::default()
+        });
         let (enforced, placement) = (record.map.settings.rules.enforced(), record.map.placement());
         Self { ownership, served: record.served(), enforced, placement, record }
     }
 
     /// Returns the first operations of an entry that replaces the state `before` by this record.
     pub(super) fn change(before: Option<&Self>, record: &GroupRecord) -> Result<Vec<Op>, KvError> {
-        let stored = match record.lost.is_empty() {
-            true => StoredRecord::V1(record),
-            false => StoredRecord::V2(record, record.lost.clone()),
-        };
-        let detail = postcard::to_stdvec(&stored).map_err(|error| KvError::Failed(error.to_string()))?;
+        let detail = encode(record).map_err(|error| KvError::Failed(error.to_string()))?;
         let writable: Vec<ScanRange> = record.served().spans().iter().map(scan_range).collect();
         Ok(Ownership::change(before.map(Self::ownership), &writable, record.revision_floor, &detail))
     }
@@ -153,8 +171,9 @@ impl GroupState {
     /// Returns where the unit of this key is as of a revision.
     pub(crate) fn past(&self, key: &[u8], revision: Revision) -> PastState {
         match self.holder(key, revision) {
-            KeyHolder::Here { since, .. } => PastState::At(self.seq_of(revision).max(since)),
-            KeyHolder::Other(_) | KeyHolder::Elsewhere => PastState::Elsewhere,
+            KeyHolder::Here { since, until: None } => PastState::At(self.seq_of(revision).max(since)),
+            // The past of a range is dropped when it leaves, also if it returns.
+            KeyHolder::Here { .. } | KeyHolder::Other(_) | KeyHolder::Elsewhere => PastState::Elsewhere,
             KeyHolder::Forgotten => PastState::Unknown,
         }
     }
