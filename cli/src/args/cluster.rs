@@ -239,7 +239,8 @@ impl From<Role> for UserRole {
 pub enum Certs {
     /// Create a certificate for each node, and one for clients. Creates a CA too, if DIR has none.
     ///
-    /// Never replaces an existing file. The private keys can be read only by their owner.
+    /// Never replaces an existing file. The private keys can be read only by their owner. For the nodes of a
+    /// further group, name the same DIR, and add `--group N`.
     Create(CreateCerts),
 }
 

@@ -18,7 +18,7 @@ use kv_vlog::{SegmentDescriptor, walk_segment};
 use tokio::runtime::Handle;
 
 use super::target::Target;
-use super::{Catalogue, CataloguePart, PART_BYTES, StoredFile, checksum};
+use super::{Catalogue, CataloguePart, PART_BYTES, StoredFile};
 use crate::exit::Failure;
 use crate::local::blocking;
 use crate::progress::{ProgressLine, message};
@@ -59,16 +59,11 @@ impl PartDownloads {
 
     /// Returns the bytes of a part, or what is wrong with its object.
     async fn download(&self, part: &CataloguePart) -> Result<Result<Bytes, &'static str>, Failure> {
-        let Some(bytes) = self.target.get(&part.object).await? else {
-            return Ok(Err("the object is missing"));
-        };
-        if checksum(&bytes) != part.checksum {
-            return Ok(Err("the checksum does not match"));
-        }
-        if locked(&self.intact).insert(part.object.clone()) {
+        let bytes = self.target.part(part).await?;
+        if bytes.is_ok() && locked(&self.intact).insert(part.object.clone()) {
             self.progress.advance(part.bytes);
         }
-        Ok(Ok(bytes))
+        Ok(bytes)
     }
 
     /// Calls `read` with a directory that has these files. Returns `Ok(None)` if one of their objects is damaged, which

@@ -75,7 +75,8 @@ impl OnDemandCopy {
         let source = Arc::new(PartSource { target, runtime: Handle::current(), failure: Mutex::default() });
         let mut segments = BTreeMap::new();
         for file in catalogue.files.iter().filter(|file| file.is_segment()) {
-            let (path, parts) = (dir.join(&file.name), Mutex::new(file.parts().collect()));
+            let path = dir.join(&file.name);
+            let parts = Mutex::new(file.parts().collect());
             RealVfs.create(&path, IoMode::Buffered)?.set_len(file.bytes)?;
             segments.insert(
                 path.clone(),

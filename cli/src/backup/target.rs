@@ -91,15 +91,26 @@ impl Target {
         }
     }
 
-    /// Reads and verifies a part of the file `name`.
+    /// Returns the bytes of a part, or what is wrong with its object.
+    ///
+    /// # Errors
+    /// The object cannot be read.
+    pub async fn part(&self, part: &super::CataloguePart) -> Result<Result<Bytes, &'static str>, Failure> {
+        Ok(match self.get(&part.object).await? {
+            Some(bytes) if super::checksum(&bytes) == part.checksum => Ok(bytes),
+            Some(_) => Err("the checksum does not match"),
+            None => Err("the object is missing"),
+        })
+    }
+
+    /// Returns the bytes of a part of the file `name`.
     ///
     /// # Errors
     /// Its object is damaged, or cannot be read.
     pub async fn part_of(&self, name: &str, part: &super::CataloguePart) -> Result<Bytes, Failure> {
-        let why = match self.get(&part.object).await? {
-            Some(bytes) if super::checksum(&bytes) == part.checksum => return Ok(bytes),
-            Some(_) => "the checksum does not match",
-            None => "the object is missing",
+        let why = match self.part(part).await? {
+            Ok(bytes) => return Ok(bytes),
+            Err(why) => why,
         };
         let why = format!(
             "offset {}: {why} ({}); `kvadmin backup verify` lists all damage",

@@ -52,6 +52,10 @@ pub fn run(command: &Certs, context: &mut Context) -> Result<Exit, Failure> {
             format!("node {id} is given twice: write all its names after one --node, --node {id}=HOST,HOST");
         return Err(Failure::new(Exit::Usage, why));
     }
+    if !file_prefix.is_empty() && !local::is_file(&directory.join("ca.crt")) {
+        let why = "it has no CA, and all groups need the same one: name the directory of the first group";
+        return Err(Failure::new(Exit::Usage, why).of(directory.display()));
+    }
     local::prepare_target(directory).map_err(|error| Failure::from(error).of(directory.display()))?;
     let authority = Authority::in_directory(directory)?;
     let mut files = authority.new_files(directory);
@@ -245,6 +249,8 @@ fn next_steps(args: &CreateCerts, is_new_ca: bool, file_prefix: &str) -> Vec<Str
     let mut lines = vec![String::new()];
     if is_new_ca {
         lines.push(format!("Keep {directory}/ca.key secret: it can issue certificates for new nodes."));
+        lines.push("Copy ca.crt and the two files of a node to its machine, and start it:".into());
+    } else if !file_prefix.is_empty() {
         lines.push("Copy ca.crt and the two files of a node to its machine, and start it:".into());
     } else {
         lines.push("Replace the two files on each machine; running nodes read them within seconds.".into());

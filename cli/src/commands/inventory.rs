@@ -1,9 +1,12 @@
 //! `du`: sizes of the keys below a prefix. `history`: revisions of a key.
 
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, short_size};
-use kv_api::ranges::KeySpan;
-use kv_client::{Client, Error, Scan};
+use kv_api::ranges::{GroupId, KeySpan, SpanSet};
+use kv_client::{Admin, Client, Error, Scan};
 use serde::Serialize;
 use serde_json::json;
 
@@ -19,13 +22,52 @@ const NOT_KEPT: &str = "this node keeps no past revisions: set engine.keep_versi
 /// Maximum number of revisions whose content types are read at the same time.
 const PARALLEL: usize = 16;
 
-/// Fails once a group with keys of the prefix does not answer. Returns if the store has no ranges.
-async fn watch_owners(client: &Client, prefix: &[u8]) -> Result<(), Error> {
-    loop {
-        tokio::time::sleep(SHORT_REQUEST_INTERVAL).await;
-        let Some(map) = client.store_map().await? else { return Ok(()) };
-        for span in map.shares_of(&KeySpan::prefix(prefix)).values().filter_map(|spans| spans.first()) {
-            client.count(Scan::all().within(span.clone()).limit(1)).await?;
+/// The groups with keys of a prefix, by whether they answer.
+struct KeyOwners {
+    /// Keys of those that do.
+    reachable: SpanSet,
+    silent: BTreeMap<GroupId, Failure>,
+}
+
+impl KeyOwners {
+    fn all_of(prefix: &[u8]) -> Self {
+        Self { reachable: KeySpan::prefix(prefix).into(), silent: BTreeMap::new() }
+    }
+
+    /// Reads with the short default deadline, so that the command fails soon if no owner has a leader.
+    async fn ask(client: &Client, prefix: &[u8]) -> Result<Self, Failure> {
+        let mut owners = Self::all_of(prefix);
+        let Some(map) = client.store_map().await? else {
+            keys::none_with_prefix(client, prefix).await?;
+            return Ok(owners);
+        };
+        let read_one = async |(group, spans): (GroupId, Vec<KeySpan>)| {
+            let first = spans.first().cloned().unwrap_or_default();
+            (group, spans, client.count(Scan::all().within(first).limit(1)).await.map_err(Failure::from))
+        };
+        for (group, spans, read) in
+            join_all(map.shares_of(&KeySpan::prefix(prefix)).into_iter().map(read_one)).await
+        {
+            let Err(failure) = read else { continue };
+            owners.reachable = owners.reachable.without(&spans.into());
+            if failure.exit != Exit::Unreachable || owners.reachable.is_empty() {
+                return Err(failure);
+            }
+            owners.silent.insert(group, failure);
+        }
+        Ok(owners)
+    }
+
+    /// Fails once an owner that has answered no longer does. Returns if the store has no ranges.
+    async fn watch(&self, client: &Client) -> Result<(), Error> {
+        loop {
+            tokio::time::sleep(SHORT_REQUEST_INTERVAL).await;
+            let Some(map) = client.store_map().await? else { return Ok(()) };
+            let shares: BTreeMap<_, _> =
+                self.reachable.spans().iter().flat_map(|span| map.shares_of(span)).collect();
+            for span in shares.values().filter_map(|spans| spans.first()) {
+                client.count(Scan::all().within(span.clone()).limit(1)).await?;
+            }
         }
     }
 }
@@ -36,16 +78,20 @@ async fn watch_owners(client: &Client, prefix: &[u8]) -> Result<(), Error> {
 /// No node answers, or the user lacks the right.
 pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure> {
     let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
-    // A read with the short default deadline, so that the command fails soon if there is no leader.
     let (client, group) = (context.client()?, context.global.group);
-    match group {
-        Some(_) => drop(client.admin().members().await?),
-        None => drop(keys::none_with_prefix(&client, prefix).await?),
-    }
-    let usage = tokio::select! {
-        usage = context.long_request_to(group, async |admin| admin.prefix_usage(prefix, args.limit).await) => usage?,
-        Err(error) = watch_owners(&client, prefix), if group.is_none() => Err(error),
+    let owners = match group {
+        Some(_) => client.admin().members().await.map(|_| KeyOwners::all_of(prefix))?,
+        None => KeyOwners::ask(&client, prefix).await?,
     };
+    let count = async |admin: Admin| admin.usage_within(prefix, owners.reachable.clone(), args.limit).await;
+    let usage = tokio::select! {
+        usage = context.long_request_to(group, count) => usage?,
+        Err(error) = owners.watch(&client), if group.is_none() => Err(error),
+    };
+    for (group, failure) in &owners.silent {
+        message(&format!("the sums lack the keys of group {group}: {failure}"));
+    }
+    let exit = if owners.silent.is_empty() { Exit::Ok } else { Exit::Unreachable };
     let PrefixUsage { groups, other_groups, total, largest } = usage.map_err(failure_of_new_call)?;
     let hint = keys::wildcard_hint(prefix);
     if total.keys == 0 && !hint.is_empty() {
@@ -59,8 +105,9 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
             "other_groups": other_groups,
             "total": group(&KeyGroup { prefix: prefix.to_vec().into(), ..total }),
             "largest": largest.collect::<Vec<_>>(),
+            "silent_groups": owners.silent.keys().collect::<Vec<_>>(),
         }))?;
-        return Ok(Exit::Ok);
+        return Ok(exit);
     }
     let sizes = ["LIVE", "KEYS", "PAST REVISIONS"].map(|name| (name, Align::Right));
     let mut table = TextTable::new(&[&sizes[..], &[("PREFIX", Align::Left)]].concat());
@@ -84,7 +131,7 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
     if let Some(list) = largest.reduce(|list, key| format!("{list}, {key}")) {
         context.out.text(&format!("Largest keys: {list}"))?;
     }
-    Ok(Exit::Ok)
+    Ok(exit)
 }
 
 /// The document of `history -o json`.

@@ -23,6 +23,7 @@ mod repair;
 mod report;
 mod restore;
 mod restore_keys;
+mod restore_loss;
 mod scan;
 mod sst;
 mod stats;

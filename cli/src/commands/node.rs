@@ -47,7 +47,10 @@ pub fn failure_of_new_call(error: Error) -> Failure {
 /// # Errors
 /// The node is older, or does not answer.
 pub async fn require_attributes(client: &Client, prefix: &[u8]) -> Result<(), Failure> {
-    client.browse(Browse::prefix(prefix).limit(1)).try_next().await.map(drop).map_err(failure_of_new_call)
+    match client.browse(Browse::prefix(prefix).limit(1)).try_next().await {
+        Err(error) if error.cause() != Some(kv_client::Cause::KeysLost) => Err(failure_of_new_call(error)),
+        _ => Ok(()),
+    }
 }
 
 /// Runs a command on the first endpoint that answers, or on each member. The command gets the number of the node.

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_api::ranges::{KEYS_LOST, KeySpan, RangeCommand, SpanSet};
+use kv_api::ranges::{KeySpan, STILL_LOST, SpanSet};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use kv_client::{Attributes, Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
 use kv_lsm::key::RESERVED_PREFIX;
@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::node::failure_of_new_call;
 use super::restore::{check_space, chosen, fill_without_segments, finish, group_in};
+use super::restore_loss::LossRepair;
 use crate::args::{Key, Restore};
 use crate::backup::Catalogue;
 use crate::backup::losses::BackupLosses;
@@ -32,7 +33,7 @@ use crate::offline::{environment, failure};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::tree::{BYTES_MAX, Budget, STREAM_BYTES};
 use crate::views::count;
-use crate::{groups, keys, offline};
+use crate::{keys, offline};
 
 /// Maximum number of keys that are written at the same time.
 const PARALLEL: usize = 16;
@@ -88,7 +89,8 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let catalogue = chosen(&target, args.at.as_deref()).await?;
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     context.client()?.limits().await?;
-    let (mut summary, mut covered) = (Summary::default(), SpanSet::default());
+    let mut summary = Summary::default();
+    let mut loss = LossRepair::begin(&context.client()?, &wanted).await?;
     let groups = match context.global.group {
         Some(group) => std::slice::from_ref(group_in(&catalogue, group)?),
         None => &catalogue.groups,
@@ -96,14 +98,15 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let owners = groups.iter().filter(|group| !common(&group.keys, &wanted).is_empty());
     let owners = owners.map(|group| (&group.catalogue, Some(&group.keys)));
     for (cluster, owned) in owners.chain(groups.is_empty().then_some((&catalogue, None))) {
-        let keys = restore_cluster(&args, &wanted, &target, cluster, owned, &mut summary, context).await?;
-        covered = covered.with(&keys);
+        let (keys, ownership) =
+            restore_cluster(&args, &wanted, &target, cluster, owned, &mut summary, context).await?;
+        loss.iter_mut().for_each(|loss| loss.cover(&keys, cluster, ownership.as_deref()));
     }
-    // Without any key, it may be the backup of another store.
-    if !args.dry_run && summary != Summary::default() && summary.damaged == 0 && !summary.has_gaps {
-        end_loss(&context.client()?, covered).await?;
-    }
-    print(&args, &catalogue, summary, context)
+    let has_ended_loss = match loss.filter(|_| !args.dry_run && summary.damaged == 0 && !summary.has_gaps) {
+        Some(loss) => loss.end(&context.client()?).await?,
+        None => false,
+    };
+    print(&args, &catalogue, summary, has_ended_loss, context)
 }
 
 /// Returns the keys that the options select.
@@ -127,22 +130,8 @@ fn common(a: &SpanSet, b: &SpanSet) -> SpanSet {
     a.without(&b.complement())
 }
 
-/// Makes the store answer for these keys again, if they were lost.
-async fn end_loss(client: &Client, keys: SpanSet) -> Result<(), Failure> {
-    let status = client.admin().store_status().await?;
-    if status.is_some_and(|status| status.problems.iter().any(|problem| problem.kind == KEYS_LOST)) {
-        match client.admin().change_ranges(RangeCommand::Restored(keys)).await {
-            Err(Error::Denied(_)) => {
-                message("some keys of the store are lost: only an administrator can end that")
-            }
-            ended => ended.map_err(groups::failure_of_change)?,
-        }
-    }
-    Ok(())
-}
-
-/// Writes the wanted keys that one cluster had, and adds them to `summary`. Returns the intervals that it has covered. `owned`:
-/// its keys, if the backup is of a whole store.
+/// Writes the wanted keys that one cluster had, and adds them to `summary`. Returns the intervals that it has covered, and its
+/// ownership. `owned`: its keys, if the backup is of a whole store.
 async fn restore_cluster(
     args: &Restore,
     wanted: &SpanSet,
@@ -151,7 +140,7 @@ async fn restore_cluster(
     owned: Option<&SpanSet>,
     summary: &mut Summary,
     context: &Context,
-) -> Result<SpanSet, Failure> {
+) -> Result<(SpanSet, Option<Arc<Ownership>>), Failure> {
     let dir = args.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
     let dir = dir.join(format!("kvadmin-restore-{:016x}", rand::random::<u64>()));
     offline::require_outside(&dir)?;
@@ -165,13 +154,15 @@ async fn restore_cluster(
     let ends = wanted.spans().first().zip(wanted.spans().last());
     let listed_keys = ends.map(|(first, last)| ScanRange { from: first.from.clone(), to: last.to.clone() });
     let options = RestoreOptions { node_id: catalogue.node_id, listed_keys, ..RestoreOptions::default() };
-    let (environment, copied) = (Environment { vfs: files.clone(), ..environment() }, catalogue.clone());
+    let environment = Environment { vfs: files.clone(), ..environment() };
+    let copied = catalogue.clone();
     let open = move || -> Result<_, Failure> {
         let outcome = finish(&environment, &copied, &dir, options)?;
         Ok((outcome, kv_lsm::restore::open_copy(&environment, &dir).map_err(failure)?))
     };
     let (outcome, store) = blocking(move || Ok(open())).await?.map_err(explain)?;
-    let owned = owned.cloned().unwrap_or_else(|| keys_of_cluster(Ownership::of(&store).as_deref(), wanted));
+    let ownership = Ownership::of(&store);
+    let owned = owned.cloned().unwrap_or_else(|| keys_of_cluster(ownership.as_deref(), wanted));
     let wanted = common(&owned, wanted);
     let losses = outcome.repair.map(|report| BackupLosses::of(&report, &wanted)).unwrap_or_default();
     for key in losses.keys() {
@@ -198,7 +189,7 @@ async fn restore_cluster(
     store.stop();
     drop(unfinished);
     *summary = copied.map_err(|failure| explain(failure).and("; run the command again to go on"))?;
-    Ok(wanted)
+    Ok((wanted, ownership))
 }
 
 /// Returns the keys that the cluster of a backup served. Warns if other groups had some of the wanted ones.
@@ -219,11 +210,12 @@ fn print(
     args: &Restore,
     catalogue: &Catalogue,
     summary: Summary,
+    has_ended_loss: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
     let Summary { written, replaced, unchanged, different, expired, damaged, has_gaps, bytes } = summary;
     let name = &catalogue.backup;
-    if summary == Summary::default() {
+    if summary == Summary::default() && !has_ended_loss {
         let why = match &args.prefix {
             Some(Key(prefix)) if args.from.is_empty() && args.until.is_empty() => {
                 format!("backup {name} has no key with the prefix '{}'", keys::format(prefix))
@@ -246,7 +238,10 @@ fn print(
     context.out.result(&json, &text)?;
     if different > 0 {
         let kept = count(different, "key");
-        message(&format!("{kept} kept: to replace them by the values of the backup, add --overwrite"));
+        message(&match has_ended_loss {
+            true => format!("{kept} kept, which clients have written since the backup"),
+            false => format!("{kept} kept: to replace them by the values of the backup, add --overwrite"),
+        });
     }
     if damaged > 0 || has_gaps {
         let lost = count(damaged, "key");
@@ -256,7 +251,7 @@ fn print(
         ));
         return Ok(Exit::Corruption);
     }
-    Ok(if different == 0 { Exit::Ok } else { Exit::Error })
+    Ok(if different == 0 || has_ended_loss { Exit::Ok } else { Exit::Error })
 }
 
 async fn copy_all(
@@ -385,13 +380,11 @@ impl Copier {
         };
         let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
         for _ in 0..ATTEMPTS {
-            let current = match self.client.get_stream(key.clone()).await {
-                Err(error) if error.cause() == Some(Cause::KeysLost) => None,
-                current => current?,
-            };
-            let (done, expect) = match current {
-                None => (Done::Written, Expect::Absent),
-                Some(current) => {
+            let (done, expect) = match self.client.get_stream(key.clone()).await {
+                Err(error) if error.cause() == Some(Cause::KeysLost) => (Done::Written, STILL_LOST),
+                Err(error) => return Err(error.into()),
+                Ok(None) => (Done::Written, Expect::Absent),
+                Ok(Some(current)) => {
                     let expect = Expect::Revision(current.revision);
                     match Self::is_same(current, self.content(key, &head), bytes, &head.attributes).await? {
                         None => continue,

@@ -114,6 +114,15 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn prefix_usage(&self, prefix: &[u8], limit: u32) -> Result<PrefixUsage, Error> {
+        self.usage_within(prefix, KeySpan::prefix(prefix).into(), limit).await
+    }
+
+    /// Returns the [sizes](Admin::prefix_usage) of some of the keys with a prefix. A single cluster counts all of them.
+    ///
+    /// # Errors
+    /// See [`Admin::prefix_usage`].
+    #[doc(hidden)]
+    pub async fn usage_within(&self, prefix: &[u8], keys: SpanSet, limit: u32) -> Result<PrefixUsage, Error> {
         let (router, until, prefix) =
             (&self.client.router, self.client.until(), &Bytes::copy_from_slice(prefix));
         // With `Repeat::Read`, the other nodes would begin, too.
@@ -127,7 +136,7 @@ impl Admin {
             let request = || AdminRequest::RangeUsage { prefix: prefix.clone(), keys: keys.clone() };
             ask_in(&owner, &self.route_in(owner.group()), repeat, until, request, reply!(RangeUsage)).await
         };
-        Ok(sum_of(collect_shares(router, KeySpan::prefix(prefix).into(), until, count).await?, limit))
+        Ok(sum_of(collect_shares(router, keys, until, count).await?, limit))
     }
 
     /// Returns the newest `limit` revisions of a key that the node can read, at most 1,000.

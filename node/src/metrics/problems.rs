@@ -61,10 +61,8 @@ impl Metrics<'_> {
     }
 
     pub(super) fn problems(&mut self, problems: &[Problem]) {
-        let (name, help) = (
-            "kvnode_problem",
-            "1 for each problem that this node reports; kinds as in kvadmin cluster health.",
-        );
+        let name = "kvnode_problem";
+        let help = "1 for each problem that this node reports; kinds as in kvadmin cluster health.";
         self.head(name, help, "gauge");
         // There can be several problems of one kind. Prometheus refuses a page with equal lines.
         let kinds: BTreeSet<_> = problems.iter().map(|Problem { node, kind, .. }| (kind, node)).collect();

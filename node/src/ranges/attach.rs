@@ -231,7 +231,8 @@ impl<'a> GroupAttacher<'a> {
             let marked =
                 if self.accepts_loss { SpanSet::default() } else { lost.without(&keys.complement()) };
             map.claims.insert(id, GroupClaim { number, keys });
-            let (group, before) = (group_in(&map, id)?, &store.of(id)?.status);
+            let group = group_in(&map, id)?;
+            let before = &store.of(id)?.status;
             let reset = match marked.is_empty() {
                 true => self.links.call(group, CALL_TIME, group_call!(reset(map, before, floor))).await,
                 false => {

@@ -160,8 +160,8 @@ fn check_unused(record: &GroupRecord, keys: &SpanSet, name: &str) -> Result<(), 
     let is_pinned = record.map.settings.pins.iter().any(|(pinned, _)| is_touched(&KeySpan::prefix(pinned)));
     require!(
         keys.without(&record.claim.keys).is_empty() && !is_moving && !is_pinned,
-        "the rule for {name} is in use, so it can only get smaller units, with --enforce. For any other change, remove \
-         its pins, pause the planner, and move all its keys to group {FIRST_GROUP} first"
+        "the rule for {name} is in use: remove its pins, pause the planner, and move all its keys to group {FIRST_GROUP} \
+         first. Until then, an enforced rule can only get smaller units"
     );
     Ok(())
 }
@@ -243,6 +243,10 @@ pub(super) fn check_new_group(
     require!((FIRST_GROUP + 1..=GROUPS_MAX).contains(&id), "the number of a new group is 2 to {GROUPS_MAX}");
     for (other, group) in &store.map().settings.groups {
         require!(!group.cluster.may_be(new.place.cluster), "this cluster is already group {other}");
+        require!(
+            !group.addresses.iter().any(|address| new.place.addresses.contains(address)),
+            "group {other} has this address. If it has lost its data, run `kvadmin group attach {other}=HOST:PORT`"
+        );
     }
     require!(group_in(store.map(), id).is_err(), "there is already a group {id}: choose another number");
     check_empty(new, store.map().store)?;

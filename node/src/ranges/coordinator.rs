@@ -365,8 +365,7 @@ impl Coordinator {
             self.watch.note(&store, Vec::new());
         }
         self.learn(&store).await?;
-        join_all(Vec::from_iter(store.failures().map(|(id, why)| recall(&self.links, store.map(), id, why))))
-            .await;
+        join_all(Vec::from_iter(store.failures().map(|id| recall(&self.links, store.map(), id)))).await;
         let (state, users_hash) = (self.group.leading().await?, SharedUsers::of(&self.group).await?.hash());
         let is_behind = |id| {
             store.of(id).is_ok_and(|report| {
@@ -398,7 +397,8 @@ impl Coordinator {
 
     /// Returns the next move. Skips groups with an old count, and sources whose last move has failed lately.
     fn next_move(&self, store: &mut StoreReports) -> Option<PlannedMove> {
-        let (mut attempts, mut departures) = (self.attempts.lock(), self.departures.lock());
+        let mut attempts = self.attempts.lock();
+        let mut departures = self.departures.lock();
         loop {
             let plan = store.plan(&departures);
             let PlannedMove { span, source, target } = plan.next.as_ref()?;

@@ -13,6 +13,8 @@ use super::wire::GroupReport;
 const CHANGE_SHARE: u64 = 100;
 /// Time after which a store with writes counts as changed, although its size has not.
 const AGE_MAX: Duration = Duration::from_secs(600);
+/// Number of intervals after which the memory of a group begins anew.
+const SPANS_MAX: usize = 1024;
 
 /// Memory of the leader of the first group.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +36,9 @@ impl Departures {
     pub(super) fn note(&mut self, planned: &PlannedMove) {
         // An attempt may have failed, so the keys may still be in the source. They cannot return to it then.
         let left = self.keys.entry(planned.source).or_default();
+        if left.spans().len() >= SPANS_MAX {
+            *left = SpanSet::default();
+        }
         *left = left.with(&planned.span.clone().into());
     }
 

@@ -11,8 +11,8 @@ use kv_api::ranges::{GroupClaim, GroupId, KeySpan, MappedGroup, SpanSet, StoreMa
 use kv_vlog::{Op, RangeCheck};
 
 use super::commands::{group_in, require};
-use super::group::{OwnGroup, no_ranges};
-use super::links::{GroupLinks, OTHER_CLUSTER, group_call};
+use super::group::OwnGroup;
+use super::links::{GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::wire::ClusterDescription;
 
@@ -20,10 +20,10 @@ use super::wire::ClusterDescription;
 const RECALL_TIME: Duration = Duration::from_secs(2);
 
 /// Tells the cluster at the addresses of a group what it is, if a call has failed because it is another one.
-pub(super) async fn recall(links: &GroupLinks, map: &StoreMap, id: GroupId, failure: &str) {
-    // Until its first write, a new cluster with the same members may pass for the old one.
-    let is_stranger = failure.ends_with(OTHER_CLUSTER) || failure == no_ranges().to_string();
-    let Some(group) = map.settings.groups.get(&id).filter(|_| is_stranger) else { return };
+pub(super) async fn recall(links: &GroupLinks, map: &StoreMap, id: GroupId) {
+    let Some(group) = map.settings.groups.get(&id).filter(|group| links.has_met_stranger(group)) else {
+        return;
+    };
     let any = MappedGroup { addresses: group.addresses.clone(), ..MappedGroup::default() };
     if let Err(error) = links.call(&any, RECALL_TIME, group_call!(recall(id, map))).await {
         tracing::debug!(%error, "the cluster at the addresses of group {id} was not stopped");
@@ -47,10 +47,9 @@ pub(super) async fn detach(
     );
     let all = SpanSet::from(KeySpan::default());
     // Keys that clients have written meanwhile remain its own, so that a backup can save them.
-    let (keys, conditions) = match own.has_keys {
-        true => (all.clone(), Vec::new()),
-        false => (SpanSet::default(), Vec::from_iter(RangeCheck::new(b"", None, 0, 0).map(Op::CheckRange))),
-    };
+    let keys = if own.has_keys { all.clone() } else { SpanSet::default() };
+    let stays_empty = RangeCheck::new(b"", None, 0, 0).filter(|_| !own.has_keys);
+    let conditions = Vec::from_iter(stays_empty.map(Op::CheckRange));
     let claim = GroupClaim { number: 0, keys };
     let record =
         GroupRecord { group: id, cluster: former.cluster, claim, map, lost: all, ..GroupRecord::default() };

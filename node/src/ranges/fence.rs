@@ -13,7 +13,6 @@ use super::emptied::recall;
 use super::group::OwnGroup;
 use super::links::{GroupLinks, group_call};
 use super::record::GroupRecord;
-use super::status::failure_text;
 
 /// Time for an answer. A node that starts while the other groups are down serves its keys so much later.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
@@ -91,8 +90,8 @@ impl GroupFence {
                 // It has the newest settings.
                 Ok(_) if id == FIRST_GROUP => return,
                 // The first group does this for all others.
-                Err(error) if id == FIRST_GROUP && self.group.is_awake() => {
-                    recall(&self.links, &record.map, id, &failure_text(error)).await;
+                Err(_) if id == FIRST_GROUP && self.group.is_awake() => {
+                    recall(&self.links, &record.map, id).await;
                 }
                 _ => {}
             }

@@ -39,7 +39,8 @@ impl<'a> FitCheck<'a> {
 
     pub(super) async fn pin(&self, prefix: &[u8], id: GroupId) -> Result<(), KvError> {
         let span = KeySpan::prefix(prefix);
-        let (space, bytes) = (self.space_of(id), self.bytes_in(&span, |other| other != id).await);
+        let space = self.space_of(id);
+        let bytes = self.bytes_in(&span, |other| other != id).await;
         require!(
             bytes <= space,
             "group {id} has space for {} MiB, and {span} would bring {} MiB: pin fewer keys, or choose another group",

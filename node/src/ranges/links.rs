@@ -15,6 +15,7 @@ use tarpc::client::RpcError;
 use tarpc::context::Context;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::group::no_ranges;
 use super::wire::{GROUPS, GroupPeerClient};
 use crate::raft::peer::FRAME_BYTES_MAX;
 
@@ -23,10 +24,6 @@ pub(super) const CALL_TIME: Duration = Duration::from_secs(4);
 const CONNECT_TIME: Duration = Duration::from_secs(1);
 /// Pauses before the first repetition of a call, and before late ones.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
-
-/// Reason why a call fails if the cluster at the addresses of a group has another identity.
-pub(super) const OTHER_CLUSTER: &str =
-    "another cluster answers there; after a restore, run `kvadmin group attach N=HOST:PORT`";
 
 /// Replaces the error of a group that is older than a call.
 pub(super) fn unless_unknown<T>(
@@ -65,6 +62,21 @@ struct GroupLink {
     /// Number of failed attempts. It chooses the address if no leader is known.
     failures: usize,
     open: Option<(BootstrapId, GroupPeerClient)>,
+    /// True if the last attempt has reached a cluster that is not this group.
+    is_stranger: bool,
+}
+
+/// Reason why an attempt has got no answer.
+enum AttemptFailure {
+    /// The cluster at the address has another identity.
+    OtherCluster,
+    Silence(String),
+}
+
+impl From<&str> for AttemptFailure {
+    fn from(why: &str) -> Self {
+        Self::Silence(why.into())
+    }
 }
 
 impl GroupLinks {
@@ -89,12 +101,17 @@ impl GroupLinks {
             let left = until.saturating_duration_since(Instant::now()).min(time / 2);
             let attempt = async {
                 let peer = self.open(group, &link, &address).await?;
-                call(peer, context(time)).await.map_err(|error| error.to_string())
+                call(peer, context(time)).await.map_err(|error| AttemptFailure::Silence(error.to_string()))
             };
             let answer = timeout(left, attempt).await.unwrap_or_else(|_| Err("no answer in time".into()));
+            // Until its first write, a new cluster with the same members may pass for the old one.
+            let is_stranger = match &answer {
+                Ok(answer) => answer.as_ref().is_err_and(|error| *error == no_ranges()),
+                Err(failure) => matches!(failure, AttemptFailure::OtherCluster),
+            };
             let turn_to = |leader: Option<String>| {
                 let failures = link.failures.wrapping_add(usize::from(leader.is_none()));
-                self.set(group, GroupLink { leader, failures, open: None });
+                self.set(group, GroupLink { leader, failures, open: None, is_stranger });
             };
             let why = match answer {
                 Ok(Err(busy @ KvError::Busy { .. })) => busy.to_string(),
@@ -102,11 +119,23 @@ impl GroupLinks {
                     turn_to(leader.map(|(_, address)| address));
                     "it does not lead".into()
                 }
-                Err(why) | Ok(Err(KvError::Unavailable(why) | KvError::Unknown(why))) => {
+                Err(AttemptFailure::OtherCluster) => {
+                    turn_to(None);
+                    "another cluster answers there: mount the right disks, or after a restore, run \
+                     `kvadmin group attach N=HOST:PORT`"
+                        .into()
+                }
+                Err(AttemptFailure::Silence(why))
+                | Ok(Err(KvError::Unavailable(why) | KvError::Unknown(why))) => {
                     turn_to(None);
                     why
                 }
-                Ok(answer) => return answer,
+                Ok(answer) => {
+                    if let Some(link) = self.links.lock().get_mut(&group.addresses) {
+                        link.is_stranger = is_stranger;
+                    }
+                    return answer;
+                }
             };
             if Instant::now() + 2 * pause >= until {
                 return Err(KvError::Unavailable(format!("{address}: {why}")));
@@ -116,12 +145,17 @@ impl GroupLinks {
         }
     }
 
+    /// Returns true if the last attempt to call a group has reached another cluster at its addresses.
+    pub(super) fn has_met_stranger(&self, group: &MappedGroup) -> bool {
+        self.links.lock().get(&group.addresses).is_some_and(|link| link.is_stranger)
+    }
+
     async fn open(
         &self,
         group: &MappedGroup,
         link: &GroupLink,
         address: &str,
-    ) -> Result<GroupPeerClient, String> {
+    ) -> Result<GroupPeerClient, AttemptFailure> {
         let is_wanted =
             |found: BootstrapId| group.cluster == BootstrapId::default() || group.cluster.may_be(found);
         if let Some((_, peer)) = link.open.as_ref().filter(|(cluster, _)| is_wanted(*cluster)) {
@@ -132,10 +166,10 @@ impl GroupLinks {
             PreambleError::Refused(ConnectionRefusal::UnknownService) => {
                 "it runs a version without ranges".into()
             }
-            error => crate::tls::explain(&error),
+            error => AttemptFailure::Silence(crate::tls::explain(&error)),
         })?;
         if !is_wanted(welcome.cluster()) {
-            return Err(OTHER_CLUSTER.into());
+            return Err(AttemptFailure::OtherCluster);
         }
         let new =
             GroupPeerClient::new(tarpc::client::Config::default(), ClientTransport::new(io, FRAME_BYTES_MAX));

@@ -187,6 +187,8 @@ pub(super) fn plan(settings: &StoreSettings, reports: &Reports, departures: &Dep
         plan.next = Some(next);
     } else if settings.rules.enforced().0.is_empty() {
         plan.reasons.push("no keys can move: run `kvadmin range allow --all`".into());
+    } else if planner.idle.iter().any(|group| !group.report.lost().is_empty()) {
+        plan.reasons.push("lost keys cannot move until they are restored: see `kvadmin group attach`".into());
     } else if plan.reasons.is_empty() {
         let points = 100.0 * planner.tolerance;
         plan.reasons
@@ -245,7 +247,8 @@ impl<'a> Planner<'a> {
         let fixed: Vec<(f64, f64)> =
             staying().map(|group| (group.live - movable(group), group.capacity)).collect();
         let live: f64 = staying().map(|group| group.live).sum();
-        let (mut low, mut high) = (0.0, 1.0);
+        let mut low = 0.0;
+        let mut high = 1.0;
         for _ in 0..HALVINGS {
             let level = f64::midpoint(low, high);
             let held: f64 = fixed.iter().map(|(bytes, capacity)| bytes.max(level * capacity)).sum();
@@ -293,9 +296,10 @@ impl<'a> Planner<'a> {
     fn for_bytes(&self, obstacles: &mut Vec<String>) -> Choice {
         let uneven = || self.pairs().filter(|(source, target)| self.is_uneven(source, target));
         let uses = |source: &IdleGroup<'_>, target: &IdleGroup<'_>| {
-            let (high, low) = (100.0 * source.used(), 100.0 * target.used());
+            // Other files may leave a group less space than it has live data.
+            let [high, low] = [source, target].map(|group| 100.0 * group.used().min(1.0));
             format!(
-                "group {} uses {high:.0} % of its disk, and group {} only {low:.0} %",
+                "live data fills {high:.0} % of the space of group {}, and {low:.0} % of that of group {}",
                 source.id, target.id
             )
         };
@@ -399,7 +403,8 @@ impl<'a> Planner<'a> {
         let slices = source.slices.iter().filter(|it| it.pin == budget.pin && may_go(it.slice));
         let slices: Vec<(&KeySlice, u64)> =
             slices.filter_map(|it| Some((it.slice, (budget.gain)(it)?))).collect();
-        let ([least, most, most_of_one], bytes_max) = (budget.gains, budget.bytes_max.min(target.space()));
+        let [least, most, most_of_one] = budget.gains;
+        let bytes_max = budget.bytes_max.min(target.space());
         let mut best = None;
         for (at, (first, _)) in slices.iter().enumerate() {
             let (mut bytes, mut gain, mut end) = (0u64, 0u64, Some(&first.span.from));

@@ -67,7 +67,8 @@ impl Fleet {
     }
 
     fn report(&self, id: GroupId) -> GroupReport {
-        let (live, writes) = (self.live(id), self.units_of(id).map(|(_, unit)| unit.writes).sum());
+        let live = self.live(id);
+        let writes = self.units_of(id).map(|(_, unit)| unit.writes).sum();
         let status = GroupStatus {
             is_attached: true,
             owned: self.units_of(id).map(|(at, _)| span_of(at)).collect(),
@@ -127,7 +128,8 @@ impl Fleet {
             let plan = plan(&self.settings, &reports, &self.departures);
             plan.next.iter().for_each(|planned| self.departures.note(planned));
             let Some(PlannedMove { span, source, target }) = plan.next else { return plan };
-            let (why, before) = (&plan.reasons[0], self.live(target));
+            let why = &plan.reasons[0];
+            let before = self.live(target);
             assert!(!self.is_settled(), "the totals hide this move: {why}");
             for (_, unit) in self.units.iter_mut().enumerate().filter(|(at, _)| span.covers(&span_of(*at))) {
                 assert_eq!(std::mem::replace(&mut unit.owner, target), source);
@@ -139,7 +141,8 @@ impl Fleet {
                 unit.left.push(source);
                 unit.cold_bytes = 0;
             }
-            let (live, capacity) = (self.live(target), self.capacity(target));
+            let live = self.live(target);
+            let capacity = self.capacity(target);
             assert!(
                 live == before || live + capacity / 10 <= capacity,
                 "group {target} has no headroom: {why}"
@@ -164,7 +167,8 @@ impl Fleet {
     fn grow(&mut self, rng: &mut StdRng) {
         let bytes_max = rng.random_range(100..10_000);
         for at in 0..self.units.len() {
-            let (owner, factor) = (self.units[at].owner, [0, 1, 1, 1, 1, 1, 1, 8][rng.random_range(0..8)]);
+            let owner = self.units[at].owner;
+            let factor = [0, 1, 1, 1, 1, 1, 1, 8][rng.random_range(0..8)];
             let free = self.capacity(owner).saturating_sub(self.live(owner));
             self.units[at].bytes += free.min(factor * rng.random_range(0..bytes_max));
         }

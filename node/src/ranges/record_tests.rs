@@ -104,3 +104,13 @@ fn expiry_gains_a_second() {
         [30, 510]
     );
 }
+
+/// Catches: a restore that cannot tell whose backup it reads.
+#[test]
+fn kvadmin_finds_the_map_in_each_version_of_the_record() {
+    for lost in [SpanSet::default(), KeySpan::prefix(b"p/").into()] {
+        let record = GroupRecord { lost, ..crate::ranges::commands::first_record(7, Default::default()) };
+        let stored = crate::ranges::state::encode(&record).unwrap();
+        assert_eq!(StoreMap::in_record(&stored), Some(record.map));
+    }
+}

@@ -76,7 +76,8 @@ impl GroupSpace {
 
     /// Ends a move to this group that has been larger than its count, or for whose space clients compete.
     pub(super) fn check_headroom(&self) -> Result<(), KvError> {
-        let (free, least) = (self.free_bytes(), self.usable_bytes().unwrap_or(0) / HEADROOM_SHARE / 2);
+        let free = self.free_bytes();
+        let least = self.usable_bytes().unwrap_or(0) / HEADROOM_SHARE / 2;
         if free >= least {
             return Ok(());
         }

@@ -111,9 +111,9 @@ impl StoreReports {
         problems
     }
 
-    /// Returns the groups that do not answer, and the reasons.
-    pub(super) fn failures(&self) -> impl Iterator<Item = (GroupId, &str)> {
-        self.reports.iter().filter_map(|(id, report)| Some((*id, report.as_ref().err()?.as_str())))
+    /// Returns the groups that do not answer.
+    pub(super) fn failures(&self) -> impl Iterator<Item = GroupId> {
+        self.reports.iter().filter(|(_, report)| report.is_err()).map(|(id, _)| *id)
     }
 
     /// Finds leaders whose settings must be equal, and are not.
@@ -186,7 +186,7 @@ pub(super) async fn report_of(
 }
 
 /// Returns the reason why a call to a group has failed.
-pub(super) fn failure_text(error: KvError) -> String {
+fn failure_text(error: KvError) -> String {
     if let KvError::Unavailable(why) = error { why } else { error.to_string() }
 }
 

@@ -114,7 +114,9 @@ impl Surveyor {
         let counted: u64 = slices.map(|slice| slice.bytes).sum();
         let spans = Vec::from_iter(state.owned().within(&span));
         let read = move |store: &Arc<Store>| {
-            let (mut bytes, mut versions, no_segments) = (0, 0, BTreeSet::new());
+            let mut bytes = 0;
+            let mut versions = 0;
+            let no_segments = BTreeSet::new();
             for span in &spans {
                 store.visit_versions(scan_range(span), |version| {
                     let is_moved =
@@ -140,7 +142,9 @@ impl Surveyor {
 
     /// Runs until aborted.
     pub(super) async fn run(&self) {
-        let (mut period, mut last_basis, mut counted_cold_bytes) = ((Instant::now(), 0), None, 0);
+        let mut period = (Instant::now(), 0);
+        let mut last_basis = None;
+        let mut counted_cold_bytes = 0;
         loop {
             let state = self.group.next_turn().await;
             let (basis, now, changes) = (self.basis(&state), Instant::now(), self.gate.changes());
@@ -210,7 +214,8 @@ impl Surveyor {
             spanning_requests,
             spanning_batches,
         };
-        let (with_slices, is_calm) = (survey.filter(|_| wants_slices), rates.len() == PERIODS.1);
+        let with_slices = survey.filter(|_| wants_slices);
+        let is_calm = rates.len() == PERIODS.1;
         let gives_range = is_calm || state.owned().spans().len() >= CROWDED_RANGES;
         let facts = GroupFacts {
             usable_bytes: self.space.usable_bytes(),
@@ -237,8 +242,12 @@ fn survey(
     basis: SurveyBasis,
     since: u64,
 ) -> Result<KeySurvey, StoreError> {
-    let (position, rules, cold) = (store.newest_revision(), state.enforced(), cold_segments(store));
-    let (mut live_bytes, mut past_bytes, mut slicer) = (0, 0, Slicer::default());
+    let position = store.newest_revision();
+    let rules = state.enforced();
+    let cold = cold_segments(store);
+    let mut live_bytes = 0;
+    let mut past_bytes = 0;
+    let mut slicer = Slicer::default();
     let pinned: Vec<KeySpan> =
         state.record().map.settings.pins.iter().map(|(prefix, _)| KeySpan::prefix(prefix)).collect();
     let areas = rules.0.iter().map(UnitRule::span).chain(pinned.iter().chain(state.lost().spans()).cloned());

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::{check_keys, hidden};
+use super::lost_keys;
 use super::reports::keep_settings;
 use super::shared::Shared;
 
@@ -144,6 +145,7 @@ impl Groups {
 pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
     check_keys([&key])?;
     call.raft.read_barrier().await?;
+    lost_keys::check_key(call, &key).await?;
     let span = KeySpan::of_key(&key);
     let range = ScanRange { from: span.from.clone(), to: span.to.clone() };
     let read = move |node: &Shared, _: &Attempt| {

@@ -24,6 +24,7 @@ use tarpc::context::Context;
 use super::buckets::changes;
 use super::call::ClientCall;
 use super::hidden_keys::check_keys;
+use super::lost_keys;
 use super::scans::scan;
 use super::shared::Shared;
 use super::uploads::{self, receipts};
@@ -239,7 +240,7 @@ async fn admit_get(call: &ClientCall, request: &GetRequest) -> Result<(), KvErro
     call.limits.check_stored_key(&request.key)?;
     call.barrier(request.consistency).await?;
     call.admit(|| vec![KeySpan::of_key(&request.key)]).await?;
-    check_not_lost(call, &request.key).await
+    lost_keys::check_key(call, &request.key).await
 }
 
 /// Counts the gets that are answered. The client repeats the others.
@@ -261,17 +262,7 @@ async fn admit_gets(call: &ClientCall, request: MultiGetRequest) -> Result<Vec<G
     }
     call.admit(|| gets.iter().map(|get| KeySpan::of_key(&get.key)).collect()).await?;
     for get in &gets {
-        check_not_lost(call, &get.key).await?;
+        lost_keys::check_key(call, &get.key).await?;
     }
     Ok(gets)
-}
-
-/// Fails for a missing key that may have been lost. Nothing deletes a key there, so one that exists can be read.
-async fn check_not_lost(call: &ClientCall, key: &Bytes) -> Result<(), KvError> {
-    if call.ranges.gate().state().is_none_or(|state| !state.lost().contains(key)) {
-        return Ok(());
-    }
-    let key = key.clone();
-    let found = Box::pin(call.read_store(move |store| Ok(store.find(&key)?.is_some()))).await?;
-    if found { Ok(()) } else { Err(kv_api::cause::texts::keys_lost()) }
 }

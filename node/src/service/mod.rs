@@ -14,6 +14,7 @@ mod inventory;
 mod kv;
 mod leases;
 mod listing;
+mod lost_keys;
 mod maintenance;
 mod overview;
 mod past;

@@ -426,3 +426,19 @@ async fn replaced_certificates_are_used_without_a_restart() {
     certificates.kvadmin(&node.listen, &["get", "k"]).expect_code(0);
     node.terminate().expect_code(0);
 }
+
+/// Catches: a second group whose nodes get no certificates, because they have the numbers of the first one.
+#[test]
+fn each_group_gets_certificates_of_the_same_authority() {
+    let folder = tempfile::tempdir().unwrap();
+    let certificates = Certificates::create(folder.path().join("certs"), &["1=10.0.1.1".into()]);
+    let before = ["ca.crt", "node1.crt"].map(|name| certificates.text(name));
+    let again = ["certs", "create", &certificates.path(""), "--node", "1=10.0.2.1"];
+    kvadmin(NO_NODE, again).fails_with_code(1, &["--group N"]);
+    let steps = kvadmin(NO_NODE, again.into_iter().chain(["--group", "2"])).expect_code(0);
+    assert!(steps.contains("group2-node1.key") && !steps.contains("--join"), "{steps}");
+    let mistyped = ["certs", "create", &certificates.path("other"), "--node", "1=10.0.2.1", "--group", "2"];
+    kvadmin(NO_NODE, mistyped).fails_with_code(2, &["no CA"]);
+    assert_ne!(certificates.text("group2-node1.crt"), before[1]);
+    assert_eq!(["ca.crt", "node1.crt"].map(|name| certificates.text(name)), before);
+}

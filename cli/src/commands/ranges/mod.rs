@@ -18,7 +18,7 @@ use crate::progress::message;
 use crate::{groups, keys};
 
 /// Said before each key becomes a unit.
-const UNITS_NOTICE: &str = "from now on, a batch or a transaction may have only one key, and a scan cannot read a past revision, \
+const UNITS_NOTICE: &str = "with this rule, a batch or a transaction may have only one key, and a scan cannot read a past revision, \
                             unless a rule of `kvadmin range allow PREFIX` covers their keys. S3 needs none of these";
 
 /// Runs `group`.
@@ -145,7 +145,12 @@ async fn refuse_without_effect(client: &Client, command: &RangeCommand) -> Resul
         RangeCommand::Forbid(prefix)
             if settings(client).await?.rules.0.iter().all(|rule| rule.prefix != prefix) =>
         {
-            missing("rule", prefix)
+            match prefix.is_empty() {
+                true => {
+                    Failure::new(Exit::NotFound, "there is no rule for all keys: see `kvadmin range list`")
+                }
+                false => missing("rule", prefix),
+            }
         }
         RangeCommand::Pin(prefix, None)
             if settings(client).await?.pins.iter().all(|(pinned, _)| pinned != prefix) =>
@@ -166,7 +171,8 @@ async fn add(
     spreads: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let (client, command) = (context.client()?, RangeCommand::AddGroup(number, address.clone()));
+    let client = context.client()?;
+    let command = RangeCommand::AddGroup(number, address.clone());
     // With --spread, a repetition may have the second step to do.
     if spreads {
         message(UNITS_NOTICE);

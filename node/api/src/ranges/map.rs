@@ -61,6 +61,14 @@ pub struct GroupClaim {
 }
 
 impl StoreMap {
+    /// Returns the map in the stored record of a group. All versions of that record begin alike.
+    #[must_use]
+    pub fn in_record(record: &[u8]) -> Option<Self> {
+        let (_version, _group, _cluster, _claim, map): (u32, GroupId, BootstrapId, GroupClaim, Self) =
+            postcard::from_bytes(record).ok()?;
+        Some(map)
+    }
+
     /// Takes what is newer in another map of the same store. Returns true if anything was.
     pub fn merge(&mut self, other: &Self) -> bool {
         if other.store != self.store {

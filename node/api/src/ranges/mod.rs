@@ -101,6 +101,9 @@ pub const MOVE_BEHIND: &str = "move-behind";
 /// Kind of the problem of keys that wait for their restore.
 pub const KEYS_LOST: &str = "keys-lost";
 
+/// Condition of a restore: the key is among lost ones, and has not been written since. No version has this revision.
+pub const STILL_LOST: crate::kv::Expect = crate::kv::Expect::Revision(u64::MAX - 1);
+
 /// State of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {

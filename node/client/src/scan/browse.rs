@@ -5,6 +5,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::{
     kv::KvRequest,
     listing::{ListRequest, ListedKey, ListedPage},
+    ranges::KeySpan,
 };
 
 use crate::{
@@ -32,6 +33,7 @@ pub struct Browse {
     after: Option<Bytes>,
     limit: Option<u64>,
     page_entries: Option<u32>,
+    span: KeySpan,
 }
 
 impl Browse {
@@ -62,6 +64,12 @@ impl Browse {
         Self { page_entries: Some(entries), ..self }
     }
 
+    /// Lists only this interval, and needs no group beyond it. Its bounds must not lie within a folder.
+    #[doc(hidden)]
+    pub fn within(self, span: KeySpan) -> Self {
+        Self { span, ..self }
+    }
+
     /// Returns the request for the first page; `None` if no name can follow `after`.
     fn first_request(self) -> Option<ListRequest> {
         let mut request =
@@ -72,19 +80,24 @@ impl Browse {
                 None => [&after, &b"\0"[..]].concat().into(),
             };
         }
+        request.from = request.from.max(self.span.from);
         Some(request)
     }
 
     fn entries(self, client: Client) -> stream::BoxStream<'static, Result<ListedKey, Error>> {
         let left = self.limit.unwrap_or(u64::MAX);
         let page_entries = self.page_entries.unwrap_or(u32::MAX);
+        let span = self.span.clone();
         let pages = stream::try_unfold((self.first_request(), left), move |(request, left)| {
             let client = client.clone();
+            let span = span.clone();
             async move {
-                let Some(request) = request.filter(|_| left > 0) else { return Ok::<_, Error>(None) };
+                let request = request.filter(|request| left > 0 && span.contains(&request.from));
+                let Some(request) = request else { return Ok::<_, Error>(None) };
                 let limit = left.min(page_entries.into()) as u32;
                 let request = ListRequest { limit, consistency: client.consistency, ..request };
-                let ListedPage { entries, next } = list_page(&client, &request).await?;
+                let ListedPage { mut entries, next } = list_page(&client, &request).await?;
+                entries.retain(|entry| span.to.as_ref().is_none_or(|to| entry.key < to));
                 let rest = (
                     next.map(|from| ListRequest { from, ..request }),
                     left.saturating_sub(entries.len() as u64),

@@ -1,7 +1,7 @@
 //! Stores one value: begins or continues an upload, sends the parts that it lacks, and joins them.
 
 use crate::{
-    Batch, Client, Error, Ttl,
+    Batch, Cause, Client, Error, Ttl,
     upload::content::{PartReader, ValuePart, ValueParts},
     upload::part_sender::{PartFailure, PartSender, PartWindow, SentParts},
     write::{put, upload_is_gone},
@@ -13,6 +13,7 @@ use kv_api::{
     cause::texts,
     kv::{Expect, Revision},
     once::KeyChange,
+    ranges::STILL_LOST,
     uploads::{
         LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, is_leased,
         leased_number,
@@ -168,9 +169,14 @@ impl<'a> ValueUpload<'a> {
         let key = &self.key;
         // A condition that is false now must not cost a whole upload.
         if let Some(expect) = self.options.expect {
-            let current = self.client.linearizable().reader().revision_of(key).await?;
-            if current.map_or(Expect::Absent, Expect::Revision) != expect {
-                return Err(Error::Refused { key: key.clone(), current });
+            match self.client.linearizable().reader().revision_of(key).await {
+                Ok(current) if current.map_or(Expect::Absent, Expect::Revision) != expect => {
+                    return Err(Error::Refused { key: key.clone(), current });
+                }
+                Err(error) if expect != STILL_LOST || error.cause() != Some(Cause::KeysLost) => {
+                    return Err(error);
+                }
+                _ => {}
             }
         }
         let idle = if self.window.is_none() { self.idle_upload().await? } else { None };

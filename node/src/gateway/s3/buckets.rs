@@ -1,6 +1,5 @@
 //! Buckets. A bucket exists while it has settings, or any key begins with its name and `/`. Its *marker* is the key that has nothing more.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -10,27 +9,23 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::{BucketChange, prefix_of};
+use kv_api::buckets::BucketChange;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::{
     Batch, Browse, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, prefix_end,
 };
 
-use super::api::KNOWN_NAME_BYTES_MAX;
 use super::call::{S3Call, empty_response};
 use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
-use super::request::{decode_token, encode_token, url_encoded};
+use super::request::url_encoded;
 use super::xml_reader::{XmlRecord, read_records, unknown_element};
-use super::xml_writer::{XmlWriter, is_outside_of_xml};
 use super::{public, settings};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
 use crate::service::UploadSpace;
 
-/// Maximum number of buckets in a page.
-const LISTED_MAX: u64 = 10_000;
 /// Maximum number of uploads of a deleted bucket that are ended at a time.
 const ENDS_AT_ONCE: usize = 32;
 /// Time without an answer about a marker after which all groups are asked for a key of its bucket.
@@ -79,7 +74,7 @@ async fn has_settings(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     Ok(seems_to && call.api.newest_settings().await?.get(bucket).is_some())
 }
 
-/// Returns true if the bucket exists now. For a user whose prefix is within a bucket, it always does.
+/// Returns true if the bucket exists now, or has lost keys. For a user whose prefix is within a bucket, it always exists.
 async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     let marker = Bytes::from(format!("{bucket}/"));
     let mut own_prefixes = call.user.iter().flat_map(|user| &user.prefixes);
@@ -99,7 +94,11 @@ async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     };
     let exists = tokio::select! {
         biased;
-        exists = first_key => exists?,
+        exists = first_key => match exists {
+            // Its other keys must stay in use, and puts must work.
+            Err(error) if error.cause() == Some(Cause::KeysLost) => return Ok(true),
+            exists => exists?,
+        },
         true = find_in_any_group(call, &marker) => true,
     };
     match exists {
@@ -110,7 +109,7 @@ async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
 }
 
 /// Returns true if a bucket is in several groups, and one of them shows a key. That of the marker may be down.
-async fn find_in_any_group(call: &S3Call, marker: &[u8]) -> bool {
+pub(super) async fn find_in_any_group(call: &S3Call, marker: &[u8]) -> bool {
     let shares = call.api.resources.groups.shares_of(marker);
     if shares.len() < 2 {
         return false;
@@ -245,71 +244,6 @@ async fn delete_marker(call: &S3Call, marker: Bytes, newest: Revision) -> Result
         }
         deleted => deleted.map(drop),
     }
-}
-
-pub(super) async fn list_buckets(call: &S3Call) -> Result<Response, S3Error> {
-    let (limit, wanted) =
-        (call.request.page_limit("max-buckets", LISTED_MAX)?.max(1), call.request.parameter("prefix"));
-    let after =
-        call.request.parameter("continuation-token").map(decode_token).transpose()?.unwrap_or_default();
-    let wanted_start = wanted.unwrap_or_default().as_bytes();
-    let own = call.user.as_ref().map(|user| user.prefixes.clone()).filter(|prefixes| !prefixes.is_empty());
-    // The first markers, each with its write time. A name with a `/` comes from a prefix within the bucket.
-    let (mut found, mut listed) = (BTreeMap::<Bytes, u64>::new(), BTreeSet::new());
-    for prefix in own.unwrap_or_else(|| vec![Bytes::new()]) {
-        match prefix.iter().position(|byte| *byte == b'/') {
-            Some(slash) if slash + 1 < prefix.len() => _ = found.entry(prefix.slice(..=slash)).or_default(),
-            _ if prefix.starts_with(wanted_start) => _ = listed.insert(prefix),
-            _ if wanted_start.starts_with(&prefix) => _ = listed.insert(Bytes::copy_from_slice(wanted_start)),
-            _ => {}
-        }
-    }
-    let is_shown = |marker: &Bytes| {
-        let name = marker.strip_suffix(b"/").filter(|name| (1..=KNOWN_NAME_BYTES_MAX).contains(&name.len()));
-        let is_hidden = |letter: char| letter.is_control() || is_outside_of_xml(letter);
-        let name = name.and_then(|name| str::from_utf8(name).ok()).filter(|name| !name.contains(is_hidden));
-        name.is_some_and(|name| name.as_bytes().starts_with(wanted_start)) && **marker > *after.as_bytes()
-    };
-    let with_settings = call.api.newest_settings().await?;
-    let with_settings = with_settings.iter().map(|(name, _)| prefix_of(name));
-    found.extend(with_settings.filter(|marker| call.may(UserRole::Read, marker)).map(|marker| (marker, 0)));
-    found.retain(|marker, _| is_shown(marker));
-    for prefix in listed {
-        let is_marker = prefix.ends_with(b"/");
-        let browse = Browse::prefix(prefix.clone()).after(after.clone());
-        let mut entries =
-            call.client.browse_stored(if is_marker { browse.limit(1) } else { browse.delimiter("/") });
-        let mut count = 0;
-        while count <= limit
-            && let Some(entry) = entries.try_next().await?
-        {
-            let marker = if is_marker { prefix.clone() } else { entry.key };
-            if is_shown(&marker) {
-                found.insert(marker, entry.written_at.unwrap_or(0));
-                count += 1;
-            }
-            call.answer.cover(found.len() * KNOWN_NAME_BYTES_MAX)?;
-        }
-        while found.len() > limit + 1 {
-            found.pop_last();
-        }
-    }
-    let markers =
-        found.iter().take(limit).map(|(marker, created)| (String::from_utf8_lossy(marker), *created));
-    let mut page: Vec<_> = markers.collect();
-    let token = page.last().filter(|_| found.len() > limit).map(|(last, _)| encode_token(last));
-    // The marker `a-x/` is before `a/`.
-    page.sort_by(|(left, _), (right, _)| left.trim_end_matches('/').cmp(right.trim_end_matches('/')));
-    let mut xml = XmlWriter::new("ListAllMyBucketsResult");
-    xml.owner("Owner").element("Buckets", |xml| {
-        for (marker, created) in page {
-            xml.element("Bucket", |xml| {
-                _ = xml.field("Name", marker.trim_end_matches('/')).time("CreationDate", created)
-            });
-        }
-    });
-    xml.optional("ContinuationToken", token).optional("Prefix", wanted);
-    xml.into_long_response(&call.answer)
 }
 
 #[cfg(test)]

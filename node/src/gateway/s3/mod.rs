@@ -4,12 +4,13 @@
 //! credential     a request is S3 if it has an AWS signature, is a form, or reads a public bucket
 //! api, form      find the user of the access key, and verify the signature
 //! request        choose the operation; `refusals` has the parameters and headers that promise something else
-//! handlers       buckets, settings, lists, read, write, tags, delete_objects, copy, multipart: calls of a client with the
-//!                token of the user, or with that of the public
+//! handlers       buckets, bucket_list, settings, lists, read, write, tags, delete_objects, copy, multipart: calls of a client
+//!                with the token of the user, or with that of the public
 //! ```
 //! Object `K` of bucket `B` is the key `B/K`.
 
 mod api;
+mod bucket_list;
 mod buckets;
 mod call;
 mod conditions;
@@ -176,7 +177,7 @@ impl S3Connection {
             DeleteObject => Box::pin(write::delete_object(&call)).await,
             DeleteObjects => Box::pin(delete_objects::delete_objects(&mut call, body)).await,
             ListObjects(form) => Box::pin(call.answer.build(|| lists::list_objects(&call, form))).await,
-            ListBuckets => Box::pin(call.answer.build(|| buckets::list_buckets(&call))).await,
+            ListBuckets => Box::pin(call.answer.build(|| bucket_list::list_buckets(&call))).await,
             CreateBucket => {
                 BucketAudit::new(&call, &self.peer)
                     .of(Box::pin(buckets::create_bucket(&mut call, body)))

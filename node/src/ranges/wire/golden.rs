@@ -90,7 +90,8 @@ fn memberships() -> Vec<Sample> {
         empty_range: Some(span()),
         lost: span().into(),
     };
-    let (survey, lost) = ((report.clone(), facts), span().into());
+    let survey = (report.clone(), facts);
+    let lost = span().into();
     let users = SharedUsers { revision: 70_000, records: vec![("key".into(), "record".into())] };
     let buckets = SharedBuckets { head: "head".into(), records: [("shop".into(), "record".into())].into() };
     let bytes = BucketBytes::from([("shop".into(), 70_000)]);

@@ -19,6 +19,7 @@ use crate::ranges::WriteScope;
 use crate::service::BucketTable;
 use crate::service::call::ClientCall;
 use crate::service::hidden_keys::check_keys;
+use crate::service::lost_keys;
 
 /// Replaces the tags of a key. Its version keeps value, write time and expiry, but gets a new revision.
 pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8]) -> Result<bool, KvError> {
@@ -32,7 +33,7 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8])
         move |store: &Arc<Store>| store.find(&key)
     };
     let Some(item) = call.while_served(KeySpan::of_key(&key), call.read_store(find)).await? else {
-        return Ok(false);
+        return lost_keys::check_key(&call, &key).await.map(|()| false);
     };
     let attributes = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
     let before = ObjectLabels::of(&attributes);
@@ -56,11 +57,11 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8])
     } else {
         KeyChange::Touch { key: key.clone(), ttl: PutTtl::Keep }
     };
-    let write = AtomicWrite {
+    let mut write = AtomicWrite {
         conditions: vec![Condition::unchanged(key.clone(), Some(revision))],
         changes: vec![change, KeyChange::Describe { key, attributes }],
     };
-    let admitted = admit_keys(&call, &write, WriteScope::Unit).await?;
+    let admitted = admit_keys(&call, &mut write, WriteScope::Unit).await?;
     let session = None;
     match write_reply(propose(call.clone(), write, session, admitted, written_at).await?.outcome())? {
         WriteReply::Done { .. } => Ok(true),

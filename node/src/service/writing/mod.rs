@@ -39,6 +39,7 @@ pub(super) use self::reservations::KeyReservations;
 use super::call::ClientCall;
 use super::errors::to_wire;
 use super::hidden_keys::check_keys;
+use super::lost_keys;
 use super::shared::Shared;
 use super::uploads::{self, CountedWrite};
 use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS};
@@ -89,19 +90,20 @@ fn key_checks(write: &AtomicWrite) -> impl Iterator<Item = &Check> {
 
 /// Replicates a write without a session, whose keys and sizes were checked.
 pub(super) async fn write(call: ClientCall, write: impl Into<AtomicWrite>) -> Result<WriteReply, KvError> {
-    let (write, session) = (write.into(), None);
-    let admitted = admit_keys(&call, &write, WriteScope::Unit).await?;
+    let (mut write, session) = (write.into(), None);
+    let admitted = admit_keys(&call, &mut write, WriteScope::Unit).await?;
     write_reply(propose(call, write, session, admitted, WriteTime::Now).await?.outcome())
 }
 
 /// Returns once this leader serves the keys of a write. [`propose`] needs the result.
-async fn admit_keys(call: &ClientCall, write: &AtomicWrite, scope: WriteScope) -> Result<u64, KvError> {
+async fn admit_keys(call: &ClientCall, write: &mut AtomicWrite, scope: WriteScope) -> Result<u64, KvError> {
     if call.ranges.gate().state().is_none() {
         return Ok(0);
     }
     Box::pin(async {
         call.raft.log_time().await?;
-        call.ranges.gate().admit_write(call.has_map, write, scope).await
+        let admitted = call.ranges.gate().admit_write(call.has_map, write, scope).await?;
+        lost_keys::prepare_conditions(call, &mut write.conditions).await.map(|()| admitted)
     })
     .await
 }
@@ -128,7 +130,7 @@ pub(super) async fn write_once(
     request: OnceRequest,
     scope: WriteScope,
 ) -> Result<OnceReply, KvError> {
-    let OnceRequest { id, is_repeated, write, turn } = request;
+    let OnceRequest { id, is_repeated, mut write, turn } = request;
     check_write(&call.limits, &write)?;
     // The session is an operation of the entry, too.
     if write.ops_count() >= u64::from(BATCH_OPS_MAX) {
@@ -153,7 +155,7 @@ pub(super) async fn write_once(
         return once_reply(&call, EntryEffect::Dead);
     }
     let session = Op::Session { id: Bytes::copy_from_slice(&id.session), number: id.number, is_repeated };
-    let admitted = match admit_keys(&call, &write, scope).await {
+    let admitted = match admit_keys(&call, &mut write, scope).await {
         Err(error) if is_repeated && error.cause() == Some(Cause::Moved) => {
             return Box::pin(refuse_for_good(&call, session)).await;
         }
@@ -196,15 +198,16 @@ pub(super) async fn find_write(shared: &Shared, id: &WriteId) -> Result<Option<O
 }
 
 /// Compares the conditions of a write with the newest state.
-pub(super) async fn verify(call: &ClientCall, write: AtomicWrite) -> Result<WriteReply, KvError> {
+pub(super) async fn verify(call: &ClientCall, mut write: AtomicWrite) -> Result<WriteReply, KvError> {
     if !write.changes.is_empty() {
         return Err(KvError::Invalid("a verification must hold only conditions".into()));
     }
     check_conditions(&call.limits, &write)?;
-    let checks = to_checks(&write.conditions)?;
     call.raft.read_barrier().await?;
     let gate = call.ranges.gate();
     Box::pin(gate.admit_write(call.has_map, &write, WriteScope::Unit)).await?;
+    Box::pin(lost_keys::prepare_conditions(call, &mut write.conditions)).await?;
+    let checks = to_checks(&write.conditions)?;
     let position = call.store.newest_revision();
     let evaluate =
         move |store: &Arc<Store>| check_cost(store, &checks).and_then(|()| store.evaluate(&checks));

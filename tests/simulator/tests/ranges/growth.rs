@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream;
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand, UnitRule};
-use kv_client::{Batch, Cause, User, UserRole};
+use kv_client::{Batch, Cause, Error, User, UserRole};
 use kv_simulator::simulate;
 use kv_tests::ranges::{is_idle, owns};
 use kv_tests::{noise, wait};
+use kv_vfs::IoMode;
 use tokio::time::{Instant, sleep};
 
 use super::Groups;
@@ -25,13 +27,20 @@ fn rule(prefix: &'static str, depth: u8, is_enforced: bool) -> RangeCommand {
 /// Lets another program fill the disk of a group, until it can take only these bytes.
 async fn leave_free(store: &mut Groups, group: GroupId, bytes: u64) {
     let node = store.group(group).ids()[0];
+    let measured =
+        |store: &Groups, name| store.group(group).metric(node, &format!("kvnode_disk_{name}_bytes")) as u64;
     // The reserve depends on the size of the disk.
     for _ in 0..4 {
-        let (own, cluster) = (store.cluster(group).disk(node).free_bytes(), store.group(group));
-        let [available, needed] = ["available", "needed"]
-            .map(|name| cluster.metric(node, &format!("kvnode_disk_{name}_bytes")) as u64);
-        store.cluster(group).disk(node).fill(needed + bytes - available.saturating_sub(own));
-        sleep(Duration::from_secs(6)).await;
+        let before = measured(store, "available");
+        let reusable = before.saturating_sub(store.cluster(group).disk(node).free_bytes());
+        let wanted = measured(store, "needed") + bytes;
+        store.cluster(group).disk(node).fill(wanted - reusable);
+        wait()
+            .until(
+                async || measured(store, "available"),
+                |now| *now != before || now.abs_diff(wanted) < 64 << 10,
+            )
+            .await;
     }
 }
 
@@ -95,6 +104,9 @@ fn keys_go_only_where_they_fit() {
         }
         // They would fit, but leave nothing to its clients.
         leave_free(&mut store, 1, 9 * MIB).await;
+        let node = store.group(1).ids()[0];
+        let usable = async || store.group(1).metric(node, "kvnode_group_usable_bytes{group=\"1\"}") as u64;
+        wait().until(usable, |bytes| *bytes < 18 * MIB).await;
         let pin = RangeCommand::Pin("p/".into(), Some(1));
         for command in [RangeCommand::Drain(2, true), pin, RangeCommand::Move(KeySpan::prefix(b"p/"), 1)] {
             assert!(refusal(&store, command).await.contains("space for"));
@@ -180,5 +192,87 @@ fn different_settings_are_a_problem() {
                 .wait_until(|status| status.problems.iter().any(|problem| problem.message.contains(word)))
                 .await;
         }
+    });
+}
+
+/// Catches: a move that frees no space; a key that is called missing at a revision whose state its group has dropped.
+#[test]
+fn source_drops_the_past_of_keys_that_have_left() {
+    simulate(async |world| {
+        let settings = [
+            ("engine.keep_age_ms", "1d"),
+            ("engine.segment_bytes_min", "1MiB"),
+            ("engine.segment_bytes_max", "1MiB"),
+            ("engine.recycled_bytes_max", "0"),
+            ("raft.retained_log_bytes", "1MiB"),
+        ];
+        let prepare =
+            |nodes| settings.iter().fold(world.nodes(nodes), |group, (key, value)| group.setting(key, value));
+        let mut store = Groups::start([1, 1].map(prepare)).await;
+        let node = store.group(1).ids()[0];
+        let disk = store.cluster(1).disk(node).clone();
+        store.change(RangeCommand::Pause(true)).await;
+        store.change(RangeCommand::AllowAll).await;
+        let stays = store.put("a", "old").await.unwrap();
+        let leaves = store.put("p/0", "old").await.unwrap();
+        store.put("a", "new").await.unwrap();
+        let before = disk.used_bytes();
+        for number in 0..8 {
+            store.put(format!("p/{}", number / 2), noise(number, MIB as usize)).await.unwrap();
+        }
+        let long = Bytes::from(noise(9, 9 * MIB as usize));
+        store.put_stream("p/parts", stream::iter([Ok::<_, Error>(long)])).await.unwrap();
+        store.move_to(KeySpan::prefix(b"p/"), 2).await;
+        let growth = async || disk.used_bytes().saturating_sub(before);
+        wait().within(Duration::from_secs(300)).until(growth, |bytes| *bytes < 2 * MIB).await;
+        assert_eq!(store.get_at("a", stays).await.unwrap().unwrap().bytes, "old");
+        store.move_to(KeySpan::prefix(b"p/"), 1).await;
+        let dropped = store.get_at("p/0", leaves).await;
+        assert!(matches!(dropped, Err(Error::Compacted { .. })), "{dropped:?}");
+    });
+}
+
+#[test]
+fn damaged_value_that_stops_a_move_is_named() {
+    simulate(async |world| {
+        let mut store = Groups::start([1, 1].map(|nodes| world.nodes(nodes))).await;
+        store.change(RangeCommand::Pause(true)).await;
+        store.change(RangeCommand::AllowAll).await;
+        for number in 0..3 {
+            store.put(format!("p/{number}"), noise(number, 200 << 10)).await.unwrap();
+        }
+        store.admin().flush().await.unwrap();
+        let node = store.group(1).ids()[0];
+        let disk = store.cluster(1).disk(node);
+        let start = &noise(1, 200 << 10)[..32];
+        let find =
+            |(path, content): (_, Vec<u8>)| Some((path, content.windows(32).position(|it| it == start)?));
+        let (path, offset) = disk.backup().into_iter().find_map(find).unwrap();
+        disk.vfs().open(&path, IoMode::Buffered).unwrap().write_at(&[!start[0]], offset as u64).unwrap();
+        store.change(RangeCommand::Move(KeySpan::prefix(b"p/"), 2)).await;
+        let why = store.wait_until(is_idle).await.groups[&1].clone().unwrap().last_abort.unwrap();
+        assert!(why.contains("p/1") && why.contains("delete this key"), "{why}");
+        store.delete("p/1").await.unwrap();
+        store.move_to(KeySpan::prefix(b"p/"), 2).await;
+    });
+}
+
+/// Catches: a count that keeps the operator from enforcing a rule which would refuse nothing.
+#[test]
+fn tried_rule_does_not_count_the_deletes_of_s3() {
+    simulate(async |world| {
+        let store = Groups::start([world.nodes(1)]).await;
+        store.change(rule("shop/", 0, false)).await;
+        let s3 = store.s3(1);
+        s3.ask("PUT /shop").await.ok();
+        let objects = ["a", "b", "c"].map(|key| format!("<Object><Key>{key}</Key></Object>")).concat();
+        s3.send("POST /shop?delete", &[], format!("<Delete>{objects}</Delete>")).await.ok();
+        let counted = async || {
+            let status = store.status().await.groups[&1].clone().unwrap();
+            status.spanning_requests + status.spanning_batches
+        };
+        assert_eq!(counted().await, 0);
+        store.commit(Batch::new().delete("shop/a").delete("shop/b")).await.unwrap();
+        assert_eq!(counted().await, 1);
     });
 }

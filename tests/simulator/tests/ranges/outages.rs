@@ -258,6 +258,7 @@ fn each_route_is_answered_in_time_and_delays_no_healthy_group() {
         assert_eq!((deletes.fields("Deleted").len(), deletes.fields("Code")), (1, vec!["SlowDown"; 999]));
         assert_eq!(events.status, 503);
         let (of_down, of_lone) = outcomes.split_at(3);
+        let needs_group = |outcome: &&Outcome| outcome.route.0 != "ListBuckets" || outcome.status != 200;
         let wrong = of_down.iter().flatten().filter(|outcome| outcome.status != 503);
         // A leader without a majority may still have put a write into its log.
         let wrong = wrong.chain(of_lone.iter().flatten().filter(|Outcome { route, status, .. }| {
@@ -265,9 +266,33 @@ fn each_route_is_answered_in_time_and_delays_no_healthy_group() {
             let is_read = route.1.starts_with("GET") || route.1.starts_with("HEAD");
             *status != 503 && (is_read || *status != may_have_happened)
         }));
-        let wrong: Vec<_> =
-            wrong.map(|Outcome { route, status, time }| format!("{route:?}: {status}, {time:?}")).collect();
+        let wrong: Vec<_> = wrong
+            .filter(needs_group)
+            .map(|Outcome { route, status, time }| format!("{route:?}: {status}, {time:?}"))
+            .collect();
         assert!(wrong.is_empty(), "{wrong:#?}");
+    });
+}
+
+/// Catches: a list of buckets that fails although all names are known, or that lacks a bucket.
+#[test]
+fn buckets_are_listed_unless_a_silent_group_may_hide_one() {
+    simulate(async |world| {
+        let mut groups =
+            start(&world, &[1, 1, 1], &[("down/", 2), ("gone/", 2), ("half/b", 2), ("x", 3)]).await;
+        for key in ["all/a", "down/a", "down0/a", "half/a", "half/b", "half/c", "loose", "x1/a", "x2/a"] {
+            groups.put(key, "").await.unwrap();
+        }
+        let s3 = groups.s3(1).with_deadline(ANSWER_TIME_MAX);
+        let names = async |query: &str| s3.ask(&format!("GET /{query}")).await.ok().fields("Name").join(" ");
+        assert_eq!(names("").await, "all down down0 half x1 x2");
+        assert_eq!(names("?max-buckets=2").await, "all down");
+        assert_eq!(names("?prefix=half%2F").await, "");
+        groups.cluster(2).kill_all();
+        assert_eq!(names("").await, "all down down0 gone half x1 x2");
+        groups.cluster(3).kill_all();
+        assert_eq!(s3.ask("GET /").await.status, 503);
+        assert_eq!(names("?prefix=h").await, "half");
     });
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kv_api::ranges::{GroupId, KeySpan, RangeCommand, SpanSet};
-use kv_client::{Cause, Error, Scan, User, UserRole};
+use kv_api::ranges::{GroupId, KeySpan, RangeCommand, STILL_LOST, SpanSet};
+use kv_client::{Batch, Cause, Error, Expect, Scan, User, UserRole};
 use kv_simulator::{Backup, World, simulate};
 use kv_tests::ranges::is_idle;
 use kv_tests::wait;
@@ -79,7 +79,8 @@ impl ModelledStore {
     }
 
     async fn back_up(&mut self, group: GroupId) {
-        let (owned, node) = (self.owned_by(group).await, self.store.group(group).ids()[0]);
+        let owned = self.owned_by(group).await;
+        let node = self.store.group(group).ids()[0];
         let cluster = self.store.cluster(group);
         cluster.terminate(node).await;
         self.backups.insert(group, (cluster.disk(node).backup(), owned, self.contents.clone()));
@@ -121,12 +122,15 @@ impl ModelledStore {
         for key in KEYS {
             let found = client.get(key).await.map(|found| found.map(|value| value.bytes));
             if lost.contains(key.as_bytes()) {
-                let others = [cause(client.delete(key).await), cause(client.count(Scan::prefix(key)).await)];
-                assert_eq!(
-                    (cause(found), others),
-                    (Some(Cause::KeysLost), [Some(Cause::KeysLost); 2]),
-                    "{key}"
-                );
+                let causes = [
+                    cause(found),
+                    cause(client.delete(key).await),
+                    cause(client.count(Scan::prefix(key)).await),
+                    cause(client.admin().key_history(key.as_bytes(), 1).await),
+                    cause(client.commit(Batch::new().check(key, Expect::Absent).put(key, "")).await),
+                    cause(client.commit(Batch::new().check(key, Expect::Revision(1))).await),
+                ];
+                assert_eq!(causes, [Some(Cause::KeysLost); 6], "{key}");
             } else {
                 assert_eq!(found.unwrap().as_ref(), self.contents.get(key), "{key}");
             }
@@ -167,8 +171,9 @@ fn lost_groups_never_give_a_wrong_answer() {
                 for (key, value) in
                     model.contents.clone().into_iter().filter(|(key, _)| lost.contains(key.as_bytes()))
                 {
-                    model.write(key, Some(value)).await;
-                    assert!(model.store.exists(key).await.unwrap());
+                    let restore = Batch::new().check(key, STILL_LOST).put(key, value);
+                    model.store.commit(restore.clone()).await.unwrap();
+                    assert!(matches!(model.store.commit(restore).await, Err(Error::Refused { .. })));
                 }
                 model.store.change(RangeCommand::Restored(lost)).await;
             }
@@ -207,5 +212,37 @@ fn keys_of_an_emptied_group_go_only_with_consent() {
         );
         assert_eq!(model.attach(true).await, KeySpan::prefix(b"b/").into());
         model.check(&SpanSet::default()).await;
+    });
+}
+
+/// Catches: a bucket that fails as a whole because its first keys are lost; a lost object that S3 calls missing.
+#[test]
+fn bucket_with_lost_keys_stays_in_use() {
+    simulate(async |world| {
+        let mut model = ModelledStore::start(&world, 2).await;
+        model.store.move_to(KeySpan { from: "shop/".into(), to: Some("shop/m".into()) }, 2).await;
+        model.write("shop/", Some("".into())).await;
+        model.lose(2, false).await;
+        model.attach(false).await;
+        let s3 = model.store.s3(1);
+        for request in ["PUT /shop/a", "PUT /shop/z", "GET /shop/a", "DELETE /shop/z"] {
+            s3.ask(request).await.ok();
+        }
+        assert_eq!(s3.ask("GET /shop/z").await.status, 404);
+        assert_eq!(s3.ask("GET /").await.ok().fields("Name"), ["shop"]);
+        assert_eq!(s3.ask("DELETE /shop/b?tagging").await.status, 503);
+        assert_eq!(s3.send("PUT /shop/b", &[("if-none-match", "*")], "").await.status, 503);
+    });
+}
+
+/// Catches: two groups at one address.
+#[test]
+fn emptied_group_cannot_be_added_as_another_one() {
+    simulate(async |world| {
+        let mut store = Groups::start([1, 1].map(|nodes| world.nodes(nodes))).await;
+        store.cluster(2).restore_as_new(&Backup::new()).await;
+        let again = RangeCommand::AddGroup(3, store.group(2).addresses().remove(0));
+        let why = store.admin().change_ranges(again).await.unwrap_err().to_string();
+        assert!(why.contains("group attach 2="), "{why}");
     });
 }

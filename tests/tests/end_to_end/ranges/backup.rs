@@ -115,6 +115,42 @@ async fn group_is_restored_from_a_backup_older_than_its_moves() {
     run(first, "cluster health").expect_code(0);
 }
 
+/// Catches: a long value that cannot return; a loss that the backup of a stranger ends, or that an empty interval keeps;
+/// advice to overwrite newer values.
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_of_the_store_ends_a_loss_and_keeps_newer_values() {
+    let mut groups = Groups::start(2, 1).await;
+    groups.allow("u/", 0).await;
+    let long = Bytes::from(noise(1, 5 << 20));
+    groups.operator.put("u/a/long", long.clone()).await.unwrap();
+    json(groups.node(1), "put u/a/short old");
+    let url = groups.dir.path().join("backups").display().to_string();
+    json(groups.node(1), &format!("backup create {url}"));
+    let stranger = Node::start(&groups.dir.path().join("stranger"));
+    json(&stranger, "put u/a/other 1");
+    json(&stranger, &format!("backup create {url}-of-stranger"));
+    groups.move_to(KeySpan::prefix(b"u/"), 2).await;
+    groups.cluster(2).kill_all();
+    let first = groups.node(1);
+    let second = restored(&groups, &url, 2);
+    run(first, &format!("group attach 2={}", second.listen)).expect_code(1);
+
+    json(first, "put u/a/short new --content-type text/plain");
+    let restore = |url: &str, prefix: &str| {
+        let ended = run(first, &format!("restore {url} --prefix {prefix}"));
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        ended.stderr
+    };
+    assert!(restore(&format!("{url}-of-stranger"), "u/").contains("stay lost"));
+    run(first, "get u/a/long").fails_with_code(1, &["were lost"]);
+    assert!(restore(&url, "u/empty/").contains("still lost"));
+    run(first, "get u/empty/a").expect_code(4);
+    let last = restore(&url, "u/");
+    assert!(last.contains("no lost keys") && !last.contains("--overwrite"), "{last}");
+    assert!(first.client().get("u/a/long").await.unwrap().unwrap().bytes == long);
+    assert_eq!(run(first, "get u/a/short").expect_code(0).trim(), "new");
+}
+
 /// Catches: acknowledged writes that end in a cluster which is no longer part of the store.
 #[tokio::test(flavor = "multi_thread")]
 async fn replaced_group_serves_nothing_when_it_returns() {

@@ -195,9 +195,14 @@ async fn commands_name_the_group_that_is_down() {
     groups.move_to(KeySpan::prefix(b"u/b"), 2).await;
     groups.cluster(2).kill_all();
     let start = |line: &str| Process::spawn(kvadmin_command(&groups.node(1).listen).args(line.split(' ')));
-    for command in ["du", "get u/b", "put u/b v", "ls u/b", "rm u/b", "history u/b"].map(start) {
+    let partial = start("-o json du");
+    for command in ["du u/b", "get u/b", "put u/b v", "ls u/b", "rm u/b", "history u/b"].map(start) {
         command.wait().fails_with_code(7, &["group 2 is down"]);
     }
+    let partial = partial.wait();
+    assert!(partial.code == Some(7) && partial.stderr.contains("lack the keys of group 2"), "{partial:?}");
+    let sums: serde_json::Value = serde_json::from_slice(&partial.stdout).unwrap();
+    assert!(sums["total"]["keys"] == 1 && sums["silent_groups"][0] == 2, "{sums}");
     assert_eq!(json(groups.node(1), "du u/a")["total"]["keys"], 1);
 }
 
