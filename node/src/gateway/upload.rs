@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::uploads::LEASE_PART;
 use kv_client::{
-    Client, Error, Expect, LeasedUpload, Limit, PartAttempt, PartReader, PartWindow, PutOptions, Revision,
-    Ttl, ValuePart,
+    Cause, Client, Error, Expect, LeasedUpload, Limit, PartAttempt, PartReader, PartWindow, PutOptions,
+    Revision, Ttl, ValuePart,
 };
 
 use super::body::{BodyError, RequestBody};
@@ -62,7 +62,10 @@ impl BodyWriter {
         }
         if body.is_held_back {
             // A wrong token or a false condition need not cost the upload.
-            let current = client.raw().get_range(&key, 0, 0).await?.map(|found| found.revision);
+            let current = match client.raw().get_range(&key, 0, 0).await {
+                Err(error) if expect.is_none() && error.cause() == Some(Cause::KeysLost) => None,
+                found => found?.map(|found| found.revision),
+            };
             if expect.is_some_and(|expect| expect != current.map_or(Expect::Absent, Expect::Revision)) {
                 return Err(Error::Refused { key, current }.into());
             }

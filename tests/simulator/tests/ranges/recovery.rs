@@ -228,6 +228,8 @@ fn bucket_with_lost_keys_stays_in_use() {
         for request in ["PUT /shop/a", "PUT /shop/z", "GET /shop/a", "DELETE /shop/z"] {
             s3.ask(request).await.ok();
         }
+        let announced = [("expect", "100-continue"), ("content-length", "1")];
+        assert_eq!(model.store.http(1).begin("PUT /shop/c", &announced).await.status().await, Some(100));
         assert_eq!(s3.ask("GET /shop/z").await.status, 404);
         assert_eq!(s3.ask("GET /").await.ok().fields("Name"), ["shop"]);
         assert_eq!(s3.ask("DELETE /shop/b?tagging").await.status, 503);
