@@ -1,6 +1,7 @@
 //! Settings of S3 buckets, and what they mean. `docs/format/objects.md` describes their bytes.
 
 mod cors;
+mod etag;
 mod labels;
 mod lifecycle;
 mod policy;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 pub use self::cors::CorsRule;
+pub use self::etag::{etag_of, etag_of_content, etag_of_native};
 pub use self::labels::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
 pub use self::lifecycle::{
     DAY_SECONDS, Expiration, LifecycleRule, LifecycleTime, ObjectFilter, due_rule, first_expiry,

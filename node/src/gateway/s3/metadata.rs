@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use bytes::Bytes;
 use kv_api::attributes::ATTRIBUTES_BYTES_MAX;
-use kv_api::buckets::{ObjectLabels, Tags};
+use kv_api::buckets::{ObjectLabels, Tags, etag_of_content, etag_of_native};
 use kv_api::listing::ListedKey;
 use kv_client::{Attributes, ContentHeader, Revision};
 use serde::{Deserialize, Serialize};
@@ -205,8 +205,7 @@ impl ContentDigests {
 
     /// Returns the ETag without its quotes.
     pub(super) fn etag(&self) -> String {
-        let md5 = hex::encode(self.md5);
-        if let Some(parts) = &self.parts { format!("{md5}-{}", parts.count) } else { md5 }
+        etag_of_content(self.md5, self.parts.as_ref().map(|parts| parts.count))
     }
 
     /// Returns the kind of the checksum, and its text.
@@ -323,8 +322,7 @@ impl ObjectInfo {
         let digests = ContentDigests::of(&attributes);
         let revision = stored.revision;
         let modified = stored.written_at.unwrap_or(0);
-        // The suffix tells clients that this is no MD5.
-        let of_native = || format!("{:016x}{modified:016x}-1", etag_revision.unwrap_or(revision));
+        let of_native = || etag_of_native(etag_revision.unwrap_or(revision), stored.written_at);
         let etag = digests.as_ref().map_or_else(of_native, ContentDigests::etag);
         Self { revision, bytes: stored.value_bytes, modified, etag, attributes, tags, digests }
     }
