@@ -146,6 +146,7 @@ impl AnyCall for KvRequest {
                 let valid = ObjectLabels::encode_tags(&[("k".into(), p.small(3).to_string())].into());
                 Self::Retag { key: p.key(), tags: p.rarely(4, ArgumentPools::value).unwrap_or(valid) }
             }
+            36 => Self::OwnUser {},
             _ => Self::WriteOnce { request: once(p) },
         }
     }
@@ -257,6 +258,11 @@ fn check(p: &mut ArgumentPools, key: Option<Bytes>) -> Check {
 fn condition(p: &mut ArgumentPools) -> Condition {
     if p.one_in(2) {
         return Condition::Key(check(p, None));
+    }
+    // A random range almost never has the random number of keys, and this one has none.
+    if p.one_in(2) {
+        let KeySpan { from, to } = KeySpan::of_key(&[&p.key()[..], b"/unused"].concat());
+        return Condition::Range { from, to, newest: 0, keys: 0 };
     }
     let ((from, to), keys) = (p.range(), p.pick(&[0, 0, 0, 1, 1, 2, 1_000, 1_001]));
     Condition::Range { from, to, newest: p.revision(), keys }
