@@ -61,6 +61,14 @@ impl Context {
         Style::choose(self.global.progress, std::io::stderr().is_terminal(), piped_json)
     }
 
+    /// Returns the token in `--token-file`.
+    ///
+    /// # Errors
+    /// The file cannot be used.
+    pub fn token(&self) -> Result<Option<Token>, Failure> {
+        Ok(token_text(&self.global)?.and_then(|text| text.parse().ok()))
+    }
+
     /// Creates a client for single requests. A write whose outcome is unknown is reported, not repeated.
     ///
     /// # Errors
@@ -229,14 +237,16 @@ fn builder(global: &Global, timeout: Option<Duration>) -> Result<Builder, Failur
     if let Some(timeout) = timeout {
         builder = builder.deadline(timeout);
     }
+    Ok(token_text(global)?.into_iter().fold(builder, Builder::token))
+}
+
+fn token_text(global: &Global) -> Result<Option<String>, Failure> {
+    // Read only once: the file may be a pipe.
+    static TOKEN: OnceLock<Result<String, String>> = OnceLock::new();
     // An empty variable `KVADMIN_TOKEN_FILE` means that there is no file.
-    if let Some(file) = global.token_file.as_ref().filter(|file| !file.as_os_str().is_empty()) {
-        // Read only once: the file may be a pipe.
-        static TOKEN: OnceLock<Result<String, String>> = OnceLock::new();
-        let token = TOKEN.get_or_init(|| read_token(file)).clone();
-        builder = builder.token(token.map_err(|why| Failure::new(Exit::Usage, why))?);
-    }
-    Ok(builder)
+    let file = global.token_file.as_ref().filter(|file| !file.as_os_str().is_empty());
+    let token = file.map(|file| TOKEN.get_or_init(|| read_token(file)).clone());
+    token.transpose().map_err(|why| Failure::new(Exit::Usage, why))
 }
 
 /// Creates the client. Sends no request, so every error comes from the command line.

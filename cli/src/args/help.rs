@@ -10,14 +10,36 @@ pub const WIDTH: usize = 80;
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Key",
-        &["put", "get", "delete", "scan", "add", "touch", "watch", "history", "uploads", "import", "export"],
+        &[
+            "put", "get", "stat", "share", "delete", "scan", "add", "touch", "watch", "history", "uploads",
+            "import", "export",
+        ],
     ),
     ("Cluster", &["top", "stats", "du", "cluster", "group", "range", "bench", "support-bundle"]),
     ("Maintenance", &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub", "cold"]),
-    ("Access", &["user", "bucket", "certs"]),
+    ("S3 and access", &["user", "bucket", "certs"]),
     ("Data directory", &["check", "report", "find", "manifest", "vlog", "sst", "repair", "recover"]),
     ("Shell", &["completions"]),
 ];
+
+/// Commands that are easy to confuse, by their question.
+const GUIDES: &str = "\
+What checks what:
+  cluster health   the members, groups and disks of a running store
+  verify           the checksums of all files of a running node
+  scrub run        the same, and repairs them from other nodes
+  cluster compare  that all members have the same keys and values
+  check            each file, pointer and value of a stopped node
+  backup verify    that a backup is complete and intact
+
+What restores what:
+  restore --prefix      some keys of a backup, into the running store
+  restore --data-dir    a whole backup, as a new cluster
+  cluster replace-node  one lost node, from the other members
+  recover               a cluster that has lost its majority, from one node
+  repair                the intact data of a damaged directory, without a backup
+
+";
 
 /// Returns the command with a help that has these groups.
 pub fn with_groups(command: Command) -> Command {
@@ -33,7 +55,9 @@ pub fn with_groups(command: Command) -> Command {
         list.push('\n');
     }
     let options = "Options of every command:\n{options}";
-    command.help_template(format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{options}"))
+    command.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{GUIDES}{options}"
+    ))
 }
 
 #[cfg(test)]

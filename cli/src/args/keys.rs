@@ -327,7 +327,7 @@ pub struct Export {
     pub times: bool,
 }
 
-fn ttl(text: &str) -> Result<Duration, String> {
+pub(super) fn ttl(text: &str) -> Result<Duration, String> {
     duration(text)
         .map_err(|error| format!("{error}; give a time with its unit, for instance 30s, 5m, 2h, 7d"))
 }

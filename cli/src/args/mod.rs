@@ -7,6 +7,7 @@ mod files;
 mod help;
 mod keys;
 mod lenient;
+mod objects;
 mod ranges;
 
 use std::path::PathBuf;
@@ -32,9 +33,10 @@ pub use keys::{
     Workload, literal,
 };
 pub use lenient::asks_for_json;
+pub use objects::{Origin, Share, Stat};
 pub use ranges::{GroupAction, MoveKeys, RangeAction};
 
-/// Reads, writes and inspects a kvnode store.
+/// Reads, writes and inspects a kvnode store. The S3 object NAME in BUCKET is the key BUCKET/NAME.
 ///
 /// Keys are bytes. On the command line and in tables they are text, in which \xNN is any byte and \\ a
 /// backslash. In JSON they are base64.
@@ -156,6 +158,10 @@ pub enum Command {
     Put(Put),
     /// Read a value, and print its bytes unchanged.
     Get(Get),
+    /// Show size, type, ETag, metadata, tags, times and group of a key.
+    Stat(Stat),
+    /// Print a link with which anyone can read a key for a while. Needs the token of an S3 user.
+    Share(Share),
     /// Delete a key, or all keys with a prefix.
     #[command(visible_alias = "rm")]
     Delete(Delete),

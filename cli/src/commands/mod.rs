@@ -25,7 +25,9 @@ mod restore;
 mod restore_keys;
 mod restore_loss;
 mod scan;
+mod share;
 mod sst;
+mod stat;
 mod stats;
 mod top;
 mod uploads;
@@ -97,6 +99,8 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
     match command {
         Command::Put(args) => put::run(args, context).await,
         Command::Get(args) => get::run(args, context).await,
+        Command::Stat(args) => stat::run(args, context).await,
+        Command::Share(args) => share::run(args, context).await,
         Command::Delete(args) => put::delete(args, context).await,
         Command::Add(args) => put::add(&args, context).await,
         Command::Touch(args) => put::touch(&args, context).await,

@@ -96,6 +96,7 @@ pub struct Census {
     segments: BTreeMap<u64, Counted>,
     /// Revision of the first part of the last counted value. After a `touch`, two versions have the same parts.
     last_parts: Option<Seq>,
+    keys: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -109,7 +110,16 @@ struct Counted {
 }
 
 impl Census {
+    /// Returns the number of existing keys, without those of the system.
+    #[must_use]
+    pub fn keys(&self) -> u64 {
+        self.keys
+    }
+
     pub(crate) fn add(&mut self, version: &KeptVersion<'_>) {
+        self.keys += u64::from(
+            version.usage == VersionUse::Live && !version.key.starts_with(crate::key::RESERVED_PREFIX),
+        );
         let InternalValue::Pointer(pointer, _) = &version.value else { return };
         let is_in_table = version.revision <= version.flushed;
         let mut count = |at: &ValuePointer, revision: Seq, usage| {

@@ -23,6 +23,8 @@ mod old_names;
 pub mod once;
 pub mod overview;
 #[doc(hidden)]
+pub mod presign;
+#[doc(hidden)]
 pub mod ranges;
 pub mod stats;
 pub mod transport;

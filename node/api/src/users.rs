@@ -54,6 +54,16 @@ pub struct User {
     pub prefixes: Vec<Bytes>,
 }
 
+/// The user of a connection.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnUser {
+    /// Name and rights.
+    pub user: User,
+    /// True if the token is also a secret key for S3.
+    pub has_secret_key: bool,
+}
+
 impl User {
     /// Checks name and prefixes.
     ///

@@ -65,6 +65,7 @@ mod admin;
 pub mod blocking;
 mod buckets;
 mod client;
+mod details;
 mod download;
 mod error;
 mod group;
@@ -85,6 +86,8 @@ pub use admin::Admin;
 pub use buckets::{BucketCalls, BucketStatus};
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
+#[doc(hidden)]
+pub use details::{KeyDetails, RuleExpiry, own_user};
 #[doc(hidden)]
 pub use download::Download;
 pub use download::ValueStream;

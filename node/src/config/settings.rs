@@ -215,6 +215,8 @@ section! {
 
     /// Answer HTTP requests for keys at the address `listen`.
     enabled: bool = true, SettingKind::Switch;
+    /// Serve the data browser at `/?browse`. It has no rights but those of the token that is entered.
+    browser: bool = true, SettingKind::Switch;
     /// Host names that the node accepts in HTTP requests without TLS and without a token. It always accepts IP addresses,
     /// `localhost` and the hosts of the members.
     hosts: Option<WebHosts> = None, SettingKind::Hosts;

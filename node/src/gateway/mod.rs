@@ -10,6 +10,7 @@ mod browser;
 mod checksum;
 mod chunks;
 mod coding;
+mod data_browser;
 mod departure;
 mod form_data;
 mod get;
@@ -19,6 +20,7 @@ mod json;
 mod lists;
 mod md5_lanes;
 mod pacing;
+mod questions;
 mod reply;
 mod request;
 mod resources;
@@ -49,9 +51,11 @@ use kv_client::Ttl;
 use self::answer_memory::AnswerMemory;
 use self::body::RequestBody;
 pub(crate) use self::browser::BrowserRules;
+use self::data_browser::DataBrowser;
 use self::departure::{AttendedIo, BodyArrival, ObservedBody};
 pub(crate) use self::inside::Inside;
 use self::pacing::PacedIo;
+use self::questions::Asker;
 use self::reply::{HttpError, http_date, set};
 use self::request::{Action, Resource};
 use self::resources::GatewayResources;
@@ -72,6 +76,7 @@ pub(crate) struct Gateway {
     resources: Arc<GatewayResources>,
     requires_tokens: bool,
     s3: Arc<S3Api>,
+    data_browser: DataBrowser,
 }
 
 /// One connection.
@@ -86,7 +91,12 @@ impl Gateway {
     pub(crate) fn new(settings: &Settings, inside: Inside) -> Arc<Self> {
         let (shared, resources) = (inside.shared.clone(), Arc::new(GatewayResources::new(settings, inside)));
         let s3 = Arc::new(S3Api::new(settings, shared, resources.clone()));
-        Arc::new(Self { resources, requires_tokens: settings.require_tokens, s3 })
+        Arc::new(Self {
+            resources,
+            requires_tokens: settings.require_tokens,
+            s3,
+            data_browser: DataBrowser::new(settings),
+        })
     }
 
     /// Answers the requests of one connection until it ends.
@@ -160,6 +170,11 @@ impl Caller {
         {
             return response;
         }
+        if let Some(file) =
+            self.gateway.data_browser.answer(&head).filter(|_| s3.host_bucket(&head).is_none())
+        {
+            return native_response(file);
+        }
         let admitted = self.admit(&head);
         // The native API ignores a bucket in the name of the host, and would look for another key.
         let is_for_s3 = admitted.is_err() || self.gateway.requires_tokens || s3.host_bucket(&head).is_some();
@@ -171,9 +186,7 @@ impl Caller {
             Ok(None) => Ok(browser::preflight()),
             Err(refusal) => Err(refusal),
         };
-        let mut response = answer.unwrap_or_else(HttpError::into_response);
-        browser::keep_private(response.headers_mut());
-        response
+        native_response(answer)
     }
 
     /// Checks the head of a native request. Returns its meaning and its token; `None` for the question of a browser.
@@ -201,7 +214,7 @@ impl Caller {
         // A stranger must not take memory from users. A short put needs no permit, and its write checks the token.
         let takes_memory = match action {
             Action::Put { .. } => body.length.is_none_or(|length| length > SMALL_BYTES.into()),
-            Action::Batch | Action::List(_) => true,
+            Action::Batch | Action::List(_) | Action::Ask(_) => true,
             _ => false,
         };
         if takes_memory && (token.is_some() || self.gateway.requires_tokens) {
@@ -209,11 +222,11 @@ impl Caller {
         }
         match action {
             Action::Get => get::get(client, key, head, &self.gateway.resources.downloads).await,
-            Action::Put { ttl: Some(Ttl::Keep) } if request::condition(headers)?.is_none() => {
+            Action::Put { ttl: Some(Ttl::Keep), .. } if request::condition(headers)?.is_none() => {
                 Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
             }
-            Action::Put { ttl } => {
-                values::put(&client, key, ttl, headers, body, &self.gateway.resources).await
+            Action::Put { ttl, attributes } => {
+                values::put(&client, key, ttl, attributes, headers, body, &self.gateway.resources).await
             }
             Action::Touch { ttl } => values::touch(&client, key, ttl, headers, body.length).await,
             Action::Delete => values::delete(&client, key, headers).await,
@@ -225,6 +238,17 @@ impl Caller {
                 lists::watch(&client, key, after, headers, self.slot.end_token().clone()).await
             }
             Action::Batch => batches::commit(&client, headers, body, groups).await,
+            Action::Ask(question) => {
+                let asker = Asker { client: &client, token, headers, s3: &self.gateway.s3 };
+                let memory = AnswerMemory::new(self.replies.clone());
+                Box::pin(memory.build(|| asker.answer(question, key.clone(), &memory))).await
+            }
         }
     }
+}
+
+fn native_response(answer: Result<Response, HttpError>) -> Response {
+    let mut response = answer.unwrap_or_else(HttpError::into_response);
+    browser::keep_private(response.headers_mut());
+    response
 }

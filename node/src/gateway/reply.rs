@@ -151,6 +151,10 @@ pub(super) fn json_body(body: Body) -> Response {
     response
 }
 
+pub(super) fn no_such_key() -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, "no such key")
+}
+
 /// Returns the answer to a write. Revisions are strings, because JavaScript rounds numbers above 2^53.
 pub(super) fn written(revision: Revision) -> Response {
     json(&json!({ "revision": revision.to_string() }))

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use axum::http::header::{
     ALLOW, AUTHORIZATION, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE,
 };
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri, Version};
 use bytes::Bytes;
-use kv_client::{Expect, Revision, StorePosition, Ttl};
+use kv_client::{Attributes, ContentHeader, Expect, Revision, StorePosition, Ttl};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use super::reply::{HttpError, etag, shortened};
@@ -16,6 +17,8 @@ use super::reply::{HttpError, etag, shortened};
 /// Number of keys in a list, by default and at most.
 const LISTED: u64 = 1_000;
 const LISTED_MAX: u64 = 10_000;
+/// Time for which a shared link is valid by default.
+const SHARED_TIME: Duration = Duration::from_secs(3600);
 /// Maximum length of a time to live as text.
 const TTL_BYTES_MAX: usize = 200;
 /// Bytes that are encoded in a query.
@@ -32,12 +35,32 @@ pub(super) struct Resource {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Get,
-    Put { ttl: Option<Ttl> },
-    Touch { ttl: Ttl },
+    /// The attributes are encoded.
+    Put {
+        ttl: Option<Ttl>,
+        attributes: Bytes,
+    },
+    Touch {
+        ttl: Ttl,
+    },
     Delete,
     List(ListPage),
-    Watch { after: Option<StorePosition> },
+    Watch {
+        after: Option<StorePosition>,
+    },
     Batch,
+    Ask(Question),
+}
+
+/// Something that a request wants described.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Question {
+    User,
+    Stat,
+    Usage,
+    Buckets,
+    /// A link that is valid for this time.
+    Share(Duration),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -66,6 +89,17 @@ impl Resource {
                 delimiter: query.take("delimiter"),
             }),
             Method::GET if query.flag("watch")? => Action::Watch { after: query.text("after", str::parse)? },
+            Method::GET if key.is_empty() && query.flag("user")? => Action::Ask(Question::User),
+            Method::GET if query.flag("stat")? => Action::Ask(Question::Stat),
+            Method::GET if query.flag("usage")? => Action::Ask(Question::Usage),
+            Method::GET if query.flag("buckets")? => Action::Ask(Question::Buckets),
+            Method::GET if query.flag("share")? => {
+                Action::Ask(Question::Share(match query.text("ttl", ttl)? {
+                    None => SHARED_TIME,
+                    Some(Ttl::After(time)) => time,
+                    Some(_) => return Err(kv_api::presign::PresignError::Lifetime.into()),
+                }))
+            }
             Method::GET | Method::HEAD => Action::Get,
             Method::PUT if query.flag("touch")? => match query.text("ttl", ttl)? {
                 Some(Ttl::Keep) | None => {
@@ -75,7 +109,10 @@ impl Resource {
                 }
                 Some(ttl) => Action::Touch { ttl },
             },
-            Method::PUT => Action::Put { ttl: query.text("ttl", ttl)? },
+            Method::PUT => Action::Put {
+                ttl: query.text("ttl", ttl)?,
+                attributes: query.text("type", with_type)?.unwrap_or_default(),
+            },
             Method::DELETE => Action::Delete,
             Method::POST if key.is_empty() && query.flag("batch")? => Action::Batch,
             _ => {
@@ -89,12 +126,16 @@ impl Resource {
                 "this request has no parameter {name:?} (docs/http.md); a ? in a key is written %3F"
             )));
         }
-        if key.is_empty()
-            && matches!(action, Action::Get | Action::Put { .. } | Action::Touch { .. } | Action::Delete)
-        {
+        let needs_key = match &action {
+            Action::Ask(question) => matches!(question, Question::Stat | Question::Share(_)),
+            other => {
+                matches!(other, Action::Get | Action::Put { .. } | Action::Touch { .. } | Action::Delete)
+            }
+        };
+        if key.is_empty() && needs_key {
             return Err(HttpError::invalid(
-                "this is kvnode, and the path is the key: try /?list, or PUT /KEY. The status page is on the \
-                 monitoring port, by default 7480",
+                "this is kvnode, and the path is the key: try /?browse in a browser, /?list, or PUT /KEY. The status page \
+                 is on the monitoring port, by default 7480",
             ));
         }
         Ok(Self { key, action })
@@ -170,6 +211,15 @@ pub(super) fn decode(text: &str) -> Result<Bytes, HttpError> {
 fn limit(text: &str) -> Result<u64, String> {
     let limit = text.parse().ok().filter(|limit| (1..=LISTED_MAX).contains(limit));
     limit.ok_or_else(|| format!("expected a number from 1 to {LISTED_MAX}"))
+}
+
+/// Returns the encoded attributes with this content type.
+fn with_type(text: &str) -> Result<Bytes, String> {
+    if !text.contains('/') {
+        return Err("expected a content type, such as image/png".into());
+    }
+    let encoded = Attributes::new().with_header(ContentHeader::ContentType, text).encode();
+    Attributes::decode(&encoded).map(|_| encoded)
 }
 
 /// Parses a time to live. Refuses `M`, which means months: it is probably a mistake.

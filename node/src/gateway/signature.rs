@@ -17,8 +17,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, NaiveDate};
+pub(super) use kv_api::presign::{ALGORITHM, day_key};
+use kv_api::presign::{ENCODED, ENCODED_IN_PATH, LIFETIME_MAX};
 use parking_lot::Mutex;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use percent_encoding::{percent_decode_str, percent_encode};
 use ring::{digest, hmac};
 
 use super::checksum::from_hex;
@@ -31,15 +33,11 @@ pub(super) const UNSIGNED_BODY: &str = "UNSIGNED-PAYLOAD";
 /// Word in [`SIGNED_HASH`] for a body in signed chunks. `-TRAILER` may follow.
 pub(super) const SIGNED_CHUNKS: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 
-pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SHA256_OF_NOTHING: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 /// Maximum difference between the clocks of client and node.
 const SKEW_SECONDS_MAX: u64 = 15 * 60;
 /// Maximum time for which a presigned URL is valid.
-const URL_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;
-/// Bytes that version 4 encodes in a parameter, and in the path.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-const ENCODED_IN_PATH: &AsciiSet = &ENCODED.remove(b'/');
+const URL_SECONDS_MAX: u64 = LIFETIME_MAX.as_secs();
 /// Parameters of a signature. In version 2, botocore also repeats the last two, which are signed headers.
 const PARAMETERS: &str = "X-Amz-Algorithm X-Amz-Content-Sha256 X-Amz-Credential X-Amz-Date X-Amz-Expires \
     X-Amz-Security-Token X-Amz-Signature X-Amz-SignedHeaders AWSAccessKeyId Expires Signature content-md5 \
@@ -412,14 +410,6 @@ impl RememberedKey {
         let derive = || Arc::new(DayKey { source: source.map(str::to_owned), key: day_key(secret, scope) });
         last.get_or_insert_with(derive).clone()
     }
-}
-
-/// Returns the key of version 4 for a scope such as `DATE/REGION/s3/aws4_request`.
-pub(super) fn day_key(secret: &str, scope: &str) -> hmac::Key {
-    let first = hmac::Key::new(hmac::HMAC_SHA256, ["AWS4", secret].concat().as_bytes());
-    scope.split('/').fold(first, |key, field| {
-        hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, field.as_bytes()).as_ref())
-    })
 }
 
 /// Key of version 4 for one request.

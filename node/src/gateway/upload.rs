@@ -53,6 +53,7 @@ impl BodyWriter {
         key: Bytes,
         expect: Option<Expect>,
         ttl: Ttl,
+        attributes: Bytes,
         body: &mut RequestBody,
     ) -> Result<Revision, StoreBodyError> {
         let mut options = expect.into_iter().fold(PutOptions::new().ttl(ttl), PutOptions::expect);
@@ -71,8 +72,8 @@ impl BodyWriter {
             }
         }
         let mut failure = None;
-        let stored =
-            client.put_leased(key, BodyParts { body, failure: &mut failure }, options, &self.window).await;
+        let parts = BodyParts { body, failure: &mut failure };
+        let stored = client.put_leased(key, parts, options, attributes, &self.window).await;
         stored.map_err(|error| failure.map_or(error.into(), StoreBodyError::Body))
     }
 

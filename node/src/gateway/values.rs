@@ -8,7 +8,7 @@ use kv_client::{Client, Ttl};
 
 use super::body::{BodyError, RequestBody};
 use super::coding::CodingError;
-use super::reply::{HttpError, etag, set, written};
+use super::reply::{HttpError, etag, no_such_key, set, written};
 use super::request::condition;
 use super::resources::GatewayResources;
 use super::upload::StoreBodyError;
@@ -17,6 +17,7 @@ pub(super) async fn put(
     client: &Client,
     key: Bytes,
     ttl: Option<Ttl>,
+    attributes: Bytes,
     headers: &HeaderMap,
     body: &mut RequestBody,
     resources: &GatewayResources,
@@ -30,7 +31,8 @@ pub(super) async fn put(
         ));
     }
     resources.groups.before_body(client, &key, body.length).await?;
-    let revision = resources.writer.store(client, key, expect, ttl.unwrap_or(Ttl::Never), body).await?;
+    let ttl = ttl.unwrap_or(Ttl::Never);
+    let revision = resources.writer.store(client, key, expect, ttl, attributes, body).await?;
     let mut response = written(revision);
     set(&mut response, ETAG, etag(revision));
     Ok(response)
@@ -50,7 +52,7 @@ pub(super) async fn touch(
         ));
     }
     let revision = client.touch(key, ttl).await?;
-    let revision = revision.ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, "no such key"))?;
+    let revision = revision.ok_or_else(no_such_key)?;
     let mut response = written(revision);
     set(&mut response, ETAG, etag(revision));
     Ok(response)

@@ -9,6 +9,7 @@ mod coordinator;
 mod copier;
 mod count_schedule;
 mod departures;
+mod directory;
 mod emptied;
 mod fence;
 mod fit;
@@ -119,6 +120,11 @@ impl Ranges {
     /// Asks all groups for their state; `None`: the store has no ranges.
     pub(crate) async fn status(&self) -> Option<StoreStatus> {
         Box::pin(self.coordinator.status()).await
+    }
+
+    /// Adds what only earlier answers of the groups have told.
+    pub(crate) fn complete(&self, groups: &mut [kv_api::overview::GroupOverview]) {
+        self.coordinator.directory().complete(groups);
     }
 
     /// Returns the problems of the store that this node knows without a call.

@@ -54,6 +54,7 @@ struct KeySurvey {
     /// Without the cold values.
     live_bytes: u64,
     past_bytes: u64,
+    keys: u64,
     capacity_bytes: u64,
     slices: Vec<KeySlice>,
     /// For each slice.
@@ -222,6 +223,14 @@ impl Surveyor {
             cold_bytes: with_slices.map(|survey| survey.cold_bytes.clone()).unwrap_or_default(),
             empty_range: survey.filter(|_| gives_range).and_then(|survey| survey.empty_range.clone()),
             lost: record.lost.clone(),
+            keys: survey.map(|survey| survey.keys),
+            page: group
+                .raft()
+                .facts()
+                .figures()
+                .remove(&group.raft().id())
+                .flatten()
+                .and_then(|own| own.page),
             terms: None,
         };
         let report = GroupReport {
@@ -247,6 +256,7 @@ fn survey(
     let cold = cold_segments(store);
     let mut live_bytes = 0;
     let mut past_bytes = 0;
+    let mut keys = 0;
     let mut slicer = Slicer::default();
     let pinned: Vec<KeySpan> =
         state.record().map.settings.pins.iter().map(|(prefix, _)| KeySpan::prefix(prefix)).collect();
@@ -262,6 +272,7 @@ fn survey(
             let (bytes, cold_bytes) = stored_bytes(version, &cold);
             match version.usage {
                 VersionUse::Live => {
+                    keys += 1;
                     live_bytes += bytes - cold_bytes;
                     rule.inspect(|rule| slicer.add(rule, version.key, bytes, cold_bytes));
                 }
@@ -282,6 +293,7 @@ fn survey(
         position,
         live_bytes,
         past_bytes,
+        keys,
         capacity_bytes: vfs.space(dir)?.total,
         slices,
         cold_bytes,

@@ -145,6 +145,10 @@ pub(crate) struct GroupFacts {
     pub empty_range: Option<KeySpan>,
     /// Keys that wait for their restore.
     pub lost: SpanSet,
+    /// Number of its keys; `None` until they are counted after a move.
+    pub keys: Option<u64>,
+    /// URL of the status page of its leader.
+    pub page: Option<String>,
 }
 
 impl GroupReport {

@@ -92,7 +92,8 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let has_page = has_page(&settings, http_address);
     let page =
         has_page.then(|| page_url(&settings, &node.shared.raft.core().address(), http_address)).flatten();
-    let sampling = node.shared.clone().sample_load(clock.clone(), page);
+    let sampling =
+        node.shared.clone().sample_load(clock.clone(), page, settings.web.enabled && settings.web.browser);
     let health = NodeHealth {
         shared: node.shared.clone(),
         connections: node.connections.clone(),

@@ -16,6 +16,7 @@ use kv_api::multipart::{OpenMultipart, ReceiptsPage};
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapReply, MapStamp};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
+use kv_api::users::OwnUser;
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_lsm::ScanOrder;
 use kv_vfs::planted_bug;
@@ -231,6 +232,10 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
 
     async fn retag(self, _: Context, key: Bytes, tags: Bytes) -> Result<bool, KvError> {
         Box::pin(writing::retag(self.0.into(), key, &tags)).await
+    }
+
+    async fn own_user(self, _: Context) -> Result<Option<OwnUser>, KvError> {
+        Box::pin(super::access::own_user(&self.0.into())).await
     }
 }
 

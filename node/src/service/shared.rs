@@ -173,8 +173,13 @@ impl Shared {
 
     /// Samples the load of this node, tells it to the other members, and keeps the sum of all. Runs until aborted. `page`:
     /// URL of the status page.
-    pub async fn sample_load(self: Arc<Self>, clock: Arc<dyn Clock>, page: Option<String>) {
-        self.overviews.sample_load(&self, clock, page).await;
+    pub async fn sample_load(
+        self: Arc<Self>,
+        clock: Arc<dyn Clock>,
+        page: Option<String>,
+        has_browser: bool,
+    ) {
+        self.overviews.sample_load(&self, clock, page, has_browser).await;
     }
 
     /// Returns the overview as JSON, at most 2 s old.

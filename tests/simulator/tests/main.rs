@@ -17,6 +17,7 @@ mod members;
 mod multipart;
 mod network;
 mod once;
+mod questions;
 mod ranges;
 mod s3;
 mod s3_programs;

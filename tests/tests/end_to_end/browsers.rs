@@ -77,7 +77,7 @@ const attempts = node => ({
     rebound: () => ok("/site/secret.gif"),
 });"#;
 
-const GIF: &[u8] = b"GIF89a\x01\0\x01\0\0\0\0,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
+pub(crate) const GIF: &[u8] = b"GIF89a\x01\0\x01\0\0\0\0,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
 
 /// The web site `app.example`.
 struct OtherSite {
@@ -190,7 +190,7 @@ async fn page_of_another_site_reaches_nothing_unless_it_is_listed() {
 }
 
 /// Returns ten minutes of silence.
-fn sound() -> Vec<u8> {
+pub(crate) fn sound() -> Vec<u8> {
     let bytes = 600 * 8_000_u32;
     let format = b"WAVEfmt \x10\0\0\0\x01\0\x01\0\x40\x1f\0\0\x40\x1f\0\0\x01\0\x08\0data";
     [&b"RIFF"[..], &(bytes + 36).to_le_bytes(), format, &bytes.to_le_bytes(), &vec![128; bytes as usize]]

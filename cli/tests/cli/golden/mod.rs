@@ -52,6 +52,7 @@ const NODE: &[&str] = &[
     "delete --prefix fruit/ --yes",
     "put photos/2024/dog.jpg woof",
     "put photos/cat.jpg meow --content-type image/jpeg",
+    "stat photos/cat.jpg",
     "ls --long",
     "ls photos/ --folders",
     "ls photos/ --folders --long --limit 1",

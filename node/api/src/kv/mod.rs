@@ -92,4 +92,6 @@ pub trait Kv {
     async fn prepare_buckets() -> Result<(), KvError>;
     /// Replaces the tags of a key, and keeps its value, write time and expiry. Returns false if it does not exist.
     async fn retag(key: Bytes, tags: Bytes) -> Result<bool, KvError>;
+    /// Returns the user whose token the connection has; `None` without a token.
+    async fn own_user() -> Result<Option<crate::users::OwnUser>, KvError>;
 }

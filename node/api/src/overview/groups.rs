@@ -34,6 +34,12 @@ pub struct GroupOverview {
     pub free_bytes: Option<u64>,
     /// Changes of keys during the last minutes.
     pub writes_per_s: Option<u64>,
+    /// Number of its keys, as it has last told this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
+    /// URL of the status page of its last known leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page: Option<String>,
 }
 
 impl GroupOverview {
@@ -60,6 +66,7 @@ impl GroupOverview {
                 capacity_bytes: answer.map(|answer| answer.capacity_bytes),
                 free_bytes: answer.map(|answer| answer.free_bytes),
                 writes_per_s: answer.map(|answer| answer.writes_per_second),
+                ..Self::default()
             }
         };
         status.map.settings.groups.iter().map(overview).collect()

@@ -46,6 +46,12 @@ pub struct Overview {
     pub load: LoadHistory,
     /// Disk of this node; `None` until it has answered.
     pub disk: Option<DiskOverview>,
+    /// Number of keys on this node, as last counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
+    /// True if this node serves the data browser on its client port.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_browser: bool,
     /// Levels of tables of this node.
     pub levels: Vec<Level>,
     /// Segment files of this node, oldest first.

@@ -224,9 +224,10 @@ impl Client {
         key: Bytes,
         reader: impl PartReader,
         options: PutOptions,
+        attributes: Bytes,
         window: &PartWindow,
     ) -> Result<Revision, Error> {
-        ValueUpload::leased(self, key, options, window).put(reader, Bytes::new()).await
+        ValueUpload::leased(self, key, options, window).put(reader, attributes).await
     }
 
     /// [`upload`](Client::upload) as [`put_leased`](Client::put_leased) does it, for a server that decides about the write

@@ -90,7 +90,10 @@ impl<'a> ValueUpload<'a> {
         }
         let (content, _reservation) = match self.start(reader).await? {
             Started::Short(part) if self.window.is_some() => {
-                return self.client.commit(batch.with(put(key.clone(), part.bytes, ttl))).await;
+                return self
+                    .client
+                    .commit(batch.with(put(key.clone(), part.bytes, ttl)).described(attributes))
+                    .await;
             }
             Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
             Started::Stored(parts) => (Content::Parts(parts), None),

@@ -81,6 +81,10 @@ impl S3Api {
         }
     }
 
+    pub(in crate::gateway) fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
     pub(super) fn next_request_id(&self) -> String {
         format!("{:04X}{:012X}", self.shared.raft.id(), self.requests.fetch_add(1, Ordering::Relaxed))
     }

@@ -89,6 +89,8 @@ fn memberships() -> Vec<Sample> {
         cold_bytes: vec![36],
         empty_range: Some(span()),
         lost: span().into(),
+        keys: Some(300),
+        page: Some("http://a:7480/".into()),
     };
     let survey = (report.clone(), facts);
     let lost = span().into();

@@ -204,6 +204,13 @@ pub(crate) async fn s3_user(
     })?
 }
 
+/// Returns the user of a call.
+pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::OwnUser>, KvError> {
+    let Some(user) = call.user().cloned() else { return Ok(None) };
+    let has_secret_key = current_users(call).await?.with_secret.contains_key(&user.name);
+    Ok(Some(kv_api::users::OwnUser { user, has_secret_key }))
+}
+
 /// Adds a user whose token is stored, so that nodes can verify its signatures.
 pub(super) async fn add_s3_user(call: ClientCall, user: User, secret: SecretKey) -> Result<(), KvError> {
     if user.role == UserRole::Admin {

@@ -172,6 +172,7 @@ methods! {
         ChangeBucket { name } needs Write, bucket(name), "the bucket";
         PrepareBuckets { } needs Write, Keys::None, "";
         Retag { key } needs Write, Keys::One(key), "the key";
+        OwnUser { } needs Read, Keys::None, "";
     }
 }
 

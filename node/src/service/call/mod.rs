@@ -98,6 +98,10 @@ impl ClientCall {
         Self { shared, user: None, has_map: true, memory: ReplyMemory::default() }
     }
 
+    pub(super) fn user(&self) -> Option<&User> {
+        self.user.as_deref()
+    }
+
     /// Returns the name of the user; empty without a token.
     pub(super) fn user_name(&self) -> &str {
         self.user.as_ref().map_or("", |user| &user.name)

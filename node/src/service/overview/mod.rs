@@ -6,6 +6,7 @@
 mod load;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +44,7 @@ pub(super) struct Overviews {
     raft: RaftNode,
     store: Arc<Store>,
     ranges: Arc<Ranges>,
+    has_browser: AtomicBool,
     samples: Mutex<Samples>,
     census: Mutex<Option<LastCensus>>,
     counting: SingleJob,
@@ -59,10 +61,29 @@ impl Overviews {
     pub(super) fn new(raft: RaftNode, store: Arc<Store>, ranges: Arc<Ranges>) -> Arc<Self> {
         let (samples, census, disk, document) = Default::default();
         let (counting, mapping, next_map) = Default::default();
-        Arc::new(Self { raft, store, ranges, samples, census, counting, disk, mapping, next_map, document })
+        Arc::new(Self {
+            raft,
+            store,
+            ranges,
+            has_browser: AtomicBool::new(false),
+            samples,
+            census,
+            counting,
+            disk,
+            mapping,
+            next_map,
+            document,
+        })
     }
 
-    pub(super) async fn sample_load(&self, shared: &Shared, clock: Arc<dyn Clock>, page: Option<String>) {
+    pub(super) async fn sample_load(
+        &self,
+        shared: &Shared,
+        clock: Arc<dyn Clock>,
+        page: Option<String>,
+        has_browser: bool,
+    ) {
+        self.has_browser.store(has_browser, Relaxed);
         let (started, started_ms, mut steps) =
             (Instant::now(), clock.unix_ms(), interval(STEP / FIGURES_PER_STEP));
         steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -99,6 +120,7 @@ impl Overviews {
         let mut overview = self.overview();
         if let Some(store) = store {
             overview.add_store(&store);
+            self.ranges.complete(&mut overview.groups);
         }
         // Texts and finite numbers can always be encoded.
         serde_json::to_string(&overview).unwrap_or_default()
@@ -147,6 +169,7 @@ impl Overviews {
             leader_id: health.leader_id,
             problems: health.problems,
             members,
+            has_browser: self.has_browser.load(Relaxed),
             load: self.samples.lock().history(),
             jobs: self.store.running_work().into_iter().map(job).collect(),
             ..figures
@@ -168,6 +191,7 @@ impl Overviews {
     fn disk_figures(&self) -> Result<Overview, StoreError> {
         let last = self.census.lock().clone();
         let counted_ms = last.as_ref().and_then(|last| last.ended_ms);
+        let keys = last.as_ref().filter(|_| counted_ms.is_some()).map(|last| last.census.keys());
         let map = self.store.disk_map(&last.map(|last| last.census).unwrap_or_default())?;
         let (vfs, dir) = self.store.data_dir();
         let space = vfs.space(dir)?;
@@ -181,6 +205,7 @@ impl Overviews {
         };
         Ok(Overview {
             disk: Some(DiskOverview { keep: keep_settings(&self.store), counted_ms, ..disk }),
+            keys,
             levels: (0..).zip(&self.store.levels()).map(level).collect(),
             segments: SegmentOverview::merged(&map.files.into_iter().map(segment).collect::<Vec<_>>()),
             ..Overview::default()

@@ -25,7 +25,7 @@ const LONG_BYTES: usize = 600 << 10;
 /// Name of the route in the gateway, request, and one header. `B` stands for the bucket, and `ID` for an upload of `B/k`.
 type Route = (&'static str, &'static str, &'static str);
 
-const HTTP_ROUTES: [Route; 11] = [
+const HTTP_ROUTES: [Route; 13] = [
     ("Get", "GET /B/k", ""),
     ("Get", "HEAD /B/k", ""),
     ("Put", "PUT /B/k", ""),
@@ -34,6 +34,8 @@ const HTTP_ROUTES: [Route; 11] = [
     ("Delete", "DELETE /B/k", ""),
     ("List", "GET /B/?list", ""),
     ("List", "GET /B/?list&delimiter=/", ""),
+    ("Ask", "GET /B/k?stat", ""),
+    ("Ask", "GET /B/?usage", ""),
     ("Watch", "GET /B/?watch", ""),
     ("Batch", "POST /?batch", "content-type: application/json"),
     ("Batch", "POST /?batch", "content-type: application/json; long"),

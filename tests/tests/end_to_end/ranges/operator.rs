@@ -237,3 +237,24 @@ async fn move_that_falls_behind_is_a_problem() {
     let end = groups.wait_until(is_idle).await;
     assert!(owns(&end, 2, &KeySpan::prefix(b"u/")) && end.problems.is_empty(), "{end:?}");
 }
+
+/// Catches: a dead group whose keys the page no longer knows; groups without links.
+#[tokio::test(flavor = "multi_thread")]
+async fn page_tells_how_many_keys_a_dead_group_has() {
+    let mut groups = Groups::start(2, 1).await;
+    let Some(mut browser) = crate::chromium::Browser::start(&groups.dir.path().join("profile")) else {
+        return;
+    };
+    groups.allow("u/", 0).await;
+    for key in ["a", "u/1", "u/2"] {
+        groups.client().put(key, "").await.unwrap();
+    }
+    groups.move_to(KeySpan::prefix(b"u/"), 2).await;
+    browser.open(&format!("http://{}/", groups.node(1).http));
+    browser.wait_for("3 keys · Browse the data");
+    let link = browser.value_of("document.querySelector('#groups a').href");
+    assert_eq!(link, format!("http://{}/", groups.node(2).http));
+    groups.cluster(2).kill_all();
+    browser.wait_for("Group 2 is down: clients cannot reach its 2 keys. Start its nodes.");
+    browser.check_screens("group-down");
+}

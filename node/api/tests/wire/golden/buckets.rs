@@ -5,6 +5,7 @@ use kv_api::buckets::{
     ObjectLabels, Tags,
 };
 use kv_api::kv::{KvRequest, KvResponse};
+use kv_api::users::{OwnUser, User, UserRole};
 
 use super::{Sample, reply_of, request_of};
 
@@ -48,6 +49,7 @@ pub fn of_kv() -> Vec<Sample> {
         settings = edit.apply("b", &settings, 80_000).unwrap();
     }
     let listed = ListedBucket { name: "b".into(), settings: settings.encode(), used_bytes: Some(300) };
+    let user = User { name: "ann".into(), role: UserRole::Write, prefixes: vec!["b/".into()] };
     samples.extend([
         reply_of("change bucket", &KvResponse::ChangeBucket(Ok(()))),
         request_of("buckets", &KvRequest::Buckets { name: Some("b".into()) }),
@@ -56,6 +58,8 @@ pub fn of_kv() -> Vec<Sample> {
         reply_of("prepare buckets", &KvResponse::PrepareBuckets(Ok(()))),
         request_of("retag", &KvRequest::Retag { key: "key".into(), tags: ObjectLabels::encode_tags(&tags) }),
         reply_of("retag", &KvResponse::Retag(Ok(true))),
+        request_of("own user", &KvRequest::OwnUser {}),
+        reply_of("own user", &KvResponse::OwnUser(Ok(Some(OwnUser { user, has_secret_key: true })))),
     ]);
     samples
 }

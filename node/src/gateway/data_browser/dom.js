@@ -1,0 +1,103 @@
+// Elements, dialogs and texts that all views use. No text ever becomes markup.
+
+import { folderOf, listLink, shown } from "./keys.js";
+
+/** @typedef {Node | string | false | null | undefined} Child */
+
+/** @param {Child[]} children */
+const present = children => children.flatMap(child => (child ? [child] : []));
+
+/**
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {Partial<HTMLElementTagNameMap[NoInfer<Tag>]>} properties
+ * @param {Child[]} children
+ * @returns {HTMLElementTagNameMap[NoInfer<Tag>]}
+ */
+export function element(tag, properties = {}, ...children) {
+  const made = Object.assign(document.createElement(tag), properties);
+  made.append(...present(children));
+  return made;
+}
+
+/** @param {Element} parent @param {Child[]} children */
+export const fill = (parent, ...children) => parent.replaceChildren(...present(children));
+
+/** @param {string} id */
+export const byId = id => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/** @param {string} text @param {() => unknown} onclick */
+export const button = (text, onclick, className = "") => element("button", { type: "button", onclick, className }, text);
+
+/** @param {Child[]} children */
+export const bar = (...children) => element("div", { className: "bar" }, ...children);
+
+/** @param {unknown} error */
+export const errorBox = error =>
+  element("p", { className: "error", role: "alert" }, error instanceof Error ? error.message : String(error));
+
+/** Returns links to the folders above a view, and its heading. @param {string} parent @param {string} title */
+export function headingIn(parent, title) {
+  const path = element("nav", { ariaLabel: "Folders above" }, element("a", { href: listLink("") }, "Buckets"));
+  let folder = "";
+  for (const name of folderOf(parent).split("/").slice(0, -1)) {
+    folder += `${name}/`;
+    path.append(" / ", element("a", { href: listLink(folder) }, shown(name) || "(no name)"));
+  }
+  return [path, heading(title)];
+}
+
+/** @param {string} title */
+export function heading(title) {
+  document.title = `${title} · kvnode`;
+  return element("h1", { tabIndex: -1 }, title);
+}
+
+/**
+ * Shows a dialog. Its submit button runs `action`, which closes the dialog unless it fails. Closing aborts the signal.
+ * @param {{ title: string, content: Child[], submit?: string, isDanger?: boolean, action?: (signal: AbortSignal) => Promise<void> }} parts
+ */
+export function openDialog({ title, content, submit, isDanger = false, action }) {
+  const closed = new AbortController();
+  const failure = element("div");
+  const cancel = button(submit ? "Cancel" : "Close", () => dialog.close());
+  const confirm = element("button", { className: isDanger ? "danger" : "primary", hidden: !submit }, submit);
+  const form = element("form", {}, element("h2", {}, title), ...content, failure, bar(cancel, confirm));
+  const dialog = element("dialog", { ariaLabel: title }, form);
+  dialog.onclose = () => {
+    closed.abort();
+    dialog.remove();
+  };
+  form.onsubmit = async event => {
+    event.preventDefault();
+    confirm.disabled = true;
+    try {
+      await action?.(closed.signal);
+      dialog.close();
+    } catch (error) {
+      fill(failure, errorBox(error));
+      confirm.disabled = false;
+      cancel.focus();
+    }
+  };
+  document.body.append(dialog);
+  dialog.showModal();
+  return closed.signal;
+}
+
+/** Shows the current view again, after a change of the data. */
+export const refresh = () => dispatchEvent(new Event("refresh"));
+
+/** @param {number} number @param {string} noun */
+export const count = (number, noun) => `${number.toLocaleString("en-US")} ${noun}${number === 1 ? "" : "s"}`;
+
+/** @param {number} bytes */
+export function size(bytes) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = units.findIndex((_, at) => bytes / 1024 ** at < 999.5 || at === units.length - 1);
+  const number = bytes / 1024 ** power;
+  return `${Number(number.toFixed(number < 10 ? 1 : 0))} ${units[power]}`;
+}
+
+/** Returns a local time such as 2026-12-31 23:59. @param {number} seconds */
+export const date = seconds => new Date(1000 * seconds).toLocaleString("sv").slice(0, -3);

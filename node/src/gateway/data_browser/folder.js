@@ -1,0 +1,171 @@
+// The view of a folder: its entries page by page, a search by prefix, and what changes the folder.
+
+import { getJson, hasStatus, pathOf, request } from "./api.js";
+import { describeBuckets } from "./buckets.js";
+import { askToDeleteFolder } from "./deletes.js";
+import { bar, button, date, element, errorBox, fill, heading, headingIn, openDialog, size } from "./dom.js";
+import { folderOf, keyLink, keyOf, keyOfText, listLink, parentOf, shown } from "./keys.js";
+
+/** @typedef {import("./main.js").View} View */
+
+const PAGE_ENTRIES = 200;
+/** Time after the last keystroke at which a search begins, in milliseconds. */
+const SEARCH_DELAY = 200;
+
+/** Entries of one folder. */
+class Listing {
+  #view;
+  #folder;
+  #rows = element("tbody");
+  #end = element("div");
+  #search = new AbortController();
+  /** Fills in what is known about the buckets. */
+  #describe;
+
+  /** @param {View} view @param {string} folder */
+  constructor(view, folder) {
+    this.#view = view;
+    this.#folder = folder;
+    this.#describe = folder ? null : describeBuckets(view);
+  }
+
+  get elements() {
+    const names = ["Name", "Size", this.#folder ? "Written" : "Keys"].map(name => element("th", { scope: "col" }, name));
+    return [element("table", {}, element("thead", {}, element("tr", {}, ...names)), this.#rows), this.#end];
+  }
+
+  /** Shows the first entries with this prefix. @param {string} prefix */
+  async show(prefix) {
+    this.#search.abort();
+    this.#search = new AbortController();
+    const allowed = this.#view.user.prefixes.map(keyOf);
+    if (allowed.length === 0 || allowed.some(own => prefix.startsWith(own))) {
+      return this.#load(pathOf(prefix, `list&delimiter=/&limit=${PAGE_ENTRIES}`), prefix, true);
+    }
+    fill(this.#rows, ...allowed.filter(own => own.startsWith(prefix)).map(own => this.#folderRow(own)));
+    const note = this.#rows.rows.length ? "You may use only these prefixes." : "You may not use the keys here.";
+    fill(this.#end, element("p", { className: "soft" }, note));
+  }
+
+  /** @param {string} path @param {string} prefix @param {boolean} isFirst */
+  async #load(path, prefix, isFirst) {
+    const signal = AbortSignal.any([this.#view.signal, this.#search.signal]);
+    fill(this.#end);
+    try {
+      /** @type {import("./api.js").Page} */
+      const { folders = [], items, next } = await getJson(path, signal);
+      // An empty value with the name of the folder only marks it.
+      const files = items.filter(item => item.value_bytes > 0 || keyOf(item) !== this.#folder);
+      const rows = [...folders.map(keyOf).map(name => this.#folderRow(name)), ...files.map(item => this.#fileRow(item))];
+      if (isFirst) fill(this.#rows);
+      this.#rows.append(...rows);
+      const more = next && bar(button("Show more", () => this.#load(next, prefix, false)));
+      fill(this.#end, more, !this.#rows.rows.length && element("p", { className: "empty" }, this.#emptyText(prefix)));
+      if (!isFirst) rows[0]?.querySelector("a")?.focus();
+    } catch (error) {
+      if (signal.aborted) return;
+      if (isFirst) fill(this.#rows);
+      fill(this.#end, errorBox(error), button("Try again", () => this.#load(path, prefix, isFirst)));
+    }
+  }
+
+  /** @param {string} prefix */
+  #emptyText(prefix) {
+    if (prefix !== this.#folder) return "No name begins like this.";
+    if (!mayWrite(this.#view.user, prefix)) return "There is nothing here.";
+    return prefix ? "This folder is empty. Drop files or folders here to upload them." : "There are no keys yet.";
+  }
+
+  /** @param {string} name */
+  #folderRow(name) {
+    const text = shown(name.slice(this.#folder.length)) + (name.endsWith("/") ? "" : "…");
+    const link = element("a", { href: listLink(name), className: "folder" }, text);
+    const row = element("tr", {}, element("td", {}, link), element("td"), element("td"));
+    this.#describe?.(name, row);
+    return row;
+  }
+
+  /** @param {import("./api.js").Item} item */
+  #fileRow(item) {
+    const key = keyOf(item);
+    const link = element("a", { href: keyLink(key) }, shown(key.slice(this.#folder.length)) || "(no name)");
+    const expiry = item.expires_at !== null && element("small", {}, `expires ${date(item.expires_at)}`);
+    const written = this.#folder && item.written_at !== null && date(item.written_at);
+    const cells = [[link, expiry], [size(item.value_bytes)], [written]];
+    return element("tr", {}, ...cells.map(content => element("td", {}, ...content)));
+  }
+}
+
+/** @param {import("./api.js").User} user @param {string} key */
+export const mayWrite = ({ role, prefixes }, key) =>
+  role !== "read" && (prefixes.length === 0 || prefixes.some(own => key.startsWith(keyOf(own))));
+
+/** @param {View} view @param {string} prefix A folder, and perhaps the start of the names in it. */
+export async function showFolder(view, prefix) {
+  const folder = folderOf(prefix);
+  const listing = new Listing(view, folder);
+  await listing.show(prefix);
+  view.signal.throwIfAborted();
+  const name = shown(folder.slice(parentOf(folder).length));
+  const top = folder ? headingIn(parentOf(folder), name) : [element("nav"), heading("Buckets")];
+  const tools = mayWrite(view.user, folder) ? toolsOf(view, folder) : [];
+  fill(view.area, ...top, bar(searchField(view, prefix, listing), ...tools), ...listing.elements);
+  if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
+}
+
+/** @param {View} view @param {string} prefix @param {Listing} listing */
+function searchField({ signal }, prefix, listing) {
+  const folder = folderOf(prefix);
+  const label = "Search by the start of a name";
+  const value = shown(prefix.slice(folder.length));
+  const field = element("input", { type: "search", placeholder: label, ariaLabel: label, autocapitalize: "none", value });
+  let timer = 0;
+  field.oninput = () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => {
+      if (signal.aborted) return;
+      const wanted = folder + keyOfText(field.value);
+      history.replaceState(null, "", listLink(wanted));
+      listing.show(wanted);
+    }, SEARCH_DELAY);
+  };
+  return field;
+}
+
+/** @param {View} view @param {string} folder */
+function toolsOf({ uploads }, folder) {
+  /** @param {string} text @param {boolean} webkitdirectory */
+  const picker = (text, webkitdirectory) => {
+    const input = element("input", { type: "file", multiple: true, webkitdirectory, hidden: true });
+    input.onchange = () => {
+      for (const file of input.files ?? []) uploads.add(folder + keyOfText(file.webkitRelativePath || file.name), file);
+      input.value = "";
+    };
+    return [button(text, () => input.click(), webkitdirectory || !folder ? "" : "primary"), input];
+  };
+  return [
+    ...picker("Upload files", false),
+    ...picker("Upload folder", true),
+    button(folder ? "New folder" : "New bucket", () => askForName(folder), folder ? "" : "primary"),
+    folder && button(parentOf(folder) ? "Delete folder" : "Delete all keys", () => askToDeleteFolder(folder), "danger"),
+  ];
+}
+
+/** @param {string} parent */
+function askForName(parent) {
+  const name = element("input", { ariaLabel: "Name", required: true, autocapitalize: "none" });
+  const rule = parent ? "The name must have no slash." : "3 to 63 lower-case letters, digits, dots and hyphens, as S3 needs.";
+  Object.assign(name, { pattern: parent ? "[^\\/]+" : "[a-z0-9][a-z0-9.\\-]{1,61}[a-z0-9]", title: rule });
+  openDialog({
+    title: parent ? "New folder" : "New bucket",
+    content: [bar(name), element("p", { className: "soft" }, rule)],
+    submit: "Create",
+    async action(signal) {
+      const folder = `${parent}${keyOfText(name.value)}/`;
+      await request(pathOf(folder), { method: "PUT", body: "", headers: { "If-None-Match": "*" }, signal }).catch(error => {
+        if (!hasStatus(error, 412)) throw error;
+      });
+      location.hash = listLink(folder);
+    },
+  });
+}

@@ -1,0 +1,103 @@
+// The view of one key: its facts, a preview, and download, share and delete.
+
+import { getJson, hasStatus, pathOf } from "./api.js";
+import { askToDeleteKey } from "./deletes.js";
+import { bar, button, count, date, element, errorBox, fill, headingIn, openDialog, size } from "./dom.js";
+import { mayWrite } from "./folder.js";
+import { folderOf, shown } from "./keys.js";
+import { showPreview } from "./preview.js";
+import { StoredValue } from "./value.js";
+
+/**
+ * @typedef {import("./api.js").Item & { content_type: string | null, etag: string, group: number,
+ *   headers: Record<string, string>, metadata: Record<string, string>, tags: Record<string, string>,
+ *   lifecycle?: { expires_at: number, rule: string } | null }} Facts
+ */
+
+const LIFETIMES = { "1h": "1 hour", "1d": "1 day", "7d": "7 days" };
+
+/** @param {import("./main.js").View} view @param {string} key */
+export async function showObject({ area, user, signal }, key) {
+  const name = shown(key.slice(folderOf(key).length)) || "(no name)";
+  /** @type {Facts} */
+  let facts;
+  try {
+    facts = await getJson(pathOf(key, "stat"), signal);
+  } catch (error) {
+    if (signal.aborted) throw error;
+    return fill(area, ...headingIn(key, name), errorBox(hasStatus(error, 404) ? "There is no such key." : error));
+  }
+  const value = new StoredValue(key, facts.value_bytes, user, signal);
+  const status = element("div", { role: "status" });
+  const preview = element("div", { className: "preview" });
+  const download = button("Download", () => save(value, name, download, status), "primary");
+  const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision), "danger");
+  const tools = bar(download, button("Share", () => share(key, user)), remove);
+  fill(area, ...headingIn(key, name), tools, status, element("div", { className: "object" }, preview, factList(facts)));
+  showPreview(preview, value, facts.content_type);
+}
+
+/** @param {Facts} facts */
+function factList({ value_bytes, content_type, written_at, expires_at, lifecycle, etag, revision, group, ...more }) {
+  /** @param {Record<string, string>} fields @param {string} kind */
+  const named = (fields, kind) => Object.entries(fields).map(([name, text]) => [`${kind}${name}`, text || "(empty)"]);
+  const rows = [
+    ["Size", value_bytes < 1000 ? count(value_bytes, "byte") : `${size(value_bytes)} (${count(value_bytes, "byte")})`],
+    ["Type", content_type ?? "not stored"],
+    ["Written", written_at === null ? "not recorded" : date(written_at)],
+    ["Expires", expires_at === null ? lifecycle === null && "never" : date(expires_at)],
+    ["Lifecycle", lifecycle && `expires ${date(lifecycle.expires_at)}, by the rule ${lifecycle.rule}`],
+    ...named(more.headers, ""),
+    ...named(more.metadata, "Metadata "),
+    ...named(more.tags, "Tag "),
+    ["ETag", etag],
+    ["Revision", revision],
+    ["Group", String(group)],
+  ];
+  return element("dl", {}, ...rows.flatMap(([name, text]) => (text ? [element("dt", {}, name), element("dd", {}, text)] : [])));
+}
+
+/** @param {StoredValue} value @param {string} name @param {HTMLButtonElement} trigger @param {HTMLElement} status */
+async function save(value, name, trigger, status) {
+  const progress = element("progress", { max: value.bytes, value: 0, ariaLabel: "Download" });
+  trigger.disabled = true;
+  fill(status, progress);
+  try {
+    const href = await value.url("application/octet-stream", bytes => (progress.value = bytes));
+    element("a", { href, download: name }).click();
+    fill(status);
+  } catch (error) {
+    fill(status, errorBox(error));
+  }
+  trigger.disabled = false;
+  trigger.focus();
+}
+
+/** @param {string} key @param {import("./api.js").User} user */
+function share(key, user) {
+  const title = "Share a link";
+  if (!user.can_share) {
+    const command = element("code", {}, "kvadmin user add NAME --s3");
+    openDialog({ title, content: [element("p", {}, "Only an S3 user can share. Sign in with the secret key from ", command, ".")] });
+    return;
+  }
+  const options = Object.entries(LIFETIMES).map(([value, text]) => element("option", { value, selected: value === "1d" }, text));
+  const lifetime = element("select", {}, ...options);
+  const result = element("div");
+  const closed = openDialog({ title, content: [element("label", {}, "Valid for ", lifetime), result] });
+  const renew = async () => {
+    try {
+      const { path, expires_at } = await getJson(pathOf(key, `share&ttl=${lifetime.value}`), closed);
+      const link = element("input", { readOnly: true, ariaLabel: "Link", value: location.origin + path });
+      link.onfocus = () => link.select();
+      const copy = button("Copy", () => navigator.clipboard.writeText(link.value).then(() => fill(copy, "Copied")), "primary");
+      const note = `Anyone with this link can read the key until ${date(expires_at)}, or until your user is removed.`;
+      // Browsers allow copying only with HTTPS or on localhost.
+      fill(result, bar(link, isSecureContext && copy), element("p", { className: "soft" }, note));
+    } catch (error) {
+      fill(result, errorBox(error));
+    }
+  };
+  lifetime.onchange = renew;
+  renew();
+}

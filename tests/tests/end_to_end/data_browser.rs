@@ -1,0 +1,314 @@
+//! The data browser in Chromium, and the commands of `kvadmin` that do the same.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use kv_client::{Batch, Client, Scan};
+use kv_tests::http::HttpClient;
+use kv_tests::s3::S3Client;
+use kv_tests::{Launch, Node, files, noise, wait};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::browsers::{GIF, sound};
+use crate::chromium::Browser;
+
+/// A person in front of the page of a node that requires tokens.
+struct Visit {
+    browser: Browser,
+    node: Node,
+    /// Tokens of an administrator, and of the S3 user `ann`, who may write `shop/` and `logs/2026-`.
+    admin: String,
+    ann: String,
+    dir: TempDir,
+}
+
+impl Visit {
+    /// `prepare`: commands of `kvadmin` that run before tokens are required.
+    fn begin(prepare: &[&str]) -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
+        let mut browser = Browser::start(&dir.path().join("profile"))?;
+        let node = Node::start(&dir.path().join("data"));
+        let run = |line: &str| node.kvadmin(line.split(' ')).expect_code(0).trim().to_owned();
+        let admin = run("user add root --role admin");
+        let ann = run("user add ann --s3 --role write --prefix shop/ --prefix logs/2026-");
+        prepare.iter().for_each(|line| drop(run(line)));
+        node.terminate().expect_code(0);
+        let node = Launch::new(&dir.path().join("data")).setting("require_tokens", true).start();
+        browser.open(&format!("http://{}/?browse", node.listen));
+        browser.wait_for("Enter your token");
+        Some(Self { browser, node, admin, ann, dir })
+    }
+
+    fn client(&self) -> Client {
+        Client::builder().endpoints([&self.node.listen]).token(&self.admin).build().unwrap()
+    }
+
+    /// Types into the field that has the focus, and presses Enter.
+    fn enter(&mut self, text: &str) {
+        self.browser.wait_until("document.activeElement.tagName === 'INPUT'");
+        self.browser.call("Input.insertText", json!({ "text": text }));
+        self.browser.press("Enter", 13);
+    }
+
+    /// Uses the last visible link or button with this text, by keyboard.
+    #[track_caller]
+    fn choose(&mut self, text: &str) {
+        let all = "[...document.querySelectorAll('a, button')]";
+        let found =
+            format!("{all}.findLast(it => it.checkVisibility() && it.textContent === {})", json!(text));
+        self.browser.wait_until(&format!("({found}.focus(), document.activeElement === {found})"));
+        self.browser.press("Enter", 13);
+    }
+
+    #[track_caller]
+    fn wait_for_heading(&mut self, text: &str) {
+        self.browser.wait_until(&format!("document.querySelector('h1').textContent === {}", json!(text)));
+    }
+
+    fn go_to(&mut self, fragment: &str) {
+        self.browser.value_of(&format!("location.hash = {}", json!(fragment)));
+    }
+
+    fn drop_on_page(&mut self, paths: &[&Path]) {
+        let data = json!({ "items": [], "files": paths, "dragOperationsMask": 1 });
+        for kind in ["dragEnter", "dragOver", "drop"] {
+            self.browser
+                .call("Input.dispatchDragEvent", json!({ "type": kind, "x": 300, "y": 400, "data": data }));
+        }
+    }
+
+    fn file(&self, name: &str, content: &[u8]) -> PathBuf {
+        let path = self.dir.path().join(name);
+        files::make_dir(path.parent().unwrap(), 0o755);
+        files::write(&path, content);
+        path
+    }
+
+    /// Checks that no script has failed, and that neither a token nor a request has gone astray.
+    fn end(mut self) {
+        assert_eq!(self.browser.value_of("document.cookie + localStorage.length"), "0");
+        let own = format!("http://{}/", self.node.listen);
+        for url in self.browser.requested() {
+            assert!(url.trim_start_matches("blob:").starts_with(&own) || url.starts_with("data:"), "{url}");
+            assert!(!url.contains("kvnode_"), "{url}");
+        }
+        for event in &self.browser.events {
+            let is_refused = event["params"]["entry"]["source"] == "security";
+            assert!(event["method"] != "Runtime.exceptionThrown" && !is_refused, "{event}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn person_uploads_previews_shares_and_deletes() {
+    let bucket = "bucket set shop --public img/ --expire tmp/ --days 30 --quota 100GiB";
+    let Some(mut visit) = Visit::begin(&["put shop/tmp/old 1", "put private/a 1", bucket]) else { return };
+    visit.enter(&format!("kvnode_{}", "0".repeat(64)));
+    visit.browser.wait_for("This node does not know the token.");
+    visit.browser.check_screens("sign-in");
+    visit.enter(&visit.ann.clone());
+    visit.browser.wait_for("public: img/* · quota 100 GiB");
+    visit.browser.wait_for("logs/2026-…");
+    assert_eq!(visit.browser.value_of("document.body.innerText.includes('private')"), false);
+    visit.choose("shop/");
+    visit.wait_for_heading("shop/");
+
+    let content = Bytes::from(noise(1, 1_000_000).repeat(200));
+    let film = visit.file("film.bin", &content);
+    visit.file("trip/day 1/a.gif", GIF);
+    visit.file("trip/day 1/song.wav", &sound());
+    let notes = visit.file("trip/notes.txt", "Grüße <b>aus</b> Köln".as_bytes());
+    visit.drop_on_page(&[&film, notes.parent().unwrap()]);
+    visit
+        .browser
+        .wait_until("(({ value, max }) => value > 0 && value < max)(document.querySelector('progress'))");
+    visit.browser.wait_for("Stored 4 files");
+    assert!(visit.client().get("shop/film.bin").await.unwrap().unwrap().bytes == content);
+    visit.drop_on_page(&[&visit.file("again/film.bin", b"short")]);
+    visit.browser.wait_for("shop/film.bin exists already");
+    visit.browser.check_screens("folder");
+    visit.choose("Replace 1 key");
+    visit.browser.wait_for("Stored 5 files");
+    assert_eq!(visit.client().get("shop/film.bin").await.unwrap().unwrap().bytes, "short");
+    visit.choose("Close");
+
+    visit.go_to("key=shop/trip/day%201/a.gif");
+    visit.browser.wait_until("document.querySelector('img').naturalWidth === 1");
+    visit.go_to("key=shop/trip/day%201/song.wav");
+    visit.browser.wait_until("document.querySelector('audio').duration === 600");
+    visit.go_to("key=shop/tmp/old");
+    visit.browser.wait_for("by the rule rule-1");
+    visit.go_to("key=shop/trip/notes.txt");
+    visit.browser.wait_for("Grüße <b>aus</b> Köln");
+    visit.browser.wait_for("text/plain");
+    visit.browser.check_screens("key");
+    let saved = visit.dir.path().join("saved");
+    visit.browser.call("Browser.setDownloadBehavior", json!({ "behavior": "allow", "downloadPath": saved }));
+    visit.choose("Download");
+    wait().block_until(|| saved.join("notes.txt").exists(), |is_there| *is_there);
+    assert_eq!(files::read(&saved.join("notes.txt")), files::read(&notes));
+
+    visit.choose("Share");
+    visit.browser.wait_for("Anyone with this link");
+    visit.browser.check_screens("share");
+    let link = visit
+        .browser
+        .value_of("document.querySelector('dialog input').value.replace(location.origin, 'GET ')");
+    let stranger = HttpClient::new(&visit.node.listen);
+    assert_eq!(stranger.ask(link.as_str().unwrap()).await.ok().text(), "Grüße <b>aus</b> Köln");
+    visit.browser.press("Escape", 27);
+
+    visit.choose("Delete");
+    visit.choose("Cancel");
+    assert_eq!(visit.client().exists("shop/trip/notes.txt").await, Ok(true));
+    visit.choose("Delete");
+    visit.browser.wait_for("This cannot be undone.");
+    visit.choose("Delete");
+    visit.wait_for_heading("trip/");
+    visit.choose("Delete folder");
+    visit.browser.wait_for("This deletes 2 keys");
+    visit.browser.check_screens("delete");
+    visit.choose("Delete all");
+    visit.wait_for_heading("shop/");
+    assert_eq!(visit.client().count(Scan::all()).await, Ok(3));
+
+    visit.go_to("list=private/");
+    visit.browser.wait_for("You may not use the keys here.");
+    visit.choose("Sign out");
+    visit.browser.wait_for("Enter your token");
+    assert_eq!(visit.browser.value_of("sessionStorage.length"), 0);
+    visit.end();
+}
+
+/// Catches: an upload that hangs, is called stored, or leaves a part of its file.
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_can_be_repeated_after_its_node_has_died() {
+    let Some(mut visit) = Visit::begin(&[]) else { return };
+    visit.enter(&visit.admin.clone());
+    visit.choose("New bucket");
+    visit.enter("films");
+    visit.wait_for_heading("films/");
+    let limit = |bytes: i64| json!({ "offline": false, "latency": 0, "downloadThroughput": -1, "uploadThroughput": bytes });
+    visit.browser.call("Network.emulateNetworkConditions", limit(2_000_000));
+    let content = Bytes::from(noise(2, 1_000_000).repeat(40));
+    visit.drop_on_page(&[&visit.file("film", &content)]);
+    visit.browser.wait_until("document.querySelector('progress').value > 5e6");
+    let address = visit.node.listen.clone();
+    visit.node.kill();
+    visit.browser.call("Network.emulateNetworkConditions", limit(-1));
+    visit.browser.wait_for("films/film: the connection has ended");
+    visit.browser.check_screens("failed-upload");
+    visit.node =
+        Launch::new(&visit.dir.path().join("data")).listen(&address).setting("require_tokens", true).start();
+    assert_eq!(visit.client().exists("films/film").await, Ok(false));
+    visit.choose("Try again");
+    visit.browser.wait_for("Stored 1 file");
+    assert!(visit.client().get("films/film").await.unwrap().unwrap().bytes == content);
+    visit.end();
+}
+
+/// Catches: a name or a content that runs, or that leads to another key; a folder that ends with its first page.
+#[tokio::test(flavor = "multi_thread")]
+async fn names_and_contents_stay_text() {
+    const SCRIPT: &str =
+        "<script>sessionStorage.ran = 1</script><img src=x onerror='sessionStorage.ran = 1'>";
+    let Some(mut visit) = Visit::begin(&[]) else { return };
+    let names: [(&[u8], &str); 7] = [
+        (b"<img src=x onerror='sessionStorage.ran = 1'>", "<img src=x onerror='sessionStorage.ran = 1'>"),
+        (b"..", ".."),
+        (b"100% a+b #1?&key=x%2F", "100% a+b #1?&key=x%2F"),
+        (b"two\nlines", r"two\x0alines"),
+        (b"\xff\xc3(\xc3\xa4", r"\xff\xc3(ä"),
+        ("\u{202e}fdp.exe".as_bytes(), r"\xe2\x80\xaefdp.exe"),
+        (b"page.html", "page.html"),
+    ];
+    let mut batch = Batch::new();
+    for (number, (name, _)) in names.iter().enumerate() {
+        batch = batch.put([b"odd/../", *name].concat(), format!("{SCRIPT} {number}"));
+    }
+    let svg = "<svg xmlns='http://www.w3.org/2000/svg' width='7' height='7'><script>sessionStorage.ran = 1</script></svg>";
+    batch = batch.put("odd/a.svg", svg).put("odd/bytes", &b"\0\x01AB"[..]);
+    visit
+        .client()
+        .commit((0..250).fold(batch, |batch, at| batch.put(format!("many/{at:03}"), "1")))
+        .await
+        .unwrap();
+    visit.enter(&visit.admin.clone());
+    visit.browser.wait_for("250 keys");
+    visit.browser.check_screens("buckets");
+    visit.choose("odd/");
+    visit.choose("../");
+    visit.wait_for_heading("../");
+    visit.browser.check_screens("odd-names");
+    for (number, (_, shown)) in names.iter().enumerate() {
+        visit.choose(shown);
+        visit.wait_for_heading(shown);
+        visit.browser.wait_for(&format!("{SCRIPT} {number}"));
+        visit.choose("..");
+        visit.wait_for_heading("../");
+    }
+    visit.choose("Delete folder");
+    visit.choose("Delete all");
+    visit.choose("a.svg");
+    visit.browser.wait_until("document.querySelector('img').naturalWidth === 7");
+    visit.go_to("key=odd/bytes");
+    visit.browser.wait_for("00 01 41 42");
+    assert_eq!(visit.client().count(Scan::prefix("odd/")).await, Ok(2));
+
+    visit.go_to("list=many/");
+    visit.choose("Show more");
+    visit.browser.wait_until("document.querySelectorAll('tbody tr').length === 250");
+    visit.browser.value_of("document.querySelector('input[type=search]').focus()");
+    visit.enter("24");
+    visit.browser.wait_until("document.querySelectorAll('tbody tr').length === 10");
+
+    // A stored page has the origin of the browser, and opens in the tab that has the token.
+    let ann = S3Client::new(&visit.node.listen).as_user("ann", &visit.ann);
+    visit.client().put("shop/", "").await.unwrap();
+    let page = "<p>harmless<script>document.body.textContent = sessionStorage['kvnode-token']</script>";
+    ann.send("PUT /shop/page.html", &[("content-type", "text/html")], page).await.ok();
+    assert_eq!(visit.browser.value_of("Object.keys(sessionStorage).join()"), "kvnode-token");
+    let link = ann.presigned("GET /shop/page.html");
+    visit.browser.open(&link);
+    visit.browser.wait_for("harmless");
+    assert_eq!(visit.browser.value_of("document.body.innerText.trim()"), "harmless");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kvadmin_shows_the_facts_of_an_object_and_shares_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(&dir.path().join("data")).setting("web.browser", false).start();
+    let http = HttpClient::new(&node.listen);
+    assert!(http.ask("GET /?browse").await.text().contains("web.browser"));
+    let secret = node.kvadmin(["user", "add", "ann", "--s3", "--role", "write"]).expect_code(0);
+    let s3 = S3Client::new(&node.listen).as_user("ann", secret.trim());
+    s3.ask("PUT /shop").await.ok();
+    let headers = [("content-type", "text/csv"), ("x-amz-meta-by", "ann"), ("x-amz-tagging", "kind=bill")];
+    let etag = s3.send("PUT /shop/a%20b", &headers, "1,2").await.ok().etag();
+    let shown = node.kvadmin(["stat", "shop/a b"]).expect_code(0);
+    for line in [
+        "type      text/csv",
+        etag.trim_matches('"'),
+        "by: ann",
+        "kind: bill",
+        "expires   never",
+        "group     1",
+    ] {
+        assert!(shown.contains(line), "{line} is not in {shown}");
+    }
+    node.kvadmin(["stat", "shop/none"]).fails_with_code(4, &["no such key"]);
+
+    node.kvadmin(["share", "shop/a b"]).fails_with_code(5, &["S3 user"]);
+    let token = dir.path().join("token");
+    files::write(&token, secret.as_bytes());
+    let share =
+        |more: &[&str]| node.kvadmin([&["--token-file", token.to_str().unwrap(), "share"], more].concat());
+    let link = share(&["shop/a b"]).expect_code(0);
+    let request = link.trim().replace(&format!("http://{}", node.listen), "GET ");
+    assert_eq!(http.ask(&request).await.ok().text(), "1,2");
+    assert_eq!(http.ask(&request.replace("Expires=3600", "Expires=7200")).await.status, 403);
+    share(&["shop/none"]).fails_with_code(4, &["no such key"]);
+    share(&["shop/../a"]).fails_with_code(2, &["BUCKET/NAME"]);
+    share(&["shop/a b", "--ttl", "8d"]).fails_with_code(2, &["7 days"]);
+}
