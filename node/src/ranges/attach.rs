@@ -110,20 +110,22 @@ impl<'a> GroupAttacher<'a> {
     }
 
     /// Gives a restored first group the newest users of the running ones. Otherwise it would revive removed tokens in them all.
-    async fn recover_users(&self, store: &StoreReports) -> Result<(), KvError> {
+    /// Returns the revision of these users: the others ignore changes that do not have a higher one.
+    async fn recover_users(&self, store: &StoreReports) -> Result<u64, KvError> {
         let mut newest = None::<SharedUsers>;
         for (id, _) in store.answers().filter(|(id, report)| !is_behind(store.map(), *id, report)) {
             if id == FIRST_GROUP {
-                return Ok(());
+                return Ok(0);
             }
             let users = self.links.call(group_in(store.map(), id)?, CALL_TIME, group_call!(users())).await?;
             if users.revision > newest.as_ref().map_or(0, |newest| newest.revision) {
                 newest = Some(users);
             }
         }
-        let Some(users) = newest else { return Ok(()) };
+        let Some(users) = newest else { return Ok(0) };
+        let revision = users.revision;
         let ops = users.replacing(&SharedUsers::of(self.group).await?);
-        if ops.is_empty() { Ok(()) } else { self.group.write(ops).await.map(drop) }
+        if ops.is_empty() { Ok(revision) } else { self.group.write(ops).await.map(|_| revision) }
     }
 
     async fn find(&mut self, addresses: &BTreeMap<GroupId, String>) -> Result<(), KvError> {
@@ -210,7 +212,7 @@ impl<'a> GroupAttacher<'a> {
         map.settings.version += NUMBER_LEAP;
         let Reconciliation { claims, lost } = reconcile(store, self.accepts_loss)?;
         let mut claims = Vec::from_iter(claims);
-        self.recover_users(store).await?;
+        let users_at = self.recover_users(store).await?;
         let others = store.answers().filter(|(id, _)| *id != FIRST_GROUP).map(|(id, _)| group_in(&map, id));
         self.buckets.recover(others.collect::<Result<_, _>>()?).await?;
         for (id, _) in claims.iter().filter(|(id, _)| *id != FIRST_GROUP) {
@@ -219,9 +221,10 @@ impl<'a> GroupAttacher<'a> {
         let known = store.answers().map(|(_, report)| report.status.last_move);
         let number =
             known.chain(map.claims.values().map(|claim| claim.number)).max().unwrap_or(0) + NUMBER_LEAP;
-        let newest = store.answers().map(|(_, report)| report.status.revision).max().unwrap_or(0);
-        // An earlier leap may be lost with its group. The numbers of moves have leapt as often.
+        let newest = store.answers().map(|(_, report)| report.status.revision).fold(users_at, u64::max);
+        // An earlier leap may be lost with its group. So the numbers of moves, which all groups know, leap as far.
         let floor = (newest + REVISION_LEAP).max(number / NUMBER_LEAP * REVISION_LEAP);
+        let number = number.max(floor.div_ceil(REVISION_LEAP) * NUMBER_LEAP);
         map.claims.extend(self.lost.iter().map(|id| (*id, GroupClaim { number, keys: SpanSet::default() })));
         // The first group is the last: until then, it refuses other commands. After a failure, the command can be repeated.
         claims.sort_by_key(|(id, _)| {

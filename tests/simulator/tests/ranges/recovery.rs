@@ -248,3 +248,22 @@ fn emptied_group_cannot_be_added_as_another_one() {
         assert!(why.contains("group attach 2="), "{why}");
     });
 }
+
+/// Catches: revisions that fall behind those which a restore has skipped. The other groups would ignore each change of users.
+#[test]
+fn revisions_still_grow_when_a_restored_group_is_emptied() {
+    simulate(async |world| {
+        let mut model = ModelledStore::start(&world, 2).await;
+        model.store.move_to(KeySpan::prefix(b"b/"), 2).await;
+        for (group, key) in [(1, "a/1"), (2, "b/1"), (1, "a/1")] {
+            model.back_up(group).await;
+            let mut last = 0;
+            for uses_backup in [true, false] {
+                model.lose(group, uses_backup).await;
+                model.attach(true).await;
+                let revision = model.store.put(key, "").await.unwrap();
+                assert!(std::mem::replace(&mut last, revision) < revision, "group {group}");
+            }
+        }
+    });
+}
