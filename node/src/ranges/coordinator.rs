@@ -20,7 +20,6 @@ use super::commands::{
     change_settings, check_move, check_new_group, check_removal, first_record, group_in, require,
 };
 use super::departures::Departures;
-use super::directory::GroupDirectory;
 use super::emptied::recall;
 use super::fit::FitCheck;
 use super::group::{OwnGroup, no_ranges};
@@ -45,7 +44,6 @@ pub(crate) struct Coordinator {
     buckets: Arc<BucketSharing>,
     terms: GroupTerms,
     watch: Arc<StoreWatch>,
-    directory: GroupDirectory,
     /// Held by a command, and while the planner starts a move. It has the time until which the planner starts none.
     turn: tokio::sync::Mutex<Instant>,
     /// Last planned move of each source.
@@ -75,16 +73,11 @@ impl Coordinator {
             buckets,
             terms,
             watch,
-            directory: GroupDirectory::default(),
             turn: Instant::now().into(),
             attempts: Mutex::default(),
             departures: Mutex::default(),
             started: Instant::now(),
         }
-    }
-
-    pub(super) fn directory(&self) -> &GroupDirectory {
-        &self.directory
     }
 
     /// Asks all groups for their state. Works on any node.
@@ -97,7 +90,6 @@ impl Coordinator {
         {
             store = StoreReports::collect(&self.links, store.map().clone(), ReportDetail::Slices).await;
         }
-        self.directory.note(&store);
         let mut status = store.into_status(state.record().group, &self.departures.lock());
         if self.group.is_replaced(&state) {
             status.problems = vec![problem("group-replaced", texts::GROUP_REPLACED.into(), None)];
@@ -368,7 +360,6 @@ impl Coordinator {
 
     async fn round(&self) -> Result<(), KvError> {
         let store = self.collect(ReportDetail::Totals).await?;
-        self.directory.note(&store);
         let needs_plan = !store.map().settings.is_paused && !store.is_settled();
         if !needs_plan {
             self.watch.note(&store, Vec::new());

@@ -2,32 +2,73 @@
 //! most when a group is down.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures::future::join_all;
 use kv_api::overview::GroupOverview;
-use kv_api::ranges::GroupId;
+use kv_api::ranges::{GroupId, MappedGroup};
 use parking_lot::Mutex;
+use tokio::time::sleep;
 
-use super::status::StoreReports;
+use super::group::OwnGroup;
+use super::links::{GroupLinks, unless_unknown};
+use super::status::REPORT_TIME;
+use super::wire::{DirectoryEntry, GroupPeerClient};
 
-/// Number of keys and URL of the status page, by group.
-#[derive(Default)]
-pub(super) struct GroupDirectory(Mutex<BTreeMap<GroupId, (Option<u64>, Option<String>)>>);
+/// Time between two questions of a leader while no page is open.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// One entry for each group of the store.
+pub(super) struct GroupDirectory {
+    group: Arc<OwnGroup>,
+    links: Arc<GroupLinks>,
+    entries: Mutex<BTreeMap<GroupId, DirectoryEntry>>,
+}
 
 impl GroupDirectory {
-    pub(super) fn note(&self, store: &StoreReports) {
-        let mut known = self.0.lock();
-        known.retain(|id, _| store.map().settings.groups.contains_key(id));
-        for (id, facts) in store.answers().filter_map(|(id, report)| Some((id, report.facts.as_ref()?))) {
-            let (keys, page) = known.entry(id).or_default();
-            *keys = facts.keys.or(*keys);
-            page.clone_from(&facts.page);
+    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>) -> Self {
+        Self { group, links, entries: Mutex::default() }
+    }
+
+    /// Adds the entries to these groups. Does not wait for those that have just been silent.
+    pub(super) async fn complete(&self, groups: &mut [GroupOverview]) {
+        let answering = groups.iter().filter(|group| group.ranges.is_some()).map(|group| group.group);
+        self.renew(answering.collect()).await;
+        let entries = self.entries.lock();
+        for group in groups {
+            let Some(entry) = entries.get(&group.group) else { continue };
+            group.keys = entry.keys;
+            group.page.clone_from(&entry.page);
         }
     }
 
-    pub(super) fn complete(&self, groups: &mut [GroupOverview]) {
-        let known = self.0.lock();
-        for group in groups {
-            (group.keys, group.page) = known.get(&group.group).cloned().unwrap_or_default();
+    /// Runs until aborted.
+    pub(super) async fn run(&self) {
+        loop {
+            sleep(PAUSE).await;
+            let ids = self.group.next_turn().await.record().map.settings.groups.keys().copied().collect();
+            self.renew(ids).await;
         }
+    }
+
+    async fn renew(&self, ids: Vec<GroupId>) {
+        let groups =
+            self.group.state().map(|state| state.record().map.settings.groups.clone()).unwrap_or_default();
+        self.entries.lock().retain(|id, _| groups.contains_key(id));
+        let asked = groups.into_iter().filter(|(id, _)| ids.contains(id));
+        join_all(Vec::from_iter(asked.map(|(id, group)| self.ask(id, group)))).await;
+    }
+
+    async fn ask(&self, id: GroupId, group: MappedGroup) {
+        let call = |peer: GroupPeerClient, context| async move {
+            unless_unknown(peer.directory_entry(context).await, || Ok(DirectoryEntry::default()))
+        };
+        let Ok(DirectoryEntry { keys, page }) = self.links.call(&group, REPORT_TIME, call).await else {
+            return;
+        };
+        let mut entries = self.entries.lock();
+        let entry = entries.entry(id).or_default();
+        *entry = DirectoryEntry { keys: keys.or(entry.keys), page };
     }
 }

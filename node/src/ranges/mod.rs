@@ -40,6 +40,7 @@ use kv_lsm::Ownership;
 
 pub(crate) use self::buckets::{BucketSharing, StoredBuckets};
 use self::coordinator::Coordinator;
+use self::directory::GroupDirectory;
 use self::fence::GroupFence;
 pub(crate) use self::gate::{RANGES_CHANGED, RangeGate, WriteScope};
 use self::group::OwnGroup;
@@ -64,6 +65,7 @@ pub struct Ranges {
     buckets: Arc<BucketSharing>,
     coordinator: Coordinator,
     watch: Arc<StoreWatch>,
+    directory: GroupDirectory,
     fence: GroupFence,
     responder: GroupResponder,
 }
@@ -80,6 +82,7 @@ impl Ranges {
         let watch = Arc::<StoreWatch>::default();
         let surveyor = Arc::new(Surveyor::new(group.clone(), gate.clone(), space.clone()));
         let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone(), surveyor.clone()));
+        let directory = GroupDirectory::new(group.clone(), links.clone());
         let fence = GroupFence::new(group.clone(), links.clone());
         let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
         let coordinator =
@@ -92,7 +95,7 @@ impl Ranges {
             buckets.clone(),
             terms,
         );
-        Arc::new(Self { gate, mover, surveyor, buckets, coordinator, watch, fence, responder })
+        Arc::new(Self { gate, mover, surveyor, buckets, coordinator, watch, directory, fence, responder })
     }
 
     pub(crate) fn gate(&self) -> &RangeGate {
@@ -122,9 +125,9 @@ impl Ranges {
         Box::pin(self.coordinator.status()).await
     }
 
-    /// Adds what only earlier answers of the groups have told.
-    pub(crate) fn complete(&self, groups: &mut [kv_api::overview::GroupOverview]) {
-        self.coordinator.directory().complete(groups);
+    /// Adds the number of keys and the status page of each group, as far as this node has ever learnt them.
+    pub(crate) async fn complete(&self, groups: &mut [kv_api::overview::GroupOverview]) {
+        Box::pin(self.directory.complete(groups)).await;
     }
 
     /// Returns the problems of the store that this node knows without a call.
@@ -140,6 +143,7 @@ impl Ranges {
     pub(crate) async fn run(self: Arc<Self>) {
         futures::join!(
             Box::pin(self.fence.run()),
+            Box::pin(self.directory.run()),
             Box::pin(self.mover.run()),
             Box::pin(self.surveyor.run()),
             Box::pin(self.buckets.run()),

@@ -22,8 +22,8 @@ use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
 use super::state::GroupState;
 use super::survey::Surveyor;
 use super::wire::{
-    BucketBytes, BucketReport, ClusterDescription, GroupFacts, GroupPeer, GroupReport, GroupTerms,
-    MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
+    BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupFacts, GroupPeer, GroupReport,
+    GroupTerms, MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
 };
 
 /// Implementation of [`GroupPeer`].
@@ -141,6 +141,13 @@ impl GroupPeer for GroupResponder {
 
     async fn recall(self, context: Context, group: GroupId, map: StoreMap) -> Result<(), KvError> {
         emptied::detach(&self.group, self.clone().describe(context).await?, group, map).await
+    }
+
+    async fn directory_entry(self, _: Context) -> Result<DirectoryEntry, KvError> {
+        let keys = self.surveyor.keys(&*self.group.leading().await?);
+        let raft = self.group.raft();
+        let page = raft.facts().figures().remove(&raft.id()).flatten().and_then(|own| own.page);
+        Ok(DirectoryEntry { keys, page })
     }
 
     async fn share(self, _: Context, map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError> {

@@ -132,6 +132,12 @@ impl Surveyor {
         self.group.read(read).await
     }
 
+    /// Returns the number of owned keys, unless they have moved since the last count.
+    pub(super) fn keys(&self, state: &GroupState) -> Option<u64> {
+        let basis = self.basis(state);
+        self.last.lock().as_ref().filter(|last| last.basis == basis).map(|last| last.keys)
+    }
+
     fn basis(&self, state: &GroupState) -> SurveyBasis {
         (
             self.group.raft().core().leading_term(),
@@ -223,14 +229,6 @@ impl Surveyor {
             cold_bytes: with_slices.map(|survey| survey.cold_bytes.clone()).unwrap_or_default(),
             empty_range: survey.filter(|_| gives_range).and_then(|survey| survey.empty_range.clone()),
             lost: record.lost.clone(),
-            keys: survey.map(|survey| survey.keys),
-            page: group
-                .raft()
-                .facts()
-                .figures()
-                .remove(&group.raft().id())
-                .flatten()
-                .and_then(|own| own.page),
             terms: None,
         };
         let report = GroupReport {

@@ -80,6 +80,17 @@ pub(crate) trait GroupPeer {
     async fn restored(keys: SpanSet) -> Result<(), KvError>;
     /// Tells a cluster without ranges that it runs at the addresses of this group. It then serves no keys.
     async fn recall(group: GroupId, map: StoreMap) -> Result<(), KvError>;
+    /// Returns what the status pages of other groups show of this one.
+    async fn directory_entry() -> Result<DirectoryEntry, KvError>;
+}
+
+/// Facts about a group for people.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DirectoryEntry {
+    /// Number of its keys; `None` until they are counted after a move.
+    pub keys: Option<u64>,
+    /// URL of the status page of its leader.
+    pub page: Option<String>,
 }
 
 /// Settings of a node that must suit those of the other groups.
@@ -145,10 +156,6 @@ pub(crate) struct GroupFacts {
     pub empty_range: Option<KeySpan>,
     /// Keys that wait for their restore.
     pub lost: SpanSet,
-    /// Number of its keys; `None` until they are counted after a move.
-    pub keys: Option<u64>,
-    /// URL of the status page of its leader.
-    pub page: Option<String>,
 }
 
 impl GroupReport {

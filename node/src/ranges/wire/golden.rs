@@ -89,8 +89,6 @@ fn memberships() -> Vec<Sample> {
         cold_bytes: vec![36],
         empty_range: Some(span()),
         lost: span().into(),
-        keys: Some(300),
-        page: Some("http://a:7480/".into()),
     };
     let survey = (report.clone(), facts);
     let lost = span().into();
@@ -135,6 +133,11 @@ fn memberships() -> Vec<Sample> {
         reply_of("restored", &Response::Restored(Ok(()))),
         request_of("recall", &Request::Recall { group: 4, map: map() }),
         reply_of("recall", &Response::Recall(Ok(()))),
+        request_of("directory entry", &Request::DirectoryEntry {}),
+        reply_of(
+            "directory entry",
+            &Response::DirectoryEntry(Ok(super::DirectoryEntry { keys: Some(300), page: Some("p".into()) })),
+        ),
     ]
 }
 

@@ -120,7 +120,7 @@ impl Overviews {
         let mut overview = self.overview();
         if let Some(store) = store {
             overview.add_store(&store);
-            self.ranges.complete(&mut overview.groups);
+            self.ranges.complete(&mut overview.groups).await;
         }
         // Texts and finite numbers can always be encoded.
         serde_json::to_string(&overview).unwrap_or_default()
