@@ -53,6 +53,7 @@ const NODE: &[&str] = &[
     "put photos/2024/dog.jpg woof",
     "put photos/cat.jpg meow --content-type image/jpeg",
     "stat photos/cat.jpg",
+    "share photos/cat.jpg",
     "ls --long",
     "ls photos/ --folders",
     "ls photos/ --folders --long --limit 1",

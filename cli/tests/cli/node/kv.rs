@@ -22,6 +22,7 @@ impl State {
             KvRequest::List { .. } | KvRequest::Map { .. } | KvRequest::Buckets { .. } if self.is_old => {
                 return None;
             }
+            KvRequest::OwnUser {} => return Some(KvResponse::OwnUser(Ok(None))),
             KvRequest::Buckets { name } => {
                 return Some(KvResponse::Buckets(Ok(self.list_buckets(name.as_ref()))));
             }
