@@ -73,7 +73,16 @@ impl Asker<'_> {
     }
 
     async fn usage(&self, prefix: &Bytes) -> Result<Value, HttpError> {
-        let usage = self.client.admin().prefix_usage(prefix, ROWS_MAX).await?;
+        let usage = self.client.admin().prefix_usage(prefix, ROWS_MAX).await.map_err(|error| {
+            // The client sends this call like a write, so that only one node counts.
+            match error.may_have_happened() {
+                true => HttpError::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "the keys were not counted in time: a group may be down, or they are too many. Use `kvadmin du`",
+                ),
+                false => error.into(),
+            }
+        })?;
         let sum = |name: &[u8], KeyGroup { keys, live_bytes, .. }: &KeyGroup| -> Map<String, Value> {
             let figures = [("keys".into(), (*keys).into()), ("value_bytes".into(), (*live_bytes).into())];
             named(name).into_iter().chain(figures).collect()

@@ -1,5 +1,5 @@
-//! What the groups have last said about themselves, for the status page. It outlasts their answers: the number of keys matters
-//! most when a group is down.
+//! Last known facts about each group, for the status page. They outlast its answers: the number of keys matters most when a
+//! group is down.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
