@@ -1,4 +1,4 @@
-//! What `kvadmin` and the data browser tell about a key, and about their own user.
+//! Facts about a key and about the own user, for `kvadmin` and the data browser.
 
 use std::time::Duration;
 

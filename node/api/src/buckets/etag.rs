@@ -4,8 +4,8 @@ use super::ObjectLabels;
 use crate::attributes::Attributes;
 use crate::kv::Revision;
 
-/// Start of the digests that the gateway stores with an object: their kind, the MD5, the checksum with its algorithm, and the
-/// token of a multipart upload with its number of parts.
+/// Start of the digests that the gateway stores with an object. Fields: kind, MD5, algorithm and checksum, and the token of
+/// a multipart upload with its number of parts.
 type DigestsStart = (u32, [u8; 16], Option<(u32, Vec<u8>)>, Option<(Revision, u16)>);
 
 /// Kind of the digests of a content.
