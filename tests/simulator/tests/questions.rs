@@ -10,7 +10,8 @@ use serde_json::json;
 fn stat_shows_the_etag_of_s3_for_each_kind_of_value() {
     simulate(async |world| {
         let node = world.nodes(1).start().await;
-        let (http, s3) = (node.http(node.ids()[0]), node.s3(node.ids()[0]));
+        let http = node.http(node.ids()[0]);
+        let s3 = node.s3(node.ids()[0]);
         http.send("PUT /shop/native?type=text/csv&ttl=1h", &[], "1,2").await.ok();
         http.send("PUT /shop/long?type=video/mp4", &[], vec![1; 9 << 20]).await.ok();
         s3.send(

@@ -32,7 +32,8 @@ pub(super) async fn list_buckets(call: &S3Call) -> Result<Response, S3Error> {
     let wanted_start = wanted.unwrap_or_default().as_bytes();
     let own = call.user.as_ref().map(|user| user.prefixes.clone()).filter(|prefixes| !prefixes.is_empty());
     // The first markers, each with its write time. A name with a `/` comes from a prefix within the bucket.
-    let (mut found, mut listed) = (BTreeMap::<Bytes, u64>::new(), BTreeSet::new());
+    let mut found = BTreeMap::<Bytes, u64>::new();
+    let mut listed = BTreeSet::new();
     for prefix in own.unwrap_or_else(|| vec![Bytes::new()]) {
         match prefix.iter().position(|byte| *byte == b'/') {
             Some(slash) if slash + 1 < prefix.len() => _ = found.entry(prefix.slice(..=slash)).or_default(),

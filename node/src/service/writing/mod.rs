@@ -90,7 +90,8 @@ fn key_checks(write: &AtomicWrite) -> impl Iterator<Item = &Check> {
 
 /// Replicates a write without a session, whose keys and sizes were checked.
 pub(super) async fn write(call: ClientCall, write: impl Into<AtomicWrite>) -> Result<WriteReply, KvError> {
-    let (mut write, session) = (write.into(), None);
+    let mut write = write.into();
+    let session = None;
     let admitted = admit_keys(&call, &mut write, WriteScope::Unit).await?;
     write_reply(propose(call, write, session, admitted, WriteTime::Now).await?.outcome())
 }
