@@ -1,4 +1,4 @@
-//! What a version has besides its value: parts, write time, attributes, and its revision for clients.
+//! What a version has besides its value: parts, write time, attributes, its stamp, and its revision for clients.
 //!
 //! Memtables, tables and cursors pass them on as one [`VersionExtras`]. Its [`VersionMetadata`] is the same on all
 //! replicas, so snapshots, repairs and hashes of contents include it. No value record has any of it.
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kv_vfs::varint;
 use kv_vlog::ATTRIBUTES_BYTES_MAX;
 
+use crate::keeping::VersionStamp;
 use crate::key::{InternalValue, Seq};
 use crate::parts::PartPointers;
 
@@ -21,27 +22,63 @@ const WRITE_TIME: u8 = 1;
 const ATTRIBUTES: u8 = 2;
 /// Flag of the revision for clients, which is stored as a varint.
 const REVISION: u8 = 4;
+/// Flag of the stamp.
+const STAMP: u8 = 8;
 
 /// Write time and attributes of a version. The engine does not interpret them. Clones are cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VersionMetadata {
     written_at: Option<u32>,
-    /// Invariant: 1 to [`ATTRIBUTES_BYTES_MAX`] bytes. Behind a pointer, because each read moves this type several times.
-    attributes: Option<Arc<Bytes>>,
+    /// Behind a pointer, because each read moves this type several times.
+    long: Option<Arc<LongFields>>,
     revision: Option<NonZeroU64>,
+}
+
+/// Invariant: at least one field is present.
+#[derive(Debug, PartialEq, Eq)]
+struct LongFields {
+    /// At most [`ATTRIBUTES_BYTES_MAX`] bytes; empty if there are none.
+    attributes: Bytes,
+    stamp: Option<VersionStamp>,
 }
 
 impl VersionMetadata {
     /// Creates metadata. Attributes that are empty, or longer than [`ATTRIBUTES_BYTES_MAX`], count as none.
     #[must_use]
     pub fn new(written_at: Option<u32>, attributes: Bytes) -> Self {
-        Self { written_at, attributes: is_in_bounds(&attributes).then(|| attributes.into()), revision: None }
+        let long = is_in_bounds(&attributes).then(|| LongFields { attributes, stamp: None }.into());
+        Self { written_at, long, revision: None }
     }
 
     /// Creates metadata without attributes.
     #[inline]
     pub(crate) const fn of_time(written_at: Option<u32>) -> Self {
-        Self { written_at, attributes: None, revision: None }
+        Self { written_at, long: None, revision: None }
+    }
+
+    /// Sets the write time, unless there is one.
+    pub(crate) fn or_written_at(self, seconds: u32) -> Self {
+        Self { written_at: self.written_at.or(Some(seconds)), ..self }
+    }
+
+    /// Sets the stamp. Copies the attributes, because a slice would keep a whole block in memory.
+    #[must_use]
+    pub fn with_stamp(self, stamp: VersionStamp) -> Self {
+        let attributes = Bytes::copy_from_slice(&self.attributes());
+        Self { long: Some(LongFields { attributes, stamp: Some(stamp) }.into()), ..self }
+    }
+
+    /// Returns id and lock, if a keep rule has written or replaced the version.
+    #[inline]
+    #[must_use]
+    pub fn stamp(&self) -> Option<&VersionStamp> {
+        self.long.as_ref()?.stamp.as_ref()
+    }
+
+    /// See [`VersionStamp::origin`].
+    #[inline]
+    pub(crate) fn origin(&self) -> Option<Seq> {
+        self.stamp()?.origin
     }
 
     /// Sets the revision that clients see; 0: the sequence number.
@@ -67,7 +104,7 @@ impl VersionMetadata {
     /// Returns the attributes; empty if there are none.
     #[must_use]
     pub fn attributes(&self) -> Bytes {
-        self.attributes.as_deref().cloned().unwrap_or_default()
+        self.long.as_ref().map(|long| long.attributes.clone()).unwrap_or_default()
     }
 
     /// Returns true if no field is present.
@@ -81,7 +118,8 @@ impl VersionMetadata {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.written_at.map_or(0, |_| size_of::<u32>())
-            + self.attributes.as_ref().map_or(0, |bytes| bytes.len())
+            + self.long.as_ref().map_or(0, |long| long.attributes.len())
+            + self.stamp().map_or(0, size_of_val)
             + self.revision.map_or(0, |_| size_of::<u64>())
     }
 
@@ -107,8 +145,11 @@ impl VersionMetadata {
     /// Returns one bit for each field that is present.
     #[inline]
     pub(crate) fn flags(&self) -> u8 {
+        let of_long = |long: &LongFields| {
+            u8::from(!long.attributes.is_empty()) * ATTRIBUTES + long.stamp.map_or(0, |_| STAMP)
+        };
         self.written_at.map_or(0, |_| WRITE_TIME)
-            | self.attributes.as_ref().map_or(0, |_| ATTRIBUTES)
+            | self.long.as_deref().map_or(0, of_long)
             | self.revision.map_or(0, |_| REVISION)
     }
 
@@ -118,11 +159,14 @@ impl VersionMetadata {
         if let Some(seconds) = self.written_at {
             out.extend_from_slice(&seconds.to_le_bytes());
         }
-        if let Some(attributes) = &self.attributes {
-            varint::put_bytes(out, attributes);
+        if let Some(long) = self.long.as_ref().filter(|long| !long.attributes.is_empty()) {
+            varint::put_bytes(out, &long.attributes);
         }
         if let Some(revision) = self.revision() {
             varint::put(out, revision);
+        }
+        if let Some(stamp) = self.stamp() {
+            stamp.put(out);
         }
     }
 }
@@ -135,6 +179,8 @@ fn is_in_bounds(attributes: &[u8]) -> bool {
 pub(crate) struct MetadataFields<'a> {
     written_at: Option<u32>,
     attributes: Option<&'a [u8]>,
+    /// Bytes that begin with a valid stamp.
+    stamp: Option<&'a [u8]>,
     revision: Option<NonZeroU64>,
 }
 
@@ -143,7 +189,7 @@ impl<'a> MetadataFields<'a> {
     /// field.
     #[inline(always)]
     pub(crate) fn take(flags: u8, mut rest: &'a [u8]) -> Option<(Self, &'a [u8])> {
-        let mut fields = Self { written_at: None, attributes: None, revision: None };
+        let mut fields = Self { written_at: None, attributes: None, stamp: None, revision: None };
         if flags & WRITE_TIME != 0 {
             let (seconds, after) = rest.split_first_chunk()?;
             (fields.written_at, rest) = (Some(u32::from_le_bytes(*seconds)), after);
@@ -156,15 +202,28 @@ impl<'a> MetadataFields<'a> {
             let (revision, after) = varint::get(rest)?;
             (fields.revision, rest) = (Some(NonZeroU64::new(revision)?), after);
         }
-        (flags & !(WRITE_TIME | ATTRIBUTES | REVISION) == 0).then_some((fields, rest))
+        match flags & !(WRITE_TIME | ATTRIBUTES | REVISION) {
+            0 => Some((fields, rest)),
+            STAMP => Some((Self { stamp: Some(rest), ..fields }, skip_stamp(rest)?)),
+            _ => None,
+        }
     }
 
     /// Returns the metadata. The fields must come from `owner`, of which the attributes become a slice.
     #[inline]
     pub(crate) fn within(self, owner: &Bytes) -> VersionMetadata {
-        let attributes = self.attributes.map(|attributes| owner.slice_ref(attributes).into());
-        VersionMetadata { written_at: self.written_at, attributes, revision: self.revision }
+        let long = self.attributes.or(self.stamp).map(|_| {
+            let attributes = owner.slice_ref(self.attributes.unwrap_or_default());
+            LongFields { attributes, stamp: self.stamp.and_then(|mut bytes| VersionStamp::take(&mut bytes)) }
+                .into()
+        });
+        VersionMetadata { written_at: self.written_at, long, revision: self.revision }
     }
+}
+
+#[inline(never)]
+fn skip_stamp(mut bytes: &[u8]) -> Option<&[u8]> {
+    VersionStamp::take(&mut bytes).map(|_| bytes)
 }
 
 /// Everything that travels with the value of a version. A tombstone has none of it. Clones are cheap.
@@ -205,6 +264,11 @@ pub(crate) struct StoredVersion {
 impl StoredVersion {
     pub(crate) fn client_revision(&self) -> u64 {
         self.extras.metadata.revision().unwrap_or(self.seq)
+    }
+
+    /// Returns the sequence number in the value record.
+    pub(crate) fn record_seq(&self) -> Seq {
+        self.extras.metadata.origin().unwrap_or(self.seq)
     }
 
     pub(crate) fn without_extras(self) -> (Seq, InternalValue) {

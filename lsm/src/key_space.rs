@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use kv_manifest::KeySpaces;
-use kv_vlog::{PART_PREFIX, PART_PREFIX_END};
+use kv_vlog::{KEPT_PREFIX, PART_PREFIX, PART_PREFIX_END};
 
 use crate::key::RESERVED_PREFIX;
 
@@ -37,16 +37,18 @@ pub(crate) fn is_dropped(spaces: &KeySpaces, stored: &[u8]) -> bool {
 /// Prefix of hidden keys, and the first key after them.
 type HiddenRange = (&'static [u8], &'static [u8]);
 
+const KEPT_KEYS: HiddenRange = (KEPT_PREFIX, b"\0kv/kept0");
+
 /// Keys that a reader or a writer addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum KeyScope {
     /// All keys, as they are stored.
     #[default]
     All,
-    /// All keys but those of uploads. The scope of a database that never had a key space: in the oldest directories,
+    /// All keys but those of uploads and kept versions. The scope of a database that never had a key space: in the oldest directories,
     /// keys of users may have [`PREFIX`].
     WithoutUploads,
-    /// The keys outside of all key spaces and uploads.
+    /// The keys outside of all key spaces, uploads and kept versions.
     Unnamed,
     /// The keys of the key space with this number.
     Named(u32),
@@ -76,8 +78,8 @@ impl KeyScope {
     pub(crate) fn hidden_ranges(self) -> &'static [HiddenRange] {
         match self {
             Self::All | Self::Named(_) => &[],
-            Self::WithoutUploads => &[(PART_PREFIX, PART_PREFIX_END)],
-            Self::Unnamed => &[(PART_PREFIX, PART_PREFIX_END), (PREFIX, PREFIX_END)],
+            Self::WithoutUploads => &[KEPT_KEYS, (PART_PREFIX, PART_PREFIX_END)],
+            Self::Unnamed => &[KEPT_KEYS, (PART_PREFIX, PART_PREFIX_END), (PREFIX, PREFIX_END)],
         }
     }
 

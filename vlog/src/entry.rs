@@ -74,6 +74,14 @@ pub const BUCKET_PREFIX: &[u8] = b"\0kv/bucket/";
 #[doc(hidden)]
 pub const OWNERSHIP_KEY: &[u8] = b"\0kv/own";
 
+/// Key that says which prefixes keep their versions. Its value is in tables, like the ownership.
+#[doc(hidden)]
+pub const KEEP_RULES_KEY: &[u8] = b"\0kv/keep";
+
+/// Beginning of the hidden keys of kept versions.
+#[doc(hidden)]
+pub const KEPT_PREFIX: &[u8] = b"\0kv/kept/";
+
 /// Maximum length of the attributes of a version, in bytes.
 #[doc(hidden)]
 pub const ATTRIBUTES_BYTES_MAX: usize = 8 << 10;
@@ -147,6 +155,22 @@ pub enum Op {
         revision: u64,
         /// Write time, in seconds since 1970.
         written_at: Option<u32>,
+    },
+    /// Removes or amends one version of an object, as an [`Op::Keeping`] of the same entry orders.
+    #[doc(hidden)]
+    EditVersion {
+        /// Key of the object.
+        key: Bytes,
+        /// Id of the version; 0: the null version.
+        id: u64,
+    },
+    /// Says what a put or an edit does to the versions of its object. It follows the changes and checks.
+    #[doc(hidden)]
+    Keeping {
+        /// Number of the change in the entry. If this operation is no change, the order is ignored.
+        op: u16,
+        /// The order, which the engine decodes when it applies the entry.
+        order: Bytes,
     },
 }
 
@@ -262,8 +286,8 @@ pub fn with_seqs<T>(index: u64, ops: impl IntoIterator<Item = T>) -> impl Iterat
 }
 
 impl Op {
-    /// Key of the operation. In place of a key, a session has its id, a range both its bounds, attributes their
-    /// bytes, and a write time nothing.
+    /// Key of the operation. In place of a key, a session has its id, a range both its bounds, attributes and
+    /// orders their bytes, and a write time nothing.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         static NOTHING: Bytes = Bytes::new();
@@ -272,7 +296,8 @@ impl Op {
             Op::CheckRange(range) => &range.bounds,
             Op::Session { id, .. } => id,
             Op::Attributes { attributes, .. } => attributes,
-            Op::Owned { key } => key,
+            Op::Owned { key } | Op::EditVersion { key, .. } => key,
+            Op::Keeping { order, .. } => order,
             Op::WriteTime { .. } | Op::Kept { .. } => &NOTHING,
         }
     }
@@ -280,13 +305,14 @@ impl Op {
     /// Returns true if the operation writes a version of its key.
     #[must_use]
     pub fn is_change(&self) -> bool {
-        matches!(self, Op::Put { .. } | Op::Delete { .. } | Op::Add { .. })
+        matches!(self, Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } | Op::EditVersion { .. })
     }
 
-    /// Returns true if the effect of the operation depends on stored keys.
+    /// Returns true if the effect of the operation depends on stored keys. Under a keep rule, that of each change does.
     #[must_use]
     pub fn reads_keys(&self) -> bool {
-        matches!(self, Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. }) || self.is_join()
+        matches!(self, Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. } | Op::EditVersion { .. })
+            || self.is_join()
     }
 
     /// Returns true if the operation makes parts the value of its key.

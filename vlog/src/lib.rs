@@ -49,7 +49,7 @@ mod write;
 mod tests;
 
 #[doc(hidden)]
-pub use entry::ATTRIBUTES_BYTES_MAX;
+pub use entry::{ATTRIBUTES_BYTES_MAX, KEEP_RULES_KEY, KEPT_PREFIX};
 pub use entry::{
     BUCKET_PREFIX, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck,
     USER_PREFIX, ValueRecord, Vote, seq_of, with_seqs,

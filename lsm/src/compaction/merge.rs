@@ -12,9 +12,11 @@ use super::damage::TableRepair;
 use super::input::RangeSet;
 use super::outputs::{Grandparent, Grandparents, NextTableIdentity, OutputTables, OutputWriter};
 use crate::cursor::Cursor;
+use crate::keeping::fixed_pointers::FixedPointers;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::key_space;
 use crate::merge::MergeCursor;
+use crate::parts::pointers_of;
 use crate::read::values::ScanRange;
 use crate::table::{GapCursor, LevelCursor, TableError, TableOptions, TableReader};
 
@@ -58,6 +60,7 @@ pub struct Subcompaction {
     cursor: MergeCursor,
     filter: VersionFilter<Bottommost>,
     rewrite_pointer: RewritePointer,
+    fixed: FixedPointers,
     to: Option<Vec<u8>>,
     outputs: OutputWriter,
 }
@@ -172,7 +175,13 @@ impl Subcompaction {
             outputs: OutputWriter::no_outputs(vfs, dir),
         };
         let bottommost: Bottommost = Box::new(move |key: &[u8]| !older.contains(key));
-        Ok(Self { cursor, filter: VersionFilter::new(horizon, bottommost), rewrite_pointer, to, outputs })
+        let filter = VersionFilter::new(horizon, bottommost);
+        Ok(Self { cursor, filter, rewrite_pointer, fixed: FixedPointers::default(), to, outputs })
+    }
+
+    /// Makes the merge leave these pointers as they are.
+    pub(crate) fn with_fixed(self, fixed: FixedPointers) -> Self {
+        Self { fixed, ..self }
     }
 
     /// Merges the next `versions` versions. Returns false if the end is reached.
@@ -196,15 +205,17 @@ impl Subcompaction {
                 (Some(kept), _) => {
                     let kept = match kept {
                         // A join in a memtable may have the pointer of a part: see `parts.rs`.
-                        InternalValue::Pointer(pointer, expires) if !is_part => {
+                        InternalValue::Pointer(pointer, expires) if !is_part && !self.fixed.has(key) => {
                             &InternalValue::Pointer((self.rewrite_pointer)(pointer), *expires)
                         }
                         other => other,
                     };
                     self.outputs.add(self.cursor.source_rank(), key, seq, kept, self.cursor.extras())?;
                 }
-                (None, InternalValue::Pointer(pointer, _)) if is_part => {
-                    self.outputs.outputs.dropped_part_bytes += u64::from(pointer.length);
+                (None, InternalValue::Pointer(..)) if is_part || self.fixed.has_object(key) => {
+                    let lengths = pointers_of(&value, self.cursor.extras().parts.as_ref())
+                        .map(|at| u64::from(at.length));
+                    self.outputs.outputs.taken_over_bytes += lengths.sum::<u64>();
                 }
                 (None, _) => {}
             }

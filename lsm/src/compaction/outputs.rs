@@ -20,8 +20,8 @@ pub struct OutputTables {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
     tables: Vec<TableSummary>,
-    /// Bytes of the parts whose keys the merge has dropped. Most of them live on in joined values.
-    pub(super) dropped_part_bytes: u64,
+    /// Bytes of the dropped pointers whose values a join or a kept version has probably taken over.
+    pub(super) taken_over_bytes: u64,
 }
 
 impl OutputTables {
@@ -267,7 +267,7 @@ impl OutputWriter {
     }
 
     pub(super) fn no_outputs(vfs: &Arc<dyn Vfs>, dir: &Path) -> OutputTables {
-        OutputTables { vfs: vfs.clone(), dir: dir.to_path_buf(), tables: Vec::new(), dropped_part_bytes: 0 }
+        OutputTables { vfs: vfs.clone(), dir: dir.to_path_buf(), tables: Vec::new(), taken_over_bytes: 0 }
     }
 }
 

@@ -29,8 +29,10 @@ use super::restored::RestoredVersions;
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
+use crate::keeping::record_name;
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::read::values::{ScanItem, ScanRange};
+use crate::store::lost_records::RecordName;
 use crate::store::view::TreeView;
 use crate::store::{ExportRecord, StateExport, Store, visible_after};
 use crate::table::{CacheUse, GapCursor};
@@ -76,6 +78,11 @@ impl ListedVersion {
             parts: item.parts().map(|parts| parts.list().clone()),
             metadata: item.metadata().clone(),
         }
+    }
+
+    pub(crate) fn record_name(&self) -> RecordName {
+        let (key, seq) = record_name(&self.key, self.seq, &self.metadata);
+        (if *key == *self.key { self.key.clone() } else { key.into_owned().into() }, seq)
     }
 
     /// Returns the approximate size in a message, in bytes.

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::repair::ListedVersion;
 use crate::cursor::Cursor;
 use crate::error::StoreError;
-use crate::extras::VersionExtras;
+use crate::extras::{StoredVersion, VersionExtras};
 use crate::key::{InternalValue, RESERVED_PREFIX, Seq, value_pointer};
 use crate::memtable::Memtable;
 use crate::parts::PartPointers;
@@ -50,7 +50,7 @@ impl RestoredVersions {
         let mut wanted = BTreeSet::new();
         let mut missing = BTreeMap::new();
         for version in &listed {
-            let own = (version.key.clone(), version.seq);
+            let own = version.record_name();
             if version.value.is_none() {
                 let parts = version.parts.iter().flat_map(records_of);
                 missing.extend(parts.chain([own]).map(|name| (name, version.key.clone())));
@@ -64,14 +64,15 @@ impl RestoredVersions {
         let mut received = ReceivedValues::new(shared);
         // The system reads some of its keys from tables only, so these stay as the other replica has them.
         for version in listed.iter().filter(|version| !version.key.starts_with(RESERVED_PREFIX)) {
-            let name = (version.key.clone(), version.seq);
+            let name = version.record_name();
             if let Some(value) = &version.value
                 && wanted.contains(&name)
                 && !locations.contains_key(&name)
             {
                 let compression = &shared.tree.options.compression;
                 let stored = StoredValue::expiring(&version.key, value.clone(), compression, version.expires);
-                locations.insert(name, received.add(&version.key, version.seq, &stored)?);
+                let at = received.add(&name.0, name.1, &stored)?;
+                locations.insert(name, at);
             }
         }
         missing.retain(|name, _| !locations.contains_key(name));
@@ -122,9 +123,9 @@ impl RestoredVersions {
         Ok(())
     }
 
-    fn set_inline(&mut self, (key, seq): &RecordName, value: Bytes) -> Result<(), StoreError> {
-        let version =
-            self.listed.get_mut(key).filter(|version| version.seq == *seq && version.parts.is_none());
+    fn set_inline(&mut self, name: &RecordName, value: Bytes) -> Result<(), StoreError> {
+        let version = self.missing.get(name).and_then(|owner| self.listed.get_mut(owner));
+        let version = version.filter(|version| version.parts.is_none());
         version.ok_or_else(|| StoreError::Received("a part comes as a short value".into()))?.value =
             Some(value);
         Ok(())
@@ -134,8 +135,9 @@ impl RestoredVersions {
     pub(super) fn complete(&mut self) -> Result<(), StoreError> {
         let incomplete = || StoreError::Invalid("values of lost versions are missing".into());
         for (key, version) in std::mem::take(&mut self.listed) {
+            let name = version.record_name();
             let ListedVersion { seq, value_bytes, expires, value, parts, metadata, .. } = version;
-            let value = match self.locations.get(&(key.clone(), seq)) {
+            let value = match self.locations.get(&name) {
                 Some(at) => InternalValue::Pointer(value_pointer(*at, value_bytes), expires),
                 None => InternalValue::Inline(value.ok_or_else(incomplete)?, expires),
             };
@@ -145,8 +147,8 @@ impl RestoredVersions {
                 PartPointers::new(list, pointers).ok_or_else(incomplete)
             };
             let parts = parts.map(locate).transpose()?;
-            self.memtable.set_extras(seq, VersionExtras { parts, metadata });
-            self.memtable.insert(&key, seq, value);
+            self.memtable
+                .insert_row(&key, StoredVersion { seq, value, extras: VersionExtras { parts, metadata } });
         }
         let received = self.received.get_mut();
         received.end_segment()?;

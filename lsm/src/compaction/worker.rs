@@ -162,7 +162,11 @@ impl Compactor {
             }
             None => Subcompaction::start(vfs, dir, spec, options, next_identity, rewrite_pointer)?,
         };
-        self.active = Some(ActiveWork::Merge { job: job.clone(), part, merge: Box::new(merge) });
+        self.active = Some(ActiveWork::Merge {
+            job: job.clone(),
+            part,
+            merge: Box::new(merge.with_fixed(job.fixed_pointers.clone())),
+        });
         Ok(())
     }
 
@@ -281,6 +285,7 @@ impl StoreInner {
                 inputs,
                 parts: specs,
                 pointer_rewriter,
+                fixed_pointers: self.tree.keeper.fixed_pointers(),
                 skips_damage,
                 repair,
                 progress,
@@ -465,13 +470,15 @@ impl StoreInner {
         let open = |meta: &kv_manifest::TableMeta| tree.open_table_of_age(meta.clone(), age);
         let tables: Vec<_> = metas.iter().map(open).collect::<Result<_, _>>()?;
         let written_bytes: u64 = metas.iter().map(|meta| meta.bytes).sum();
-        // A join is no overwrite, and must not throttle later writes.
-        let joined: u64 = outputs.iter().map(|outputs| outputs.dropped_part_bytes).sum();
-        let shadowed = job.shadowed_bytes(&metas).saturating_sub(joined);
+        // Joins and kept versions leave no garbage, and must not throttle later writes.
+        let taken_over: u64 = outputs.iter().map(|outputs| outputs.taken_over_bytes).sum();
+        let shadowed = job.shadowed_bytes(&metas).saturating_sub(taken_over);
         let recorded = {
             let _file_set = self.file_set_lock.lock();
-            let is_current = job.is_current(&tree.view());
-            // If an input is missing, a received state was installed meanwhile. The outputs are then deleted:
+            let _rules = tree.keeper.hold_rules();
+            let is_current = job.is_current(&tree.view())
+                && !tree.keeper.fixed_pointers().are_new_in(&tables, &job.fixed_pointers)?;
+            // Otherwise a received state was installed meanwhile, or a keep rule has begun. The outputs are then deleted:
             // the manifest does not name them.
             if is_current {
                 // Keep the outputs from here on: if the commit fails, it is unknown whether the manifest

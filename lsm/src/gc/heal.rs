@@ -13,6 +13,7 @@ use crate::cold::access::waiting;
 use crate::cold::files::ColdFile;
 use crate::compaction::KeyRange;
 use crate::error::StoreError;
+use crate::keeping::{history_of, object_of, record_name};
 use crate::key::{InternalValue, ValuePointer};
 use crate::parts::PartPointers;
 use crate::read::values::{ScanItem, ScanRange};
@@ -117,15 +118,21 @@ impl Store {
         files
     }
 
-    /// Returns true if one of these segments has the newest value of a key, which is listed as lost.
+    /// Returns true if one of these segments has the newest value of a key or a kept version, which is listed as lost.
     fn awaits_copy(&self, segments: &BTreeSet<u64>) -> Result<bool, StoreError> {
         for lost in self.lost_values().iter().filter(|lost| segments.contains(&lost.segment())) {
             let has_it = |newest: ScanItem| {
                 let mut parts = newest.parts().into_iter().flat_map(PartPointers::iter);
-                newest.revision == lost.revision || parts.any(|part| part.seq == lost.revision)
+                newest.record_name().1 == lost.revision || parts.any(|part| part.seq == lost.revision)
             };
-            if self.find(&lost.owner)?.is_some_and(has_it) {
+            let object = object_of(&lost.owner).unwrap_or_else(|| lost.owner.clone());
+            if self.find(&object)?.is_some_and(has_it) {
                 return Ok(true);
+            }
+            for kept in self.scan(history_of(&object))? {
+                if has_it(kept?) {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
@@ -178,7 +185,8 @@ impl Store {
         };
         let verify_version = |version: &KeptVersion<'_>| {
             if let InternalValue::Pointer(at, _) = &version.value {
-                verify(ValueName::of(version.key, version.revision), at)?;
+                let (key, seq) = record_name(version.key, version.revision, version.metadata);
+                verify(ValueName::of(&key, seq), at)?;
             }
             for part in version.parts.into_iter().flat_map(PartPointers::iter) {
                 verify(ValueName { key: &part.key, revision: part.seq, owner: version.key }, &part.pointer)?;

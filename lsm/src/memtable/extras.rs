@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kv_vlog::KEPT_PREFIX;
+
+use super::versions::Version;
 use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, Seq};
 
@@ -14,6 +17,8 @@ pub(super) struct ExtrasBySeq {
     shifts: Vec<(u64, u64)>,
     /// All extras of single versions. They take precedence over `runs`.
     of_versions: BTreeMap<Seq, VersionExtras>,
+    /// Extras of the hidden keys of kept versions. An object, its old version and its delete marker share a sequence number.
+    of_hidden: BTreeMap<Seq, Vec<(Box<[u8]>, VersionExtras)>>,
 }
 
 /// Consecutive log entries with the same write time.
@@ -54,14 +59,31 @@ impl ExtrasBySeq {
         bytes
     }
 
+    /// [`ExtrasBySeq::set`] for a hidden key.
+    pub(super) fn set_hidden(&mut self, key: &[u8], seq: Seq, extras: VersionExtras) -> usize {
+        let bytes = extras.memory_bytes() + key.len();
+        self.of_hidden.entry(seq).or_insert_with(|| Vec::with_capacity(1)).push((key.into(), extras));
+        bytes
+    }
+
+    fn of_hidden(&self, key: &[u8], seq: Seq) -> Option<&VersionExtras> {
+        let of_seq = self.of_hidden.get(&seq).filter(|_| key.starts_with(KEPT_PREFIX))?;
+        of_seq.iter().rfind(|(hidden, _)| **hidden == *key).map(|(_, extras)| extras)
+    }
+
     /// Returns the extras of a version.
     #[inline]
-    pub(super) fn of(&self, seq: Seq, value: &InternalValue) -> VersionExtras {
+    pub(super) fn of(&self, Version { key, seq }: &Version, value: &InternalValue) -> VersionExtras {
         // The tombstones of joined parts have the sequence number of their join.
         if matches!(value, InternalValue::Tombstone) {
             return VersionExtras::default();
         }
-        if let Some(extras) = self.of_versions.get(&seq) {
+        if !self.of_hidden.is_empty()
+            && let Some(extras) = self.of_hidden(key, *seq)
+        {
+            return extras.clone();
+        }
+        if let Some(extras) = self.of_versions.get(seq) {
             return extras.clone();
         }
         let index = seq >> 16;

@@ -11,7 +11,7 @@ use std::sync::atomic::{self, AtomicBool, AtomicU64, AtomicUsize};
 
 use bytes::{Bytes, BytesMut};
 use kv_vfs::WorkerHandle;
-use kv_vlog::{Expiry, LogTime};
+use kv_vlog::{Expiry, KEPT_PREFIX, LogTime};
 use parking_lot::{Mutex, RwLock};
 
 use crate::cursor::{BidirectionalCursor, Cursor};
@@ -130,6 +130,17 @@ impl Memtable {
         self.insert_copied(key, seq, InternalValue::Inline(value, expires));
     }
 
+    /// Adds a version with its extras. If it exists, and `row` has none, it keeps its own.
+    pub(crate) fn insert_row(&self, key: &[u8], row: StoredVersion) {
+        if key.starts_with(KEPT_PREFIX) && row.extras != NO_EXTRAS {
+            let bytes = self.map.write().extras.set_hidden(key, row.seq, row.extras);
+            self.bytes.fetch_add(bytes, atomic::Ordering::Relaxed);
+        } else {
+            self.set_extras(row.seq, row.extras);
+        }
+        self.insert(key, row.seq, row.value);
+    }
+
     /// Sets all extras of the version with this sequence number. The version must be inserted afterwards.
     pub(crate) fn set_extras(&self, seq: Seq, extras: VersionExtras) {
         if extras != NO_EXTRAS {
@@ -197,7 +208,7 @@ impl Memtable {
         (*found.key == *key).then(|| StoredVersion {
             seq,
             value: value.clone(),
-            extras: map.extras.of(seq, value),
+            extras: map.extras.of(found, value),
         })
     }
 
@@ -272,7 +283,7 @@ const BACKWARD: bool = true;
 type Copied = (Version, InternalValue, VersionExtras);
 
 fn copied(map: &Versions, (version, value): (&Version, &InternalValue)) -> Copied {
-    (version.clone(), value.clone(), map.extras.of(version.seq, value))
+    (version.clone(), value.clone(), map.extras.of(version, value))
 }
 
 /// Cursor over the versions of a [`Memtable`], which it keeps in memory.

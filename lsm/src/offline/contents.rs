@@ -290,7 +290,8 @@ fn read_pieces(
             }
         }
         (None, InternalValue::Pointer(at, _)) => {
-            each(&read_record(state, files, &item.key, item.revision, at)?)
+            let (key, seq) = item.record_name();
+            each(&read_record(state, files, &key, seq, at)?)
         }
         (None, InternalValue::Inline(value, _)) => each(value),
         (None, InternalValue::Tombstone) => {}

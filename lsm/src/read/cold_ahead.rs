@@ -91,7 +91,8 @@ impl Upcoming {
                 (_, Some(part)) => return Some((part.pointer, Bytes::copy_from_slice(&part.key), part.seq)),
                 _ if number == 0 && parts.is_some() && reader != ColdReader::Snapshot => {}
                 (InternalValue::Pointer(at, _), _) if number == 0 => {
-                    return Some((*at, item.stored_key().into_owned().into(), item.revision));
+                    let (key, seq) = item.record_name();
+                    return Some((*at, key.into_owned().into(), seq));
                 }
                 _ => {
                     self.items.pop_front();

@@ -17,6 +17,7 @@ use super::values::{Found, ReadFor, ScanItem, ValueLoader, is_chunked, joined_ra
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
 use crate::gc::repairs::{ValueName, is_lost};
+use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::store::view::Pin;
 use crate::store::{Store, StoreInner};
@@ -150,12 +151,13 @@ impl HeldValue {
         range: Range<u64>,
         on_damage: OnDamage,
     ) -> Result<Found, StoreError> {
-        let StoredVersion { seq: revision, value, extras: VersionExtras { parts, .. } } = &hold.version;
+        let StoredVersion { seq: revision, value, extras: VersionExtras { parts, metadata } } = &hold.version;
         let InternalValue::Pointer(at, expires) = value else {
             return self.values.read(&self.key, &hold.version, Some(range), ReadFor::Get);
         };
         let range = joined_range(Some(range), at.value_bytes)?;
-        let own = ValueName::of(&self.key, *revision);
+        let (record_key, record_seq) = record_name(&self.key, *revision, metadata);
+        let own = ValueName::of(&record_key, record_seq);
         let value = if range.is_empty() {
             Bytes::new()
         } else if parts.is_none() && !is_chunked(at.value_bytes) {

@@ -173,7 +173,13 @@ impl PrefetchedValue {
 
     fn read(&self, values: &ValueLoader) -> Result<Found, StoreError> {
         let (key, ScanItem { revision, slot: value, .. }) = (&self.item.stored_key(), &self.item);
-        values.read_with(key, *revision, value, None, self.read_for, self.located.as_ref())
+        values.read_with(
+            key,
+            (*revision, value, self.item.metadata()),
+            None,
+            self.read_for,
+            self.located.as_ref(),
+        )
     }
 
     fn finish(&self, found: Result<Found, StoreError>) {

@@ -68,7 +68,7 @@ impl Snapshot {
         self
     }
 
-    /// Hides the keys of uploads. Scans then jump over them.
+    /// Hides the keys of uploads and of kept versions. Scans then jump over them.
     #[must_use]
     pub fn without_uploads(mut self) -> Self {
         if self.scope.keys == KeyScope::All {

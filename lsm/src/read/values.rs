@@ -13,6 +13,7 @@ use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::gc::repairs::{Repairs, ValueName, is_lost};
 use crate::input::{AsKey, KeyBounds};
+use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::key_space::{HEAD_BYTES, KeyScope, stored_key};
 use crate::parts::PartPointers;
@@ -163,14 +164,23 @@ impl ScanItem {
         self
     }
 
-    /// Returns the key that the record of the value has, the version, and the pin that keeps its files.
+    /// Returns the stored key, the version, and the pin that keeps its files.
     pub(super) fn into_version(self) -> (Bytes, StoredVersion, Option<Pin>) {
         // A copy, because the key may be a slice of a block or of a request.
         let key = self.stored_key().into_owned().into();
         (key, StoredVersion { seq: self.revision, value: self.slot, extras: self.extras }, self._pin)
     }
 
-    /// Returns the key that the record of the value has.
+    /// Returns the key and the sequence number in the record of the value.
+    #[inline]
+    pub(crate) fn record_name(&self) -> (Cow<'_, [u8]>, Seq) {
+        match self.key_space {
+            Some(_) => (self.stored_key(), self.revision),
+            None => record_name(&self.key, self.revision, self.metadata()),
+        }
+    }
+
+    /// Returns the key that tables have.
     #[inline]
     pub(crate) fn stored_key(&self) -> Cow<'_, [u8]> {
         match self.key_space {
@@ -265,7 +275,7 @@ impl ValueLoader {
     ) -> Result<Found, StoreError> {
         match &extras.parts {
             Some(parts) => self.read_joined(key, (*seq, value, parts), range, read_for, |_, _| None),
-            None => self.read_with(key, *seq, value, range, read_for, None),
+            None => self.read_with(key, (*seq, value, &extras.metadata), range, read_for, None),
         }
     }
 
@@ -290,7 +300,13 @@ impl ValueLoader {
                 read_for,
                 |_, _| None,
             ),
-            None => self.read_with(&item.stored_key(), item.revision, &item.slot, range, read_for, None),
+            None => self.read_with(
+                &item.stored_key(),
+                (item.revision, &item.slot, item.metadata()),
+                range,
+                read_for,
+                None,
+            ),
         }
     }
 
@@ -348,8 +364,7 @@ impl ValueLoader {
     pub(crate) fn read_with(
         &self,
         key: &[u8],
-        revision: Seq,
-        value: &InternalValue,
+        (revision, value, metadata): (Seq, &InternalValue, &VersionMetadata),
         range: Option<Range<u64>>,
         read_for: ReadFor,
         located: Option<&LocatedValue>,
@@ -360,7 +375,8 @@ impl ValueLoader {
             InternalValue::Tombstone => Bytes::new(),
             InternalValue::Inline(bytes, _) => part(bytes, range),
             InternalValue::Pointer(at, _) => {
-                self.read_record(ValueName::of(key, revision), at, range, read_for, located)?
+                let (key, seq) = record_name(key, revision, metadata);
+                self.read_record(ValueName::of(&key, seq), at, range, read_for, located)?
             }
         };
         Ok(Found { value: bytes, revision, value_bytes, expires: value.expires() })
@@ -430,7 +446,8 @@ impl ValueLoader {
                 self.verify_record(name, &part.pointer, &in_part)
             }),
             (None, InternalValue::Pointer(at, _)) => {
-                self.verify_record(ValueName::of(key, item.revision), at, range)
+                let (key, seq) = item.record_name();
+                self.verify_record(ValueName::of(&key, seq), at, range)
             }
             (None, _) => Ok(()),
         }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kv_manifest::ManifestState;
-use kv_vlog::{LogTime, OWNERSHIP_KEY, Position};
+use kv_vlog::{KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Position};
 
 use super::found::Inventory;
+use crate::keeping::KeepRules;
 use crate::key::{InternalValue, Seq};
 use crate::store::Ownership;
 use crate::store::manifest::from_manifest;
@@ -24,6 +25,7 @@ pub(super) struct ReplayBase {
     pub time: LogTime,
     pub sessions: Sessions,
     pub ownership: Option<Arc<Ownership>>,
+    pub rules: KeepRules,
 }
 
 impl ReplayBase {
@@ -51,12 +53,18 @@ impl ReplayBase {
     fn recorded(state: &ManifestState, tables: Vec<Arc<TableReader>>) -> Self {
         let (recorded, sessions) = Ownership::load(&state.sessions).unwrap_or_default();
         // The end of the manifest may be lost.
-        let in_tables = tables.iter().filter_map(|table| match table.get(OWNERSHIP_KEY, Seq::MAX) {
-            Ok(Some((seq, InternalValue::Inline(record, _)))) => Ownership::decode(seq, &record),
-            _ => None,
-        });
+        let in_tables = |key| {
+            tables.iter().filter_map(move |table| match table.get(key, Seq::MAX) {
+                Ok(Some((seq, InternalValue::Inline(record, _)))) => Some((seq, record)),
+                _ => None,
+            })
+        };
+        let ownerships = in_tables(OWNERSHIP_KEY).filter_map(|(seq, record)| Ownership::decode(seq, &record));
+        let rules = in_tables(KEEP_RULES_KEY).filter_map(|(seq, record)| KeepRules::decode(seq, &record));
+        let (recorded_rules, _) = KeepRules::load(&state.sessions).unwrap_or_default();
         Self {
-            ownership: in_tables.chain(recorded).max_by_key(|ownership| ownership.seq()),
+            ownership: ownerships.chain(recorded).max_by_key(|ownership| ownership.seq()),
+            rules: rules.chain([recorded_rules]).max_by_key(KeepRules::seq).unwrap_or_default(),
             tables,
             flushed: state.flushed.as_ref().map(from_manifest),
             replay_from: state.replay_from.unwrap_or_default(),

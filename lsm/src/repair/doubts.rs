@@ -7,23 +7,31 @@
 //! |---|---|---|
 //! | a key | a hole in the log, or a lost part of a table, may have a newer version; an undecided entry changes it | the manifest is incomplete, so a table may be missing |
 //! | a range | the same for any key in it | the same |
+//! | the versions of an object | the same for its key, or for any of its hidden keys | the same |
 //! | a session | a hole may have an earlier attempt of the write, or may have kept the session alive | the manifest is incomplete |
 //! | the ownership | its record is damaged, or there is a trace of it in a hole | the store has one, and the log has a hole |
 //! | the entry itself | | it is not known to be committed, and the end of the log is lost |
 //!
 //! An entry with an unknown input is undecided: it has no effect, because it may have been refused. An entry with an
 //! assumed input is evaluated. The keys of both are doubtful until a certain entry writes them.
+//!
+//! Under a keep rule, a put or a delete takes effect whatever it replaces. If that is not certain, only the older versions of
+//! its object are doubtful.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, RangeInclusive};
 
 use bytes::Bytes;
 use kv_vfs::planted_bug;
-use kv_vlog::{Entry, Expect, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, UploadId, with_seqs};
+use kv_vlog::{
+    Entry, Expect, KEEP_RULES_KEY, KEPT_PREFIX, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, UploadId,
+    with_seqs,
+};
 
 use super::lost::{FoundKeys, Lost, first_seq_of};
 use crate::error::StoreError;
-use crate::key::Seq;
+use crate::keeping::{KeepOrder, KeepRules, history_of};
+use crate::key::{RESERVED_PREFIX, Seq};
 use crate::read::values::ScanRange;
 use crate::store::Ownership;
 use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate};
@@ -49,8 +57,10 @@ pub(super) struct DoubtfulChange {
 
 impl DoubtfulChange {
     /// Returns the reason for the report.
-    pub(super) fn why(self) -> &'static str {
-        if self.certainty == Certainty::Unknown {
+    pub(super) fn why(self, key: &[u8]) -> &'static str {
+        if key.starts_with(KEPT_PREFIX) {
+            "a write has kept or removed versions that depend on lost data: some may be missing, or outdated"
+        } else if self.certainty == Certainty::Unknown {
             "this write depends on lost data, and is left out: the key may be outdated, or missing"
         } else {
             "this write depends on data that may be lost: the key may be wrong, or missing"
@@ -62,6 +72,7 @@ impl DoubtfulChange {
 pub(super) struct StateBefore<'a> {
     pub keys: FoundKeys<'a>,
     pub ownership: Option<&'a Ownership>,
+    pub rules: &'a KeepRules,
     pub lost: &'a Lost,
     /// Index from which on the log has the versions of lost tables.
     pub complete_from: u64,
@@ -85,6 +96,8 @@ pub(super) struct Doubts {
     current_sessions: BTreeSet<Bytes>,
     /// True if damaged bytes of the log contain the key of the ownership.
     is_ownership_in_damage: bool,
+    /// The same for the keep rules.
+    are_rules_in_damage: bool,
     /// True if the ownership may have been replaced by one that the repair does not have.
     is_ownership_lost: bool,
 }
@@ -100,6 +113,11 @@ impl Doubts {
     /// Notes that damaged bytes of the log contain the key of the ownership.
     pub(super) fn add_damaged_ownership(&mut self) {
         self.is_ownership_in_damage = true;
+    }
+
+    /// Notes that damaged bytes of the log contain the key of the keep rules.
+    pub(super) fn add_damaged_rules(&mut self) {
+        self.are_rules_in_damage = true;
     }
 
     /// Notes that the list of parts of this join is lost.
@@ -202,7 +220,9 @@ impl Doubts {
             Op::CheckRange(range) => {
                 Ok(self.of_range(before, &ScanRange { from: range.start(), to: range.end() }))
             }
+            Op::EditVersion { key, .. } => self.of_object(before, key),
             Op::Put { .. }
+            | Op::Keeping { .. }
             | Op::Delete { .. }
             | Op::Session { .. }
             | Op::Attributes { .. }
@@ -219,6 +239,50 @@ impl Doubts {
         }
         let of_change = self.changes.get(key).map_or(Certainty::Certain, |change| change.certainty);
         Ok(of_change.min(before.lost.certainty_of_key(key, newest, before.complete_from)))
+    }
+
+    fn of_object(&self, before: &StateBefore<'_>, key: &[u8]) -> Result<Certainty, StoreError> {
+        Ok(self.of_key(before, key)?.min(self.of_range(before, &history_of(key))))
+    }
+
+    /// Returns the certainty of what the keep rules add to the outcome of an entry. Notes the objects whose older versions
+    /// are doubtful after it. `of_rest`: the certainty of all its other inputs.
+    pub(super) fn of_versions(
+        &mut self,
+        before: &StateBefore<'_>,
+        entry: &Entry,
+        of_rest: Certainty,
+    ) -> Result<Certainty, StoreError> {
+        let ops = entry.payload.ops();
+        let is_move = Ownership::is_move(ops);
+        let has_doubtful_rules =
+            self.changes.contains_key(KEEP_RULES_KEY) || self.are_rules_in_damage && self.follows_hole();
+        if !has_doubtful_rules && !before.rules.concern(ops) {
+            return Ok(Certainty::Certain);
+        }
+        let mut certainty = if has_doubtful_rules { Certainty::Assumed } else { Certainty::Certain };
+        for op in ops.iter().filter(|_| !is_move) {
+            if let Op::Keeping { op, order } = op
+                && let Some(KeepOrder::Restore(_)) = KeepOrder::decode(order)
+                && let Some(put) = ops.get(usize::from(*op))
+            {
+                certainty = certainty.min(self.of_object(before, put.key())?);
+            }
+        }
+        let may_keep = |key: &[u8]| {
+            !key.starts_with(RESERVED_PREFIX)
+                && (has_doubtful_rules || is_move || before.rules.rule_of(key).is_some())
+        };
+        for (seq, op) in with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change() && may_keep(op.key()))
+        {
+            let history = history_of(op.key()).from;
+            let certainty = certainty.min(of_rest).min(self.of_key(before, op.key())?);
+            if certainty != Certainty::Certain {
+                let earlier = self.changes.entry(history).or_insert(DoubtfulChange { seq, certainty });
+                earlier.certainty = certainty.min(earlier.certainty);
+            }
+        }
+        Ok(certainty)
     }
 
     fn of_range(&self, before: &StateBefore<'_>, range: &ScanRange) -> Certainty {

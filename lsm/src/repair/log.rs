@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kv_vlog::{
-    Entry, HardState, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, Pointer, Position, Salvaged,
-    SalvagedValueInfo, with_seqs,
+    Entry, HardState, KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, Pointer, Position,
+    Salvaged, SalvagedValueInfo, with_seqs,
 };
 
 use super::base::{ReplayBase, flushed};
@@ -16,9 +16,11 @@ use super::log_end;
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
+use crate::keeping::plan::{AdmittedEntry, plan};
+use crate::keeping::{KeepOrder, KeepRules};
 use crate::key::{InternalValue, ValuePointer};
 use crate::store::Ownership;
-use crate::store::entry::{Evaluation, WriteOutcome, evaluate, versions};
+use crate::store::entry::{Evaluation, Sum, WriteOutcome, evaluate, versions};
 use crate::store::join::joined_keys;
 use crate::store::metadata::EntryMetadata;
 use crate::store::sessions::{EntryEffect, Sessions};
@@ -51,6 +53,8 @@ pub(super) struct RestoredLog {
     pub had_sessions: bool,
     /// Ownership after the restored entries.
     pub ownership: Option<Arc<Ownership>>,
+    /// Keep rules after the restored entries.
+    pub rules: KeepRules,
     /// Keys of the entries whose outcome is not certain.
     pub doubts: Doubts,
 }
@@ -86,6 +90,7 @@ pub(super) struct LogReading<'a> {
     sessions: Sessions,
     // The fields of `RestoredLog`.
     ownership: Option<Arc<Ownership>>,
+    rules: KeepRules,
     last: Option<Position>,
     complete_from: u64,
     term: u64,
@@ -101,7 +106,7 @@ impl<'a> LogReading<'a> {
         report: &'a mut RepairReport,
         settings: LogSettings,
     ) -> Self {
-        let ReplayBase { tables, flushed, replay_from, time, sessions, ownership } = base;
+        let ReplayBase { tables, flushed, replay_from, time, sessions, ownership, rules } = base;
         Self {
             tables,
             replay_from,
@@ -119,6 +124,7 @@ impl<'a> LogReading<'a> {
             lost_lists: BTreeSet::new(),
             sessions,
             ownership,
+            rules,
             last: flushed,
             complete_from: INDEX_MAX,
             term: flushed.map_or(0, |at| at.term),
@@ -180,9 +186,9 @@ impl<'a> LogReading<'a> {
 
     fn into_result(self) -> Result<RestoredLog, StoreError> {
         self.scratch.spill()?;
-        let Self { last, complete_from, term, time, sessions, ownership, doubts, .. } = self;
+        let Self { last, complete_from, term, time, sessions, ownership, rules, doubts, .. } = self;
         let had_sessions = !sessions.encode(time).is_empty();
-        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, doubts })
+        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, rules, doubts })
     }
 
     fn segment(&mut self, found: &FoundSegment, is_newest: bool) -> Result<(), StoreError> {
@@ -220,6 +226,9 @@ impl<'a> LogReading<'a> {
                 self.is_after_damage = true;
                 if found.file.contains(from..to, OWNERSHIP_KEY) {
                     self.doubts.add_damaged_ownership();
+                }
+                if found.file.contains(from..to, KEEP_RULES_KEY) {
+                    self.doubts.add_damaged_rules();
                 }
                 self.is_cut_short |= is_newest && !durable && to == end;
                 let why = format!("{why}; up to {to} nothing more can be read");
@@ -366,19 +375,45 @@ impl<'a> LogReading<'a> {
         let Some(of_session) = self.enter_session(entry) else { return Ok(()) };
         let (certainty, evaluation) = self.decide(entry, of_session)?;
         let done = evaluation.filter(|evaluation| matches!(evaluation.outcome, WriteOutcome::Done { .. }));
-        self.doubts.record(entry, certainty, done.is_some());
-        let Some(Evaluation { sums, .. }) = done else { return Ok(()) };
-        let metadata = self.metadata_of(entry);
+        let is_done = match done {
+            Some(Evaluation { sums, .. }) => self.insert_versions(entry, &sums)?,
+            None => false,
+        };
+        self.doubts.record(entry, certainty, is_done);
+        if !is_done {
+            return Ok(());
+        }
         self.ownership = Ownership::set_by(entry).or(self.ownership.take());
         self.scratch.note_joins(entry);
-        for version in versions(entry, &sums) {
-            let (key, seq, value) = version?;
-            self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
-        }
         for (key, seq) in joined_keys(entry) {
             self.scratch.insert(&key, seq, InternalValue::Tombstone, VersionMetadata::default())?;
         }
         Ok(())
+    }
+
+    /// Inserts the versions of an entry whose conditions hold. Returns false if a keep rule refuses it.
+    fn insert_versions(&mut self, entry: &Entry, sums: &[Sum]) -> Result<bool, StoreError> {
+        if !self.rules.concern(entry.payload.ops()) {
+            let metadata = self.metadata_of(entry);
+            for version in versions(entry, sums) {
+                let (key, seq, value) = version?;
+                self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
+            }
+            return Ok(true);
+        }
+        let seq_max = first_seq_of(entry.at.index).saturating_sub(1);
+        let keys = FoundKeys { scratch: self.scratch, tables: &self.tables, seq_max };
+        let shift = Ownership::shift_of(self.ownership.as_deref(), entry.at.index);
+        // A repair finds parts by their names.
+        let admitted = AdmittedEntry { entry, sums, parts: &[], shift, time: self.time };
+        let Ok(rows) = plan(&keys, &self.rules, admitted)? else { return Ok(false) };
+        for (key, row) in rows {
+            self.scratch.insert(&key, row.seq, row.value, row.extras.metadata)?;
+        }
+        if let Some(rules) = KeepRules::set_by(entry) {
+            self.rules = rules;
+        }
+        Ok(true)
     }
 
     /// Records a write in its session. Returns the certainty that the write is new; `None` if it is not.
@@ -412,6 +447,7 @@ impl<'a> LogReading<'a> {
         let before = StateBefore {
             keys: FoundKeys { scratch: self.scratch, tables: &self.tables, seq_max },
             ownership: self.ownership.as_deref(),
+            rules: &self.rules,
             lost: self.lost,
             complete_from: self.complete_from,
             time: self.time,
@@ -425,7 +461,7 @@ impl<'a> LogReading<'a> {
             if self.lost_lists.remove(pointer) {
                 self.doubts.add_lost_join(seq);
                 certainty = Certainty::Unknown;
-            } else if key == OWNERSHIP_KEY {
+            } else if key == OWNERSHIP_KEY || key == KEEP_RULES_KEY {
                 // Only damage puts a pointer in place of this record.
                 certainty = Certainty::Unknown;
             }
@@ -433,6 +469,7 @@ impl<'a> LogReading<'a> {
         if certainty != Certainty::Certain && self.doubts.is_refused(&before, ops)? {
             return Ok((Certainty::Certain, None));
         }
+        certainty = certainty.min(self.doubts.of_versions(&before, entry, certainty)?);
         if certainty == Certainty::Unknown {
             return Ok((certainty, None));
         }
@@ -451,6 +488,15 @@ impl<'a> LogReading<'a> {
     /// Restores the versions of a flushed entry that lost tables may have held.
     fn restore_flushed(&mut self, entry: &Entry) -> Result<(), StoreError> {
         let (ops, lost) = (entry.payload.ops(), self.lost);
+        // The rows that a keep rule has added depend on versions that compactions may have dropped. Earlier rules are not known.
+        if self.rules.concern(ops) || self.rules.seq().is_some_and(|seq| seq >> 16 >= entry.at.index) {
+            self.complete_from = self.complete_from.max(entry.at.index + 1);
+            // Such a put may have gone straight to a hidden key, and must not become the current value.
+            let is_restore = |op: &Op| matches!(op, Op::Keeping { order, .. } if matches!(KeepOrder::decode(order), Some(KeepOrder::Restore(_))));
+            if ops.iter().any(is_restore) {
+                return Ok(());
+            }
+        }
         // Earlier ownerships are not known. They refuse few entries, so these are restored, as doubtful.
         let is_of_earlier_owner = match &self.ownership {
             Some(ownership) if ownership.seq() >> 16 >= entry.at.index => true,

@@ -14,7 +14,7 @@ use super::doubts::Certainty;
 use super::found::{DamagedTable, Inventory, LostRange, RepairReport};
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::StoreError;
-use crate::extras::VersionMetadata;
+use crate::extras::{StoredVersion, VersionMetadata};
 use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
 use crate::read::values::ScanRange;
@@ -267,8 +267,7 @@ impl Scratch {
         value: InternalValue,
         metadata: VersionMetadata,
     ) -> Result<(), StoreError> {
-        self.memtable.set_extras(seq, metadata.into());
-        self.memtable.insert(key, seq, value);
+        self.memtable.insert_row(key, StoredVersion { seq, value, extras: metadata.into() });
         if self.memtable.approximate_bytes() < MEMTABLE_BYTES_MAX {
             return Ok(());
         }
@@ -328,6 +327,15 @@ impl KeysBefore for FoundKeys<'_> {
             versions.push(table.get(key, self.seq_max)?);
         }
         Ok(versions.into_iter().flatten().max_by_key(|(seq, _)| *seq))
+    }
+
+    fn newest_row(&self, key: &[u8]) -> Result<Option<StoredVersion>, StoreError> {
+        let mut rows = vec![self.scratch.memtable.find(key, self.seq_max)];
+        for table in self.tables() {
+            rows.push(table.find_version(key, self.seq_max)?);
+        }
+        // Of several copies, one from a segment may lack metadata.
+        Ok(rows.into_iter().flatten().max_by_key(|row| (row.seq, row.extras.metadata.bytes())))
     }
 
     fn client_revision(&self, key: &[u8], seq: Seq) -> Result<u64, StoreError> {

@@ -46,6 +46,7 @@ use crate::db::new_identity;
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::fork::Fork;
+use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, pointer};
 use crate::key_space::is_of_user;
 use crate::log_clock::ClockOffsets;
@@ -201,6 +202,7 @@ fn fill(
     let values = open_values(inventory, report);
     let mut import = store.begin_import()?;
     import.ownership = sources.log.ownership.take();
+    import.rules = std::mem::take(&mut sources.log.rules);
     if sources.log.had_sessions {
         // Writes may be lost, so no answer is valid any more.
         import.sessions = Sessions::forgotten_until(time);
@@ -324,7 +326,8 @@ impl Build<'_> {
             {
                 continue;
             }
-            match self.read(&key, seq, copies) {
+            let (record_key, record_seq) = record_name(&key, seq, &found.metadata);
+            match self.read(&record_key, record_seq, copies) {
                 Ok((value, stored)) => {
                     if let Some(why) = self.doubt(&key, &found, key_spaces).filter(|_| !is_undecided) {
                         self.report.doubtful_keys.add(&key, seq, why);
@@ -422,7 +425,7 @@ impl Build<'_> {
             && last.is_none_or(|last| next.key() <= last)
         {
             let (key, change) = next.remove_entry();
-            self.report.doubtful_keys.add(&key, change.seq, change.why());
+            self.report.doubtful_keys.add(&key, change.seq, change.why(&key));
             has_last = last == Some(&key);
         }
         has_last

@@ -8,13 +8,13 @@ use kv_vfs::{Latch, Step, Worker};
 use kv_vlog::{Entry, LogTime, Op, PART_PREFIX, PartList};
 
 use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes};
-use super::join::find_despite_damage;
 use super::sessions::{EntryEffect, session_of};
 use super::stalls::{CompactionBacklog, StallStats, in_micros, pressure, write_delay, write_delay_for_gc};
 use super::tree::Applier;
 use super::view::TreeView;
 use super::{Ownership, Store, StoreInner};
 use crate::error::StoreError;
+use crate::keeping::EntryResult;
 use crate::key::{InternalValue, Seq};
 
 /// Length from which an entry leaves the memory when it is applied, as one with a part of a long value does. They would fill
@@ -37,12 +37,17 @@ impl Store {
     /// evaluated the entry, if this store [cannot](Store::can_evaluate). A join then looks for its parts, and may wait for
     /// the object store. If that fails, the entry is not applied, and the store keeps running.
     pub fn apply_as(&self, entry: &Entry, known: Option<Evaluation>) -> Result<EntryEffect, StoreError> {
-        let with_parts = |evaluation: Evaluation| {
-            let is_done = matches!(evaluation.outcome, WriteOutcome::Done { .. });
-            let parts = if is_done { find_despite_damage(&self.shared, entry)? } else { Vec::new() };
-            Ok::<_, StoreError>(KnownResult { evaluation, parts })
-        };
-        let known = known.map(with_parts).transpose()?;
+        match known {
+            Some(evaluation) => EntryResult::from(evaluation).apply(self, entry),
+            None => self.apply_known(entry, None),
+        }
+    }
+
+    pub(crate) fn apply_known(
+        &self,
+        entry: &Entry,
+        known: Option<KnownResult>,
+    ) -> Result<EntryEffect, StoreError> {
         let mut applier = self.shared.applier.lock();
         self.shared.check()?;
         let bytes = log_bytes(entry);
@@ -125,7 +130,9 @@ impl Store {
                 _ => false,
             }
         };
+        let tree = &self.shared.tree;
         ops.iter().filter(|op| op.reads_keys()).all(is_in_memory)
+            && (!tree.keeper.is_concerned(ops) || tree.keeper.can_plan_in_memory(&tree.view(), ops))
     }
 
     /// Returns an error if this store cannot evaluate the next entry. Applying it would then stop the store.
@@ -137,6 +144,9 @@ impl Store {
         let time = tree.progress().time.max(entry.time);
         if session_of(ops).is_some_and(|(id, number)| self.find_write(id, number, time).is_some()) {
             return Ok(());
+        }
+        if tree.keeper.is_concerned(ops) {
+            return tree.keeper.decide(&tree.view(), Ownership::of(self).as_deref(), entry, time).map(drop);
         }
         evaluate(&ViewAt(&tree.view(), Seq::MAX), Ownership::of(self).as_deref(), entry.at.index, ops, time)
             .map(drop)

@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kv_vfs::planted_bug;
-use kv_vlog::{Entry, Expiry, LogTime, Op, OpValue, Position, with_seqs};
+use kv_vlog::{Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, Position, with_seqs};
 
 use super::entry::{Evaluation, WriteOutcome};
 use super::ownership::Ownership;
 use super::read_points::visible_after;
 use super::sessions::EntryEffect;
-use crate::key::{RESERVED_PREFIX, Seq};
+use crate::keeping::plan::PlannedRows;
+use crate::key::{InternalValue, RESERVED_PREFIX, Seq};
 
 /// Memory of a change without its key.
 const CHANGE_BYTES: u64 = size_of::<(StoredChange, LogTime)>() as u64;
@@ -74,10 +75,26 @@ impl ChangeList {
                 Op::Delete { .. } => None,
                 Op::Check { .. } | Op::CheckRange(_) | Op::Session { .. } => continue,
                 Op::Attributes { .. } | Op::WriteTime { .. } | Op::Owned { .. } | Op::Kept { .. } => continue,
+                Op::EditVersion { .. } | Op::Keeping { .. } => continue,
             };
             if !op.key().starts_with(RESERVED_PREFIX) {
                 self.push(op.key(), revision, put, time);
             }
+        }
+    }
+
+    /// [`ChangeList::add`] for an entry under a keep rule. Includes the hidden keys, which moves need.
+    pub(super) fn add_rows(&mut self, entry: &Entry, rows: &PlannedRows, time: LogTime) {
+        if Ownership::is_move(entry.payload.ops()) {
+            return;
+        }
+        let is_listed = |key: &[u8]| !key.starts_with(RESERVED_PREFIX) || key.starts_with(KEPT_PREFIX);
+        let mut rows: Vec<_> = rows.iter().filter(|(key, _)| is_listed(key)).collect();
+        rows.sort_by_key(|(_, row)| row.seq);
+        for (key, row) in rows {
+            let put = (row.value != InternalValue::Tombstone)
+                .then(|| (row.value.value_bytes(), row.value.expires()));
+            self.push(key, row.seq, put, time);
         }
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kv_manifest::names::CHANGES;
 use kv_vfs::{IoMode, Vfs};
-use kv_vlog::{LogTime, Position};
+use kv_vlog::{KEPT_PREFIX, LogTime, Position};
 
 use super::change_list::{ChangeList, StoredChange};
 use super::{LsmTree, Store};
@@ -77,6 +77,25 @@ impl LsmTree {
     }
 }
 
+/// [`Store::visit_changes`] with the hidden keys of kept versions. Several changes may then have one revision.
+///
+/// # Errors
+/// Those of [`Store::visit_changes`].
+pub fn visit_changes_with_kept(
+    store: &Store,
+    after: Seq,
+    mut each: impl FnMut(&StoredChange) -> bool,
+) -> Result<(), StoreError> {
+    let list = store.shared.tree.changes.lock();
+    let oldest = if list.bytes_max == 0 { Seq::MAX } else { list.oldest };
+    if after < oldest {
+        return Err(StoreError::Compacted { asked: after, oldest });
+    }
+    let first = list.changes.partition_point(|(change, _)| change.revision <= after);
+    list.changes.range(first..).all(|(change, _)| each(change));
+    Ok(())
+}
+
 impl Store {
     /// Calls `each` with the changes after the revision `after`, in order, until it returns false. Writes wait meanwhile.
     /// The list has each change that a [snapshot](Store::snapshot) sees, and perhaps those of the entry that is being applied.
@@ -89,14 +108,7 @@ impl Store {
         after: Seq,
         mut each: impl FnMut(&StoredChange) -> bool,
     ) -> Result<(), StoreError> {
-        let list = self.shared.tree.changes.lock();
-        let oldest = if list.bytes_max == 0 { Seq::MAX } else { list.oldest };
-        if after < oldest {
-            return Err(StoreError::Compacted { asked: after, oldest });
-        }
-        let first = list.changes.partition_point(|(change, _)| change.revision <= after);
-        list.changes.range(first..).all(|(change, _)| each(change));
-        Ok(())
+        visit_changes_with_kept(self, after, |change| change.key.starts_with(KEPT_PREFIX) || each(change))
     }
 
     /// Returns the highest revision that reads see. No write need have it.

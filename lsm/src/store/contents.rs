@@ -7,13 +7,15 @@ use xxhash_rust::xxh3::Xxh3;
 use super::read_points::visible_after;
 use super::replication::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES, StateExport};
 use crate::error::StoreError;
-use crate::extras::StoredVersion;
+use crate::extras::{StoredVersion, VersionExtras};
 use crate::gc::repairs::ValueName;
+use crate::keeping::{history_of, object_of};
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::parts::{PartPointer, shared_key};
 use crate::read::cold_ahead::{ColdReadAhead, ColdReader};
 use crate::read::scan::{Scan, ScanOrder, scan};
 use crate::read::values::{ScanItem, ScanRange};
+use crate::read::versions::PassState;
 use crate::table::CacheUse;
 
 /// Cost of a key besides its bytes and those of its value, so that a range of short keys has a bound, too.
@@ -79,16 +81,21 @@ impl StateExport {
         ahead.take(number, at, || self.scan(ScanRange { from: item.key.clone(), to: None }).ok())
     }
 
-    /// [`StateExport::record`] with the metadata of the version, for a reader that goes through the keys in order.
+    /// Returns a version with its metadata, for a reader that goes through the keys in order.
     fn next_record(&self, item: &ScanItem, ahead: &mut ColdReadAhead) -> Result<ExportRecord, StoreError> {
-        let record = if let InternalValue::Pointer(at, _) = &item.slot
+        let value = if let InternalValue::Pointer(at, _) = &item.slot
             && let Some(value) = self.downloaded(ahead, item, 0, at)
         {
-            ExportRecord { key: item.key.clone(), seq: item.revision, value: ExportValue::Stored(value) }
+            ExportValue::Stored(value)
         } else {
-            self.record(item)?
+            let (key, seq) = item.record_name();
+            self.value(ValueName::of(&key, seq), &item.slot)?
         };
-        Ok(ExportRecord { value: record.value.with_metadata(item.metadata().clone()), ..record })
+        Ok(ExportRecord {
+            key: item.key.clone(),
+            seq: item.revision,
+            value: value.with_metadata(item.metadata().clone()),
+        })
     }
 
     fn read_page(
@@ -155,17 +162,15 @@ impl StateExport {
         scan(&self.view, range, ScanOrder::Ascending, ReadPoint { seq, time: self.time() }, CacheUse::Peek)
     }
 
-    fn record(&self, item: &ScanItem) -> Result<ExportRecord, StoreError> {
-        let (key, seq) = (item.key.clone(), item.revision);
-        let value = match &item.slot {
+    fn value(&self, name: ValueName<'_>, slot: &InternalValue) -> Result<ExportValue, StoreError> {
+        Ok(match slot {
             InternalValue::Inline(value, expires) => ExportValue::Inline(value.clone(), *expires),
             InternalValue::Pointer(at, _) => {
-                ExportValue::Stored(self.repairs.read_stored(&self.log, ValueName::of(&key, seq), at)?)
+                ExportValue::Stored(self.repairs.read_stored(&self.log, name, at)?)
             }
             // A scan returns no tombstones.
             InternalValue::Tombstone => ExportValue::Inline(Bytes::new(), Expiry::NEVER),
-        };
-        Ok(ExportRecord { key, seq, value })
+        })
     }
 
     fn read_part(&self, owner: &[u8], part: &PartPointer) -> Result<StoredValue, StoreError> {
@@ -183,26 +188,51 @@ impl StateExport {
     /// # Errors
     /// Damage; a failed read.
     pub fn version(&self, key: &Bytes, revision: Seq) -> Result<Option<ExportRecord>, StoreError> {
-        let is_wanted =
-            |found: &StoredVersion| found.seq == revision && found.value != InternalValue::Tombstone;
-        if let Some(found) = self.view.find(key, revision)?.filter(is_wanted) {
-            return self.record(&ScanItem::new(key.clone(), found, &self.view.pin)).map(Some);
+        // The other replica may be at an earlier or a later entry, at which the version has another key.
+        let key = &object_of(key).unwrap_or_else(|| key.clone());
+        let record_in = |row: &StoredVersion| self.record_in(key, row, revision).transpose();
+        if let Some(found) = self.view.find(key, revision)?.as_ref().and_then(record_in) {
+            return found.map(Some);
         }
         let mut newest = Seq::MAX;
         for _ in 0..OWNER_VERSIONS_MAX {
-            // A join is newer than its parts.
+            // A row is newer than the parts that it joins, and than the value that it takes over.
             let Some(owner) = self.view.find(key, newest)?.filter(|owner| owner.seq > revision) else {
                 break;
             };
-            if let Some(part) =
-                owner.extras.parts.and_then(|parts| parts.iter().find(|part| part.seq == revision))
-            {
-                let value = ExportValue::Stored(self.read_part(key, &part)?);
-                return Ok(Some(ExportRecord { key: shared_key(&part.key), seq: revision, value }));
+            if let Some(found) = record_in(&owner) {
+                return found.map(Some);
             }
             newest = owner.seq - 1;
         }
-        Ok(None)
+        let mut found = None;
+        let all =
+            PassState { view: self.view.clone(), newest: ReadPoint { seq: Seq::MAX, time: 0 }, oldest: None };
+        all.visit(&history_of(key), u64::MAX, &mut |kept| {
+            let extras = VersionExtras { parts: kept.parts.cloned(), metadata: kept.metadata.clone() };
+            found = record_in(&StoredVersion { seq: kept.revision, value: kept.value.clone(), extras });
+            found.is_none()
+        })?;
+        found.transpose()
+    }
+
+    /// Returns the record with the sequence number `seq`, if it has the value or a part of this version of `key`.
+    fn record_in(
+        &self,
+        key: &Bytes,
+        row: &StoredVersion,
+        seq: Seq,
+    ) -> Result<Option<ExportRecord>, StoreError> {
+        if row.record_seq() == seq && row.value != InternalValue::Tombstone {
+            let value = self.value(ValueName::of(key, seq), &row.value)?;
+            return Ok(Some(ExportRecord { key: key.clone(), seq, value }));
+        }
+        let Some(part) = row.extras.parts.iter().flat_map(|parts| parts.iter()).find(|part| part.seq == seq)
+        else {
+            return Ok(None);
+        };
+        let value = ExportValue::Stored(self.read_part(key, &part)?);
+        Ok(Some(ExportRecord { key: shared_key(&part.key), seq, value }))
     }
 
     /// Hashes the contents of a range. Ends early, before the first key that follows about `bytes_max` bytes. Of a

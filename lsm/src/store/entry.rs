@@ -14,6 +14,8 @@ use super::metadata::EntryMetadata;
 use super::ownership::Ownership;
 use super::view::TreeView;
 use crate::error::StoreError;
+use crate::extras::StoredVersion;
+use crate::keeping::plan::PlannedRows;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
 use crate::read::scan::{ScanOrder, scan};
 use crate::read::values::ScanRange;
@@ -57,6 +59,8 @@ pub struct Evaluation {
 pub(crate) struct KnownResult {
     pub evaluation: Evaluation,
     pub parts: JoinedParts,
+    /// Empty unless a keep rule concerns the entry.
+    pub rows: PlannedRows,
 }
 
 /// New version of a counter.
@@ -92,6 +96,9 @@ pub(crate) trait KeysBefore {
     /// Returns the newest version of a key.
     fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError>;
 
+    /// [`KeysBefore::newest`] with the extras of the version.
+    fn newest_row(&self, key: &[u8]) -> Result<Option<StoredVersion>, StoreError>;
+
     /// Returns the revision for clients of the version `seq` of a key.
     fn client_revision(&self, key: &[u8], seq: Seq) -> Result<u64, StoreError>;
 
@@ -111,11 +118,15 @@ pub(crate) trait KeysBefore {
 }
 
 /// A view, up to a sequence number.
-pub(super) struct ViewAt<'a>(pub &'a TreeView, pub Seq);
+pub(crate) struct ViewAt<'a>(pub &'a TreeView, pub Seq);
 
 impl KeysBefore for ViewAt<'_> {
     fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError> {
         self.0.get(key, self.1)
+    }
+
+    fn newest_row(&self, key: &[u8]) -> Result<Option<StoredVersion>, StoreError> {
+        self.0.find(key, self.1)
     }
 
     fn client_revision(&self, key: &[u8], seq: Seq) -> Result<u64, StoreError> {
@@ -164,7 +175,7 @@ pub(crate) fn evaluate(
             Op::Put { key, value: OpValue::Parts { list, .. } } if !has_all_parts(keys, key, list, time)? => {
                 return Ok(WriteOutcome::Refused { check, current: None }.into());
             }
-            Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } => {
+            Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } | Op::EditVersion { .. } => {
                 first_change.get_or_insert_with(|| seq + Ownership::shift_of(ownership, index));
                 has_sums |= matches!(op, Op::Add { .. });
             }
@@ -188,7 +199,8 @@ pub(crate) fn evaluate(
             | Op::Attributes { .. }
             | Op::WriteTime { .. }
             | Op::Owned { .. }
-            | Op::Kept { .. } => {}
+            | Op::Kept { .. }
+            | Op::Keeping { .. } => {}
         }
     }
     let outcome = first_change.map_or(WriteOutcome::Nothing, |revision| WriteOutcome::Done { revision });
@@ -225,7 +237,8 @@ fn add_up(
         Sum(Sum),
     }
     let (mut sums, mut written) = (Vec::new(), HashMap::<&Bytes, Written<'_>>::new());
-    for (check, op) in (0u32..).zip(ops).filter(|(_, op)| op.is_change()) {
+    let writes_value = |op: &Op| op.is_change() && !matches!(op, Op::EditVersion { .. });
+    for (check, op) in (0u32..).zip(ops).filter(|(_, op)| writes_value(op)) {
         let Op::Add { key, summand } = op else {
             written.insert(op.key(), Written::By(op));
             continue;

@@ -19,7 +19,8 @@ use super::view::{Levels, Table};
 use super::{Store, StoreInner, purge};
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
-use crate::extras::{VersionExtras, VersionMetadata};
+use crate::extras::{NO_EXTRAS, VersionExtras, VersionMetadata};
+use crate::keeping::{KeepRules, record_name};
 use crate::key::{InternalValue, MAX_KEY, Seq, value_pointer};
 use crate::parts::PartPointers;
 use crate::table::INLINE_BYTES_MAX;
@@ -51,6 +52,7 @@ pub struct StateImport {
     log_checksum: Option<u64>,
     pub(crate) sessions: Sessions,
     pub(crate) ownership: Option<Arc<Ownership>>,
+    pub(crate) rules: KeepRules,
     failed: bool,
 }
 
@@ -80,6 +82,7 @@ impl Store {
             log_checksum: None,
             sessions: Sessions::default(),
             ownership: None,
+            rules: KeepRules::default(),
             failed: false,
         })
     }
@@ -114,6 +117,7 @@ impl StateImport {
     /// # Errors
     /// [`StoreError::Received`] if the bytes do not come from [`StateExport::sessions`](super::StateExport::sessions).
     pub fn set_sessions(&mut self, encoded: &[u8]) -> Result<(), StoreError> {
+        (self.rules, _) = KeepRules::load(encoded).map_err(StoreError::Received)?;
         (self.ownership, self.sessions) = Ownership::load(encoded).map_err(StoreError::Received)?;
         Ok(())
     }
@@ -141,6 +145,7 @@ impl StateImport {
         if *key <= self.last_key {
             return wrong(format!("version {seq} of a key out of order"));
         }
+        let (key, _) = record_name(key, *seq, value.metadata().unwrap_or(&NO_EXTRAS.metadata));
         match value {
             ExportValue::Inline(value, _) | ExportValue::InlineWith(value, ..)
                 if value.len() > INLINE_BYTES_MAX =>
@@ -153,7 +158,7 @@ impl StateImport {
             ExportValue::Inline(..) | ExportValue::InlineWith(..) => Ok(()),
             ExportValue::Part(..) => wrong("a part comes without its list".into()),
             ExportValue::Stored(value) | ExportValue::StoredWith(value, _) => value
-                .verify(key)
+                .verify(&key)
                 .map_err(|why| StoreError::Received(format!("version {seq} of a key: {why}"))),
         }
     }
@@ -169,7 +174,8 @@ impl StateImport {
             | ExportValue::StoredWith(stored, _)
             | ExportValue::Part(_, stored) => stored,
         };
-        let at = value_pointer(self.put_value(&key, seq, &stored)?, stored.value_bytes);
+        let (record_key, record_seq) = record_name(&key, seq, &metadata);
+        let at = value_pointer(self.put_value(&record_key, record_seq, &stored)?, stored.value_bytes);
         let value = InternalValue::Pointer(at, stored.expires);
         let Some(list) = stored.part_list() else { return self.put_version(seq, &value, &metadata.into()) };
         self.joining = Some(Joining { seq, value, metadata, list, pointers: Vec::new() });
@@ -329,7 +335,8 @@ impl Store {
         if mark.is_some_and(|mark| !mark.distrusts || mark.index <= at.index) {
             edits.push(Edit::Transfer(None));
         }
-        let encoded = Ownership::store_with(ownership.as_deref(), sessions.encode(time));
+        let rules = std::mem::take(&mut received.rules);
+        let encoded = rules.store_with(Ownership::store_with(ownership.as_deref(), sessions.encode(time)));
         // Older programs do not know this edit, so a store without sessions does not write it.
         if manifest.with_state(|state| *state.sessions != encoded) {
             edits.push(Edit::Sessions(encoded));
@@ -352,6 +359,7 @@ impl Store {
         tables.into_iter().for_each(|table| next.add(table));
         self.shared.note_change();
         *tree.sessions.lock() = sessions;
+        tree.keeper.set_rules(rules);
         // Before the tables: a read checks the ownership afterwards, and they may lack keys that have moved away.
         *tree.ownership.write() = ownership;
         tree.replace(applier, next, at, time, membership, log_checksum);

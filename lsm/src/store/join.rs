@@ -56,15 +56,18 @@ pub(super) fn insert_parts(
     metadata: &EntryMetadata<'_>,
     found: Option<JoinedParts>,
 ) -> Result<(), StoreError> {
-    let find = |(seq, key, list): (Seq, &Bytes, &PartList)| Ok((seq, find_parts(view, key, list)?));
-    let found = found.map_or_else(|| joins(entry).map(find).collect::<Result<_, StoreError>>(), Ok)?;
-    for (seq, parts) in found {
+    for (seq, parts) in found.map_or_else(|| find_joined(view, entry), Ok)? {
         view.active.set_extras(seq, VersionExtras { parts: Some(parts), metadata: metadata.of_version(seq) });
     }
     for (key, seq) in joined_keys(entry).filter(|_| !planted_bug::is("keys of joined parts not deleted")) {
         view.active.insert(&key, seq, InternalValue::Tombstone);
     }
     Ok(())
+}
+
+/// Finds the parts of the joins of an entry whose conditions hold.
+pub(crate) fn find_joined(view: &TreeView, entry: &Entry) -> Result<JoinedParts, StoreError> {
+    joins(entry).map(|(seq, key, list)| Ok((seq, find_parts(view, key, list)?))).collect()
 }
 
 fn find_parts(view: &TreeView, key: &[u8], list: &PartList) -> Result<PartPointers, StoreError> {
@@ -92,7 +95,7 @@ fn find_parts(view: &TreeView, key: &[u8], list: &PartList) -> Result<PartPointe
 /// the entry, so the parts exist. May wait for the object store.
 ///
 /// GC keeps these parts: a damaged table keeps its references until it is repaired, and a repair flushes first.
-pub(super) fn find_despite_damage(shared: &StoreInner, entry: &Entry) -> Result<JoinedParts, StoreError> {
+pub(crate) fn find_despite_damage(shared: &StoreInner, entry: &Entry) -> Result<JoinedParts, StoreError> {
     let view = shared.tree.view();
     let find = |(seq, key, list): (Seq, &Bytes, &PartList)| {
         let mut search = PartSearch { view: &view, found: BTreeMap::new(), damaged: BTreeMap::new() };

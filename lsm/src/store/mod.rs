@@ -73,8 +73,8 @@ use crate::store::tree::Applier;
 use crate::transfer::staging::Staging;
 
 pub use change_list::StoredChange;
-pub use changes::ChangeListStats;
 pub(crate) use changes::stopped_at;
+pub use changes::{ChangeListStats, visit_changes_with_kept};
 pub use contents::RangeHash;
 pub use disk_map::{Census, DiskMap, DiskPart, DiskParts, FileParts};
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};

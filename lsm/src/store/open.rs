@@ -405,6 +405,11 @@ impl Replayer<'_> {
         })
     }
 
+    fn reads_keys(&self, next: &Entry) -> bool {
+        let ops = next.payload.ops();
+        ops.iter().any(Op::reads_keys) || self.tree.keeper.is_concerned(ops)
+    }
+
     fn apply(&mut self, entry: &Entry, record_checksum: Option<u32>) -> Result<(), StoreError> {
         if let Some(manifest) = self.manifest
             && self.tree.is_memtable_full()
@@ -418,7 +423,7 @@ impl Replayer<'_> {
             self.tree.freeze(self.applier, begin_of_next);
             self.tree.view().active.defer_sorting();
         }
-        if entry.payload.ops().iter().any(Op::reads_keys) {
+        if self.reads_keys(entry) {
             self.tree.view().active.sort();
         }
         let padding_bytes = 0; // `add_recovered_padding` adds it for all entries
@@ -456,7 +461,7 @@ impl ReplayHandler for Replayer<'_> {
             && let Some((entry, checksum)) = self.pending.pop_front()
         {
             match self.apply(&entry, checksum) {
-                Err(error) if error.is_damage() && entry.payload.ops().iter().any(Op::reads_keys) => {
+                Err(error) if error.is_damage() && self.reads_keys(&entry) => {
                     self.is_undecided = true;
                     self.pending.push_front((entry, checksum));
                 }

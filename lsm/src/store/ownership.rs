@@ -17,6 +17,7 @@ use kv_vlog::{Compression, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, StoredValu
 
 use super::Store;
 use super::sessions::Sessions;
+use crate::keeping::KeepRules;
 use crate::key::{RESERVED_PREFIX, Seq};
 use crate::read::values::ScanRange;
 
@@ -145,10 +146,15 @@ impl Ownership {
             | Op::Delete { key }
             | Op::Add { key, .. }
             | Op::Check { key, .. }
+            | Op::EditVersion { key, .. }
             | Op::Owned { key } => {
                 key.starts_with(RESERVED_PREFIX) || ScanRange::with_key(&self.writable, key).is_some()
             }
-            Op::Session { .. } | Op::Attributes { .. } | Op::WriteTime { .. } | Op::Kept { .. } => true,
+            Op::Session { .. }
+            | Op::Attributes { .. }
+            | Op::WriteTime { .. }
+            | Op::Kept { .. }
+            | Op::Keeping { .. } => true,
         };
         Self::is_move(ops) || ops.iter().all(is_writable)
     }
@@ -207,8 +213,9 @@ impl Ownership {
         out
     }
 
-    /// Decodes the result of [`Ownership::store_with`].
+    /// Decodes the result of [`Ownership::store_with`]. Skips keep rules before it.
     pub(crate) fn load(stored: &[u8]) -> Result<(Option<Arc<Self>>, Sessions), String> {
+        let (_, stored) = KeepRules::load(stored)?;
         let Some(rest) = stored.strip_prefix(&[WITH_OWNERSHIP]) else {
             return Ok((None, Sessions::decode(stored)?));
         };

@@ -215,7 +215,7 @@ impl StateExport {
         self.log_checksum
     }
 
-    /// Returns the encoded ownership and sessions; empty if there is neither. The receiver passes them to
+    /// Returns the encoded keep rules, ownership and sessions; empty if there are none. The receiver passes them to
     /// [`StateImport::set_sessions`](super::StateImport::set_sessions).
     #[must_use]
     pub fn sessions(&self) -> Bytes {

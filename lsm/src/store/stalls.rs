@@ -215,13 +215,17 @@ fn user_bytes(op: &Op) -> u64 {
         Op::Put { value: OpValue::At { value_bytes, .. }, .. } => *value_bytes,
         Op::Put { value: OpValue::Full(value), .. } => value.value_bytes,
         // The bytes of a joined value were counted with its parts.
-        Op::Put { value: OpValue::Parts { .. }, .. } | Op::Delete { .. } | Op::Add { .. } => 0,
+        Op::Put { value: OpValue::Parts { .. }, .. }
+        | Op::Delete { .. }
+        | Op::Add { .. }
+        | Op::EditVersion { .. } => 0,
         Op::Check { .. }
         | Op::CheckRange(_)
         | Op::Session { .. }
         | Op::WriteTime { .. }
         | Op::Owned { .. }
-        | Op::Kept { .. } => return 0,
+        | Op::Kept { .. }
+        | Op::Keeping { .. } => return 0,
         Op::Attributes { attributes, .. } => return attributes.len() as u64,
     };
     op.key().len() as u64 + value

@@ -23,6 +23,8 @@ use super::view::{ImmutableMemtable, Levels, Pin, Table, TableAge, TreeView};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
+use crate::keeping::KeepRules;
+use crate::keeping::keeper::Keeper;
 use crate::key::{ReadPoint, Seq};
 use crate::memtable::{Disposal, Memtable};
 use crate::options::{Options, check_recorded};
@@ -93,6 +95,7 @@ pub(crate) struct LsmTree {
     pub sessions: Mutex<Sessions>,
     /// Only the applier changes it. Other threads take no lock while they hold it.
     pub(super) ownership: RwLock<Option<Arc<Ownership>>>,
+    pub keeper: Keeper,
     /// Lock order: after `progress`, `flushed` and `read_points`.
     pub(super) changes: Mutex<ChangeList>,
     /// The last flushed entry.
@@ -151,9 +154,11 @@ impl LsmTree {
             kept_checksums: Mutex::default(),
             sessions: Mutex::new(sessions),
             ownership: RwLock::new(ownership),
+            keeper: Keeper::default(),
             flushed: Mutex::new(applied),
             read_points: Mutex::new(read_points),
         };
+        tree.keeper.set_rules(KeepRules::load(&state.sessions).map_err(StoreError::Damaged)?.0);
         let mut tables = Levels::default();
         for meta in state.tables.values() {
             if usize::from(meta.level) >= LEVELS && !meta.is_staged() {
@@ -240,10 +245,10 @@ impl LsmTree {
         self.progress.lock().clone()
     }
 
-    /// Returns ownership and sessions as a flush stores them. The bytes are equal on all replicas.
+    /// Returns keep rules, ownership and sessions as a flush stores them. The bytes are equal on all replicas.
     pub(crate) fn encode_sessions(&self, time: LogTime) -> Vec<u8> {
         let sessions = self.sessions.lock().encode(time);
-        Ownership::store_with(self.ownership.read().as_deref(), sessions)
+        self.keeper.rules().store_with(Ownership::store_with(self.ownership.read().as_deref(), sessions))
     }
 
     /// Returns the last entry applied.
@@ -384,6 +389,7 @@ impl LsmTree {
     pub(crate) fn set_flushed(&self, at: Position) {
         *self.flushed.lock() = Some(at);
         self.read_points.lock().history.flushed(at.index);
+        self.keeper.flushed(at.index);
     }
 
     /// Returns true if the active memtable should be frozen before the next entry.
@@ -454,7 +460,9 @@ impl LsmTree {
         // Copied now: by the time of the flush, they would include entries that recovery applies again.
         let sessions = self.sessions.lock().take_changed(progress.time);
         let ownership = self.ownership.read().clone().filter(|_| !planted_bug::is("ownership not flushed"));
-        let sessions = sessions.map(|sessions| Ownership::store_with(ownership.as_deref(), sessions));
+        let sessions = sessions.map(|sessions| {
+            self.keeper.rules().store_with(Ownership::store_with(ownership.as_deref(), sessions))
+        });
         self.update_view(|view| {
             let memtable = std::mem::replace(&mut view.active, Arc::new(Memtable::with(&self.disposal)));
             view.frozen.push(Arc::new(ImmutableMemtable {
@@ -516,7 +524,8 @@ impl LsmTree {
                 _ => progress.time.max(entry.time),
             }
         };
-        let effect = self.write_once(entry, time, known)?;
+        let is_ruled = self.keeper.is_concerned(entry.payload.ops());
+        let effect = self.write_once(entry, time, known, is_ruled)?;
         let mut progress = self.progress.lock();
         progress.log_bytes += log_bytes + padding_bytes;
         progress.padding_bytes += padding_bytes;
@@ -544,7 +553,7 @@ impl LsmTree {
             progress.membership = Some((entry.at, blob.clone()));
         }
         // Before the entry is visible: a watcher takes the list for complete up to the newest read point.
-        if self.options.change_list_bytes > 0 {
+        if self.options.change_list_bytes > 0 && !is_ruled {
             self.changes.lock().add(entry, &effect, time);
         }
         // Make the entry visible before the `progress` lock is released. A read that waits until the entry is
@@ -553,12 +562,14 @@ impl LsmTree {
         Ok(effect)
     }
 
-    /// Adds the versions of an entry to the memtable, unless its session or a check refuses it.
+    /// Adds the versions of an entry to the memtable, unless its session or a check refuses it. `is_ruled`: a keep rule
+    /// concerns it.
     fn write_once(
         &self,
         entry: &Entry,
         time: LogTime,
         known: Option<KnownResult>,
+        is_ruled: bool,
     ) -> Result<EntryEffect, StoreError> {
         let ops = entry.payload.ops();
         let session = session_of(ops);
@@ -568,11 +579,20 @@ impl LsmTree {
         let (view, ownership) = (self.view(), self.ownership.read().clone());
         let ownership = ownership.as_deref();
         let (evaluation, parts) = match known {
+            known if is_ruled => (self.write_planned(&view, ownership, entry, time, known)?, None),
             Some(known) => (known.evaluation, Some(known.parts)),
             None => (evaluate(&ViewAt(&view, Seq::MAX), ownership, entry.at.index, ops, time)?, None),
         };
         if let WriteOutcome::Done { .. } = evaluation.outcome {
-            insert(&view, entry, &evaluation.sums, Ownership::shift_of(ownership, entry.at.index), parts)?;
+            if !is_ruled {
+                insert(
+                    &view,
+                    entry,
+                    &evaluation.sums,
+                    Ownership::shift_of(ownership, entry.at.index),
+                    parts,
+                )?;
+            }
             if let Some(next) = Ownership::set_by(entry) {
                 *self.ownership.write() = Some(next);
                 self.sessions.lock().mark_changed();
@@ -582,6 +602,30 @@ impl LsmTree {
             self.sessions.lock().record(id, number, time, &evaluation);
         }
         Ok(EntryEffect::New(evaluation))
+    }
+
+    /// Evaluates an entry that a keep rule concerns. Adds its rows to the memtable, and to the list of changes.
+    #[inline(never)]
+    fn write_planned(
+        &self,
+        view: &TreeView,
+        ownership: Option<&Ownership>,
+        entry: &Entry,
+        time: LogTime,
+        known: Option<KnownResult>,
+    ) -> Result<Evaluation, StoreError> {
+        let (evaluation, rows) = match known {
+            Some(known) => (known.evaluation, known.rows),
+            None => self.keeper.decide(view, ownership, entry, time)?,
+        };
+        if matches!(evaluation.outcome, WriteOutcome::Done { .. }) && self.keeper.insert(view, entry, &rows) {
+            self.sessions.lock().mark_changed();
+        }
+        if self.options.change_list_bytes > 0 {
+            self.changes.lock().add_rows(entry, &rows, time);
+        }
+        self.keeper.remember(entry, &evaluation, &rows);
+        Ok(evaluation)
     }
 
     /// Returns the edits that record a flushed memtable, with its table in level 0. `None`: the memtable was

@@ -447,6 +447,7 @@ impl TableReader {
             // Only a footer that is written needs these.
             needs_format_4: false,
             has_revisions: false,
+            has_stamps: false,
         };
         let block_index = BlockIndex::Whole(Arc::new(partition));
         let file = TableFile::Shared { file, caches: caches.clone() };

@@ -14,8 +14,8 @@ pub const MAGIC: [u8; 8] = *b"KVTABLE\n";
 ///
 /// 1: the first version. 2: tables may have gaps, where versions of keys were lost. 3: versions may have parts, too.
 /// 4: versions may have write times, attributes and numbered parts; flags in the footer announce gaps and parts.
-/// 5: versions may have revisions for clients.
-pub const FORMAT_VERSION: u32 = 5;
+/// 5: versions may have revisions for clients. 6: versions may have stamps.
+pub const FORMAT_VERSION: u32 = 6;
 
 /// Length of a stored block's header in bytes: codec u8, uncompressed length u32, CRC u32.
 pub const BLOCK_HEADER_BYTES: usize = 9;
@@ -176,6 +176,8 @@ pub struct Footer {
     pub needs_format_4: bool,
     /// True if a version has a revision for clients.
     pub has_revisions: bool,
+    /// True if a version has a stamp.
+    pub has_stamps: bool,
 }
 
 /// Reason why a footer cannot be decoded.
@@ -203,7 +205,7 @@ impl Footer {
         let (flags, version): (u32, u32) = match self {
             Self { needs_format_4: true, .. } => (
                 u32::from(self.has_gaps) * GAPS_FLAG + u32::from(self.has_parts) * PARTS_FLAG,
-                4 + u32::from(self.has_revisions),
+                if self.has_stamps { 6 } else { 4 + u32::from(self.has_revisions) },
             ),
             Self { has_parts: true, .. } => (0, 3),
             _ => (0, 1 + u32::from(self.has_gaps)),
@@ -275,6 +277,7 @@ fn decode_fields(fields: &[u8], version: u32) -> Option<Footer> {
         has_parts,
         needs_format_4,
         has_revisions: version >= 5,
+        has_stamps: version >= 6,
     })
 }
 

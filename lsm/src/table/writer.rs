@@ -113,6 +113,7 @@ pub struct TableWriter {
     /// See [`Footer::needs_format_4`].
     needs_format_4: bool,
     has_revisions: bool,
+    has_stamps: bool,
     /// Last recorded filter of missing keys, and the location of the gap that contains it.
     gap_keys: Option<(Filter, BlockHandle)>,
     /// Encoded blocks that are not written to the file yet.
@@ -151,6 +152,7 @@ impl TableWriter {
             last_seq: 0,
             needs_format_4: false,
             has_revisions: false,
+            has_stamps: false,
             gap_keys: None,
             buffer: AlignedBuf::with_capacity(WRITE_BYTES + BLOCK),
             offset: 0,
@@ -197,6 +199,7 @@ impl TableWriter {
             if matches!(value, InternalValue::Tombstone) { &NO_EXTRAS } else { extras };
         let parts = parts.as_ref().filter(|_| matches!(value, InternalValue::Pointer(..)));
         self.has_revisions |= metadata.revision().is_some();
+        self.has_stamps |= metadata.stamp().is_some();
         self.needs_format_4 |= !metadata.is_empty() || parts.is_some_and(|parts| parts.list().is_numbered());
         let encoded_parts = parts.map(PartPointers::encode);
         // A long entry gets a block of its own, so that its neighbours stay cheap to read.
@@ -334,7 +337,7 @@ impl TableWriter {
         let index = self.put_section(&index)?;
         let (has_gaps, has_parts) =
             (self.properties_builder.properties.gaps > 0, self.properties_builder.has_parts);
-        let Self { identity, needs_format_4, has_revisions, .. } = *self;
+        let Self { identity, needs_format_4, has_revisions, has_stamps, .. } = *self;
         let footer = Footer {
             filter,
             refs,
@@ -346,6 +349,7 @@ impl TableWriter {
             has_parts,
             needs_format_4,
             has_revisions,
+            has_stamps,
         };
         self.buffer.extend_from_slice(&footer.encode());
         Ok(())

@@ -57,7 +57,7 @@ pub(super) struct ChosenValue {
 #[derive(Debug, Default)]
 pub(super) struct ChosenFile {
     pub by_segment: BTreeMap<u64, Vec<ChosenValue>>,
-    /// Key of the joined value of each part, by segment and offset.
+    /// Key of the joined value of each part, and hidden key of each kept version, by segment and offset.
     pub owners: BTreeMap<(u64, u32), Bytes>,
     /// Memory, as a number of values.
     weight: u64,
@@ -101,7 +101,8 @@ impl ValueChoice {
         }
         let names = page.versions.iter().flat_map(|version| {
             let parts = version.parts.iter().flat_map(|list| &list.parts).map(|_| (None, Some(&version.key)));
-            std::iter::once((version.metadata.written_at(), None)).chain(parts)
+            let hidden_key = Some(&version.key).filter(|key| key.starts_with(kv_vlog::KEPT_PREFIX));
+            std::iter::once((version.metadata.written_at(), hidden_key)).chain(parts)
         });
         for ((at, is_lacking), (written_at, owner)) in page.pointers.iter().zip(lacking).zip(names) {
             let bytes = u64::from(at.length);

@@ -28,7 +28,7 @@ pub struct FillRecord {
     pub value: StoredValue,
     /// Write time of the version, which its record does not have.
     pub written_at: Option<u32>,
-    /// For a part, the key of its joined value.
+    /// For a part, the key of its joined value. For a kept version, its hidden key.
     pub owner: Option<Bytes>,
 }
 
@@ -195,7 +195,15 @@ impl ValueFill {
                 && is_skipped(&at)
             {
                 let written_at = item.metadata().written_at();
-                named.push_back(NamedValue { key: key(), seq: item.revision, at, written_at, owner: None });
+                let (record_key, seq) = item.record_name();
+                let owner = (*record_key != *item.key).then(key);
+                named.push_back(NamedValue {
+                    key: record_key.into_owned().into(),
+                    seq,
+                    at,
+                    written_at,
+                    owner,
+                });
             }
             for part in
                 item.parts().iter().flat_map(|parts| parts.iter()).filter(|part| is_skipped(&part.pointer))

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kv_vfs::{is_bad_sector, planted_bug};
 use kv_vlog::{PartList, PartName};
 
@@ -12,6 +13,7 @@ use crate::cursor::{Cursor, MergeCursor};
 use crate::error::{StoreError, TableError};
 use crate::extras::StoredVersion;
 use crate::gc::repairs::is_lost;
+use crate::keeping::plan::possible_keys;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::PartPointers;
 use crate::store::StoreInner;
@@ -67,8 +69,22 @@ impl LocalValues {
         trusted: Option<&TreeView>,
         version: &ListedVersion,
     ) -> Result<Vec<Option<LocalValue>>, StoreError> {
-        let own = newest(trusted, &version.key)?;
+        let mut own = newest(trusted, &version.key)?;
         let mut staged = self.staged_under(&version.key)?;
+        let (object, record_seq) = version.record_name();
+        let is_same_value = |own: &StoredVersion| own.record_seq() == record_seq;
+        for key in earlier_keys(&object, version) {
+            if own.as_ref().is_some_and(is_same_value) {
+                break;
+            }
+            own = newest(trusted, &key)?.filter(is_same_value).or(own);
+            let parts = version.parts.iter().flat_map(|list| &list.parts).map(|part| part.seq);
+            for seq in parts.chain([record_seq]) {
+                if !staged.contains_key(&seq) {
+                    staged.extend(self.find_staged(&key, seq, |_| true)?.map(|value| (seq, value)));
+                }
+            }
+        }
         let revision =
             version.metadata.revision().filter(|_| planted_bug::is("adoption by the client revision"));
         let has_same_parts = |own: &&StoredVersion| {
@@ -76,9 +92,9 @@ impl LocalValues {
         };
         let own_value = own.as_ref().filter(has_same_parts).map(|own| {
             let is_same = revision == Some(own.client_revision());
-            LocalValue { seq: if is_same { version.seq } else { own.seq }, ..LocalValue::of(own) }
+            LocalValue { seq: if is_same { record_seq } else { own.record_seq() }, ..LocalValue::of(own) }
         });
-        let candidates = [own_value, staged.remove(&version.seq)];
+        let candidates = [own_value, staged.remove(&record_seq)];
         let mut found = vec![candidates.into_iter().flatten().find(|value| self.is_value_of(version, value))];
         let Some(list) = &version.parts else { return Ok(found) };
 
@@ -111,11 +127,21 @@ impl LocalValues {
         if let Some(own) = own.filter(|own| self.is_part(part, own)) {
             return Ok(Some(own));
         }
+        self.find_staged(&key, part.seq, |staged| self.is_part(part, staged))
+    }
+
+    /// Finds a staged value out of the order of the keys.
+    fn find_staged(
+        &self,
+        key: &[u8],
+        seq: Seq,
+        is_usable: impl Fn(&LocalValue) -> bool,
+    ) -> Result<Option<LocalValue>, StoreError> {
         let covers = |run: &&Arc<Table>| *run.meta.smallest <= key[..] && key[..] <= *run.meta.largest;
         for run in self.runs.iter().filter(covers) {
-            let staged = unless_lost(run.reader.find_version(&key, part.seq).map_err(StoreError::from))?;
+            let staged = unless_lost(run.reader.find_version(key, seq).map_err(StoreError::from))?;
             let staged = staged.map(|staged| LocalValue { is_staged: true, ..LocalValue::of(&staged) });
-            if let Some(staged) = staged.filter(|staged| self.is_part(part, staged)) {
+            if let Some(staged) = staged.filter(|staged| staged.seq == seq && is_usable(staged)) {
                 return Ok(Some(staged));
             }
         }
@@ -160,7 +186,7 @@ impl LocalValues {
         is_usable
             && has_same_time
             && (local.seq, local.value.value_bytes(), local.value.expires())
-                == (version.seq, version.value_bytes, version.expires)
+                == (version.metadata.origin().unwrap_or(version.seq), version.value_bytes, version.expires)
     }
 
     fn is_part(&self, part: &PartName, local: &LocalValue) -> bool {
@@ -183,6 +209,12 @@ impl LocalValue {
             is_staged: false,
         }
     }
+}
+
+/// Returns the other keys that a version may have had before its row took the value over.
+fn earlier_keys(object: &Bytes, version: &ListedVersion) -> impl Iterator<Item = Bytes> {
+    let stamp = version.metadata.stamp().filter(|stamp| stamp.origin.is_some());
+    stamp.into_iter().flat_map(|stamp| possible_keys(object, stamp.id)).filter(|key| *key != version.key)
 }
 
 fn newest(view: Option<&TreeView>, key: &[u8]) -> Result<Option<StoredVersion>, StoreError> {

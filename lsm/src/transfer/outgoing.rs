@@ -57,7 +57,10 @@ impl OutgoingTransfer {
             }
             if matches!(item.slot, InternalValue::Pointer(..)) {
                 let time = VersionMetadata::of_time(item.metadata().written_at());
-                let metadata = time.with_revision(item.metadata().revision().unwrap_or(0));
+                let mut metadata = time.with_revision(item.metadata().revision().unwrap_or(0));
+                if let Some(stamp) = item.metadata().stamp() {
+                    metadata = metadata.with_stamp(*stamp);
+                }
                 let version = ListedVersion { metadata, ..ListedVersion::of(&item) };
                 bytes += version.bytes();
                 page.versions.push(version);

@@ -19,9 +19,8 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_lsm::compaction::KeyRange;
-use kv_lsm::{
-    DamagedValue, Evaluation, ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList,
-};
+use kv_lsm::keeping::EntryResult;
+use kv_lsm::{DamagedValue, ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList};
 use kv_vlog::DamagedEntry;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -463,7 +462,7 @@ pub(crate) async fn repair_in_background(repairer: Arc<Repairer>, contents: Arc<
 pub(crate) async fn decide_checks(core: Arc<Core>, mut undecided: mpsc::Receiver<Undecided>) {
     while let Some((index, answer)) = undecided.recv().await {
         // Without an answer, the node stops: it must not guess.
-        _ = answer.send(decide(&core, index).await);
+        _ = answer.send(async { with_values(&core, decide(&core, index).await?).await }.await);
         // A restart before the repair would ask again, and the members remember only their last outcomes.
         core.peers().healer.request_round();
     }
@@ -471,8 +470,31 @@ pub(crate) async fn decide_checks(core: Arc<Core>, mut undecided: mpsc::Receiver
     std::future::pending().await
 }
 
+/// Fetches the values that an entry keeps as old versions, and that are lost here with a table.
+async fn with_values(core: &Core, mut result: EntryResult) -> Option<EntryResult> {
+    let store = core.store().clone();
+    // Applying the entry meets an error of this search again, and handles it.
+    let search = move || (result.locate(&store).unwrap_or_default(), result);
+    let (missing, mut result) = crate::tasks::run_blocking(search).await.ok()?;
+    for (key, revision) in missing {
+        for id in core.others() {
+            let key = key.clone();
+            let sent = core
+                .peers()
+                .separate(id)
+                .call_while_moving(ANSWER_DEADLINE, peer_call!(value(key, revision)))
+                .await;
+            let copy = sent.ok().flatten().and_then(|copy| copy.unpack().ok());
+            if copy.is_some_and(|copy| result.add_value(copy).is_ok()) {
+                break;
+            }
+        }
+    }
+    Some(result)
+}
+
 /// Asks until a member knows how the entry was applied. Returns `None` if no member can know.
-async fn decide(core: &Core, index: u64) -> Option<Evaluation> {
+async fn decide(core: &Core, index: u64) -> Option<EntryResult> {
     loop {
         let mut unaware = 0;
         // All at once: a member that is damaged, too, waits for the same entry. If each entry took that long, this node would
@@ -483,7 +505,7 @@ async fn decide(core: &Core, index: u64) -> Option<Evaluation> {
         let mut answers: FuturesUnordered<_> = core.others().map(ask).collect();
         while let Some((id, answer)) = answers.next().await {
             match answer {
-                Ok(Some(encoded)) => return Evaluation::decode(&encoded).ok(),
+                Ok(Some(encoded)) => return EntryResult::decode(&encoded),
                 Ok(None) => unaware += 1,
                 Err(error) => tracing::debug!(target: LOG, %error, id, index, "no outcome of an entry"),
             }

@@ -22,12 +22,22 @@ pub struct Feature {
 }
 
 /// Features that this version supports.
-pub const FEATURES: &[Feature] =
-    &[LOG_CHECKSUM, SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES, TRANSFER, BUCKETS, LOST_KEYS];
+pub const FEATURES: &[Feature] = &[
+    LOG_CHECKSUM,
+    SESSIONS,
+    PARTS,
+    ATTRIBUTES,
+    NUMBERED_PARTS,
+    RANGES,
+    TRANSFER,
+    BUCKETS,
+    LOST_KEYS,
+    VERSIONS,
+];
 
 /// Features that only their first use switches on.
 #[doc(hidden)]
-pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS];
+pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS, VERSIONS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -58,6 +68,9 @@ pub const BUCKETS: Feature = Feature { name: "buckets", title: "the storage of b
 
 /// Keys in the record of a group that wait for their restore.
 pub const LOST_KEYS: Feature = Feature { name: "lost-keys", title: "the marking of lost keys" };
+
+/// Keep rules, and the ids and locks of versions. Only their first use switches it on, in all groups.
+pub const VERSIONS: Feature = Feature { name: "versions", title: "the keeping of versions" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

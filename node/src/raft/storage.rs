@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use kv_lsm::keeping::EntryResult;
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
 use kv_vfs::planted_bug;
@@ -356,7 +357,7 @@ impl Outcomes {
 }
 
 /// Asks how the other members have evaluated the log entry with this index. The answer is `None` if no member knows.
-pub(crate) type Undecided = (u64, oneshot::Sender<Option<Evaluation>>);
+pub(crate) type Undecided = (u64, oneshot::Sender<Option<EntryResult>>);
 
 /// State machine for openraft.
 #[derive(Clone, Debug)]
@@ -426,10 +427,14 @@ impl StateMachine {
     async fn apply_as(
         &self,
         entry: &Entry,
-        known: Option<Evaluation>,
+        known: Option<EntryResult>,
     ) -> io::Result<Result<EntryEffect, StoreError>> {
         let (store, entry) = (self.store.clone(), entry.clone());
-        crate::tasks::run_blocking(move || store.apply_as(&entry, known)).await.map_err(io::Error::other)
+        let apply = move || match known {
+            Some(known) => known.apply(&store, &entry),
+            None => store.apply_as(&entry, None),
+        };
+        crate::tasks::run_blocking(apply).await.map_err(io::Error::other)
     }
 
     /// Applies the entry again, with a copy from another node, if the first attempt has met damage. The checksum of the log
@@ -438,7 +443,7 @@ impl StateMachine {
         &self,
         first_attempt: Result<EntryEffect, StoreError>,
         entry: &Entry,
-        known: Option<Evaluation>,
+        known: Option<EntryResult>,
     ) -> io::Result<Result<EntryEffect, StoreError>> {
         let is_lost = matches!(&first_attempt, Err(StoreError::Vlog(error)) if error.is_lost());
         if !is_lost || self.store.failure().is_some() {
@@ -492,6 +497,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 op.is_change()
                     && op.key().starts_with(RESERVED_PREFIX)
                     && !op.key().starts_with(kv_vlog::PART_PREFIX)
+                    && !op.key().starts_with(kv_vlog::KEPT_PREFIX)
             };
             let has_system_key = entry.payload.ops().iter().any(is_system_change);
             if has_system_key {

@@ -8,6 +8,7 @@ const CORRUPTION: &str = "sweeps::corruption::damaged_files_cause_errors_and_nev
 const DAMAGE: &str = "sweeps::damage::damage_never_becomes_a_wrong_answer";
 const ERRORS: &str = "sweeps::errors::failing_file_operations_lose_no_acknowledged_write";
 const FILL_CRASHES: &str = "transfer::staged::a_power_loss_during_the_fill_keeps_all_complete_batches";
+const KEPT_POINTER: &str = "transfer::versions::pointer_in_the_memtable_survives_a_compaction_and_gc";
 const PARTS_LIVE: &str = "engine::long_values::parts_live_exactly_as_long_as_their_value";
 
 /// Each bug, with the tests that must find it.
@@ -65,6 +66,8 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("collections take the last room", &[Scenario(28)]),
     ("files that are still read are not reported", &[Scenario(29)]),
     ("pointer of a part rewritten", &[Lsm("engine::long_values::pointers_of_parts_never_change")]),
+    ("pointer of a kept key rewritten", &[Proof(KEPT_POINTER)]),
+    ("compaction with older keep rules recorded", &[Proof(KEPT_POINTER)]),
     ("reference to a part left out", &[Lsm(PARTS_LIVE)]),
     ("keys of joined parts not deleted", &[Lsm(PARTS_LIVE)]),
 

@@ -88,8 +88,14 @@ pub mod op {
     /// Revision and write time of a moved version.
     #[doc(hidden)]
     pub const KEPT: u8 = 11;
+    /// Removes or amends one version of an object.
+    #[doc(hidden)]
+    pub const EDIT_VERSION: u8 = 12;
+    /// Order for the versions of an object.
+    #[doc(hidden)]
+    pub const KEEPING: u8 = 13;
     /// Highest kind that this version knows.
-    pub const LAST: u8 = KEPT;
+    pub const LAST: u8 = KEEPING;
 }
 
 /// Number of entry offsets in one page of a footer. Each page has a checksum of its own.

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kv_vfs::AlignedBuf;
 
 use crate::entry::{
-    BUCKET_PREFIX, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck,
-    USER_PREFIX, ValueRecord, Vote, with_seqs,
+    BUCKET_PREFIX, Entry, Expect, KEEP_RULES_KEY, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position,
+    RangeCheck, USER_PREFIX, ValueRecord, Vote, with_seqs,
 };
 use crate::format::header::{decode_vote, encode_vote};
 use crate::format::{
@@ -210,6 +210,8 @@ fn op_fields(op: &Op, seq: u64) -> OpHeader {
         },
         Op::Add { summand, .. } => OpHeader { kind: op::ADD, value_bytes: summand.cast_unsigned(), ..empty },
         Op::Attributes { op, .. } => OpHeader { kind: op::ATTRIBUTES, value_bytes: (*op).into(), ..empty },
+        Op::EditVersion { id, .. } => OpHeader { kind: op::EDIT_VERSION, value_bytes: *id, ..empty },
+        Op::Keeping { op, .. } => OpHeader { kind: op::KEEPING, value_bytes: (*op).into(), ..empty },
         Op::Owned { .. } => OpHeader { kind: op::OWNED, ..empty },
         Op::Kept { op, revision, written_at } => OpHeader {
             kind: op::KEPT,
@@ -502,6 +504,8 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
             let op = header.value_bytes.try_into().map_err(|_| "number of an operation makes no sense")?;
             Op::Attributes { op, attributes: key }
         }
+        op::EDIT_VERSION => Op::EditVersion { key, id: header.value_bytes },
+        op::KEEPING => Op::Keeping { op: header.value_bytes as u16, order: key },
         op::OWNED => Op::Owned { key },
         op::KEPT => Op::Kept {
             op: header.value_crc as u16,
@@ -523,11 +527,15 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
 
 /// Returns true if the operation sets a large value: one of at least `separate_bytes_min` bytes. Large values
 /// stay in the segment, and the tables have pointers to them. So do parts and their lists, however short they are.
-/// Users, bucket settings and the ownership never do, however long they are.
+/// Users, bucket settings, keep rules and the ownership never do, however long they are.
 pub(crate) fn is_large(op: &Op, separate_bytes_min: u64) -> bool {
     let Op::Put { key, value: OpValue::Full(value) } = op else { return false };
-    let is_setting =
-        || key.starts_with(USER_PREFIX) || key.starts_with(BUCKET_PREFIX) || key == OWNERSHIP_KEY;
+    let is_setting = || {
+        key.starts_with(USER_PREFIX)
+            || key.starts_with(BUCKET_PREFIX)
+            || key == OWNERSHIP_KEY
+            || key == KEEP_RULES_KEY
+    };
     value.value_bytes >= separate_bytes_min && !is_setting()
         || value.codec == Codec::Parts
         || UploadId::of_key(key).is_some()

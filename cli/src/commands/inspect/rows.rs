@@ -35,6 +35,8 @@ pub(super) fn op_kind(op: &Op) -> &'static str {
         Op::WriteTime { .. } => "write time",
         Op::Owned { .. } => "check owned",
         Op::Kept { .. } => "kept revision",
+        Op::EditVersion { .. } => "edit version",
+        Op::Keeping { .. } => "keep order",
     }
 }
 
@@ -141,7 +143,8 @@ impl<'a> OpRow<'a> {
             }
             Op::Check { expect: Expect::Seq(seq), .. } => Self { expected_seq: Some(*seq), ..row(None) },
             Op::CheckRange(range) => Self { expected_seq: Some(range.newest), ..row(None) },
-            Op::Attributes { op, .. } => Self { of_op: Some(*op), ..row(None) },
+            Op::EditVersion { id, .. } => Self { revision: Some(*id), ..row(None) },
+            Op::Attributes { op, .. } | Op::Keeping { op, .. } => Self { of_op: Some(*op), ..row(None) },
             Op::WriteTime { seconds } => Self { written_at: Some(*seconds), ..row(None) },
             Op::Kept { op, revision, written_at } => {
                 Self { of_op: Some(*op), revision: Some(*revision), written_at: *written_at, ..row(None) }

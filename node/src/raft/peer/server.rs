@@ -435,7 +435,8 @@ impl Peer for PeerService {
     async fn outcome(self, _: Context, envelope: Envelope, index: u64) -> Answer<Option<Bytes>> {
         let reading = async {
             self.parts.core.wait_applied(index).await.map_err(|error| error.to_string())?;
-            Ok(self.parts.outcomes.of(index).map(|evaluation| evaluation.encode().into()))
+            let without_rows = || self.parts.outcomes.of(index).map(|evaluation| evaluation.encode().into());
+            Ok(kv_lsm::keeping::EntryResult::remembered(self.parts.core.store(), index).or_else(without_rows))
         };
         self.answer(envelope, reading).await
     }

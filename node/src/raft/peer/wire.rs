@@ -161,7 +161,7 @@ pub trait Peer {
     /// Returns the newest version of each key in a range. The sender has lost some of them. Nodes of commit 9768bfed do
     /// not support this call.
     async fn versions(envelope: Envelope, range: VersionRange) -> Answer<VersionPage>;
-    /// Returns how this node has evaluated a recent log entry ([`kv_lsm::Evaluation::encode`]). `None`: not known any more. Nodes of commit
+    /// Returns how this node has evaluated a recent log entry ([`kv_lsm::keeping::EntryResult`]). `None`: not known any more. Nodes of commit
     /// 9768bfed do not support this call.
     async fn outcome(envelope: Envelope, index: u64) -> Answer<Option<Bytes>>;
     /// Receives the client sessions as of the end of the snapshot. Nodes of commit 9768bfed do not support this call.
@@ -275,6 +275,8 @@ enum WireOp {
     WriteTime { seconds: u32 },
     Owned { key: Bytes },
     Kept { op: u16, revision: u64, written_at: Option<u32> },
+    EditVersion { key: Bytes, id: u64 },
+    Keeping { op: u16, order: Bytes },
 }
 
 impl WireEntry {
@@ -337,6 +339,8 @@ fn pack_op(op: Op) -> Result<WireOp, MalformedMessage> {
         Op::WriteTime { seconds } => WireOp::WriteTime { seconds },
         Op::Owned { key } => WireOp::Owned { key },
         Op::Kept { op, revision, written_at } => WireOp::Kept { op, revision, written_at },
+        Op::EditVersion { key, id } => WireOp::EditVersion { key, id },
+        Op::Keeping { op, order } => WireOp::Keeping { op, order },
     })
 }
 
@@ -364,6 +368,11 @@ fn unpack_op(op: WireOp) -> Result<Op, MalformedMessage> {
         WireOp::WriteTime { seconds } => Op::WriteTime { seconds },
         WireOp::Owned { key } => Op::Owned { key },
         WireOp::Kept { op, revision, written_at } => Op::Kept { op, revision, written_at },
+        WireOp::EditVersion { key, id } => Op::EditVersion { key, id },
+        WireOp::Keeping { order, .. } if order.len() > KEY_BYTES_MAX => {
+            return Err(MalformedMessage("the order for a version is too long".into()));
+        }
+        WireOp::Keeping { op, order } => Op::Keeping { op, order },
     })
 }
 
@@ -531,6 +540,8 @@ mod tests {
             Op::WriteTime { seconds: 1_900_000_000 },
             Op::Owned { key: "key".into() },
             Op::Kept { op: 1, revision: 70_000, written_at: Some(7) },
+            Op::EditVersion { key: "k".into(), id: 70_000 },
+            Op::Keeping { op: 2, order: "order".into() },
         ])
     }
 

@@ -1,10 +1,15 @@
 //! Invariants of a node's data after a crash.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use kv_lsm::keeping::{VersionScan, VersionStamp, VersionStep, find_version, object_of};
+use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::Entry;
 
+use super::history::ObjectHistory;
 use super::model::{Contents, Model};
 use crate::coverage::Coverage;
 use crate::world::TestProcess;
@@ -116,6 +121,47 @@ pub fn contents(store: &Store) -> Result<Contents, StoreError> {
     Ok(found)
 }
 
+/// Checks that lists and lookups of versions agree with the stored keys, with pages of several lengths.
+pub fn compare_versions(store: &Arc<Store>) -> Result<(), StoreError> {
+    let snapshot = store.snapshot();
+    let mut stored = contents(store)?;
+    let objects: BTreeSet<Bytes> =
+        stored.keys().map(|key| object_of(key).unwrap_or_else(|| key.clone())).collect();
+    let mut expected = Vec::new();
+    for object in objects.iter().filter(|key| !key.starts_with(RESERVED_PREFIX)) {
+        for (newer, stamp) in ObjectHistory::take(&mut stored, object).stamps().rev().enumerate() {
+            assert_eq!(
+                find_version(&snapshot, object, stamp.id)?.as_ref().map(VersionStamp::of),
+                Some(stamp)
+            );
+            expected.push((object.clone(), stamp, newer == 0));
+        }
+    }
+    for (page_versions, page_budget) in [(usize::MAX, u64::MAX), (1, u64::MAX), (7, 1)] {
+        let mut listed = Vec::new();
+        let mut position = Some((Bytes::new(), None));
+        while let Some((from, below)) = position.take() {
+            let mut scan = VersionScan::new(&snapshot, ScanRange { from, to: None }, below)?;
+            let mut budget = page_budget;
+            for _ in 0..page_versions {
+                position = match scan.next_within(&mut budget)? {
+                    VersionStep::Version(version) => {
+                        listed.push((version.key.clone(), version.stamp, version.is_latest));
+                        Some((version.key, Some(version.stamp.id)))
+                    }
+                    VersionStep::Paused(key) => Some((key, None)),
+                    VersionStep::End => None,
+                };
+                if !matches!(position, Some((_, Some(_)))) {
+                    break;
+                }
+            }
+        }
+        assert_eq!(listed, expected, "pages of {page_versions} versions");
+    }
+    Ok(())
+}
+
 /// Describes how two contents differ.
 pub fn explain(found: &Contents, expected: &Contents) -> String {
     let mut keys: Vec<_> = found.keys().chain(expected.keys()).collect();
@@ -127,8 +173,9 @@ pub fn explain(found: &Contents, expected: &Contents) -> String {
                 (value.len(), metadata.written_at(), metadata.attributes().len());
             format!(
                 "version {seq} (for clients {:?}) of {bytes} bytes, {expires:?}, written at {written_at:?}, \
-                 {attributes} bytes of attributes",
-                metadata.revision()
+                 {attributes} bytes of attributes, {:?}",
+                metadata.revision(),
+                metadata.stamp()
             )
         }
         None => "nothing".into(),

@@ -3,11 +3,13 @@
 
 mod check;
 pub mod damage;
+mod history;
 mod model;
 mod ownership;
 mod replica;
 mod run;
 mod script;
+mod versions;
 
 use std::sync::Arc;
 
@@ -41,6 +43,14 @@ pub struct Opened {
 const IDENTITY: StoreIdentity =
     StoreIdentity { cluster_id: *b"a cluster of one", node_id: 1, incarnation: 7 };
 
+/// Runs a long script of versions and locks without crashes, and compares the store with the model after each step.
+///
+/// # Errors
+/// Those of the store.
+pub fn run_versions(seed: u64) -> Result<(), StoreError> {
+    run::run(versions::script(&mut Dice(seed)), &shared(&MemVfs::new()), &TestProcess::new(Model::default()))
+}
+
 impl Opened {
     /// The store.
     #[must_use]
@@ -70,6 +80,8 @@ impl Subject for Node {
         "an ownership under way",
         "a condition on the owner under way",
         "a kept revision under way",
+        "keep rules under way",
+        "an edit of a version under way",
         "a blank entry under way",
         "a membership under way",
         "a truncation under way",

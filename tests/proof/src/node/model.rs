@@ -116,6 +116,7 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
                 }
             }
             Op::Put { key, .. } if key == OWNERSHIP_KEY => note("an ownership"),
+            Op::Put { key, .. } if key == kv_vlog::KEEP_RULES_KEY => note("keep rules"),
             Op::Put { key, .. } if UploadId::of_key(key).is_some() => note("a part"),
             Op::Put { value: OpValue::Full(value), .. } if value.expires != Expiry::NEVER => {
                 note("a put that expires");
@@ -130,6 +131,8 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
             Op::WriteTime { .. } => note("a write time"),
             Op::Owned { .. } => note("a condition on the owner"),
             Op::Kept { .. } => note("a kept revision"),
+            Op::EditVersion { .. } => note("an edit of a version"),
+            Op::Keeping { .. } => note("an order for a version"),
         }
     }
 }

@@ -4,9 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv_lsm::VersionMetadata;
+use kv_lsm::keeping::{KeepOrder, KeepRules};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_vlog::{Entry, Expect, Expiry, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, with_seqs};
+use kv_vfs::varint;
+use kv_vlog::{
+    Entry, Expect, Expiry, KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, with_seqs,
+};
 
+use super::history::{ChangeMoment, ObjectHistory};
 use super::ownership::{NOT_OWNED, OwnedKeys};
 
 /// All keys with revision, value, expiry time and metadata.
@@ -43,6 +48,14 @@ fn metadata(ops: &[Op], number: usize, shifted: u64) -> VersionMetadata {
     let is_put = matches!(ops[number], Op::Put { .. });
     let (revision, written_at) = kept.filter(|_| is_put).unwrap_or((shifted, written_at));
     VersionMetadata::new(written_at, if is_put { of_put } else { Bytes::new() }).with_revision(revision)
+}
+
+/// Returns the order for the operation with this number.
+fn order(ops: &[Op], number: usize) -> Option<KeepOrder> {
+    ops.iter().find_map(|op| match op {
+        Op::Keeping { op, order } if usize::from(*op) == number => KeepOrder::decode(order),
+        _ => None,
+    })
 }
 
 impl Replica {
@@ -100,12 +113,17 @@ impl Replica {
         }
     }
 
-    /// Makes the changes, and returns the encoded answer. The error is the number of an addition that is impossible.
+    /// Makes the changes, and returns the encoded answer. The error is the number of a change that is refused.
     fn change(&mut self, entry: &Entry) -> Result<Vec<u8>, usize> {
         let (mut contents, mut first, mut sums) = (self.contents.clone(), None, Vec::new());
+        let rules =
+            self.contents.get(KEEP_RULES_KEY).and_then(|(seq, record, ..)| KeepRules::decode(*seq, record));
         for (number, (seq, op)) in with_seqs(entry.at.index, entry.payload.ops()).enumerate() {
             let revision = seq + self.owned.shift();
             let metadata = metadata(entry.payload.ops(), number, if revision == seq { 0 } else { revision });
+            let rule = rules.as_ref().and_then(|rules| rules.rule_of(op.key())).filter(|_| op.is_change());
+            let history = rule.map(|_| ObjectHistory::take(&mut contents.clone(), op.key()));
+            let written_at = metadata.written_at().unwrap_or(self.time);
             match op {
                 Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
                     let joined = if list.source == PartSource::Upload {
@@ -133,13 +151,25 @@ impl Replica {
                     sums.push([&sum.to_le_bytes()[..], &expires.stored().to_le_bytes()].concat());
                     contents.insert(key.clone(), (seq, sum.to_string().into(), expires, metadata));
                 }
+                Op::EditVersion { .. } => {}
                 _ => continue,
+            }
+            let order = order(entry.payload.ops(), number);
+            if let Some((rule, mut history)) = rule.zip(history) {
+                let at = ChangeMoment { seq, shift: self.owned.shift(), time: self.time, written_at };
+                history.change(*rule, op, order, contents.get(op.key()).cloned(), at).ok_or(number)?;
+                ObjectHistory::take(&mut contents, op.key());
+                history.store(&mut contents, at);
+            } else if order.is_some() {
+                return Err(number);
             }
             first.get_or_insert(revision.to_le_bytes());
         }
         let removed = self.contents.keys().filter(|key| !contents.contains_key(*key));
-        let changed = entry.payload.ops().iter().filter(|op| op.is_change()).map(Op::key);
-        self.writers.extend(removed.chain(changed).map(|key| (key.clone(), entry.at.index)));
+        let deleted = entry.payload.ops().iter().filter(|op| matches!(op, Op::Delete { .. })).map(Op::key);
+        let written =
+            contents.iter().filter(|(_, (seq, ..))| seq >> 16 == entry.at.index).map(|(key, _)| key);
+        self.writers.extend(removed.chain(deleted).chain(written).map(|key| (key.clone(), entry.at.index)));
         self.contents = contents;
         self.owned.apply(entry);
         Ok(match first {
@@ -164,6 +194,12 @@ impl Replica {
         let version_and_floor = self.sessions.first_key_value().map(|_| vec![1, 0, 0, 0, 0]);
         let sessions =
             self.sessions.iter().map(|(id, (number, rest))| [&id[..], &number.to_le_bytes(), rest].concat());
-        [self.owned.encoded()].into_iter().chain(version_and_floor).chain(sessions).flatten().collect()
+        let mut rules = Vec::new();
+        if let Some((seq, record, ..)) = self.contents.get(KEEP_RULES_KEY) {
+            rules.push(3);
+            varint::put(&mut rules, *seq);
+            varint::put_bytes(&mut rules, record);
+        }
+        [rules, self.owned.encoded()].into_iter().chain(version_and_floor).chain(sessions).flatten().collect()
     }
 }

@@ -13,10 +13,12 @@ use kv_vlog::{
     UploadId, Vote,
 };
 
-use super::check::{compare, contents, explain};
+use super::check::{compare, compare_versions, contents, explain};
 use super::damage::{DamagedStore, Trial, is_lost};
+use super::history::ObjectHistory;
 use super::model::{Contents, FIRST_TIME, Log, MISSING_PART, Model, Request, entry};
 use super::script::{Step, payload, stored, with_metadata};
+use super::versions::random_entry;
 use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
@@ -154,6 +156,7 @@ pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
                 value: value.with_metadata(metadata.clone()),
             });
         };
+        let (key, seq) = &kv_lsm::keeping::record_name(key, *seq, metadata);
         let is_part = UploadId::of_key(key).is_some();
         if !is_part && (value.len() as u64) < options().separate_bytes_min {
             add(ExportValue::Inline(value.clone(), *expires));
@@ -249,6 +252,15 @@ impl Driver<'_> {
                 let unchanged = self.process.known().log().owned(u64::MAX).unchanged();
                 self.append(Payload::Ops([unchanged].into_iter().chain(ops).collect()))?;
             }
+            Step::ChangeVersions(object, seed) => {
+                self.process.set_stage("append");
+                let log = self.process.known().log();
+                let history = ObjectHistory::take(&mut log.contents(u64::MAX), &object);
+                let ids: Vec<u64> = history.stamps().map(|stamp| stamp.id).collect();
+                let time = FIRST_TIME + log.entries.len() as u32;
+                self.append(Payload::Ops(random_entry(&object, &ids, time, &mut Dice(seed))))?;
+            }
+            Step::ListVersions => compare_versions(self.store)?,
             Step::Sync => {
                 self.process.set_stage("append");
                 log.wait_durable()?;

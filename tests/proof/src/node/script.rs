@@ -25,6 +25,10 @@ pub enum Step {
     Own(u8, u64),
     /// Appends an entry of a move. These operations follow its condition.
     Page(Vec<Op>),
+    /// Appends an entry with changes of the versions of this object. The number selects them.
+    ChangeVersions(Bytes, u64),
+    /// Lists the versions of all objects, in pages.
+    ListVersions,
     /// Waits until all requests are durable.
     Sync,
     /// Commits and applies at most this number of further entries, even if they are not durable on this disk
@@ -313,6 +317,7 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     let mut insert = |at: usize, more: Vec<Step>| drop(steps.splice(at..at, more));
     // From the end to the start, because each insertion moves the steps after it.
     insert(STEPS, vec![Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(2), Step::Close]);
+    insert(STEPS, super::versions::kept_through_maintenance(&mut Dice(dice.0.rotate_left(24))));
     insert(STEPS * 9 / 10, transfer(dice).into());
     insert(STEPS * 5 / 6, truncation_below_the_replay_position(dice).into());
     insert(STEPS * 4 / 5, truncation_that_only_a_header_records(dice).into());

@@ -4,6 +4,7 @@
 
 mod adoption;
 mod staged;
+mod versions;
 
 use std::ops::{Deref, Range};
 

@@ -14,6 +14,7 @@
 //!
 //! Limits of the engine, which the figures count
 //! - A join stops the store if the pointer to a part is damaged, and also its record or the references of its table.
+//!   So does a write that keeps such a value, or one whose value was in the damaged block, and is already dropped by the twin.
 //! - A damaged past revision that the twin has dropped keeps its file damaged until it expires.
 
 mod flip;
@@ -93,6 +94,7 @@ impl Subject for DamagedNode {
         "a condition on a range that the twin has decided",
         "a join that the twin has decided",
         "a touch that the twin has decided",
+        "a kept version that the twin has decided",
         "a healing with unflushed entries",
         "a healing with cold files",
         "a healing with an open snapshot",

@@ -171,7 +171,10 @@ fn lists(report: &RepairReport, key: &Bytes, writer: Option<u64>, is_missing: bo
     };
     let has_writer =
         |(first, last): &(u64, u64)| writer.is_some_and(|writer| (*first..=*last).contains(&writer));
-    let names_key = |keys: &RepairedKeys| keys.listed.iter().any(|listed| listed.key == key);
+    // The common start of the hidden keys of an object stands for all of them.
+    let stands_for_key =
+        |listed: &Bytes| listed == key || listed.starts_with(kv_vlog::KEPT_PREFIX) && key.starts_with(listed);
+    let names_key = |keys: &RepairedKeys| keys.listed.iter().any(|listed| stands_for_key(&listed.key));
     names_key(&report.doubtful_keys)
         || is_missing && (names_key(&report.lost_keys) || report.lost_ranges.iter().any(has_key))
         || report.lost_entries.iter().any(has_writer)

@@ -42,8 +42,12 @@ impl KeyReader<'_> {
         let time = log.time(next);
         let scanned = self.scan(time);
         let ops = log.entries.iter().flat_map(|entry| entry.payload.ops());
-        let keys: BTreeSet<&Bytes> =
-            ops.filter(|op| op.is_change()).map(Op::key).chain(scanned.versions.keys()).collect();
+        let keys: BTreeSet<&Bytes> = ops
+            .filter(|op| op.is_change())
+            .map(Op::key)
+            .chain(scanned.versions.keys())
+            .chain(expected.keys())
+            .collect();
         let last_scanned = scanned.versions.keys().next_back();
         let mut differences = Vec::new();
         for key in keys {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_lsm::keeping::{KeepRule, NULL_VERSION, kept_key};
 use kv_vlog::{Expect, OWNERSHIP_KEY, Op, Payload, RangeCheck, UploadId};
 
 use super::flip::FlipTarget;
@@ -18,6 +19,7 @@ use crate::node::script::{
     KEYS, Step, begin_checksum, hand_over, install, numbered_upload, payload, put, step, transfer, upload_to,
     with_metadata, with_session,
 };
+use crate::node::versions::{changes, object, overwrite, random_rule, set_rule};
 
 /// Time after which complete files are cold, if the store has an object store.
 const COLD_AFTER: Duration = Duration::from_secs(2);
@@ -35,6 +37,8 @@ enum ReadingEntry {
     Ownership,
     /// A condition on a key that was deleted or overwritten, while an older table has its value.
     AfterOverwrite,
+    /// Changes under a keep rule. The damage is at the current value, or at a kept one.
+    Versions,
 }
 
 /// Steps around one key.
@@ -139,6 +143,21 @@ impl Episode {
                     let time_passes = Step::Append(vec![Payload::Ops(Vec::new()); 3]);
                     vec![Step::IfUnchanged(own.clone(), true, vec![random_put(&other, dice)]), time_passes]
                 });
+            }
+            ReadingEntry::Versions => {
+                let own = object(number.into());
+                episode.key = dice.pick(&[own.clone(), kept_key(&own, NULL_VERSION)]);
+                episode.write = vec![set_rule(KeepRule { is_suspended: true, ..KeepRule::default() })];
+                if dice.once_in(2) {
+                    episode.write.extend(upload_to(own.clone(), upload, dice, Vec::new()));
+                } else {
+                    episode.write.push(append(vec![overwrite(&own, dice)]));
+                }
+                episode.write.push(set_rule(KeepRule::default()));
+                episode.write.extend((episode.key != own).then(|| append(vec![overwrite(&own, dice)])));
+                episode.write.extend(changes(&own, dice.pick(&[0, 3]), dice));
+                episode.reads = [dice.pick(&[0, 0, 3]), 5].map(|count| changes(&own, count, dice));
+                episode.reads[0].extend(dice.once_in(4).then(|| random_rule(dice)));
             }
             ReadingEntry::Ownership => {
                 let foreign = dice.below(KEYS);
@@ -291,6 +310,17 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
         let kind = kinds.swap_remove(dice.below(kinds.len() as u64) as usize);
         steps.extend(Episode::new(kind, number, dice).steps(dice));
         steps.extend(ordinary(dice));
+    }
+    // Last, because a repair proves less about the entries before a change of the keep rules.
+    for number in [100, 101] {
+        steps.extend(Episode::new(ReadingEntry::Versions, number, dice).steps(dice));
+        let missed = vec![Payload::Ops(vec![overwrite(&object(number.into()), dice)])];
+        steps.extend(dice.pick(&[
+            None,
+            None,
+            Some(Step::Install(missed.clone())),
+            Some(Step::Transfer(missed)),
+        ]));
     }
     steps.extend([Step::Heal(false), Step::Stop]);
     mark_repeated_writes(&mut steps);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::cold::waiting;
+use kv_lsm::keeping::EntryResult;
 use kv_lsm::key::InternalValue;
 use kv_lsm::{EntryEffect, ExportRecord, ExportValue, ScanRange, Snapshot, Store, StoreError};
 use kv_manifest::names;
@@ -63,15 +64,21 @@ impl<'a> DamagedStore<'a> {
                     for kind in entry.payload.ops().iter().filter_map(kind_of_reader) {
                         self.trial.coverage.note(format!("{kind} that the twin has decided"));
                     }
-                    Some(evaluation.clone())
+                    Some(self.planned_by_twin(index)?.unwrap_or_else(|| evaluation.clone().into()))
                 }
                 _ => None,
             };
-            let is_damaged_join = known.is_some() && entry.payload.ops().iter().any(Op::is_join);
-            let effect = self.store.apply_as(&entry, known).inspect_err(|error| {
+            let is_planned = EntryResult::remembered(self.trial.twin.store(), index).is_some();
+            let is_damaged_join =
+                known.is_some() && (is_planned || entry.payload.ops().iter().any(Op::is_join));
+            let applied = match known {
+                Some(known) => known.apply(self.store, &entry),
+                None => self.store.apply_as(&entry, None),
+            };
+            let effect = applied.inspect_err(|error| {
                 let damage = &mut self.driver.process.known().damage;
-                damage.needs_new_directory =
-                    is_damaged_join && error.is_damage() && damage.may_hide_records();
+                damage.needs_new_directory = damage.needs_new_directory
+                    || is_damaged_join && error.is_damage() && damage.may_hide_records();
             })?;
             if effect != expected {
                 self.trial.fail(
@@ -81,6 +88,22 @@ impl<'a> DamagedStore<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the twin's result of an entry under a keep rule, with the values that are lost here.
+    fn planned_by_twin(&self, index: u64) -> Result<Option<EntryResult>, StoreError> {
+        let twin = self.trial.twin.store();
+        let Some(encoded) = EntryResult::remembered(twin, index) else { return Ok(None) };
+        self.trial.coverage.note("a kept version that the twin has decided");
+        let mut result = EntryResult::decode(&encoded).expect("made by the twin");
+        for (key, revision) in result.locate(self.store)? {
+            self.trial.coverage.note("a kept value that the twin has sent");
+            match waiting(Patience::Background, || twin.export().version(&key, revision))? {
+                Some(copy) => result.add_value(copy)?,
+                None => self.driver.process.known().damage.needs_new_directory = true,
+            }
+        }
+        Ok(Some(result))
     }
 
     /// Reads an entry from the log. Gives the log a copy if it is damaged.
@@ -233,7 +256,9 @@ impl<'a> DamagedStore<'a> {
         let had_intact_values = !damage.is_in_tables_and_segments();
         let long_bytes_min = self.trial.settings.separate_bytes_min.max(LONG_BYTES_MIN);
         for item in self.store.scan(ScanRange::default()).into_iter().flatten().map_while(Result::ok) {
+            // A kept version stays in a table if the twin has named it so.
             if matches!(&item.slot, InternalValue::Inline(value, _) if value.len() as u64 >= long_bytes_min)
+                && item.metadata().stamp().is_none_or(|stamp| stamp.origin.is_none())
                 && damage.copied.insert(item.revision)
                 && had_intact_values
             {

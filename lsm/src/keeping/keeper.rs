@@ -1,0 +1,146 @@
+//! The keep rules of one tree, and the entries that it has applied under them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use kv_vlog::{Entry, LogTime, Op};
+use parking_lot::{Mutex, MutexGuard, RwLock};
+
+use super::fixed_pointers::{FixedPointers, RuledPrefixes};
+use super::plan::{AdmittedEntry, PlannedRows, plan};
+use super::remote::encode_result;
+use super::rules::{KeepRules, has_orders};
+use super::scan::read_for_change;
+use crate::error::StoreError;
+use crate::key::{InternalValue, Seq};
+use crate::store::entry::{ViewAt, evaluate};
+use crate::store::join::{find_joined, joined_keys};
+use crate::store::view::TreeView;
+use crate::store::{Evaluation, Ownership, WriteOutcome};
+
+/// Memory for the results of the last entries, in bytes. A longer result is not remembered.
+const RESULTS_BYTES_MAX: usize = 16 << 20;
+/// Memory of a result besides its bytes.
+const RESULT_BYTES: usize = 64;
+/// Maximum number of operations whose keys are looked up on a thread that must not wait.
+const QUICK_OPS_MAX: usize = 256;
+
+/// Applies entries under keep rules. Only the applier changes the rules.
+#[derive(Debug, Default)]
+pub(crate) struct Keeper {
+    /// False if there never was a rule. Writes then take no lock here.
+    is_used: AtomicBool,
+    rules: RwLock<Arc<KeepRules>>,
+    prefixes: Mutex<RuledPrefixes>,
+    /// Held while the rules change, and while a compaction is recorded. Lock order: after `file_set_lock`.
+    changing: Mutex<()>,
+    results: Mutex<RecentResults>,
+}
+
+#[derive(Debug, Default)]
+struct RecentResults {
+    by_index: VecDeque<(u64, Bytes)>,
+    bytes: usize,
+}
+
+impl Keeper {
+    pub(crate) fn rules(&self) -> Arc<KeepRules> {
+        self.rules.read().clone()
+    }
+
+    pub(crate) fn set_rules(&self, rules: KeepRules) {
+        let _changing = self.changing.lock();
+        self.prefixes.lock().set(&rules);
+        self.is_used.store(rules.seq().is_some(), Ordering::Release);
+        *self.rules.write() = Arc::new(rules);
+    }
+
+    /// Delays each change of the rules until the result is dropped.
+    pub(crate) fn hold_rules(&self) -> MutexGuard<'_, ()> {
+        self.changing.lock()
+    }
+
+    pub(crate) fn fixed_pointers(&self) -> FixedPointers {
+        self.prefixes.lock().fixed_pointers()
+    }
+
+    /// Notes that all entries up to `index` are in tables.
+    pub(crate) fn flushed(&self, index: u64) {
+        self.prefixes.lock().flushed(index);
+    }
+
+    /// Returns true if the next entry needs [`Keeper::decide`].
+    #[inline]
+    pub(crate) fn is_concerned(&self, ops: &[Op]) -> bool {
+        if self.is_used.load(Ordering::Acquire) { self.rules.read().concern(ops) } else { has_orders(ops) }
+    }
+
+    /// Returns true if memtables and caches have all that the plan of these operations reads.
+    pub(crate) fn can_plan_in_memory(&self, view: &TreeView, ops: &[Op]) -> bool {
+        let rules = self.rules();
+        let read = |op: &Op| read_for_change(view, &rules, op.key()).is_ok();
+        ops.len() <= QUICK_OPS_MAX
+            && !has_orders(ops)
+            && kv_vfs::without_waiting(|| ops.iter().filter(|op| op.is_change()).all(read))
+    }
+
+    /// Evaluates the next entry, and plans its rows. Changes nothing.
+    pub(crate) fn decide(
+        &self,
+        view: &TreeView,
+        ownership: Option<&Ownership>,
+        entry: &Entry,
+        time: LogTime,
+    ) -> Result<(Evaluation, PlannedRows), StoreError> {
+        let keys = ViewAt(view, Seq::MAX);
+        let evaluation = evaluate(&keys, ownership, entry.at.index, entry.payload.ops(), time)?;
+        if !matches!(evaluation.outcome, WriteOutcome::Done { .. }) {
+            return Ok((evaluation, PlannedRows::new()));
+        }
+        let parts = &find_joined(view, entry)?;
+        let shift = Ownership::shift_of(ownership, entry.at.index);
+        let admitted = AdmittedEntry { entry, sums: &evaluation.sums, parts, shift, time };
+        Ok(match plan(&keys, &self.rules(), admitted)? {
+            Ok(rows) => (evaluation, rows),
+            Err(refused) => (refused.into(), PlannedRows::new()),
+        })
+    }
+
+    /// Adds the rows of an entry to the active memtable. Returns true if the entry has changed the rules.
+    pub(crate) fn insert(&self, view: &TreeView, entry: &Entry, rows: &PlannedRows) -> bool {
+        for (key, seq) in joined_keys(entry) {
+            view.active.insert(&key, seq, InternalValue::Tombstone);
+        }
+        for (key, row) in rows {
+            view.active.insert_row(key, row.clone());
+        }
+        KeepRules::set_by(entry).map(|rules| self.set_rules(rules)).is_some()
+    }
+
+    /// Remembers the result of an entry, for a replica whose table is damaged at one of its keys.
+    pub(crate) fn remember(&self, entry: &Entry, evaluation: &Evaluation, rows: &PlannedRows) {
+        // The plan of a move reads no key.
+        if Ownership::is_move(entry.payload.ops()) {
+            return;
+        }
+        let Some(encoded) = encode_result(entry.at.index, evaluation, rows, RESULTS_BYTES_MAX) else {
+            return;
+        };
+        let results = &mut *self.results.lock();
+        results.bytes += RESULT_BYTES + encoded.len();
+        results.by_index.push_back((entry.at.index, encoded));
+        while results.bytes > RESULTS_BYTES_MAX
+            && let Some((_, oldest)) = results.by_index.pop_front()
+        {
+            results.bytes -= RESULT_BYTES + oldest.len();
+        }
+    }
+
+    pub(super) fn result_of(&self, index: u64) -> Option<Bytes> {
+        let results = &self.results.lock().by_index;
+        let at = results.binary_search_by_key(&index, |(index, _)| *index).ok()?;
+        results.get(at).map(|(_, encoded)| encoded.clone())
+    }
+}

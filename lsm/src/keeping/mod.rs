@@ -1,0 +1,37 @@
+//! Versions of objects: under a keep rule, a write moves the version that it replaces to a hidden key.
+//!
+//! ```text
+//! rules    say which prefixes keep versions
+//! plan     a pure function: from an entry and the keys before it, the rows to insert, or a refusal
+//! keeper   has the rules of a tree, and remembers the last plans for replicas that cannot read a key
+//! scan     reads the versions of objects in order
+//! ```
+//! A hidden key takes over the pointer, so no value is written again. For snapshots, transfers, comparisons and backups,
+//! it is an ordinary key.
+//!
+//! Invariants
+//! 1. The value under an object's own key is its newest version. Without one, the newest version is a delete marker.
+//! 2. A value record has the key of its object, and the sequence number of its put: see `record_name`.
+//! 3. A row that takes over a pointer is in the same memtable as the row that hides the previous owner. So a table keeps
+//!    the value from GC until one change-set adds both rows.
+//! 4. Compactions do not rewrite such pointers (`fixed_pointers.rs`). GC's remaps keep them valid.
+
+pub(crate) mod fixed_pointers;
+pub(crate) mod keeper;
+mod keys;
+mod order;
+pub(crate) mod plan;
+mod remote;
+mod rules;
+mod scan;
+mod stamp;
+
+pub(crate) use keys::history_of;
+pub use keys::{KEPT_KEY_BYTES_MAX, NULL_VERSION, kept_key, kept_range, object_of, record_name, version_in};
+pub use order::{KeepOrder, KeepRefusal};
+pub use remote::EntryResult;
+pub use rules::{KeepRule, KeepRules};
+pub use scan::{ScannedVersion, VersionScan, VersionStep, can_read, find_version};
+pub use stamp::{RetainUntil, RetentionMode, VersionLock, VersionStamp};
+
+pub use crate::store::visit_changes_with_kept;

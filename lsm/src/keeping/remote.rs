@@ -1,0 +1,309 @@
+//! Applies an entry by the result that another replica has got, if a table here is damaged at one of its keys.
+//!
+//! The table cannot be healed first, because its repair waits for this entry. The other replica names each row, and this
+//! store finds its own pointers among the references of the damaged table. A value that was in that table itself is fetched.
+
+use bytes::Bytes;
+use kv_vfs::varint;
+use kv_vlog::{Entry, Expiry, PartList};
+
+use super::keys::record_name;
+use super::plan::{AdmittedEntry, PlannedRows, plan, possible_keys};
+use super::stamp::{VersionStamp, take_bytes, take_number};
+use crate::error::StoreError;
+use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
+use crate::key::{InternalValue, MAX_KEY, Seq, value_pointer};
+use crate::parts::PartPointers;
+use crate::store::entry::{KnownResult, ViewAt};
+use crate::store::join::find_despite_damage;
+use crate::store::lost_records::{RecordName, find_lost_records, records_of};
+use crate::store::{
+    EntryEffect, Evaluation, ExportRecord, ExportValue, Ownership, Store, StoreInner, WriteOutcome,
+};
+
+/// First byte of a result with rows. No encoded [`Evaluation`] begins with it.
+const WITH_ROWS: u8 = 0xff;
+
+/// Length of the values that one entry may fetch, in bytes. They go into the memtable.
+const FETCHED_BYTES_MAX: u64 = 64 << 20;
+
+const TOMBSTONE: u8 = 0;
+const OF_ENTRY: u8 = 1;
+const INLINE: u8 = 2;
+const IN_SEGMENT: u8 = 3;
+
+/// Result of an entry on another replica.
+#[derive(Clone, Debug)]
+pub struct EntryResult {
+    evaluation: Evaluation,
+    /// `None` if the entry has no plan, or the replica no longer remembers it.
+    rows: Option<Vec<RemoteRow>>,
+}
+
+#[derive(Clone, Debug)]
+struct RemoteRow {
+    key: Bytes,
+    seq: Seq,
+    metadata: VersionMetadata,
+    value: RemoteValue,
+}
+
+#[derive(Clone, Debug)]
+enum RemoteValue {
+    /// A tombstone, a short value, or a location in this store.
+    Given(InternalValue, Option<PartPointers>),
+    /// The entry itself has the value.
+    OfEntry,
+    /// An earlier value, with its length.
+    InSegment(u64, Expiry, Option<PartList>),
+}
+
+impl From<Evaluation> for EntryResult {
+    fn from(evaluation: Evaluation) -> Self {
+        Self { evaluation, rows: None }
+    }
+}
+
+/// Returns `None` if the result is longer than `bytes_max`.
+pub(super) fn encode_result(
+    index: u64,
+    evaluation: &Evaluation,
+    rows: &PlannedRows,
+    bytes_max: usize,
+) -> Option<Bytes> {
+    let mut out = vec![WITH_ROWS];
+    varint::put_bytes(&mut out, &evaluation.encode());
+    for (key, StoredVersion { seq, value, extras: VersionExtras { parts, metadata } }) in rows {
+        varint::put_bytes(&mut out, key);
+        varint::put(&mut out, *seq);
+        varint::put_bytes(&mut out, &metadata.encode());
+        varint::put(&mut out, value.expires().stored().into());
+        let is_marker = metadata.stamp().is_some_and(|stamp| stamp.is_marker);
+        match value {
+            InternalValue::Tombstone => out.push(TOMBSTONE),
+            _ if metadata.origin().unwrap_or(*seq) >> 16 == index && !is_marker => out.push(OF_ENTRY),
+            InternalValue::Inline(value, _) => {
+                out.push(INLINE);
+                varint::put_bytes(&mut out, value);
+            }
+            InternalValue::Pointer(at, _) => {
+                out.push(IN_SEGMENT);
+                varint::put(&mut out, at.value_bytes);
+                varint::put_bytes(
+                    &mut out,
+                    &parts.as_ref().map(|parts| parts.list().encode()).unwrap_or_default(),
+                );
+            }
+        }
+        if out.len() > bytes_max {
+            return None;
+        }
+    }
+    Some(out.into_boxed_slice().into())
+}
+
+impl EntryResult {
+    /// Returns the encoded result of a recent entry that this store has applied under a keep rule.
+    #[must_use]
+    pub fn remembered(store: &Store, index: u64) -> Option<Bytes> {
+        store.shared.tree.keeper.result_of(index)
+    }
+
+    /// Decodes the result of [`EntryResult::remembered`] or of [`Evaluation::encode`]; `None` for other bytes.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let Some(mut rest) = bytes.strip_prefix(&[WITH_ROWS]) else {
+            return Evaluation::decode(bytes).ok().map(Self::from);
+        };
+        let evaluation = Evaluation::decode(take_bytes(&mut rest)?).ok()?;
+        let mut rows = Vec::new();
+        while !rest.is_empty() {
+            rows.push(RemoteRow::take(&mut rest)?);
+        }
+        Some(Self { evaluation, rows: Some(rows) })
+    }
+
+    /// Finds the values that the next entry of a store takes over. Returns key and revision of those that must be
+    /// [added](Self::add_value), as [`StateExport::version`](crate::StateExport::version) takes them.
+    ///
+    /// # Errors
+    /// A failed read, also of a cold file.
+    pub fn locate(&mut self, store: &Store) -> Result<Vec<(Bytes, Seq)>, StoreError> {
+        let mut missing = Vec::new();
+        let mut bytes_left = FETCHED_BYTES_MAX;
+        for row in self.rows.iter_mut().flatten() {
+            let RemoteValue::InSegment(value_bytes, expires, list) = &row.value else { continue };
+            match row.find(&store.shared, *value_bytes, *expires, list.as_ref())? {
+                Some(found) => row.value = found,
+                None if list.is_none() && *value_bytes <= bytes_left => {
+                    bytes_left -= value_bytes;
+                    missing.push(row.record_name());
+                }
+                None => {}
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Adds a value that another replica has sent.
+    ///
+    /// # Errors
+    /// [`StoreError::Received`] if it is damaged.
+    pub fn add_value(&mut self, ExportRecord { key, seq, value }: ExportRecord) -> Result<(), StoreError> {
+        let value = match value {
+            ExportValue::Inline(value, _) | ExportValue::InlineWith(value, ..) => value,
+            ExportValue::Stored(stored)
+            | ExportValue::StoredWith(stored, _)
+            | ExportValue::Part(_, stored) => {
+                stored.verify(&key).and_then(|()| stored.decode()).map_err(StoreError::Received)?
+            }
+        };
+        let name = (key, seq);
+        for row in self.rows.iter_mut().flatten() {
+            if let RemoteValue::InSegment(value_bytes, expires, None) = row.value
+                && value_bytes == value.len() as u64
+                && row.record_name() == name
+            {
+                row.value = RemoteValue::Given(InternalValue::Inline(value.clone(), expires), None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the next entry of a store with this result. May wait for the object store.
+    ///
+    /// # Errors
+    /// If a value cannot be found, the entry is not applied, and the store keeps running. Those of [`Store::apply`].
+    pub fn apply(mut self, store: &Store, entry: &Entry) -> Result<EntryEffect, StoreError> {
+        self.locate(store)?;
+        let Self { evaluation, rows } = self;
+        let shared = &*store.shared;
+        let mut known = KnownResult { evaluation, parts: Vec::new(), rows: PlannedRows::new() };
+        if matches!(known.evaluation.outcome, WriteOutcome::Done { .. }) {
+            known.parts = find_despite_damage(shared, entry)?;
+            if shared.tree.keeper.is_concerned(entry.payload.ops()) {
+                let admitted = AdmittedEntry {
+                    entry,
+                    sums: &known.evaluation.sums,
+                    parts: &known.parts,
+                    shift: Ownership::shift_of(Ownership::of(store).as_deref(), entry.at.index),
+                    time: shared.tree.progress().time.max(entry.time),
+                };
+                known.rows = local_rows(shared, admitted, rows)?;
+            }
+        }
+        store.apply_known(entry, Some(known))
+    }
+}
+
+fn local_rows(
+    shared: &StoreInner,
+    admitted: AdmittedEntry<'_>,
+    rows: Option<Vec<RemoteRow>>,
+) -> Result<PlannedRows, StoreError> {
+    let wrong = || StoreError::Received("the result of an entry does not fit this entry".into());
+    let Some(rows) = rows else {
+        return plan(&ViewAt(&shared.tree.view(), Seq::MAX), &shared.tree.keeper.rules(), admitted)?
+            .map_err(|_| wrong());
+    };
+    let plain = admitted.plain_versions()?;
+    let mut local = PlannedRows::new();
+    for row in rows {
+        let (value, parts) = match &row.value {
+            _ if row.seq >> 16 != admitted.entry.at.index => return Err(wrong()),
+            RemoteValue::Given(value, parts) => (value.clone(), parts.clone()),
+            RemoteValue::OfEntry => {
+                let put = plain.get(&row.metadata.origin().unwrap_or(row.seq)).ok_or_else(wrong)?;
+                (put.value.clone(), put.extras.parts.clone())
+            }
+            RemoteValue::InSegment(..) => {
+                return Err(StoreError::Damaged(
+                    "a write keeps a version whose location is lost with a table".into(),
+                ));
+            }
+        };
+        let extras = VersionExtras { parts, metadata: row.metadata };
+        local.insert(row.key, StoredVersion { seq: row.seq, value, extras });
+    }
+    Ok(local)
+}
+
+impl RemoteRow {
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        let key = Bytes::copy_from_slice(take_bytes(rest).filter(|key| (1..=MAX_KEY).contains(&key.len()))?);
+        let seq = take_number(rest)?;
+        let metadata = VersionMetadata::decode(&Bytes::copy_from_slice(take_bytes(rest)?)).ok()?;
+        let expires = Expiry::from_stored(take_number(rest)?.try_into().ok()?);
+        let value = match *rest.split_off_first()? {
+            TOMBSTONE => RemoteValue::Given(InternalValue::Tombstone, None),
+            OF_ENTRY => RemoteValue::OfEntry,
+            INLINE => RemoteValue::Given(
+                InternalValue::Inline(Bytes::copy_from_slice(take_bytes(rest)?), expires),
+                None,
+            ),
+            IN_SEGMENT => {
+                let value_bytes = take_number(rest)?;
+                let list = Some(take_bytes(rest)?).filter(|list| !list.is_empty());
+                RemoteValue::InSegment(value_bytes, expires, list.map(PartList::decode).transpose().ok()?)
+            }
+            _ => return None,
+        };
+        Some(Self { key, seq, metadata, value })
+    }
+
+    fn record_name(&self) -> RecordName {
+        let (object, origin) = record_name(&self.key, self.seq, &self.metadata);
+        (object.into_owned().into(), origin)
+    }
+
+    /// Finds the value that this row takes over. GC keeps it: a damaged table keeps its references until it is repaired,
+    /// and a repair flushes first.
+    fn find(
+        &self,
+        shared: &StoreInner,
+        value_bytes: u64,
+        expires: Expiry,
+        list: Option<&PartList>,
+    ) -> Result<Option<RemoteValue>, StoreError> {
+        let name = self.record_name();
+        let is_owner =
+            |row: &StoredVersion| row.value != InternalValue::Tombstone && row.record_seq() == name.1;
+        let view = shared.tree.view();
+        let mut unreadable = Vec::new();
+        for key in possible_keys(&name.0, VersionStamp::of_row(self.seq, &self.metadata).id) {
+            match view.find(&key, Seq::MAX) {
+                Ok(Some(row)) if is_owner(&row) => {
+                    return Ok(Some(RemoteValue::Given(row.value, row.extras.parts)));
+                }
+                Ok(_) => {}
+                Err(error) if error.is_damage() => unreadable.push(key),
+                Err(error) => return Err(error),
+            }
+        }
+        let wanted = list.into_iter().flat_map(records_of).chain([name.clone()]).collect();
+        // Newer tables come first, so no compaction drops the owner that is found.
+        for table in view.tables.iter() {
+            for key in unreadable
+                .iter()
+                .filter(|key| *table.meta.smallest <= ***key && ***key <= *table.meta.largest)
+            {
+                let found = match table.reader.find_version(key, Seq::MAX) {
+                    Ok(Some(row)) if is_owner(&row) => {
+                        return Ok(Some(RemoteValue::Given(row.value, row.extras.parts)));
+                    }
+                    Ok(_) => continue,
+                    Err(error) if error.is_damage() => find_lost_records(shared, table, &wanted)?,
+                    Err(error) => return Err(error.into()),
+                };
+                if let Some(at) = found.get(&name).filter(|_| found.len() == wanted.len()) {
+                    let pointers =
+                        |list| records_of(list).filter_map(|part| found.get(&part).copied()).collect();
+                    let parts = list.and_then(|list| PartPointers::new(list.clone(), pointers(list)));
+                    let value = InternalValue::Pointer(value_pointer(*at, value_bytes), expires);
+                    return Ok(Some(RemoteValue::Given(value, parts)));
+                }
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,144 @@
+//! Steps of scripts for objects whose versions are kept.
+
+use bytes::Bytes;
+use kv_lsm::keeping::{
+    KeepOrder, KeepRule, KeepRules, NULL_VERSION, RetainUntil, RetentionMode, VersionLock, VersionStamp,
+};
+use kv_vlog::{LogTime, Op, Payload, UploadId};
+
+use super::script::{Step, put, upload_to};
+use crate::dice::{Dice, INCOMPRESSIBLE};
+
+/// Returns the key of an object under the rule.
+pub fn object(number: u64) -> Bytes {
+    // Hidden keys escape this byte.
+    format!("v/{number}\0").into()
+}
+
+/// Appends an entry that sets the rule.
+pub fn set_rule(rule: KeepRule) -> Step {
+    Step::Append(vec![Payload::Ops(vec![KeepRules::put(&[("v/".into(), rule)].into())])])
+}
+
+fn mode(dice: &mut Dice) -> RetentionMode {
+    dice.pick(&[RetentionMode::Governance, RetentionMode::Compliance])
+}
+
+pub fn random_rule(dice: &mut Dice) -> Step {
+    let default_retention = dice.once_in(4).then(|| (mode(dice), dice.below(9)));
+    set_rule(KeepRule { is_suspended: dice.once_in(3), is_closed: dice.once_in(10), default_retention })
+}
+
+pub fn overwrite(object: &Bytes, dice: &mut Dice) -> Op {
+    let length = dice.pick(&[20, 700, 1_500, 5_000, 5_000]);
+    put(object.clone(), dice.bytes(length, INCOMPRESSIBLE))
+}
+
+/// Returns so many entries with random changes.
+pub fn changes(object: &Bytes, count: usize, dice: &mut Dice) -> Vec<Step> {
+    (0..count).map(|_| Step::ChangeVersions(object.clone(), dice.below(1 << 31))).collect()
+}
+
+/// Returns the operations of an entry that changes an object with these `ids`, oldest first, at the log time `time`.
+pub fn random_entry(object: &Bytes, ids: &[u64], time: LogTime, dice: &mut Dice) -> Vec<Op> {
+    let mut ops = Vec::new();
+    let mut orders = Vec::new();
+    for number in 0..dice.pick(&[1, 1, 1, 2, 4]) {
+        let (op, order) = random_change(object, ids, time, dice);
+        if matches!(op, Op::Put { .. }) && dice.once_in(2) {
+            orders.push(Op::Attributes { op: number, attributes: dice.bytes(9, INCOMPRESSIBLE) });
+        }
+        ops.push(op);
+        orders.extend(order.map(|order| order.for_op(number)));
+    }
+    ops.extend(orders);
+    let clock = dice.pick(&[None, Some(time), Some(time), Some(time - 50), Some(time + 100_000)]);
+    ops.extend(clock.map(|seconds| Op::WriteTime { seconds }));
+    ops
+}
+
+fn random_change(object: &Bytes, ids: &[u64], time: LogTime, dice: &mut Dice) -> (Op, Option<KeepOrder>) {
+    let any = dice.pick(&[ids, &[NULL_VERSION]].concat());
+    let id = dice.pick(&[any, ids.last().copied().unwrap_or(1)]);
+    let edit = |order| (Op::EditVersion { key: object.clone(), id }, Some(order));
+    let until = u64::from(time) + dice.pick(&[0, 1, 3, 9, 9, 5_000]);
+    let retention = (!dice.once_in(4)).then(|| RetainUntil { mode: mode(dice), until });
+    let bypasses_governance = dice.once_in(2);
+    match dice.below(16) {
+        0..3 => (overwrite(object, dice), None),
+        3 => (
+            overwrite(object, dice),
+            Some(KeepOrder::Lock(VersionLock { retention, has_legal_hold: dice.once_in(4) })),
+        ),
+        4..6 => (Op::Delete { key: object.clone() }, None),
+        6..10 => edit(KeepOrder::Remove { bypasses_governance }),
+        10..12 => edit(KeepOrder::Expire),
+        12 => edit(KeepOrder::SetRetention { retention, bypasses_governance }),
+        13 => edit(KeepOrder::SetLegalHold(dice.once_in(3))),
+        14 => edit(KeepOrder::SetAttributes(dice.bytes(12, INCOMPRESSIBLE))),
+        _ => {
+            let id = dice.pick(&[id.max(2), id + 9, 1 << 60]);
+            let stamp = VersionStamp {
+                id,
+                is_null: dice.once_in(3),
+                is_marker: dice.once_in(3),
+                ..VersionStamp::default()
+            };
+            let op =
+                if stamp.is_marker { put(object.clone(), Bytes::new()) } else { overwrite(object, dice) };
+            (op, Some(KeepOrder::Restore(stamp)))
+        }
+    }
+}
+
+/// Keeps a joined value from before the rule and later ones, through GC, a restart and a transfer.
+pub fn kept_through_maintenance(dice: &mut Dice) -> Vec<Step> {
+    let key = &object(0);
+    let write = |dice: &mut Dice| vec![Payload::Ops(vec![overwrite(key, dice)])];
+    let hold =
+        vec![Op::EditVersion { key: key.clone(), id: NULL_VERSION }, KeepOrder::SetLegalHold(true).for_op(0)];
+    let mut steps = upload_to(key.clone(), UploadId([0xfe; _]), dice, Vec::new());
+    steps.extend([set_rule(KeepRule::default()), Step::Commit(u64::MAX), Step::Flush, Step::Purge(0)]);
+    steps.extend([Step::Append(write(dice)), Step::Append(vec![Payload::Ops(hold)])]);
+    steps.extend(changes(key, 5, dice));
+    steps.extend([
+        Step::Sync,
+        Step::Commit(u64::MAX),
+        Step::Collect,
+        Step::Stop,
+        Step::Transfer(write(dice)),
+    ]);
+    steps.push(random_rule(dice));
+    steps.extend(changes(key, 5, dice));
+    steps
+}
+
+/// Returns a script with many changes of few objects, between which the workers run.
+pub fn script(dice: &mut Dice) -> Vec<Step> {
+    let first = (0..2).map(|number| overwrite(&object(number), dice)).collect();
+    let mut steps =
+        vec![Step::Append(vec![Payload::Blank, Payload::Ops(first)]), set_rule(KeepRule::default())];
+    for round in 0..120 {
+        let key = &object(dice.below(3));
+        steps.extend(changes(key, 2, dice));
+        steps.extend([Step::Commit(u64::MAX), Step::ListVersions]);
+        match dice.below(30) {
+            0..3 => steps.push(random_rule(dice)),
+            3..6 => steps.extend([Step::EndSegment, Step::Flush, Step::Purge(0)]),
+            6..9 => steps.push(Step::Collect),
+            9..11 => steps.push(Step::Advance(std::time::Duration::from_secs(20))),
+            11 => steps.push(Step::Compact),
+            12 => steps.extend([Step::Sync, Step::Stop]),
+            13 => steps.extend(upload_to(key.clone(), UploadId([round; _]), dice, Vec::new())),
+            14 => steps.push(Step::Touch(key.clone())),
+            15 => steps.push(Step::Transfer(vec![Payload::Ops(vec![overwrite(key, dice)])])),
+            16 => steps.extend([Step::Hold, Step::Install(vec![Payload::Blank]), Step::Release]),
+            17 => steps.push(Step::Own(0, (u64::from(round) * 1_000) << 16)),
+            18 => {
+                steps.push(Step::Append(vec![Payload::Ops(vec![Op::Add { key: key.clone(), summand: 1 }])]))
+            }
+            _ => {}
+        }
+    }
+    steps
+}
