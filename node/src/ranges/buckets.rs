@@ -94,7 +94,7 @@ impl StoredBuckets {
         self.head.as_ref().map(|(head, _)| head.encode()).unwrap_or_default()
     }
 
-    fn shared(&self) -> SharedBuckets {
+    pub(super) fn shared(&self) -> SharedBuckets {
         SharedBuckets { head: self.head_bytes(), records: self.records.clone() }
     }
 

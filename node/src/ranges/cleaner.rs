@@ -12,15 +12,16 @@ use kv_vlog::Op;
 use super::copier::first_items;
 use super::group::OwnGroup;
 use super::record::{MoveStep, MoveTicket, move_is_over};
+use super::state::kept_span;
 use super::uploads::upload_items;
 use super::wire::PAGE_VERSIONS_MAX;
 
-/// Deletes the keys of a move that the group does not own, and all uploads of such keys.
+/// Deletes the keys of a move that the group does not own, and all kept versions and uploads of such keys.
 pub(super) async fn clean(group: &OwnGroup, ticket: &MoveTicket) -> Result<(), KvError> {
     let state = group.leading().await?;
     let foreign = ticket.keys().without(state.owned()).without(&KeySpan::prefix(RESERVED_PREFIX).into());
-    for span in foreign.spans() {
-        let mut rest = Some(span.clone());
+    for span in foreign.spans().iter().flat_map(|span| [span.clone(), kept_span(span)]) {
+        let mut rest = Some(span);
         while let Some(span) = rest {
             let items;
             (items, rest) = group.read(move |store| first_items(store, &span, |_| 0)).await?;

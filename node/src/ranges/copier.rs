@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::ranges::{KeySpan, MappedGroup, quoted};
+use kv_lsm::keeping::{KeepOrder, object_of, visit_changes_with_kept};
 use kv_lsm::{LogTime, ScanItem, ScanStep, Store, StoreError};
 use kv_vlog::PartList;
 use parking_lot::Mutex;
@@ -17,7 +18,7 @@ use super::ages::MovedAges;
 use super::group::OwnGroup;
 use super::links::{GroupLinks, group_call};
 use super::record::MoveTicket;
-use super::state::scan_range;
+use super::state::{kept_span, scan_range};
 use super::uploads::upload_items;
 use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
 
@@ -74,15 +75,17 @@ impl ChangedKeys {
     /// Adds the changes that reads see now.
     fn follow(&mut self, store: &Store, span: &KeySpan) -> Result<(), KvError> {
         let newest = store.newest_revision();
+        let kept = kept_span(span);
         while self.position < newest {
             let (after, mut examined) = (std::mem::replace(&mut self.position, newest), 0);
-            let visited = store.visit_changes(after, |change| {
+            let visited = visit_changes_with_kept(store, after, |change| {
                 examined += 1;
                 if change.revision > newest || examined > EXAMINED_MAX {
                     self.position = newest.min(change.revision - 1);
                     return false;
                 }
-                if span.contains(&change.key) && self.keys.insert(Bytes::copy_from_slice(&change.key)) {
+                let is_moved = span.contains(&change.key) || kept.contains(&change.key);
+                if is_moved && self.keys.insert(Bytes::copy_from_slice(&change.key)) {
                     self.bytes += ITEM_BYTES + change.key.len() as u64;
                 }
                 true
@@ -161,13 +164,14 @@ impl<'a> RangeCopier<'a> {
     /// them, a scan would never overtake a client that appends keys.
     pub(super) async fn scan(&mut self) -> Result<u64, KvError> {
         let start = self.changed.position;
-        let mut rest = Some(self.ticket.planned.span.clone());
-        while let Some(span) = rest {
-            let items;
-            (items, rest) = self
+        let span = &self.ticket.planned.span;
+        let mut spans = vec![span.clone(), kept_span(span)];
+        while let Some(span) = spans.pop() {
+            let (items, rest) = self
                 .group
                 .read(move |store| first_items(store, &span, |item| item.slot.value_bytes()))
                 .await?;
+            spans.extend(rest);
             for item in items.into_iter().filter(|item| item.revision <= start) {
                 self.add_key(item).await?;
             }
@@ -219,7 +223,18 @@ impl<'a> RangeCopier<'a> {
 
     async fn add_whole(&mut self, item: ScanItem) -> Result<(), KvError> {
         let bytes = 0..item.slot.value_bytes();
-        self.add((self.described(&item), Some((item, bytes)))).await
+        self.add_with_stamp(&item, (self.described(&item), Some((item.clone(), bytes)))).await
+    }
+
+    /// Adds a version and its stamp to one page.
+    async fn add_with_stamp(&mut self, item: &ScanItem, version: PendingVersion) -> Result<(), KvError> {
+        let Some(stamp) = item.metadata().stamp() else { return self.add(version).await };
+        if self.page.len() + 2 > PAGE_VERSIONS_MAX {
+            self.flush().await?;
+        }
+        self.push(version);
+        let content = MovedContent::Stamp(KeepOrder::Restore(self.ages.translated(*stamp)).encode());
+        self.add((MovedVersion { content, ..MovedVersion::default() }, None)).await
     }
 
     async fn add_delete(&mut self, key: Bytes) -> Result<(), KvError> {
@@ -240,7 +255,7 @@ impl<'a> RangeCopier<'a> {
         self.flush().await?;
         let content =
             MovedContent::Joined(list.upload.0, list.parts.iter().map(|part| part.number).collect());
-        self.add((MovedVersion { content, ..self.described(&item) }, None)).await
+        self.add_with_stamp(&item, (MovedVersion { content, ..self.described(&item) }, None)).await
     }
 
     async fn add_uploads(&mut self) -> Result<(), KvError> {
@@ -267,11 +282,15 @@ impl<'a> RangeCopier<'a> {
         Ok(())
     }
 
-    async fn add(&mut self, (version, source): PendingVersion) -> Result<(), KvError> {
+    fn push(&mut self, (version, source): PendingVersion) {
         let value_bytes = source.as_ref().map_or(0, |(_, bytes)| bytes.end - bytes.start);
         let bytes = ITEM_BYTES + (version.key.len() + version.attributes.len()) as u64 + value_bytes;
         (self.bytes, self.page_bytes) = (self.bytes + bytes, self.page_bytes + bytes);
         self.page.push((version, source));
+    }
+
+    async fn add(&mut self, version: PendingVersion) -> Result<(), KvError> {
+        self.push(version);
         let bytes_max = if self.is_last_round { PAGE_BYTES } else { PAGE_BYTES.min(self.rate() / 4) };
         if self.page_bytes >= bytes_max || self.page.len() >= PAGE_VERSIONS_MAX {
             self.flush().await
@@ -350,7 +369,8 @@ impl<'a> RangeCopier<'a> {
 
     fn described(&self, item: &ScanItem) -> MovedVersion {
         MovedVersion {
-            key: item.key.clone(),
+            // The stamp tells the target that the version has a hidden key.
+            key: object_of(&item.key).unwrap_or_else(|| item.key.clone()),
             content: MovedContent::Deleted,
             revision: item.client_revision(),
             written_at: item.written_at(),

@@ -29,6 +29,7 @@ mod survey;
 mod uploads;
 mod users;
 mod watch;
+mod weights;
 mod wire;
 
 use std::sync::Arc;

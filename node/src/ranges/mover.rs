@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use kv_api::KvError;
-use kv_api::ranges::{KeySpan, OBJECT_PART_INFIX, PlannedMove, StoreMap, quoted};
+use kv_api::ranges::{FIRST_GROUP, KeySpan, OBJECT_PART_INFIX, PlannedMove, StoreMap, quoted};
+use kv_lsm::keeping::KeepRules;
 use kv_lsm::{LogTime, ScanRange, Store, StoreError};
 use kv_vfs::planted_bug;
 use tokio::time::{Instant, sleep, timeout};
@@ -259,6 +260,7 @@ impl RangeMover {
         };
         let completing = async {
             copier.last_round().await?;
+            self.share_keep_rules(ticket, map).await?;
             if !copier.has_expiring_keys() {
                 return Ok(None);
             }
@@ -277,6 +279,24 @@ impl RangeMover {
             record.release(ticket, release_of(state))
         };
         group.update(release).await.map(drop)
+    }
+
+    /// Gives the target bucket settings that are at least as new as those of the last write here. Without its keep rule, a
+    /// write there would replace a locked version.
+    async fn share_keep_rules(&self, ticket: &MoveTicket, map: &StoreMap) -> Result<(), KvError> {
+        // The first group has the newest settings.
+        if ticket.planned.target == FIRST_GROUP || KeepRules::of(self.group.store()).by_prefix().is_empty() {
+            return Ok(());
+        }
+        let store = map.store;
+        let buckets = &self.group.read(StoredBuckets::read).await?.shared();
+        self.links
+            .call(
+                group_in(map, ticket.planned.target)?,
+                CALL_TIME,
+                group_call!(share_buckets(store, buckets)),
+            )
+            .await
     }
 
     /// Sends all keys, then rounds until one is short. Slows the writers down while the rounds do not shrink.

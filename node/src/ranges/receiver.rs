@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::limits::KEY_BYTES_MAX;
 use kv_api::ranges::{KeySpan, StoreMap};
+use kv_lsm::keeping::KeepOrder;
 use kv_lsm::{EntryEffect, LogTime, Store, StoreError, WriteOutcome};
 use kv_vlog::{
     ATTRIBUTES_BYTES_MAX, Entry, Expiry, Op, OpValue, PartList, PartName, PartSource, StoredValue, UploadId,
@@ -15,8 +16,9 @@ use super::commands::group_in;
 use super::group::{OwnGroup, again};
 use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, Reception, move_is_over};
 use super::space::GroupSpace;
-use super::state::GroupState;
+use super::state::{GroupState, kept_span};
 use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
+use crate::raft::features::VERSIONS;
 
 /// Answers the source of a move.
 #[derive(Clone)]
@@ -69,6 +71,9 @@ impl RangeReceiver {
         let (reception, now) = (reception_in(state.record(), ticket)?, group.raft().log_time().await?);
         if versions.is_empty() {
             return Ok(Some(now));
+        }
+        if versions.iter().any(|version| matches!(version.content, MovedContent::Stamp(_))) {
+            group.raft().facts().require(VERSIONS).await?.map_err(KvError::Failed)?;
         }
         let (span, unchanged) = (ticket.planned.span.clone(), state.ownership().unchanged());
         let ops =
@@ -146,9 +151,17 @@ fn to_ops(
     reception: Reception,
     versions: &[MovedVersion],
 ) -> Result<Option<Vec<Op>>, StoreError> {
+    let kept = kept_span(span);
     let is_valid = |MovedVersion { key, content, attributes, .. }: &MovedVersion| {
-        (span.contains(key)
-            || UploadId::of_key(key).is_some() && !matches!(content, MovedContent::Joined(..)))
+        let is_expected = match content {
+            MovedContent::Stamp(order) => matches!(KeepOrder::decode(order), Some(KeepOrder::Restore(_))),
+            MovedContent::Deleted if kept.contains(key) => true,
+            MovedContent::Joined(..) => span.contains(key),
+            MovedContent::Deleted | MovedContent::Whole(..) => {
+                span.contains(key) || UploadId::of_key(key).is_some()
+            }
+        };
+        is_expected
             && key.len() <= KEY_BYTES_MAX as usize
             && attributes.len() <= ATTRIBUTES_BYTES_MAX
             && !matches!(content, MovedContent::Whole(value, hash) if hash_of(key, value) != *hash)
@@ -162,6 +175,10 @@ fn to_ops(
         let value = match content {
             MovedContent::Deleted => {
                 ops.push(Op::Delete { key });
+                continue;
+            }
+            MovedContent::Stamp(order) => {
+                metadata.push(Op::Keeping { op: ops.len() as u16 - 1, order });
                 continue;
             }
             MovedContent::Whole(value, _) => {

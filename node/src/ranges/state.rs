@@ -71,6 +71,12 @@ fn decode(ownership: &Ownership) -> postcard::Result<GroupRecord> {
     })
 }
 
+/// Returns the hidden keys that have the kept versions of the objects in an interval.
+pub(super) fn kept_span(span: &KeySpan) -> KeySpan {
+    let ScanRange { from, to } = kv_lsm::keeping::kept_range(&scan_range(span));
+    KeySpan { from, to }
+}
+
 /// Returns the keys whose past revisions no read reaches: see [`GroupState::past`].
 pub(super) fn without_past(ownership: Arc<Ownership>) -> Vec<ScanRange> {
     let Ok(GroupRecord { claim, moving, .. }) = decode(&ownership) else { return Vec::new() };
@@ -79,7 +85,9 @@ pub(super) fn without_past(ownership: Arc<Ownership>) -> Vec<ScanRange> {
     let arriving = arriving.map(|(ticket, _)| ticket.keys()).unwrap_or_default();
     let read = claim.keys.with(&arriving).with(&KeySpan::prefix(RESERVED_PREFIX).into());
     // The keys of an ended upload point to the same bytes as its value.
-    read.complement().with(&KeySpan::prefix(PART_PREFIX).into()).spans().iter().map(scan_range).collect()
+    let unread = read.complement().with(&KeySpan::prefix(PART_PREFIX).into());
+    // No read of a past revision sees hidden keys.
+    unread.with(&KeySpan::prefix(kv_vlog::KEPT_PREFIX).into()).spans().iter().map(scan_range).collect()
 }
 
 impl GroupState {

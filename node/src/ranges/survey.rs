@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::ranges::{GroupStatus, KeySpan, MoveStatus, SpanSet, UnitRule};
-use kv_lsm::key::{InternalValue, RESERVED_PREFIX};
-use kv_lsm::{KeptVersion, Store, StoreError, VersionUse};
+use kv_lsm::key::RESERVED_PREFIX;
+use kv_lsm::{Store, StoreError, VersionUse};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -17,8 +17,9 @@ use super::count_schedule::CountSchedule;
 use super::gate::RangeGate;
 use super::group::OwnGroup;
 use super::space::GroupSpace;
-use super::state::{GroupState, cut_at, scan_range};
+use super::state::{GroupState, cut_at, kept_span, scan_range};
 use super::status::move_behind;
+use super::weights::{KeptWeights, cold_segments, stored_bytes};
 use super::wire::{GroupFacts, GroupReport, KeySlice, ReportDetail};
 
 /// Maximum number of cuts that a group offers, besides those at the bounds of ranges, rules and pins.
@@ -65,37 +66,6 @@ struct KeySurvey {
 /// Term of the leader, number of the claim, version of the settings, and number of lost intervals.
 type SurveyBasis = (Option<u64>, u64, u64, usize);
 
-/// Returns the stored bytes of a version, and those of them that are in these segments.
-fn stored_bytes(version: &KeptVersion<'_>, cold: &BTreeSet<u64>) -> (u64, u64) {
-    let parts = version
-        .parts
-        .iter()
-        .flat_map(|parts| parts.iter())
-        .map(|part| (part.pointer.segment, part.pointer.length));
-    let (whole, in_table) = match &version.value {
-        InternalValue::Pointer(at, _) => (Some((at.segment, at.length)), 0),
-        other => (None, other.value_bytes()),
-    };
-    parts.chain(whole).fold((version.key.len() as u64 + in_table, 0), |(all, in_cold), (segment, length)| {
-        let bytes = u64::from(length);
-        (all + bytes, in_cold + if cold.contains(&segment) { bytes } else { 0 })
-    })
-}
-
-/// Returns the segments that are in object storage.
-fn cold_segments(store: &Store) -> BTreeSet<u64> {
-    if store.options().cold.objects.is_none() {
-        return BTreeSet::new();
-    }
-    let state = store.state();
-    state
-        .segments
-        .values()
-        .filter(|meta| state.cold.object_of(meta.file).is_some())
-        .map(|meta| meta.segment)
-        .collect()
-}
-
 impl Surveyor {
     pub(super) fn new(group: Arc<OwnGroup>, gate: Arc<RangeGate>, space: Arc<GroupSpace>) -> Self {
         Self {
@@ -113,15 +83,16 @@ impl Surveyor {
         let last = self.last.lock().clone().filter(|last| last.basis == self.basis(state));
         let slices = last.iter().flat_map(|last| &last.slices).filter(|slice| span.covers(&slice.span));
         let counted: u64 = slices.map(|slice| slice.bytes).sum();
-        let spans = Vec::from_iter(state.owned().within(&span));
+        let objects = state.owned().without(&KeySpan::prefix(RESERVED_PREFIX).into());
+        let spans: Vec<KeySpan> =
+            objects.within(&span).into_iter().flat_map(|span| [kept_span(&span), span]).collect();
         let read = move |store: &Arc<Store>| {
             let mut bytes = 0;
             let mut versions = 0;
             let no_segments = BTreeSet::new();
             for span in &spans {
                 store.visit_versions(scan_range(span), |version| {
-                    let is_moved =
-                        version.usage == VersionUse::Live && !version.key.starts_with(RESERVED_PREFIX);
+                    let is_moved = version.usage == VersionUse::Live;
                     bytes += if is_moved { stored_bytes(version, &no_segments).0 } else { 0 };
                     versions += 1;
                     versions < WEIGHED_MAX
@@ -266,19 +237,28 @@ fn survey(
         if rule.is_some() {
             slicer.begin(area.clone());
         }
+        let mut add = |key: &[u8], (bytes, cold_bytes): (u64, u64)| {
+            live_bytes += bytes - cold_bytes;
+            rule.inspect(|rule| slicer.add(rule, key, bytes, cold_bytes));
+        };
+        let mut kept = KeptWeights::new(store, &area, &cold);
+        let mut weighed = Ok(());
         store.visit_versions(scan_range(&area), |version| {
             let (bytes, cold_bytes) = stored_bytes(version, &cold);
             match version.usage {
                 VersionUse::Live => {
                     keys += 1;
-                    live_bytes += bytes - cold_bytes;
-                    rule.inspect(|rule| slicer.add(rule, version.key, bytes, cold_bytes));
+                    weighed = kept.take_through(Some(version.key), &mut add);
+                    add(version.key, (bytes, cold_bytes));
                 }
-                VersionUse::Past => past_bytes += bytes - cold_bytes,
-                VersionUse::Dead => {}
+                // With a stamp, a kept version has probably taken the bytes over.
+                VersionUse::Past if version.metadata.stamp().is_none() => past_bytes += bytes - cold_bytes,
+                VersionUse::Past | VersionUse::Dead => {}
             }
-            true
+            weighed.is_ok()
         })?;
+        weighed?;
+        kept.take_through(None, add)?;
     }
     let (mut slices, cold_bytes) = slicer.finish();
     share_writes(store, since, &mut slices);
@@ -348,7 +328,8 @@ impl Slicer {
 
     fn add(&mut self, rule: &UnitRule, key: &[u8], bytes: u64, cold_bytes: u64) {
         let Some(last) = self.slices.last_mut() else { return };
-        let is_due = last.slice.bytes > 0 && last.slice.bytes + bytes > self.slice_bytes;
+        let is_due =
+            last.slice.bytes > 0 && last.slice.bytes + bytes > self.slice_bytes && self.last_key != key;
         match is_due.then(|| cut_between(rule, &self.last_key, key)).flatten() {
             Some(cut) => {
                 let span = KeySpan { to: last.slice.span.to.replace(cut.clone()), from: cut };

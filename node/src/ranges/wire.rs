@@ -225,6 +225,8 @@ pub(crate) enum MovedContent {
     Whole(#[serde(with = "kv_api::encoding")] Bytes, u64),
     /// An upload, and the numbers of its parts, which earlier pages have brought.
     Joined([u8; 24], Vec<u32>),
+    /// No version, but the encoded [`KeepOrder::Restore`](kv_lsm::keeping::KeepOrder) for the one before it in the page.
+    Stamp(Bytes),
 }
 
 /// Returns the hash with which a value travels.
