@@ -241,8 +241,18 @@ impl Doubts {
         Ok(of_change.min(before.lost.certainty_of_key(key, newest, before.complete_from)))
     }
 
+    /// Returns the certainty of the current value of an object, with its id and lock. One from a segment has lost these.
+    fn of_current(&self, before: &StateBefore<'_>, key: &[u8]) -> Result<Certainty, StoreError> {
+        match before.keys.newest_row(key)? {
+            Some(row) if row.extras.metadata.stamp().is_none() && before.lost.may_have_held(key, row.seq) => {
+                Ok(Certainty::Unknown)
+            }
+            _ => self.of_key(before, key),
+        }
+    }
+
     fn of_object(&self, before: &StateBefore<'_>, key: &[u8]) -> Result<Certainty, StoreError> {
-        Ok(self.of_key(before, key)?.min(self.of_range(before, &history_of(key))))
+        Ok(self.of_current(before, key)?.min(self.of_range(before, &history_of(key))))
     }
 
     /// Returns the certainty of what the keep rules add to the outcome of an entry. Notes the objects whose older versions
@@ -276,7 +286,7 @@ impl Doubts {
         for (seq, op) in with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change() && may_keep(op.key()))
         {
             let history = history_of(op.key()).from;
-            let certainty = certainty.min(of_rest).min(self.of_key(before, op.key())?);
+            let certainty = certainty.min(of_rest).min(self.of_current(before, op.key())?);
             if certainty != Certainty::Certain {
                 let earlier = self.changes.entry(history).or_insert(DoubtfulChange { seq, certainty });
                 earlier.certainty = certainty.min(earlier.certainty);
