@@ -78,7 +78,11 @@ class Minio(System):
         self.key = ("bench", password, "us-east-1")
         until("bucket", self.put_bucket, "", "")
         until("policy", self.put_bucket, "policy=", json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        self.configure_bucket()
         self.key = None
+
+    def configure_bucket(self) -> None:
+        """Runs once the bucket exists, while requests are still signed."""
 
     def first_put(self, port: int) -> None:
         # A node reports health before it has found all drives. It would write fewer shards, and miss those of others.
