@@ -407,6 +407,15 @@ pub trait Admin {
     /// Like `change_ranges`, but returns the keys that an `Attach` has found lost, where that call fails for them. Nodes of
     /// commit 7dcde7b8 do not support it.
     async fn attach_groups(command: crate::ranges::RangeCommand) -> Result<SpanSet, KvError>;
+    /// Adds a user who may bypass a retention of the mode governance; with a secret key, an S3 user. Nodes of commit
+    /// 7dcde7b8 do not support it, nor the following call.
+    async fn add_bypassing_user(
+        user: User,
+        token: TokenHash,
+        secret: Option<SecretKey>,
+    ) -> Result<(), KvError>;
+    /// Returns the names of these users.
+    async fn bypassing_users() -> Result<Vec<String>, KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

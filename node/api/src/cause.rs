@@ -43,14 +43,35 @@ pub enum Cause {
     GroupDetached,
     /// The keys were lost with a group, and are not restored yet. They may have existed.
     KeysLost,
+    /// A retention or a legal hold protects the version.
+    #[doc(hidden)]
+    VersionLocked,
+    /// The key has no version with this id.
+    #[doc(hidden)]
+    NoSuchVersion,
+    /// The version is a delete marker, which has no lock and no tags.
+    #[doc(hidden)]
+    DeleteMarker,
+    /// The versioning or the object lock of the bucket does not allow the request.
+    #[doc(hidden)]
+    BucketState,
+    /// The bucket refuses writes, because it is being deleted.
+    #[doc(hidden)]
+    BucketClosed,
+    /// The bucket cannot be deleted, because it has versions or delete markers.
+    #[doc(hidden)]
+    BucketNotEmpty,
 }
 
 /// Starts of the texts of a missing right.
-const OF_DENIAL: [(&str, Cause); 2] =
-    [("this node requires a token", Cause::NoToken), ("no user has this token", Cause::UnknownToken)];
+const OF_DENIAL: [(&str, Cause); 3] = [
+    ("this node requires a token", Cause::NoToken),
+    ("no user has this token", Cause::UnknownToken),
+    ("the version is locked", Cause::VersionLocked),
+];
 
 /// Starts of the texts of [`KvError::Failed`].
-const OF_FAILURE: [(&str, Cause); 15] = [
+const OF_FAILURE: [(&str, Cause); 17] = [
     ("the value was replaced while it was read", Cause::Replaced),
     ("the disk is nearly full", Cause::DiskFull),
     ("the disk is full", Cause::DiskFull),
@@ -66,10 +87,17 @@ const OF_FAILURE: [(&str, Cause); 15] = [
     ("this cluster has started without the data of group ", Cause::GroupDetached),
     ("`kvadmin group attach` has replaced this cluster", Cause::GroupDetached),
     ("these keys were lost with a group", Cause::KeysLost),
+    ("the bucket is being deleted", Cause::BucketClosed),
+    ("the bucket still has versions", Cause::BucketNotEmpty),
 ];
 
 /// Starts of the texts of [`KvError::Invalid`].
-const OF_INVALID: [(&str, Cause); 1] = [("the request spans several units", Cause::SpansUnits)];
+const OF_INVALID: [(&str, Cause); 4] = [
+    ("the request spans several units", Cause::SpansUnits),
+    ("the key has no such version", Cause::NoSuchVersion),
+    ("the version is a delete marker", Cause::DeleteMarker),
+    ("the settings of the bucket do not allow this", Cause::BucketState),
+];
 
 impl Cause {
     /// Recognises the reason of a missing right.
@@ -319,6 +347,46 @@ pub mod texts {
             "the quota of the bucket {bucket} has no space for this write: {used_bytes} of {quota_bytes} bytes are \
              used, by the last count and the puts since; delete objects and wait for the next count, or raise it with `kvadmin bucket set {bucket} --quota SIZE`"
         ))
+    }
+
+    /// Returns the error for the removal of a protected version, or for a weaker retention.
+    #[must_use]
+    pub fn version_locked() -> KvError {
+        KvError::denied(
+            "the version is locked by a retention or a legal hold, which `kvadmin history KEY` shows",
+        )
+    }
+
+    /// Returns the error for the change of a missing version.
+    #[must_use]
+    pub fn no_such_version() -> KvError {
+        KvError::Invalid("the key has no such version: `kvadmin history KEY` lists them".into())
+    }
+
+    /// Returns the error for a lock or tags on a delete marker.
+    #[must_use]
+    pub fn delete_marker() -> KvError {
+        KvError::Invalid("the version is a delete marker, which can only be removed".into())
+    }
+
+    /// Returns the error for a request that does not suit the versioning of its bucket.
+    #[must_use]
+    pub fn bucket_state(why: &str) -> KvError {
+        KvError::Invalid(format!("the settings of the bucket do not allow this: {why}"))
+    }
+
+    /// Returns the error for a write during the deletion of its bucket.
+    #[must_use]
+    pub fn bucket_closed() -> KvError {
+        KvError::Failed(
+            "the bucket is being deleted, so nothing was written: try again in a few seconds".into(),
+        )
+    }
+
+    /// Returns the error for the deletion of a bucket with versions.
+    #[must_use]
+    pub fn bucket_not_empty() -> KvError {
+        KvError::Failed("the bucket still has versions or delete markers: remove each by its id first".into())
     }
 
     /// Returns the reason why a server that has sent these bytes is no kvnode.

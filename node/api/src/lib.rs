@@ -31,6 +31,8 @@ pub mod transport;
 pub mod units;
 pub mod uploads;
 pub mod users;
+#[doc(hidden)]
+pub mod versions;
 pub mod watch;
 
 pub use cause::Cause;

@@ -11,6 +11,7 @@ use crate::kv::{Check, Expect, Revision, WriteOp, WriteRequest};
 use crate::limits::{KEY_BYTES_MAX, RANGE_KEYS_MAX, check_max, check_ttl};
 use crate::multipart::{PiecePlace, PieceRun, is_multipart};
 use crate::uploads::{PARTS_MAX, UploadName, UploadTicket};
+use crate::versions::{VersionEdit, VersionTerms};
 use crate::{KvError, Limit, Limits};
 
 /// Source of session ids. A node issues one with each connection. It is valid for an hour.
@@ -159,6 +160,25 @@ pub enum KeyChange {
         #[serde(deserialize_with = "crate::encoding::limited_list")]
         runs: Vec<PieceRun>,
     },
+    /// Removes or amends a version in a bucket that keeps them. Counts as two operations of a batch.
+    #[doc(hidden)]
+    EditVersion {
+        /// Key of the object.
+        key: Bytes,
+        /// Id of the version.
+        id: u64,
+        /// The change.
+        edit: VersionEdit,
+    },
+    /// Sets properties of the version that the put or join before this change makes. It follows any
+    /// [`KeyChange::Describe`], and has no revision either. Counts as two operations of a batch.
+    #[doc(hidden)]
+    Stamp {
+        /// Key of that put.
+        key: Bytes,
+        /// The properties.
+        terms: Box<VersionTerms>,
+    },
 }
 
 /// An atomic write: if all conditions hold, all changes happen, in order; else none.
@@ -245,6 +265,8 @@ impl KeyChange {
             | Self::Delete { key }
             | Self::Add { key, .. }
             | Self::Touch { key, .. }
+            | Self::EditVersion { key, .. }
+            | Self::Stamp { key, .. }
             | Self::Describe { key, .. } => key,
             Self::BeginUpload { name } => &name.key,
             Self::PutPart { ticket, .. }
@@ -267,20 +289,35 @@ impl KeyChange {
     #[must_use]
     pub fn has_parts(&self) -> bool {
         !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Add { .. } | Self::Describe { .. })
+            && !self.concerns_versions()
+    }
+
+    /// Returns true if only a bucket that keeps versions takes the change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn concerns_versions(&self) -> bool {
+        matches!(self, Self::EditVersion { .. } | Self::Stamp { .. })
+    }
+
+    /// Returns true if it only adds to the change before it, and so has no number.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_annotation(&self) -> bool {
+        matches!(self, Self::Describe { .. } | Self::Stamp { .. })
     }
 
     fn ops_count(&self) -> usize {
         match self {
-            Self::PutPart { .. } => 2,
+            Self::PutPart { .. } | Self::EditVersion { .. } | Self::Stamp { .. } => 2,
             Self::Join { .. } | Self::ClaimPiece { .. } | Self::JoinPieces { .. } => 3,
             _ => 1,
         }
     }
 
-    /// Returns true unless this is a delete.
+    /// Returns true unless this is a delete, or changes an existing version.
     #[must_use]
     pub fn stores_value(&self) -> bool {
-        !matches!(self, Self::Delete { .. })
+        !matches!(self, Self::Delete { .. } | Self::EditVersion { .. })
     }
 
     /// Returns the bytes of key and value, or of the attributes.
@@ -289,6 +326,7 @@ impl KeyChange {
         let value_bytes = match self {
             Self::Put { value, .. } | Self::PutPart { value, .. } => value.len(),
             Self::Describe { attributes, .. } => attributes.len(),
+            Self::EditVersion { edit: VersionEdit::Retag(tags), .. } => tags.len(),
             Self::JoinPieces { runs, .. } => size_of_val(&**runs),
             _ => 0,
         };
@@ -321,6 +359,7 @@ impl AtomicWrite {
                 change,
                 KeyChange::Add { .. } | KeyChange::Describe { .. } | KeyChange::Put { ttl: PutTtl::Keep, .. }
             ) || change.has_parts()
+                || change.concerns_versions()
         };
         self.changes.iter().any(is_new)
             || self.conditions.iter().any(|condition| matches!(condition, Condition::Range { .. }))
@@ -388,11 +427,13 @@ impl Limits {
                 )));
             }
         }
-        let mut before = None;
-        for change in &write.changes {
+        for (number, change) in write.changes.iter().enumerate() {
+            let before = || write.changes.get(..number).unwrap_or_default();
             match change {
                 KeyChange::Put { key, value, ttl } => self.check_put(key, value, ttl.ms())?,
-                KeyChange::Delete { key } => self.check_stored_key(key)?,
+                KeyChange::Delete { key } | KeyChange::EditVersion { key, .. } => {
+                    self.check_stored_key(key)?
+                }
                 KeyChange::Add { key, .. } => self.check_key(key)?,
                 KeyChange::BeginUpload { name } => self.check_key(&name.key)?,
                 KeyChange::PutPart { ticket, number: number @ PARTS_MAX.., .. }
@@ -414,9 +455,11 @@ impl Limits {
                     self.check_key(change.key())?;
                     check_runs(runs)?;
                 }
-                KeyChange::Describe { key, attributes } => check_description(before, key, attributes)?,
+                KeyChange::Describe { key, attributes } => {
+                    check_description(before().last(), key, attributes)?
+                }
+                KeyChange::Stamp { key, .. } => check_stamp(before(), key)?,
             }
-            before = Some(change);
         }
         self.check_batch_bytes(write.payload_bytes(), write.changes.iter().any(KeyChange::stores_value))
     }
@@ -440,9 +483,21 @@ fn check_runs(runs: &[PieceRun]) -> Result<(), KvError> {
 fn check_description(before: Option<&KeyChange>, key: &Bytes, attributes: &[u8]) -> Result<(), KvError> {
     let takes_none = |change: &KeyChange| {
         matches!(change, KeyChange::Delete { .. } | KeyChange::Add { .. } | KeyChange::Describe { .. })
+            || change.concerns_versions()
     };
     if before.is_none_or(|before| takes_none(before) || before.key() != key) {
         return Err(KvError::Invalid("attributes must directly follow the put that they describe".into()));
     }
     Attributes::decode(attributes).map(drop).map_err(KvError::Invalid)
+}
+
+fn check_stamp(before: &[KeyChange], key: &Bytes) -> Result<(), KvError> {
+    match before.iter().rfind(|change| !matches!(change, KeyChange::Describe { .. })) {
+        Some(put @ (KeyChange::Put { .. } | KeyChange::Join { .. } | KeyChange::JoinPieces { .. }))
+            if put.key() == key =>
+        {
+            Ok(())
+        }
+        _ => Err(KvError::Invalid("the lock or id of a version must follow the put that makes it".into())),
+    }
 }

@@ -326,6 +326,31 @@ impl Admin {
         Ok(token)
     }
 
+    /// Adds a user who may bypass a retention of the mode governance.
+    ///
+    /// # Errors
+    /// See [`Admin::add_s3_user`].
+    #[doc(hidden)]
+    pub async fn add_bypassing_user(&self, user: &User, is_for_s3: bool) -> Result<Token, Error> {
+        let token = Token::new(rand::random());
+        let request = || AdminRequest::AddBypassingUser {
+            user: user.clone(),
+            token: token.hash(),
+            secret: is_for_s3.then(|| SecretKey::new(&token)),
+        };
+        self.ask_first_group(Repeat::WriteAgain, request, reply!(AddBypassingUser)).await?;
+        Ok(token)
+    }
+
+    /// Returns the names of the users of [`Admin::add_bypassing_user`].
+    ///
+    /// # Errors
+    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    #[doc(hidden)]
+    pub async fn bypassing_users(&self) -> Result<Vec<String>, Error> {
+        self.call(|| AdminRequest::BypassingUsers {}, reply!(BypassingUsers)).await
+    }
+
     /// Returns all users, in the order of their names. Nodes of the oldest supported version do not support
     /// this.
     ///

@@ -78,6 +78,7 @@ mod routing;
 mod scan;
 mod upload;
 mod values;
+mod versions;
 mod watch;
 mod write;
 
@@ -124,6 +125,8 @@ pub use upload::{PutOptions, Upload};
 pub use values::{
     Borrowed, CasOutcome, IntoBytes, IntoEndpoints, KeyInfo, OneText, Owned, ScanBounds, Ttl, Value,
 };
+#[doc(hidden)]
+pub use versions::{VersionCalls, VersionList};
 pub use watch::Watch;
 pub use watch::mirror::Mirrored;
 pub use watch::position::StorePosition;

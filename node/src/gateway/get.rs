@@ -13,6 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::listing::ListedKey;
+use kv_api::versions::{VersionChoice, VersionFacts};
 use kv_client::{Client, Download, Error, PieceMemory, ValueStream};
 
 use super::browser::content_type;
@@ -40,13 +41,44 @@ pub(super) enum FirstRead {
 
 impl FirstRead {
     pub(super) async fn open(self, client: &Client, key: Bytes) -> Result<Option<Download>, Error> {
-        let (wanted, whole_bytes_max) = match self {
+        let (wanted, whole_bytes_max) = self.wanted();
+        Download::open(client, key, None, wanted, whole_bytes_max).await
+    }
+
+    pub(super) async fn open_version(
+        self,
+        client: &Client,
+        key: Bytes,
+        choice: VersionChoice,
+    ) -> Result<Option<(VersionFacts, Download)>, Error> {
+        let (wanted, whole_bytes_max) = self.wanted();
+        // In a box, because each other get would copy its state.
+        Box::pin(Download::open_version(client, key, choice, wanted, whole_bytes_max)).await
+    }
+
+    /// Opens the version with this id for the native API.
+    pub(super) async fn open_by_id(
+        self,
+        client: &Client,
+        key: Bytes,
+        id: u64,
+    ) -> Result<Download, HttpError> {
+        let why = match self.open_version(client, key, VersionChoice::Id(id)).await? {
+            Some((facts, download)) if !facts.is_marker => return Ok(download),
+            Some(_) => "this version is a delete marker",
+            None => "no such version; ?history lists them",
+        };
+        Err(HttpError::new(StatusCode::NOT_FOUND, why))
+    }
+
+    /// Returns the range to open, and the length up to which it is read at once.
+    fn wanted(self) -> (Range<u64>, u32) {
+        match self {
             Self::Nothing => (0..0, 0),
             Self::Asked(None) => (0..u64::MAX, PIECE_BYTES),
             Self::Asked(Some(range @ AskedRange::Between(..))) => (range.within(u64::MAX), PIECE_BYTES),
             Self::Asked(Some(AskedRange::Last(_))) | Self::Undecided => (0..u64::MAX, 0),
-        };
-        Download::open(client, key, None, wanted, whole_bytes_max).await
+        }
     }
 }
 
@@ -64,6 +96,7 @@ pub(super) fn as_body(content: ValueStream) -> Body {
 pub(super) async fn get(
     client: Client,
     key: Bytes,
+    version: Option<u64>,
     head: &Parts,
     memory: &PieceMemory,
 ) -> Result<Response, HttpError> {
@@ -74,7 +107,11 @@ pub(super) async fn get(
         false => FirstRead::Asked(asked),
         true => FirstRead::Undecided,
     };
-    let Some(download) = first_read.open(&client, key.clone()).await? else {
+    let found = match version {
+        Some(id) => Some(first_read.open_by_id(&client, key.clone(), id).await?),
+        None => first_read.open(&client, key.clone()).await?,
+    };
+    let Some(download) = found else {
         let hint = if key.ends_with(b"/") { "; add ?list for the keys with this prefix" } else { "" };
         return Err(HttpError::new(StatusCode::NOT_FOUND, format!("no such key{hint}")));
     };

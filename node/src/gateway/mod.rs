@@ -29,6 +29,7 @@ mod signature;
 mod trailers;
 mod upload;
 mod values;
+mod versions;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -214,14 +215,27 @@ impl Caller {
         // A stranger must not take memory from users. A short put needs no permit, and its write checks the token.
         let takes_memory = match action {
             Action::Put { .. } => body.length.is_none_or(|length| length > SMALL_BYTES.into()),
-            Action::Batch | Action::List(_) | Action::Ask(_) => true,
+            Action::Batch | Action::List(_) | Action::ListVersions(_) | Action::Ask(_) => true,
             _ => false,
         };
         if takes_memory && (token.is_some() || self.gateway.requires_tokens) {
             client.check_token().await?;
         }
         match action {
-            Action::Get => get::get(client, key, head, &self.gateway.resources.downloads).await,
+            Action::Get => get::get(client, key, None, head, &self.gateway.resources.downloads).await,
+            Action::GetVersion(id) => {
+                get::get(client, key, Some(id), head, &self.gateway.resources.downloads).await
+            }
+            Action::RestoreVersion(_) if body.length != Some(0) => {
+                Err(HttpError::invalid("a restore has no body"))
+            }
+            Action::RestoreVersion(id) => {
+                Box::pin(versions::restore(&client, key, id, headers, &self.gateway.resources)).await
+            }
+            Action::ListVersions(query) => {
+                let memory = AnswerMemory::new(self.replies.clone());
+                Box::pin(memory.build(|| versions::list(&client, &key, &query, &memory))).await
+            }
             Action::Put { ttl: Some(Ttl::Keep), .. } if request::condition(headers)?.is_none() => {
                 Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
             }

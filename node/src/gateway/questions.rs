@@ -140,6 +140,9 @@ fn settings_of(BucketStatus { name, settings, .. }: &BucketStatus) -> Value {
         "lifecycle": Value::from_iter(settings.lifecycle.iter().map(ToString::to_string)),
         "paused": settings.is_paused,
         "quota_bytes": settings.quota_bytes,
+        "versioning": settings.versioning.map(|it| if it.is_suspended { "suspended" } else { "enabled" }),
+        "object_lock": settings.versioning.is_some_and(|it| it.has_locks),
+        "default_retention": settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
     })
 }
 

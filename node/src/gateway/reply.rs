@@ -81,7 +81,7 @@ impl From<Error> for HttpError {
             (_, Some(Cause::FeatureOff | Cause::GroupDetached | Cause::KeysLost)) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
-            (_, Some(Cause::UploadEnded)) => StatusCode::CONFLICT,
+            (_, Some(Cause::UploadEnded | Cause::BucketClosed)) => StatusCode::CONFLICT,
             (Error::Refused { key, current }, _) => {
                 let now =
                     current.map_or("does not exist".into(), |current| format!("has revision {current}"));

@@ -9,6 +9,7 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri, Version};
 use bytes::Bytes;
+use kv_api::versions::parse_id;
 use kv_client::{Attributes, ContentHeader, Expect, Revision, StorePosition, Ttl};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
@@ -50,6 +51,10 @@ pub(super) enum Action {
     },
     Batch,
     Ask(Question),
+    GetVersion(u64),
+    /// Makes a copy of this version the value of the key.
+    RestoreVersion(u64),
+    ListVersions(VersionsQuery),
 }
 
 /// Something that a request wants described.
@@ -71,6 +76,17 @@ pub(super) struct ListPage {
     pub is_reverse: bool,
     /// End of the names of folders. With it, even if it is empty, the list has write times and content types.
     pub delimiter: Option<Bytes>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct VersionsQuery {
+    /// True for the versions of one key; false for those of a prefix.
+    pub is_of_key: bool,
+    pub limit: u64,
+    pub delimiter: Bytes,
+    /// Last key or folder of the page before, and the number of its last version.
+    pub after: Option<Bytes>,
+    pub below: Option<u64>,
 }
 
 impl Resource {
@@ -100,7 +116,17 @@ impl Resource {
                     Some(_) => return Err(kv_api::presign::PresignError::Lifetime.into()),
                 }))
             }
-            Method::GET | Method::HEAD => Action::Get,
+            Method::GET if query.flag("history")? => {
+                Action::ListVersions(VersionsQuery { is_of_key: true, ..query.versions()? })
+            }
+            Method::GET if query.flag("versions")? => Action::ListVersions(query.versions()?),
+            Method::GET | Method::HEAD => {
+                query.text("versionId", parse_id)?.map_or(Action::Get, Action::GetVersion)
+            }
+            Method::PUT if query.flag("restore")? => {
+                let id = query.text("versionId", parse_id)?;
+                Action::RestoreVersion(id.ok_or_else(|| HttpError::invalid("a restore needs a versionId"))?)
+            }
             Method::PUT if query.flag("touch")? => match query.text("ttl", ttl)? {
                 Some(Ttl::Keep) | None => {
                     return Err(HttpError::invalid(
@@ -128,6 +154,8 @@ impl Resource {
         }
         let needs_key = match &action {
             Action::Ask(question) => matches!(question, Question::Stat | Question::Share(_)),
+            Action::GetVersion(_) | Action::RestoreVersion(_) => true,
+            Action::ListVersions(query) => query.is_of_key,
             other => {
                 matches!(other, Action::Get | Action::Put { .. } | Action::Touch { .. } | Action::Delete)
             }
@@ -183,6 +211,16 @@ impl<'a> Query<'a> {
     ) -> Result<Option<T>, HttpError> {
         let parsed = self.take(name).map(|value| parse(&String::from_utf8_lossy(&value))).transpose();
         parsed.map_err(|why| HttpError::invalid(format!("{name}: {why}")))
+    }
+
+    fn versions(&mut self) -> Result<VersionsQuery, HttpError> {
+        Ok(VersionsQuery {
+            is_of_key: false,
+            limit: self.text("limit", limit)?.unwrap_or(LISTED),
+            delimiter: self.take("delimiter").unwrap_or_default(),
+            after: self.take("after"),
+            below: self.text("below", parse_id)?,
+        })
     }
 
     fn flag(&mut self, name: &str) -> Result<bool, HttpError> {

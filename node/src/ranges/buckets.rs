@@ -3,6 +3,8 @@
 //! Each change also writes the [`SettingsHead`], on condition that it is unchanged. So changes have one order, and the head
 //! alone tells whether a copy is current. Each second, the first group compares the heads, and passes on how many bytes the
 //! other groups have in the buckets with a quota.
+//!
+//! The entry that changes the settings in a group also replaces the keep rules of its engine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +15,9 @@ use futures::future::join_all;
 use kv_api::KvError;
 use kv_api::cause::texts;
 use kv_api::kv::Revision;
-use kv_api::ranges::{FIRST_GROUP, GroupId, MappedGroup};
+use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup, SpanSet};
 use kv_api::users::{SecretKey, Token};
+use kv_lsm::keeping::{KeepRules, kept_range};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
 use kv_vlog::{BUCKET_PREFIX, Expect, Op};
 use parking_lot::Mutex;
@@ -23,11 +26,12 @@ use tokio::time::sleep;
 
 use super::commands::require;
 use super::group::{OwnGroup, again, put};
+use super::keep_rules::rules_for;
 use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
-use crate::raft::features::{ATTRIBUTES, BUCKETS};
+use crate::raft::features::{ATTRIBUTES, BUCKETS, VERSIONS};
 
 /// Pause between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -155,7 +159,76 @@ impl BucketSharing {
 
     /// Switches the feature on in a cluster that is about to become a group, if this store uses it.
     pub(super) async fn prepare_new_group(&self, group: &MappedGroup) -> Result<(), KvError> {
+        self.pass_on_versions(group).await?;
         if self.stored().await?.head.is_some() { self.prepare_group(group).await } else { Ok(()) }
+    }
+
+    /// Switches the feature `versions` on in all groups. The caller leads the first group, which comes last.
+    pub(crate) async fn prepare_versions(&self) -> Result<(), KvError> {
+        if self.group.raft().has_feature(VERSIONS) {
+            return Ok(());
+        }
+        self.group.raft().facts().can_switch_on(VERSIONS).await?.map_err(texts::feature_off)?;
+        for (id, group) in self.other_groups() {
+            self.prepare_versions_in(&group)
+                .await
+                .map_err(|error| texts::feature_off(format!("group {id}: {error}")))?;
+        }
+        self.switch_on_versions().await.map_err(|error| match error {
+            // The caller has changed nothing yet.
+            KvError::Unknown(why) => KvError::Unavailable(why),
+            other => other,
+        })
+    }
+
+    /// Switches the feature `versions` on in a further group, if this store uses it.
+    async fn pass_on_versions(&self, group: &MappedGroup) -> Result<(), KvError> {
+        if self.group.raft().has_feature(VERSIONS) { self.prepare_versions_in(group).await } else { Ok(()) }
+    }
+
+    async fn prepare_versions_in(&self, group: &MappedGroup) -> Result<(), KvError> {
+        let call = |peer: GroupPeerClient, context| async move {
+            let older =
+                || Err(KvError::Failed("its program cannot keep versions of objects: upgrade it".into()));
+            unless_unknown(peer.prepare_versions(context).await, older)
+        };
+        self.links.call(group, CALL_TIME, call).await
+    }
+
+    pub(super) async fn switch_on_versions(&self) -> Result<(), KvError> {
+        self.switch_on().await?;
+        self.group.raft().facts().require(VERSIONS).await?.map_err(texts::feature_off)
+    }
+
+    /// Fails unless each key of an interval has neither a value nor a version in the group that serves it.
+    pub(crate) async fn check_is_empty(&self, span: &KeySpan) -> Result<(), KvError> {
+        let mut empty = self.empty_parts(span.clone()).await?;
+        let groups = self.other_groups();
+        let asking =
+            groups.values().map(|group| self.links.call(group, CALL_TIME, group_call!(empty_parts(span))));
+        for parts in join_all(Vec::from_iter(asking)).await {
+            empty = empty.with(&parts?);
+        }
+        // A range that moves meanwhile may be in no answer.
+        if empty.covers(span) { Ok(()) } else { Err(again()) }
+    }
+
+    /// See [`GroupPeer::empty_parts`](super::wire::GroupPeer::empty_parts).
+    pub(super) async fn empty_parts(&self, span: KeySpan) -> Result<SpanSet, KvError> {
+        let state = self.group.newest().await?;
+        let parts: Vec<KeySpan> = match &state {
+            Some(state) if state.lost().within(&span).next().is_some() => return Err(texts::keys_lost()),
+            Some(state) => {
+                self.group.check_attached(state).map(|()| state.served().within(&span).collect())?
+            }
+            None => vec![span],
+        };
+        let ranges = Vec::from_iter(parts.iter().cloned().map(|KeySpan { from, to }| ScanRange { from, to }));
+        let has_keys = self.group.read(move |store| has_versions(store, &ranges)).await?;
+        if self.group.state().map(|now| now.claim_number()) != state.map(|state| state.claim_number()) {
+            return Err(again());
+        }
+        if has_keys { Err(texts::bucket_not_empty()) } else { Ok(parts.into()) }
     }
 
     async fn prepare_group(&self, group: &MappedGroup) -> Result<(), KvError> {
@@ -183,9 +256,28 @@ impl BucketSharing {
     ) -> Result<(), KvError> {
         let (SettingsHead::V1 { version, public }, _) = before.head.clone().ok_or_else(again)?;
         let head = SettingsHead::V1 { version: version + 1, public };
+        let mut records = before.records.clone();
+        records.remove(name);
+        records.extend(record.clone().map(|record| (name.to_owned(), record)));
         let change =
             record.map_or_else(|| Op::Delete { key: key_of(name) }, |record| put(key_of(name), record));
-        self.write(vec![before.unchanged(), put(key_of(""), head.encode()), change]).await
+        self.write_with_rules(vec![before.unchanged(), put(key_of(""), head.encode()), change], &records)
+            .await
+    }
+
+    /// Writes operations that result in these records. Their condition on the head also covers the rules.
+    async fn write_with_rules(
+        &self,
+        mut ops: Vec<Op>,
+        records: &BTreeMap<String, Bytes>,
+    ) -> Result<(), KvError> {
+        let before = KeepRules::of(self.group.store());
+        let rules = rules_for(records, before.by_prefix());
+        if rules != *before.by_prefix() {
+            self.switch_on_versions().await?;
+            ops.push(KeepRules::put(&rules));
+        }
+        self.write(ops).await
     }
 
     /// Tells all groups the settings. The error names those that have not confirmed them.
@@ -210,6 +302,7 @@ impl BucketSharing {
 
     /// Tells a restored group the settings, before it serves keys or deletes by its old rules.
     pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
+        self.pass_on_versions(group).await?;
         let stored = self.stored().await?;
         if stored.head.is_none() {
             return Ok(());
@@ -227,9 +320,9 @@ impl BucketSharing {
     }
 
     async fn adopt(&self, buckets: SharedBuckets) -> Result<(), KvError> {
-        let Some(ops) = self.stored().await?.replaced_by(buckets) else { return Ok(()) };
+        let Some(ops) = self.stored().await?.replaced_by(buckets.clone()) else { return Ok(()) };
         self.switch_on().await?;
-        self.write(ops).await
+        self.write_with_rules(ops, &buckets.records).await
     }
 
     /// Returns the settings as the first group has last told them.
@@ -331,6 +424,16 @@ impl BucketSharing {
             _ => Ok(()),
         }
     }
+}
+
+fn has_versions(store: &Store, ranges: &[ScanRange]) -> Result<bool, StoreError> {
+    let snapshot = store.snapshot();
+    for range in ranges.iter().flat_map(|range| [range.clone(), kept_range(range)]) {
+        if snapshot.scan(range)?.next().transpose()?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn sum_without(reported: &BTreeMap<GroupId, BucketBytes>, left_out: GroupId) -> BucketBytes {

@@ -246,6 +246,14 @@ impl GroupPeer for GroupResponder {
         self.buckets.switch_on().await
     }
 
+    async fn prepare_versions(self, _: Context) -> Result<(), KvError> {
+        self.buckets.switch_on_versions().await
+    }
+
+    async fn empty_parts(self, _: Context, span: KeySpan) -> Result<SpanSet, KvError> {
+        self.buckets.empty_parts(span).await
+    }
+
     async fn share_buckets(self, _: Context, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {
         self.buckets.accept(store, buckets).await
     }

@@ -82,6 +82,10 @@ pub(crate) trait GroupPeer {
     async fn recall(group: GroupId, map: StoreMap) -> Result<(), KvError>;
     /// Returns what the status pages of other groups show of this one.
     async fn directory_entry() -> Result<DirectoryEntry, KvError>;
+    /// Switches the feature `versions` on.
+    async fn prepare_versions() -> Result<(), KvError>;
+    /// Returns the parts of an interval that the group serves. Fails if they have a value, a version or a delete marker.
+    async fn empty_parts(span: KeySpan) -> Result<SpanSet, KvError>;
 }
 
 /// Facts about a group for people.

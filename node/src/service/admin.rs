@@ -195,8 +195,21 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
-        let secret = None;
-        access::add_user(self.0.into(), user, token, secret).await
+        access::add_user(self.0.into(), user, token).await
+    }
+
+    async fn add_bypassing_user(
+        self,
+        _: Context,
+        user: User,
+        token: TokenHash,
+        secret: Option<SecretKey>,
+    ) -> Result<(), KvError> {
+        Box::pin(access::add_bypassing_user(self.0.into(), user, token, secret)).await
+    }
+
+    async fn bypassing_users(self, _: Context) -> Result<Vec<String>, KvError> {
+        access::bypassing_users(&self.0.into()).await
     }
 
     async fn add_s3_user(self, _: Context, user: User, secret: SecretKey) -> Result<(), KvError> {

@@ -8,11 +8,11 @@ use kv_api::KvError;
 use kv_api::downloads::{OpenReply, OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{ByteRange, GetReply};
 use kv_api::limits::FRAME_BYTES_EXTRA;
-use kv_lsm::{HeldValue, Store, StoreError};
+use kv_lsm::{HeldValue, ScanItem, Store, StoreError};
 
 use super::call::{ClientCall, Threads};
 use super::leases::{LeaseLimits, Leases};
-use super::reading::{find, reply_of};
+use super::reading::{find, reply_of, shown_attributes};
 use super::shared::Shared;
 use crate::metrics::Metrics;
 
@@ -25,12 +25,19 @@ const LIMITS: LeaseLimits =
 /// Key of a download, and the number that its client has chosen. So the right to read the key protects the download.
 pub(super) type DownloadName = (Bytes, u64);
 
+#[derive(Debug)]
+struct HeldDownload {
+    value: HeldValue,
+    /// Revision or id by which the client recognises the pieces.
+    number: u64,
+}
+
 /// Versions that clients read piece by piece.
 #[derive(Debug)]
 pub(super) struct OpenDownloads {
-    of_users: Leases<DownloadName, Arc<HeldValue>>,
+    of_users: Leases<DownloadName, Arc<HeldDownload>>,
     /// Apart, so that strangers cannot end the downloads of users.
-    of_public: Leases<DownloadName, Arc<HeldValue>>,
+    of_public: Leases<DownloadName, Arc<HeldDownload>>,
 }
 
 impl Default for OpenDownloads {
@@ -51,14 +58,14 @@ impl OpenDownloads {
 
     /// Ends the downloads that keep files which the store no longer needs.
     pub(super) fn give_way(&self) {
-        self.both().for_each(|leases| leases.end_if(|value| value.obsolete_bytes() > 0));
+        self.both().for_each(|leases| leases.end_if(|held| held.value.obsolete_bytes() > 0));
     }
 
-    fn of(&self, call: &ClientCall) -> &Leases<DownloadName, Arc<HeldValue>> {
+    fn of(&self, call: &ClientCall) -> &Leases<DownloadName, Arc<HeldDownload>> {
         if call.is_public() { &self.of_public } else { &self.of_users }
     }
 
-    fn both(&self) -> impl Iterator<Item = &Leases<DownloadName, Arc<HeldValue>>> {
+    fn both(&self) -> impl Iterator<Item = &Leases<DownloadName, Arc<HeldDownload>>> {
         [&self.of_users, &self.of_public].into_iter()
     }
 }
@@ -66,26 +73,36 @@ impl OpenDownloads {
 /// Returns the version of a key, with the wanted bytes if they are few. Otherwise keeps the version. The caller has passed
 /// the barrier.
 pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
-    let OpenRequest { get, download, whole_bytes_max } = request;
-    let found = match call.store.try_in_memory(|| find(call, &get)) {
+    let found = match call.store.try_in_memory(|| find(call, &request.get)) {
         Some(found) => found,
         None => {
-            let get = get.clone();
+            let get = request.get.clone();
             Box::pin(call.read(Threads::Blocking, move |shared, _| find(shared, &get))).await?
         }
     };
     let Some(item) = found else { return Ok(None) };
+    begin(call, request, item.client_revision(), item).await.map(Some)
+}
+
+/// [`open`] for a version that is found. Its pieces have `number` as their revision.
+pub(super) async fn begin(
+    call: &ClientCall,
+    request: OpenRequest,
+    number: u64,
+    item: ScanItem,
+) -> Result<OpenReply, KvError> {
+    let OpenRequest { get, download, whole_bytes_max } = request;
     let (part, mut reply) = (get.offsets_in(item.slot.value_bytes()), reply_of(call, &item));
-    let (written_at, attributes) = (item.written_at().map(u64::from), item.attributes());
+    let (written_at, attributes) = (item.written_at().map(u64::from), shown_attributes(&item));
     let bytes = part.end - part.start;
     if bytes > whole_bytes_max.min(PIECE_BYTES_MAX).into() {
-        let held = Arc::new(HeldValue::new(&call.store, item));
+        let held = Arc::new(HeldDownload { value: HeldValue::new(&call.store, item), number });
         call.downloads.of(call).insert((get.key, download), held, &call.memory);
     } else if bytes > 0 {
         let read = move |store: &Arc<Store>| Ok(store.read(&item, Some(part.clone()))?.value);
         reply.value = read_bytes(call, bytes, read).await?;
     }
-    Ok(Some(OpenReply { found: reply, written_at, attributes }))
+    Ok(OpenReply { found: reply, written_at, attributes })
 }
 
 /// Returns a piece of a download; `None` if the node does not keep its version.
@@ -101,9 +118,10 @@ pub(super) async fn piece(
     }
     let Some(held) = call.downloads.of(call).renew(&name, &call.memory) else { return Ok(None) };
     let (revision, value_bytes, expires_at) =
-        (held.revision(), held.value_bytes(), call.raft.expires_at(held.expires()));
+        (held.number, held.value.value_bytes(), call.raft.expires_at(held.value.expires()));
     let part = range.offsets_in(value_bytes);
-    let value = read_bytes(call, part.end - part.start, move |_| Ok(held.read(part.clone())?.value)).await?;
+    let value =
+        read_bytes(call, part.end - part.start, move |_| Ok(held.value.read(part.clone())?.value)).await?;
     Ok(Some(GetReply { value, revision, value_bytes, expires_at }))
 }
 

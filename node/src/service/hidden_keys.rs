@@ -18,6 +18,10 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("a part of an unfinished upload: see `kvadmin uploads`")
     } else if key.starts_with(kv_lsm::Fork::KEY_PREFIX) {
         Some("a record of the revisions that a restore has skipped, and cannot be read or changed")
+    } else if key.starts_with(kv_vlog::KEPT_PREFIX) {
+        Some("an old version of an object: see `kvadmin history`")
+    } else if key == kv_vlog::KEEP_RULES_KEY {
+        Some("the list of the buckets that keep versions: see `kvadmin bucket`")
     } else if key == kv_vlog::OWNERSHIP_KEY {
         Some("the record of the ranges of this group: see `kvadmin range`")
     } else {

@@ -17,6 +17,7 @@ use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapReply, MapStamp};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::users::OwnUser;
+use kv_api::versions::{KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionsRequest};
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_lsm::ScanOrder;
 use kv_vfs::planted_bug;
@@ -29,7 +30,7 @@ use super::lost_keys;
 use super::scans::scan;
 use super::shared::Shared;
 use super::uploads::{self, receipts};
-use super::{downloads, listing, reading, watch, writing};
+use super::{downloads, listing, reading, versions, watch, writing};
 use crate::ranges::WriteScope;
 
 /// Implementation of [`Kv`] for one request, or for any number of requests without a user.
@@ -236,6 +237,35 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
 
     async fn own_user(self, _: Context) -> Result<Option<OwnUser>, KvError> {
         Box::pin(super::access::own_user(&self.0.into())).await
+    }
+
+    async fn versions(self, _: Context, request: VersionsRequest) -> Result<ObjectVersionsPage, KvError> {
+        let call = self.0.into();
+        call.limits.check_list(&request.list)?;
+        call.barrier(request.list.consistency).await?;
+        Box::pin(versions::page(&call, request)).await.inspect(|_| call.requests.count_reads(1))
+    }
+
+    async fn open_version(
+        self,
+        _: Context,
+        request: OpenRequest,
+        choice: VersionChoice,
+    ) -> Result<Option<OpenedVersion>, KvError> {
+        let call = self.0.into();
+        Box::pin(versions::open(&call, request, choice)).await.inspect(|_| call.requests.count_reads(1))
+    }
+
+    async fn kept_usage(
+        self,
+        _: Context,
+        request: ListRequest,
+        cursor: Bytes,
+    ) -> Result<KeptUsagePage, KvError> {
+        let call = self.0.into();
+        call.limits.check_list(&request)?;
+        call.barrier(request.consistency).await?;
+        Box::pin(versions::usage_page(&call, request, cursor)).await
     }
 }
 

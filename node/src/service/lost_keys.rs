@@ -10,7 +10,7 @@ use kv_api::ranges::{KeySpan, STILL_LOST};
 
 use super::call::ClientCall;
 
-fn is_among_lost(call: &ClientCall, key: &[u8]) -> bool {
+pub(super) fn is_among_lost(call: &ClientCall, key: &[u8]) -> bool {
     call.ranges.gate().state().is_some_and(|state| state.lost().contains(key))
 }
 

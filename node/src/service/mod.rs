@@ -24,6 +24,7 @@ mod scans;
 mod scrub;
 mod shared;
 mod uploads;
+mod versions;
 mod watch;
 mod writing;
 

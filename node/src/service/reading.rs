@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::ObjectLabels;
 use kv_api::downloads::check_whole_read;
 use kv_api::kv::{GetReply, GetRequest, ShortRead};
 use kv_api::limits::FRAME_BYTES_EXTRA;
@@ -196,6 +197,13 @@ fn read_value(
 pub(super) fn reply_of(shared: &Shared, item: &ScanItem) -> GetReply {
     let (value_bytes, expires_at) = (item.slot.value_bytes(), shared.raft.expires_at(item.slot.expires()));
     GetReply { value: Bytes::new(), revision: item.client_revision(), value_bytes, expires_at }
+}
+
+/// Returns the attributes of a version for clients. If it has got another revision, they name its id, so its ETag stays.
+pub(super) fn shown_attributes(item: &ScanItem) -> Bytes {
+    let stored = item.attributes();
+    let id = item.metadata().stamp().map(|stamp| stamp.id).filter(|id| *id != item.client_revision());
+    id.and_then(|id| ObjectLabels::with_etag_revision(&stored, id)).unwrap_or(stored)
 }
 
 /// Returns the version that a request asks for.

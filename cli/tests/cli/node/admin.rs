@@ -24,7 +24,9 @@ impl State {
             {
                 return None;
             }
-            Request::AttachGroups { .. } => return None,
+            Request::AttachGroups { .. } | Request::AddBypassingUser { .. } | Request::BypassingUsers {} => {
+                return None;
+            }
             Request::ClusterStatus {} => Response::ClusterStatus(Ok(self.cluster_status())),
             Request::ClusterHealth {} => Response::ClusterHealth(Ok(self.cluster_health())),
             Request::Notices {} => {

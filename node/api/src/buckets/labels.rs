@@ -65,6 +65,17 @@ impl ObjectLabels {
         changed.filter(|encoded| encoded.len() <= ATTRIBUTES_BYTES_MAX)
     }
 
+    /// Returns encoded attributes whose ETag comes from this revision; `None` if their ETag is fixed already, or they would
+    /// be too long.
+    #[must_use]
+    pub fn with_etag_revision(encoded: &[u8], revision: Revision) -> Option<Bytes> {
+        let attributes = Attributes::decode(encoded).ok()?;
+        let labels =
+            Some(Self::of(&attributes)).filter(|it| it.digests.is_empty() && it.etag_revision.is_none())?;
+        let changed = Self { etag_revision: Some(revision), ..labels }.store_in(attributes).encode();
+        (changed.len() <= ATTRIBUTES_BYTES_MAX).then_some(changed)
+    }
+
     /// Returns tags as a client sends them.
     #[must_use]
     pub fn encode_tags(tags: &Tags) -> Bytes {

@@ -60,7 +60,7 @@ pub enum Expiration {
     Days(u32),
     /// From this midnight on, whenever it was written.
     Date(u64),
-    /// Never. With true, delete markers expire, which do not exist without versioning.
+    /// Never. With true, a delete marker expires once its key has no other version.
     DeleteMarkers(bool),
 }
 
@@ -88,6 +88,23 @@ impl LifecycleRule {
         }
     }
 
+    /// Returns a rule by which all old versions expire, and then their delete markers.
+    #[must_use]
+    pub fn keeping_versions(days: u32) -> Self {
+        Self {
+            expiration: Some(Expiration::DeleteMarkers(true)),
+            noncurrent_days: Some(days),
+            ..Self::expiring("", days)
+        }
+    }
+
+    /// Returns true if the rule can remove old versions or delete markers.
+    #[must_use]
+    pub fn removes_versions(&self) -> bool {
+        self.noncurrent_days.is_some()
+            || self.expiration.is_some_and(|it| it != Expiration::DeleteMarkers(false))
+    }
+
     /// Returns true if the rule can delete objects.
     #[must_use]
     pub fn deletes_objects(&self) -> bool {
@@ -104,7 +121,7 @@ impl LifecycleRule {
     }
 
     /// Returns the time at which a selected object expires.
-    fn expiry(&self, written_at: Option<u64>, day_seconds: u64) -> Option<u64> {
+    pub(super) fn expiry(&self, written_at: Option<u64>, day_seconds: u64) -> Option<u64> {
         match self.expiration? {
             Expiration::Days(days) => {
                 Some(midnight_after(written_at.unwrap_or(self.created_at), days, day_seconds))
@@ -153,6 +170,12 @@ impl fmt::Display for LifecycleRule {
             }
             Some(Expiration::DeleteMarkers(_)) | None => f.write_str(": objects stay")?,
         }
+        if let Some(days) = self.noncurrent_days {
+            write!(f, ", old versions expire after {days} days")?;
+            if let Some(count) = self.noncurrent_versions {
+                write!(f, " except the newest {count}")?;
+            }
+        }
         self.upload_days.iter().try_for_each(|days| write!(f, ", uploads end after {days} days"))?;
         if self.is_enabled { Ok(()) } else { f.write_str(" (disabled)") }
     }
@@ -167,12 +190,12 @@ impl ObjectFilter {
     }
 }
 
-fn midnight_after(time: u64, days: u32, day_seconds: u64) -> u64 {
+pub(super) fn midnight_after(time: u64, days: u32, day_seconds: u64) -> u64 {
     (time / day_seconds).saturating_add(u64::from(days) + 1).saturating_mul(day_seconds)
 }
 
 /// Returns the rules that select an object, and its labels. None selects the marker of the bucket.
-fn selecting<'a>(
+pub(super) fn selecting<'a>(
     rules: impl Iterator<Item = &'a LifecycleRule>,
     object: &ListedKey,
 ) -> (Vec<&'a LifecycleRule>, ObjectLabels) {

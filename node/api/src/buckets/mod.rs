@@ -4,7 +4,9 @@ mod cors;
 mod etag;
 mod labels;
 mod lifecycle;
+mod old_versions;
 mod policy;
+mod versioning;
 
 use std::fmt;
 
@@ -18,7 +20,9 @@ pub use self::labels::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
 pub use self::lifecycle::{
     DAY_SECONDS, Expiration, LifecycleRule, LifecycleTime, ObjectFilter, due_rule, first_expiry,
 };
+pub use self::old_versions::{AgedVersion, VersionAges};
 pub use self::policy::{NamePattern, PolicyError, PublicGrant, PublicPolicy};
+pub use self::versioning::{DefaultRetention, RetentionPeriod, Versioning};
 use crate::KvError;
 
 /// Maximum length of the encoded settings of one bucket.
@@ -43,14 +47,18 @@ pub struct BucketSettings {
     pub is_paused: bool,
     /// Tags of the bucket itself.
     pub tags: Tags,
-    /// Limit for the lengths of all objects and unfinished uploads.
+    /// Limit for the lengths of all objects, old versions and unfinished uploads.
     pub quota_bytes: Option<u64>,
+    /// `None` if the bucket has never kept versions. The record has it beside the other settings.
+    #[serde(skip)]
+    pub versioning: Option<Versioning>,
 }
 
 /// Each variant is a version of the format.
 #[derive(Serialize, Deserialize)]
 enum BucketRecord<S> {
     V1(S),
+    V2(S, Versioning),
 }
 
 /// Replacement of one setting. Add new variants at the end.
@@ -68,8 +76,14 @@ pub enum BucketChange {
     Tags(Tags),
     /// See [`BucketSettings::quota_bytes`].
     Quota(Option<u64>),
-    /// Removes all settings.
+    /// Removes all settings but [`BucketSettings::versioning`].
     Reset,
+    /// Enables versioning; with false, suspends it.
+    Versioning(bool),
+    /// Enables object lock, and replaces the default retention.
+    ObjectLock(Option<DefaultRetention>),
+    /// Removes all settings, unless the bucket has versioning and is not empty. It must be the only change of its edit.
+    Delete,
 }
 
 /// Changes of one bucket, which all take effect, or none.
@@ -146,7 +160,9 @@ impl BucketSettings {
     /// Returns the bytes that nodes store.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        encode(&BucketRecord::V1(self))
+        encode(
+            &self.versioning.map_or(BucketRecord::V1(self), |versioning| BucketRecord::V2(self, versioning)),
+        )
     }
 
     /// Decodes the result of [`BucketSettings::encode`].
@@ -154,7 +170,10 @@ impl BucketSettings {
     /// # Errors
     /// The bytes are too long, or of another format.
     pub fn decode(bytes: &[u8]) -> Result<Self, KvError> {
-        decode(bytes).map(|BucketRecord::V1(settings)| settings)
+        decode(bytes).map(|record| match record {
+            BucketRecord::V1(settings) => settings,
+            BucketRecord::V2(settings, versioning) => Self { versioning: Some(versioning), ..settings },
+        })
     }
 
     /// Returns the settings of `bucket` after a change. `now`: the time in seconds since 1970.
@@ -180,7 +199,14 @@ impl BucketSettings {
                 self.tags = tags;
             }
             BucketChange::Quota(bytes) => self.quota_bytes = bytes,
-            BucketChange::Reset => self = Self::default(),
+            BucketChange::Reset => self = Self { versioning: self.versioning, ..Self::default() },
+            BucketChange::Versioning(is_enabled) => {
+                self.versioning = Some(Versioning::switched(self.versioning, !is_enabled, now)?);
+            }
+            BucketChange::ObjectLock(retention) => {
+                self.versioning = Some(Versioning::locked(self.versioning, retention)?);
+            }
+            BucketChange::Delete => self = Self::default(),
         }
         check_length(&self.encode()).map(|()| self)
     }
@@ -207,6 +233,10 @@ impl BucketEdit {
             return Err(KvError::Failed(format!(
                 "nothing was changed, because someone else has just changed the bucket {bucket}: repeat the command"
             )));
+        }
+        // A later change could hide the deletion from the check for versions, and so turn object lock off.
+        if self.changes.len() > 1 && self.changes.contains(&BucketChange::Delete) {
+            return Err(KvError::Invalid("the deletion of a bucket cannot have further changes".into()));
         }
         self.changes
             .into_iter()
@@ -239,6 +269,13 @@ impl From<BucketChange> for BucketEdit {
     }
 }
 
+/// Makes the changes, whatever the settings are.
+impl From<Vec<BucketChange>> for BucketEdit {
+    fn from(changes: Vec<BucketChange>) -> Self {
+        Self { changes, basis: None }
+    }
+}
+
 impl fmt::Display for BucketEdit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&Vec::from_iter(self.changes.iter().map(ToString::to_string)).join("; "))
@@ -262,6 +299,11 @@ impl fmt::Display for BucketChange {
             Self::Quota(Some(bytes)) => write!(f, "set a quota of {bytes} bytes"),
             Self::Quota(None) => f.write_str("remove the quota"),
             Self::Reset => f.write_str("remove all settings"),
+            Self::Versioning(true) => f.write_str("enable versioning"),
+            Self::Versioning(false) => f.write_str("suspend versioning"),
+            Self::ObjectLock(Some(retention)) => write!(f, "lock new versions: {retention}"),
+            Self::ObjectLock(None) => f.write_str("enable object lock, without a default retention"),
+            Self::Delete => f.write_str("delete the bucket"),
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::multipart::{OpenMultipart, ReceiptsPage};
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use crate::ranges::{GroupId, KeySpan, MapReply, MapStamp};
 use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
+use crate::versions::{KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionsRequest};
 use crate::watch::{KeysPage, WatchPage, WatchRequest};
 
 /// Reads and writes of keys.
@@ -94,4 +95,13 @@ pub trait Kv {
     async fn retag(key: Bytes, tags: Bytes) -> Result<bool, KvError>;
     /// Returns the user whose token the connection has; `None` without a token.
     async fn own_user() -> Result<Option<crate::users::OwnUser>, KvError>;
+    /// Lists versions and delete markers. Older nodes do not know this call, nor the following ones.
+    async fn versions(request: VersionsRequest) -> Result<ObjectVersionsPage, KvError>;
+    /// [`Kv::read`] for one version or delete marker; `None`: there is none.
+    async fn open_version(
+        request: OpenRequest,
+        choice: VersionChoice,
+    ) -> Result<Option<OpenedVersion>, KvError>;
+    /// Sums up old versions by key and folder. The cursor of the first page is empty.
+    async fn kept_usage(request: ListRequest, cursor: Bytes) -> Result<KeptUsagePage, KvError>;
 }

@@ -18,6 +18,7 @@ use kv_api::{
     downloads::OpenReply,
     kv::{ByteRange, Consistency, GetRequest, Revision},
     listing::ListedKey,
+    versions::{OpenedVersion, VersionChoice, VersionFacts},
 };
 
 use crate::{
@@ -29,7 +30,7 @@ use crate::{
 };
 
 /// Maximum number of bytes that come with the first answer of a stream. Unlike a piece, it gets no more time on a slow link.
-const FIRST_BYTES_MAX: u32 = 256 << 10;
+pub(crate) const FIRST_BYTES_MAX: u32 = 256 << 10;
 /// The same for a node that keeps no versions. An overwrite ends the download of a longer value there.
 const OLD_NODE_BYTES: u64 = 4 << 20;
 
@@ -230,6 +231,54 @@ impl Download {
             return Ok(Some(Self { stored, source }));
         }
         Err(Error::Failed(REPLACED.into()))
+    }
+
+    /// [`Download::open`] for any version that a bucket keeps. A delete marker has no bytes.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn open_version(
+        client: &Client,
+        key: Bytes,
+        choice: VersionChoice,
+        range: Range<u64>,
+        whole_bytes_max: u32,
+    ) -> Result<Option<(VersionFacts, Self)>, Error> {
+        let wanted = Some(ByteRange { offset: range.start, length: range.end.saturating_sub(range.start) });
+        let get = GetRequest {
+            key: key.clone(),
+            consistency: client.consistency,
+            range: wanted,
+            at_revision: NEWEST,
+        };
+        let mut kept = OpenVersion::new(client, &get);
+        let Some(OpenedVersion { opened, facts, is_current }) =
+            kept.choose(&get, choice, whole_bytes_max).await?
+        else {
+            return Ok(None);
+        };
+        let OpenReply { found, written_at, attributes } = opened;
+        let version = value_of(found);
+        let Value { revision, value_bytes, expires_at, .. } = version;
+        let mut stored =
+            ListedKey { key, is_folder: false, revision, value_bytes, expires_at, written_at, attributes };
+        // Objects are older than versioning, and only a current one has its parts.
+        let source = if is_current
+            && facts.is_null
+            && stored.attributes.is_empty()
+            && let StoredForm::Object(header, object) =
+                StoredForm::of(client, &get.key, NEWEST, &version).await?
+            && header.revision == revision
+        {
+            stored.value_bytes = object.bytes();
+            Source::Object(object)
+        } else if is_whole(&get, &version.bytes, value_bytes) {
+            Source::Received(range.start, version.bytes)
+        } else {
+            kept.move_nearby().await;
+            Source::Kept(kept)
+        };
+        Ok(Some((facts, Self { stored, source })))
     }
 
     /// Returns the description of the version.

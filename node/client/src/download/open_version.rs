@@ -21,6 +21,7 @@ use kv_api::{
     cause::texts::REPLACED,
     downloads::{OpenReply, OpenRequest, check_whole_read},
     kv::{ByteRange, Consistency, GetReply, GetRequest, KvRequest, KvResponse, Revision},
+    versions::{OpenedVersion, VersionChoice},
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -63,7 +64,9 @@ pub(crate) struct OpenVersion {
     number: u64,
     /// Past revision that the caller reads.
     at: Option<Revision>,
-    /// Revision of the version, once it is open.
+    /// True if the version is found by its id, which it keeps when it is replaced.
+    is_by_id: bool,
+    /// Revision or id of the version, once it is open.
     revision: Revision,
     /// Nodes that may keep the version. The last one has answered last.
     nodes: Mutex<Vec<VersionKeeper>>,
@@ -88,6 +91,7 @@ impl OpenVersion {
             number: client.inner.random(),
             at: get.at_revision,
             revision: 0,
+            is_by_id: false,
             nodes: Mutex::default(),
             group: Mutex::new(Arc::clone(client.router.home())),
             is_left_behind: AtomicBool::new(false),
@@ -161,6 +165,55 @@ impl OpenVersion {
         let (found, group) = this.client.router.follow(Sought::Key(&get.key), until, call).await?;
         *self.group.get_mut() = group;
         Ok(found.inspect(|opened: &OpenReply| self.revision = opened.found.revision))
+    }
+
+    /// Finds a version or delete marker in a bucket that keeps them.
+    pub(crate) async fn choose(
+        &mut self,
+        get: &GetRequest,
+        choice: VersionChoice,
+        whole_bytes_max: u32,
+    ) -> Result<Option<OpenedVersion>, Error> {
+        let bytes_max = get.range.map_or(u64::MAX, |range| range.length).min(whole_bytes_max.into());
+        let until = self.client.until_for(bytes_max);
+        let request = &OpenRequest { get: get.clone(), download: self.number, whole_bytes_max };
+        let this = &*self;
+        let call = |group: Arc<PlacedRange>| async move {
+            let attempt = async |endpoint: Arc<Endpoint>| {
+                let connection = group.connect(&endpoint, Size::of(bytes_max), until).await?;
+                connection.limits.check_stored_key(&get.key)?;
+                this.choose_at(&group, &endpoint, &connection, request, choice, until).await
+            };
+            let found = group.run(&this.client.read_route(&group), Repeat::Read, until, attempt).await?;
+            Ok((found, group))
+        };
+        let (found, group) = this.client.router.follow(Sought::Key(&get.key), until, call).await?;
+        *self.group.get_mut() = group;
+        self.is_by_id = true;
+        Ok(found.inspect(|version: &OpenedVersion| self.revision = version.facts.id))
+    }
+
+    async fn choose_at(
+        &self,
+        group: &Arc<PlacedRange>,
+        endpoint: &Arc<Endpoint>,
+        connection: &NodeConnection<KvRpc>,
+        request: &OpenRequest,
+        choice: VersionChoice,
+        until: Instant,
+    ) -> Result<Option<OpenedVersion>, AttemptFailure> {
+        // Before the call, whose answer may never arrive.
+        self.record(group, endpoint, true);
+        let response =
+            connection.call(KvRequest::OpenVersion { request: request.clone(), choice }, until).await?;
+        let KvResponse::OpenVersion(version) = response else { return Err(mismatch(&connection.endpoint)) };
+        let found = version.iter().flatten().next().map(|version| &version.opened.found);
+        self.record(
+            group,
+            endpoint,
+            found.is_some_and(|it| !is_whole(&request.get, &it.value, it.value_bytes)),
+        );
+        Ok(version?)
     }
 
     async fn open_at(
@@ -359,9 +412,16 @@ impl OpenVersion {
     ) -> Result<Option<Bytes>, AttemptFailure> {
         let (key, consistency) = (self.key.clone(), self.client.consistency);
         let get = GetRequest { key, consistency, range: Some(range), at_revision: self.at };
-        let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..get.clone() };
-        match self.open_at(group, endpoint, connection, same, 0, until).await {
-            Ok(_) => self.read_at(connection, range, until).await,
+        let opened = if self.is_by_id {
+            let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max: 0 };
+            let same = VersionChoice::Id(self.revision);
+            self.choose_at(group, endpoint, connection, &request, same, until).await.map(drop)
+        } else {
+            let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..get.clone() };
+            self.open_at(group, endpoint, connection, same, 0, until).await.map(drop)
+        };
+        match opened {
+            Ok(()) => self.read_at(connection, range, until).await,
             Err(failure) if failure.is_unknown_call() => {
                 Ok(self.own(read_once(connection, get, until).await?))
             }

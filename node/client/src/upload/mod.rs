@@ -26,8 +26,7 @@ use crate::{
 };
 
 pub(crate) use unfinished::UnfinishedUploads;
-use value::ValueUpload;
-pub(crate) use value::before_join;
+pub(crate) use value::{ValueUpload, before_join};
 
 /// Length of the pieces in which a reader is read.
 pub(crate) const READ_BYTES: usize = 256 << 10;

@@ -18,6 +18,7 @@ use kv_api::{
         LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, is_leased,
         leased_number,
     },
+    versions::VersionTerms,
 };
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -43,7 +44,7 @@ enum Started<R> {
 }
 
 /// The upload of one value.
-pub(super) struct ValueUpload<'a> {
+pub(crate) struct ValueUpload<'a> {
     client: &'a Client,
     key: Bytes,
     options: PutOptions,
@@ -52,7 +53,7 @@ pub(super) struct ValueUpload<'a> {
 }
 
 impl<'a> ValueUpload<'a> {
-    pub(super) fn new(client: &'a Client, key: Bytes, options: PutOptions) -> Self {
+    pub(crate) fn new(client: &'a Client, key: Bytes, options: PutOptions) -> Self {
         Self { client, key, options, window: None }
     }
 
@@ -144,6 +145,23 @@ impl<'a> ValueUpload<'a> {
             Started::Unsupported(why, _) => return Err(Error::Failed(why)),
         };
         Ok(Upload { key: self.key.clone(), content })
+    }
+
+    /// Stores the content, and makes it a version with these properties.
+    pub(crate) async fn put_stamped(
+        &self,
+        reader: impl PartReader,
+        attributes: Bytes,
+        terms: VersionTerms,
+    ) -> Result<Revision, Error> {
+        let upload = self.store(reader).await?;
+        let batch = Batch::new().put_upload(upload.clone(), Ttl::Never).described(attributes).stamped(terms);
+        let written = self.client.commit(batch).await;
+        // Also after a success: a version that exists already takes no parts.
+        if let Content::Parts(parts) = upload.content {
+            self.client.unfinished_uploads().end_if_possible(parts.ticket.name).await;
+        }
+        written
     }
 
     /// [`store`](Self::store) for a leased upload.

@@ -7,6 +7,7 @@ use kv_api::{
     cause::texts::UPLOAD_ENDED,
     kv::{Check, Expect},
     once::{AtomicWrite, Condition, KeyChange},
+    versions::{VersionEdit, VersionTerms},
 };
 use std::{fmt, time::Duration};
 
@@ -118,6 +119,21 @@ impl Batch {
         self.with(KeyChange::Describe { key, attributes })
     }
 
+    /// Gives a lock or a former id to the put or upload that was added last. Add its attributes first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stamped(self, terms: VersionTerms) -> Self {
+        let key = self.0.changes.last().map(|change| change.key().clone()).unwrap_or_default();
+        self.with(KeyChange::Stamp { key, terms: Box::new(terms) })
+    }
+
+    /// Adds the removal or change of a version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn edit_version(self, key: Bytes, id: u64, edit: VersionEdit) -> Self {
+        self.with(KeyChange::EditVersion { key, id, edit })
+    }
+
     pub(crate) fn with(mut self, change: KeyChange) -> Self {
         self.0.changes.push(change);
         self
@@ -180,6 +196,8 @@ impl fmt::Debug for Batch {
             KeyChange::Describe { attributes, .. } => {
                 format!("with {} bytes of attributes", attributes.len())
             }
+            KeyChange::EditVersion { key, id, .. } => format!("edit version {id:x} of {:?}", Shortened(key)),
+            KeyChange::Stamp { terms, .. } => format!("as {terms:?}"),
             other => format!("put {:?} in parts", Shortened(other.key())),
         });
         f.debug_list().entries(conditions.chain(changes).take(SHOWN_OPS)).finish()

@@ -103,7 +103,7 @@ impl<'a> BatchWriter<'a> {
 /// Makes a refusal an error, unless a condition has caused it.
 fn check_changes(write: &AtomicWrite, answered: Answered) -> Result<Answered, Error> {
     let WriteReply::Refused { check, .. } = answered.reply else { return Ok(answered) };
-    let mut numbered = write.changes.iter().filter(|change| !matches!(change, KeyChange::Describe { .. }));
+    let mut numbered = write.changes.iter().filter(|change| !change.is_annotation());
     match (check as usize).checked_sub(write.conditions.len()).map(|change| numbered.nth(change)) {
         None => Ok(answered),
         Some(Some(KeyChange::Add { key, summand })) => Err(cannot_add(key, *summand)),

@@ -12,7 +12,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::BucketChange;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::{
-    Batch, Browse, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, prefix_end,
+    Batch, Browse, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, VersionCalls,
+    VersionList, prefix_end,
 };
 
 use super::call::{S3Call, empty_response};
@@ -20,7 +21,7 @@ use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
 use super::request::url_encoded;
 use super::xml_reader::{XmlRecord, read_records, unknown_element};
-use super::{public, settings};
+use super::{locks, public, settings};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
@@ -75,7 +76,7 @@ async fn has_settings(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
 }
 
 /// Returns true if the bucket exists now, or has lost keys. For a user whose prefix is within a bucket, it always exists.
-async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
+pub(super) async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     let marker = Bytes::from(format!("{bucket}/"));
     let mut own_prefixes = call.user.iter().flat_map(|user| &user.prefixes);
     if !call.may(UserRole::Read, &marker) && own_prefixes.any(|prefix| prefix.starts_with(&marker)) {
@@ -139,6 +140,7 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         read_records(&document, "CreateBucketConfiguration", is_region)?;
     }
     let is_public = public::asks_for_public(&call.request)?;
+    let has_locks = locks::asks_for_locks(&call.request)?;
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
     let exists = find_bucket(call, bucket).await?;
@@ -152,6 +154,13 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         // An older node must not leave a private bucket, which the next attempt would find.
         call.check_may_write(&marker)?;
         BucketCalls::new(&call.client).prepare().await?;
+    }
+    if has_locks && exists {
+        // Object lock cannot be turned off, so a tool that only makes sure of its bucket must not turn it on.
+        locks::require_locks(call).await?;
+    } else if has_locks {
+        // Before the marker, so that the bucket never exists without it.
+        settings::change(call, vec![BucketChange::Versioning(true), BucketChange::ObjectLock(None)]).await?;
     }
     // An existing bucket can do without its marker, whose group may be down.
     if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker.clone()).await == Ok(false)
@@ -193,6 +202,12 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
         [only] if only.key == marker && only.value_bytes == 0 => Some(only.revision),
         _ => return Err(not_empty()),
     };
+    let has_versioning = settings.as_ref().is_some_and(|it| it.versioning.is_some());
+    let versions = VersionList::prefix(marker.clone()).after(marker.clone(), None).page_entries(1);
+    if has_versioning && VersionCalls::new(&call.client).list(versions).try_next().await?.is_some() {
+        return Err(S3Code::BucketNotEmpty
+            .because("the bucket has old versions or delete markers: delete each by its id first"));
+    }
     // Otherwise a user could drop the quota by creating the bucket again.
     if call.user.is_some() && settings.as_ref().is_some_and(|it| it.quota_bytes.is_some() || it.is_paused) {
         return Err(S3Code::AccessDenied.because(format!(
@@ -212,7 +227,12 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
         Ok(()) => {
             // After the marker, so that a bucket which has just got an object keeps them. If this fails, the bucket still exists.
             if settings.is_some() {
-                settings::change(call, BucketChange::Reset).await?;
+                // Older nodes know only the reset.
+                settings::change(
+                    call,
+                    if has_versioning { BucketChange::Delete } else { BucketChange::Reset },
+                )
+                .await?;
             }
             if let Err(error) = stream::iter(uploads)
                 .map(Ok)

@@ -6,27 +6,30 @@ use std::ops::Range;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use kv_client::{Attributes, Download, Ttl};
+use kv_api::versions::ObjectLock;
+use kv_client::{Attributes, Download, Revision, Ttl};
 use tokio::time::timeout;
 
-use super::buckets::missing_object;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, WriteConditions};
 use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error, outcome};
 use super::metadata::{ObjectInfo, attributes_of, check_attributes, with_only_tags, write_part_checksum};
 use super::multipart::{asked_algorithm, named_upload, required_part_number, store_part};
-use super::request::{COPY_SOURCE, check_version, decode_text};
+use super::past;
+use super::request::{COPY_SOURCE, decode_text, parse_version};
 use super::tags::tags_in;
+use super::versions::{NamedObject, new_id, with_id};
 use super::write::{admit_write, check_length, store_object};
 use super::xml_writer::{DECLARATION, XmlWriter, response_with};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::get::{FirstRead, as_body};
+use crate::gateway::reply::set;
 use crate::gateway::request::AskedRange;
 use crate::metrics::requests::Call;
 
@@ -38,27 +41,43 @@ const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The version that is copied.
 struct CopySource {
-    key: Bytes,
+    /// True if the request names the current version of its own object.
+    is_target: bool,
+    id: Option<String>,
     object: ObjectInfo,
     download: Download,
+}
+
+/// Result of a copy.
+struct CopiedObject {
+    document: XmlWriter,
+    /// Id of the new version. An answer that has begun early cannot tell it.
+    id: Option<String>,
+}
+
+fn with_source_id(mut response: Response, id: Option<String>) -> Response {
+    if let Some(id) = id {
+        set(&mut response, HeaderName::from_static("x-amz-copy-source-version-id"), id);
+    }
+    response
 }
 
 /// Waits for a copy. If it takes long, sends status 200 at once, and later the result or the error as the body.
 /// It then takes the timer of the request, because the status does not tell the outcome.
 async fn answer_in_time(
-    copying: impl Future<Output = Result<XmlWriter, S3Error>> + Send + 'static,
+    copying: impl Future<Output = Result<CopiedObject, S3Error>> + Send + 'static,
     request_id: String,
     timer: &mut Option<Call>,
 ) -> Result<Response, S3Error> {
     let mut copying = Box::pin(copying);
     if let Ok(copied) = timeout(SILENCE_MAX, &mut copying).await {
-        return copied.map(XmlWriter::into_response);
+        return copied.map(|CopiedObject { document, id }| with_id(document.into_response(), id));
     }
     let timer = timer.take();
     let ending = Box::pin(async move {
         let copied = copying.await;
         timer.into_iter().for_each(|timer| timer.end(outcome(&copied)));
-        copied.unwrap_or_else(|error| {
+        copied.map(|copied| copied.document).unwrap_or_else(|error| {
             tracing::warn!(%error, "a copy over S3 has failed after its answer had begun");
             error.document(&request_id)
         })
@@ -86,23 +105,33 @@ async fn open_source(call: &S3Call) -> Result<CopySource, S3Error> {
         || S3Code::InvalidArgument.because(format!("{COPY_SOURCE} must be BUCKET/KEY, encoded as in a URL"));
     let text = call.request.header(COPY_SOURCE).unwrap_or_default();
     let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
-    check_version(query.map(|query| query.strip_prefix("versionId=").ok_or_else(invalid)).transpose()?)?;
+    let version = query
+        .map(|query| parse_version(query.strip_prefix("versionId=").ok_or_else(invalid)?))
+        .transpose()?;
     let path = decode_text(&path.replace('+', " ")).map_err(|_| invalid())?;
     let path = path.strip_prefix('/').unwrap_or(&path);
-    if path.split_once('/').is_none_or(|(bucket, object)| bucket.is_empty() || object.is_empty()) {
-        return Err(invalid());
-    }
-    let key = Bytes::from(path.to_owned());
-    let Some(download) = FirstRead::Undecided.open(&call.client, key.clone()).await? else {
-        return Err(missing_object(call, &key).await);
+    let (bucket, name) = path
+        .split_once('/')
+        .filter(|(bucket, name)| !bucket.is_empty() && !name.is_empty())
+        .ok_or_else(invalid)?;
+    let (bucket, view) = past::resolve(call, bucket).await?;
+    let named =
+        NamedObject { bucket: &bucket, key: Bytes::from(format!("{bucket}/{name}")), view: &view, version };
+    let found = match named.open(call, FirstRead::Undecided).await {
+        Err(error) if error.is(S3Code::MethodNotAllowed) => {
+            return Err(S3Code::InvalidRequest.because("the source of the copy is a delete marker"));
+        }
+        found => found?,
     };
-    let object = ObjectInfo::new(download.stored_info());
+    let object = ObjectInfo::new(found.download.stored_info());
     if !ReadConditions::of_copy(&call.request.headers)?.is_wanted(&object)? {
         return Err(
             S3Code::PreconditionFailed.because("the source has not changed, and a condition demands that")
         );
     }
-    Ok(CopySource { key, object, download })
+    let is_target =
+        named.key == call.request.key() && view.time().is_none() && version.and(found.facts).is_none();
+    Ok(CopySource { is_target, id: found.shown_id(), object, download: found.download })
 }
 
 /// Returns a range of the source as if a client sent it.
@@ -128,14 +157,15 @@ pub(super) async fn copy_object(call: S3Call, timer: &mut Option<Call>) -> Resul
         Some(directive) => directive.eq_ignore_ascii_case("REPLACE"),
         None => !sent_tags.is_empty(),
     };
-    admit_write(&call).await?;
+    let lock = admit_write(&call).await?;
     let (source, request_id) = (open_source(&call).await?, call.id.clone());
     let changes_something = replaced.is_some()
         || replaces_tags
+        || lock.is_some()
         || ["x-amz-storage-class", "x-amz-checksum-algorithm", ENCRYPTION]
             .iter()
             .any(|name| call.request.header(*name).is_some());
-    if source.key == call.request.key() && !changes_something {
+    if source.is_target && !changes_something {
         let why =
             "a copy of an object to itself must change something: send x-amz-metadata-directive: REPLACE";
         return Err(S3Code::InvalidRequest.because(why));
@@ -143,43 +173,50 @@ pub(super) async fn copy_object(call: S3Call, timer: &mut Option<Call>) -> Resul
     let tags = if replaces_tags { sent_tags } else { source.object.tags.clone() };
     let attributes = with_only_tags(replaced.unwrap_or_else(|| source.object.attributes.clone()), tags);
     check_attributes(&attributes)?;
-    let copying = async move { copy(&call, source, attributes).await.map_err(of_source) };
-    answer_in_time(copying, request_id, timer).await
+    let source_id = source.id.clone();
+    let copying = async move { copy(&call, source, attributes, lock).await.map_err(of_source) };
+    Ok(with_source_id(answer_in_time(copying, request_id, timer).await?, source_id))
 }
 
-async fn copy(call: &S3Call, source: CopySource, attributes: Attributes) -> Result<XmlWriter, S3Error> {
+async fn copy(
+    call: &S3Call,
+    source: CopySource,
+    attributes: Attributes,
+    lock: Option<ObjectLock>,
+) -> Result<CopiedObject, S3Error> {
     let (mut xml, algorithm) = (XmlWriter::new("CopyObjectResult"), asked_algorithm(call)?);
-    let CopySource { key, object, download } = source;
+    let CopySource { is_target, object, download, .. } = source;
     let mut conditions = WriteConditions::of(&call.request)?;
-    if key == call.request.key() {
+    if is_target {
         conditions.source = Some(object.revision);
         conditions.check(Some(&object))?;
         if algorithm.is_none()
-            && let Some(etag) = replace_attributes(call, &object, &attributes).await?
+            && lock.is_none()
+            && let Some((etag, revision)) = replace_attributes(call, &object, &attributes).await?
         {
             xml.field("ETag", etag).time("LastModified", call.api.now());
             object.digests.iter().for_each(|digests| digests.write_checksum(&mut xml));
-            return Ok(xml);
+            return Ok(CopiedObject { document: xml, id: new_id(call, revision).await });
         }
     }
     check_length(object.bytes)?;
     let mut body = body_from(call, download, 0..object.bytes).await?;
     let of_source = object.digests.and_then(|digests| digests.checksum).map(|checksum| checksum.algorithm);
     algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
-    let (digests, _) = store_object(call, &mut body, &attributes, &conditions).await?;
+    let (digests, revision) = store_object(call, &mut body, &attributes, lock, &conditions).await?;
     digests.write_checksum(
         xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", call.api.now()),
     );
-    Ok(xml)
+    Ok(CopiedObject { document: xml, id: new_id(call, revision).await })
 }
 
-/// Gives the request's object other attributes without a copy, and returns its ETag. Returns `None` if it is not
+/// Gives the request's object other attributes without a copy, and returns its ETag and revision. Returns `None` if it is not
 /// stored in parts, or has changed.
 async fn replace_attributes(
     call: &S3Call,
     object: &ObjectInfo,
     attributes: &Attributes,
-) -> Result<Option<String>, S3Error> {
+) -> Result<Option<(String, Revision)>, S3Error> {
     let encoded = object
         .digests
         .as_ref()
@@ -190,18 +227,21 @@ async fn replace_attributes(
         return Ok(None);
     };
     if object.digests.is_some() {
-        return Ok(Some(object.quoted_etag()));
+        return Ok(Some((object.quoted_etag(), revision)));
     }
     // The ETag of a native value depends on the time that the leader has recorded.
     let touched =
         call.client.stored_info(key).await.ok().flatten().filter(|stored| stored.revision == revision);
     let why = "the metadata were replaced, but the object has changed again, or cannot be read";
-    Ok(Some(ObjectInfo::new(&touched.ok_or_else(|| S3Code::InternalError.because(why))?).quoted_etag()))
+    Ok(Some((
+        ObjectInfo::new(&touched.ok_or_else(|| S3Code::InternalError.because(why))?).quoted_etag(),
+        revision,
+    )))
 }
 
 pub(super) async fn upload_part_copy(call: S3Call, timer: &mut Option<Call>) -> Result<Response, S3Error> {
     let (upload, part) = (named_upload(&call)?, required_part_number(&call)?);
-    let CopySource { object, download, .. } = open_source(&call).await?;
+    let CopySource { id: source_id, object, download, .. } = open_source(&call).await?;
     let range = match call.request.header("x-amz-copy-source-range").map(AskedRange::parse) {
         None => 0..object.bytes,
         Some(Some(AskedRange::Between(first, last))) if last < object.bytes => first..last + 1,
@@ -220,9 +260,9 @@ pub(super) async fn upload_part_copy(call: S3Call, timer: &mut Option<Call>) -> 
         let mut xml = XmlWriter::new("CopyPartResult");
         xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", call.api.now());
         write_part_checksum(&mut xml, digests.checksum.as_ref());
-        Ok(xml)
+        Ok(CopiedObject { document: xml, id: None })
     };
-    answer_in_time(copying, request_id, timer).await
+    Ok(with_source_id(answer_in_time(copying, request_id, timer).await?, source_id))
 }
 
 #[cfg(test)]
@@ -234,7 +274,7 @@ mod tests {
     async fn answer(ms: u64, copied: Result<XmlWriter, S3Error>) -> Result<String, &'static str> {
         let copying = async move {
             tokio::time::sleep(Duration::from_millis(ms)).await;
-            copied
+            copied.map(|document| CopiedObject { document, id: None })
         };
         let response = answer_in_time(copying, "7".into(), &mut None).await.map_err(|error| error.code())?;
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();

@@ -2,20 +2,23 @@
 
 use std::fmt::{self, Display};
 
-use axum::http::header::{CONTENT_RANGE, RETRY_AFTER};
+use axum::http::header::{CONTENT_RANGE, LAST_MODIFIED, RETRY_AFTER};
 use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
+use kv_api::versions::VersionFacts;
 use kv_client::{Cause, Error, Limit, Revision};
 
 use super::xml_writer::{XmlWriter, is_outside_of_xml};
 use crate::gateway::body::BodyError;
 use crate::gateway::coding::CodingError;
-use crate::gateway::reply::{HttpError, bounded_message, set};
+use crate::gateway::reply::{HttpError, bounded_message, http_date, set};
 use crate::gateway::signature::SignatureError;
 use crate::gateway::upload::StoreBodyError;
 
 /// Header with the revision of an object, for programs that also use watches or the native API.
 pub(super) const REVISION: HeaderName = HeaderName::from_static("kvnode-revision");
+pub(super) const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
+pub(super) const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker");
 
 /// Declares the codes, each with its status.
 macro_rules! codes {
@@ -36,13 +39,14 @@ macro_rules! codes {
 codes! {
     BAD_REQUEST: BadDigest EntityTooLarge EntityTooSmall IncompleteBody InvalidArgument InvalidBucketName InvalidPart
         InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidTag InvalidURI KeyTooLongError MalformedPolicy MalformedXML
-        MetadataTooLarge RequestTimeout;
+        InvalidRetentionPeriod MetadataTooLarge RequestTimeout;
     FORBIDDEN: AccessDenied InvalidAccessKeyId;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
         NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchWebsiteConfiguration
         ObjectLockConfigurationNotFoundError OwnershipControlsNotFoundError ReplicationConfigurationNotFoundError
-        ServerSideEncryptionConfigurationNotFoundError;
-    CONFLICT: BucketNotEmpty ConditionalRequestConflict;
+        ServerSideEncryptionConfigurationNotFoundError NoSuchObjectLockConfiguration NoSuchVersion;
+    METHOD_NOT_ALLOWED: MethodNotAllowed;
+    CONFLICT: BucketNotEmpty ConditionalRequestConflict InvalidBucketState OperationAborted;
     LENGTH_REQUIRED: MissingContentLength;
     PRECONDITION_FAILED: PreconditionFailed;
     RANGE_NOT_SATISFIABLE: InvalidRange;
@@ -65,14 +69,20 @@ pub(in crate::gateway) struct S3Error {
     code: &'static str,
     status: StatusCode,
     message: String,
-    header: Option<Box<(HeaderName, String)>>,
+    headers: Vec<(HeaderName, String)>,
     /// Further elements of the document, which some clients read.
     fields: Vec<(&'static str, String)>,
 }
 
 impl S3Error {
     fn new(code: &'static str, status: StatusCode, why: impl Display) -> Self {
-        Self { code, status, message: printable(bounded_message(why)), header: None, fields: Vec::new() }
+        Self {
+            code,
+            status,
+            message: printable(bounded_message(why)),
+            headers: Vec::new(),
+            fields: Vec::new(),
+        }
     }
 
     pub(super) fn with_field(mut self, name: &'static str, text: impl Display) -> Self {
@@ -86,12 +96,25 @@ impl S3Error {
             .because(format!("the range is outside of the object, which has {object_bytes} bytes"))
             .with_field("RangeRequested", asked.unwrap_or_default())
             .with_field("ActualObjectSize", object_bytes);
-        Self { header: Some(Box::new((CONTENT_RANGE, format!("bytes */{object_bytes}")))), ..error }
+        Self { headers: vec![(CONTENT_RANGE, format!("bytes */{object_bytes}"))], ..error }
     }
 
     /// Names the version for which a condition does not hold.
     pub(super) fn of_revision(self, revision: Revision) -> Self {
-        Self { header: Some(Box::new((REVISION, revision.to_string()))), ..self }
+        Self { headers: vec![(REVISION, revision.to_string())], ..self }
+    }
+
+    /// Names the delete marker that a read has found.
+    pub(super) fn of_marker(self, marker: &VersionFacts, written_at: u64) -> Self {
+        let modified = http_date(written_at).to_string();
+        Self {
+            headers: vec![
+                (DELETE_MARKER, "true".into()),
+                (VERSION_ID, marker.shown_id()),
+                (LAST_MODIFIED, modified),
+            ],
+            ..self
+        }
     }
 
     /// Adapts the error of a put or a copy. Its client knows no upload, and repeats the request only after a 5xx.
@@ -143,7 +166,7 @@ impl S3Error {
     pub(super) fn into_response(self, request_id: &str) -> Response {
         let mut response = self.document(request_id).into_response();
         *response.status_mut() = self.status;
-        if let Some((name, value)) = self.header.map(|header| *header) {
+        for (name, value) in self.headers {
             set(&mut response, name, value);
         }
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
@@ -185,6 +208,11 @@ impl From<Error> for S3Error {
                     Cause::DiskFull | Cause::TooManyUploads | Cause::TooManyUploadBytes | Cause::QuotaReached,
                 ),
             ) => S3Code::InsufficientStorage,
+            (_, Some(Cause::NoSuchVersion)) => S3Code::NoSuchVersion,
+            (_, Some(Cause::DeleteMarker)) => S3Code::MethodNotAllowed,
+            (_, Some(Cause::BucketState)) => S3Code::InvalidBucketState,
+            (_, Some(Cause::BucketClosed)) => S3Code::OperationAborted,
+            (_, Some(Cause::BucketNotEmpty)) => S3Code::BucketNotEmpty,
             (_, Some(Cause::UploadEnded)) => return no_such_upload(),
             (_, Some(Cause::FeatureOff | Cause::GroupDetached | Cause::KeysLost)) => {
                 S3Code::ServiceUnavailable

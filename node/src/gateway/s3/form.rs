@@ -16,6 +16,7 @@ use super::api::{S3Api, S3Identity};
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::form_policy::FormPolicy;
+use super::locks::lock_in;
 use super::public::ACL;
 use super::request::{S3Operation, S3Request, url_encoded};
 use super::tags::{TAGGING, parse_tagging};
@@ -57,6 +58,9 @@ pub(super) async fn receive(
     }
     // These headers are not signed, and become nothing. But none may promise something.
     request = request.with_headers(head.headers.clone())?;
+    if lock_in(&request)?.is_some() {
+        return Err(S3Error::unsupported("a lock in the headers of a form", "send it in fields"));
+    }
     let content_type = header(&head.headers, CONTENT_TYPE).unwrap_or_default();
     let (FormFields { values: mut fields, file_name }, file) = body.read_fields(content_type).await?;
     let key = fields.get_mut("key").ok_or_else(|| missing("key"))?;

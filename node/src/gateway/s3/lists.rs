@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use axum::response::Response;
-use futures::TryStreamExt as _;
-use kv_client::{Browse, Multipart, Scan};
+use futures::{StreamExt as _, TryStreamExt as _};
+use kv_client::{Browse, Multipart, Scan, VersionCalls, VersionList};
 
 use super::buckets::require_bucket;
 use super::call::S3Call;
@@ -20,14 +20,14 @@ use super::xml_writer::XmlWriter;
 use crate::gateway::lists::LIST_BYTES;
 
 /// Parameters that all lists have.
-struct ListParameters<'a> {
-    prefix: &'a str,
-    delimiter: &'a str,
+pub(super) struct ListParameters<'a> {
+    pub prefix: &'a str,
+    pub delimiter: &'a str,
     is_url_encoded: bool,
 }
 
 impl<'a> ListParameters<'a> {
-    fn of(request: &'a S3Request) -> Result<Self, S3Error> {
+    pub(super) fn of(request: &'a S3Request) -> Result<Self, S3Error> {
         let is_url_encoded = match request.parameter("encoding-type") {
             None => false,
             Some("url") => true,
@@ -38,17 +38,17 @@ impl<'a> ListParameters<'a> {
         Ok(Self { prefix, delimiter, is_url_encoded })
     }
 
-    fn shown<'n>(&self, name: &'n str) -> Cow<'n, str> {
+    pub(super) fn shown<'n>(&self, name: &'n str) -> Cow<'n, str> {
         if self.is_url_encoded { url_encoded(name) } else { name.into() }
     }
 
-    fn write(&self, xml: &mut XmlWriter) {
+    pub(super) fn write(&self, xml: &mut XmlWriter) {
         xml.field("Prefix", self.shown(self.prefix));
         xml.optional("Delimiter", (!self.delimiter.is_empty()).then(|| self.shown(self.delimiter)));
         xml.optional("EncodingType", self.is_url_encoded.then_some("url"));
     }
 
-    fn write_folders(&self, xml: &mut XmlWriter, folders: &[String]) {
+    pub(super) fn write_folders(&self, xml: &mut XmlWriter, folders: &[String]) {
         for folder in folders {
             xml.element("CommonPrefixes", |xml| _ = xml.field("Prefix", self.shown(folder)));
         }
@@ -56,7 +56,7 @@ impl<'a> ListParameters<'a> {
 }
 
 /// Returns the name in its bucket of a key or folder; `None` if S3 cannot show it.
-fn object_name<'k>(call: &S3Call, key: &'k [u8]) -> Option<&'k str> {
+pub(super) fn object_name<'k>(call: &S3Call, key: &'k [u8]) -> Option<&'k str> {
     str::from_utf8(key.get(call.request.bucket.len() + 1..)?).ok().filter(|name| !name.is_empty())
 }
 
@@ -76,9 +76,15 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
     let is_versions = form == ListForm::Versions;
     let mut xml = XmlWriter::new(if is_versions { "ListVersionsResult" } else { "ListBucketResult" });
     // `after` also skips the marker of the bucket. One more entry shows whether there is another page.
-    let browse =
-        Browse::prefix(request.key_of(list.prefix)).delimiter(list.delimiter).after(request.key_of(&after));
-    let mut entries = call.client.browse_stored(browse.page_entries(limit as u32 + 1));
+    let [prefix, after] = [list.prefix, &after].map(|name| request.key_of(name));
+    let page_entries = limit as u32 + 1;
+    let mut entries = if let Some(time) = request.view.time() {
+        let past = VersionList::prefix(prefix).delimiter(list.delimiter).after(after, None).at(time);
+        VersionCalls::new(&call.client).list(past.page_entries(page_entries)).map_ok(|it| it.stored).boxed()
+    } else {
+        let browse = Browse::prefix(prefix).delimiter(list.delimiter).after(after);
+        call.client.browse_stored(browse.page_entries(page_entries))
+    };
     let (mut count, mut folders, mut folder_bytes, mut last, mut is_truncated) =
         (0, Vec::new(), 0, String::new(), false);
     while limit > 0
@@ -115,7 +121,9 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
         require_bucket(call, &request.bucket).await?;
     }
     list.write_folders(&mut xml, &folders);
-    list.write(xml.field("Name", &request.bucket).field("MaxKeys", limit).field("IsTruncated", is_truncated));
+    list.write(
+        xml.field("Name", request.named_bucket()).field("MaxKeys", limit).field("IsTruncated", is_truncated),
+    );
     let (marker, next) = (marker.map(|marker| list.shown(marker)), is_truncated.then_some(&*last));
     match form {
         ListForm::V1 => xml

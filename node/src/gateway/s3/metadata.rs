@@ -10,6 +10,7 @@ use bytes::Bytes;
 use kv_api::attributes::ATTRIBUTES_BYTES_MAX;
 use kv_api::buckets::{ObjectLabels, Tags, etag_of_content, etag_of_native};
 use kv_api::listing::ListedKey;
+use kv_api::versions::ObjectLock;
 use kv_client::{Attributes, ContentHeader, Revision};
 use serde::{Deserialize, Serialize};
 
@@ -32,13 +33,17 @@ const DIGESTS_BYTES: usize = 128;
 /// Maximum length of the checksums of all parts that an object keeps. Each list reads them.
 const PART_CHECKSUMS_BYTES_MAX: usize = 4 << 10;
 
-/// Content of [`ObjectLabels::digests`]. The order of the variants is part of the format, and the labels have the number 2.
+/// Content of [`ObjectLabels::digests`]. The order of the variants is part of the format.
 #[derive(Debug, Serialize, Deserialize)]
 enum StoredDigests {
     /// Of an object, or of the receipt of a part.
     Content(ContentDigests),
     /// Of the record of a multipart upload.
     Upload(ChecksumPlan),
+    /// Never stored: the labels begin with this number.
+    Labels,
+    /// Of the record of a multipart upload whose object gets a lock.
+    LockedUpload(Option<ChecksumPlan>, ObjectLock),
 }
 
 /// Checksum that a multipart upload will have.
@@ -135,6 +140,25 @@ impl StoredDigests {
     }
 }
 
+/// Returns the encoded attributes of an upload's record.
+pub(super) fn upload_record(
+    attributes: &Attributes,
+    plan: Option<ChecksumPlan>,
+    lock: Option<ObjectLock>,
+) -> Bytes {
+    match (plan, lock) {
+        (_, Some(lock)) => StoredDigests::LockedUpload(plan, lock).encode_with(attributes),
+        (Some(plan), None) => plan.encode_with(attributes),
+        (None, None) => attributes.encode(),
+    }
+}
+
+/// Returns the lock in the result of [`upload_record`].
+pub(super) fn lock_of_record(encoded: &[u8]) -> Option<ObjectLock> {
+    let digests = StoredDigests::of(&Attributes::decode(encoded).ok()?)?;
+    if let StoredDigests::LockedUpload(_, lock) = digests { Some(lock) } else { None }
+}
+
 impl ChecksumPlan {
     /// `kind`: the header [`CHECKSUM_TYPE`].
     pub(super) fn new(algorithm: ChecksumAlgorithm, kind: Option<&str>) -> Result<Self, S3Error> {
@@ -154,10 +178,10 @@ impl ChecksumPlan {
     /// Returns the attributes of an upload's record without the plan, and the plan.
     pub(super) fn of_record(encoded: &[u8]) -> (Attributes, Option<Self>) {
         let attributes = Attributes::decode(encoded).unwrap_or_default();
-        let plan = if let Some(StoredDigests::Upload(plan)) = StoredDigests::of(&attributes) {
-            Some(plan)
-        } else {
-            None
+        let plan = match StoredDigests::of(&attributes) {
+            Some(StoredDigests::Upload(plan)) => Some(plan),
+            Some(StoredDigests::LockedUpload(plan, _)) => plan,
+            _ => None,
         };
         let tags = ObjectLabels::of(&attributes).tags;
         (with_only_tags(attributes, tags), plan)

@@ -4,8 +4,9 @@
 //! credential     a request is S3 if it has an AWS signature, is a form, or reads a public bucket
 //! api, form      find the user of the access key, and verify the signature
 //! request        choose the operation; `refusals` has the parameters and headers that promise something else
-//! handlers       buckets, bucket_list, settings, lists, read, write, tags, delete_objects, copy, multipart: calls of a client
-//!                with the token of the user, or with that of the public
+//! past           a name such as `shop--at-2027-01-05T0930Z` becomes the bucket `shop`, and a time
+//! handlers       buckets, bucket_list, settings, lists, version_list, read, write, tags, locks, delete, delete_objects, copy,
+//!                multipart: calls of a client with the token of the user, or with that of the public
 //! ```
 //! Object `K` of bucket `B` is the key `B/K`.
 
@@ -17,6 +18,7 @@ mod conditions;
 mod copy;
 mod cors;
 mod credential;
+mod delete;
 mod delete_objects;
 mod encryption;
 mod error;
@@ -26,8 +28,10 @@ mod form_policy;
 pub mod fuzzing;
 mod lifecycle;
 mod lists;
+mod locks;
 mod metadata;
 mod multipart;
+mod past;
 mod public;
 mod read;
 mod refusals;
@@ -35,6 +39,9 @@ mod request;
 mod settings;
 mod spelling;
 mod tags;
+mod version_list;
+mod versioning;
+mod versions;
 mod write;
 mod xml_reader;
 mod xml_writer;
@@ -56,7 +63,7 @@ pub(super) use self::cors::preflight;
 pub(super) use self::credential::Credential;
 use self::error::{S3Code, S3Error, outcome};
 use self::form::ReceivedForm;
-use self::request::{S3Operation, S3Request};
+use self::request::{BucketView, S3Operation, S3Request};
 use super::answer_memory::AnswerMemory;
 use super::body::RequestBody;
 use super::browser::{RESOURCE_POLICY, keep_private};
@@ -115,7 +122,8 @@ impl S3Connection {
                     (identity, request, Some(Box::new(form)))
                 }
                 Credential::Public(buckets) => {
-                    let request = request?.with_headers(head.headers)?;
+                    let mut request = request?.with_headers(head.headers)?;
+                    request.view = BucketView::Public;
                     (Box::pin(public::admit(api, buckets, &request)).await?, request, None)
                 }
             };
@@ -123,6 +131,9 @@ impl S3Connection {
             let answer = AnswerMemory::new(self.replies.clone());
             let mut call = S3Call { api: api.clone(), client, user, request, signer, answer, id: id.clone() };
             public::widen(&mut call).await?;
+            if past::may_be_moment(&call.request.bucket) {
+                Box::pin(past::enter(&mut call)).await?;
+            }
             let is_encrypted = encryption::check(&call)?;
             let mut response = self.run(call, form, body, &mut timer).await?;
             if is_encrypted {
@@ -174,9 +185,16 @@ impl S3Connection {
             GetObjectAttributes => Box::pin(call.answer.build(|| read::get_object_attributes(&call))).await,
             PutObject => Box::pin(write::put_object(&mut call, body)).await,
             CopyObject => Box::pin(copy::copy_object(call, timer)).await,
-            DeleteObject => Box::pin(write::delete_object(&call)).await,
+            DeleteObject => Box::pin(delete::delete_object(&call)).await,
             DeleteObjects => Box::pin(delete_objects::delete_objects(&mut call, body)).await,
             ListObjects(form) => Box::pin(call.answer.build(|| lists::list_objects(&call, form))).await,
+            ListObjectVersions => {
+                Box::pin(call.answer.build(|| version_list::list_object_versions(&call))).await
+            }
+            GetObjectRetention => Box::pin(locks::get_object_retention(&call)).await,
+            PutObjectRetention => Box::pin(locks::put_object_retention(&mut call, body)).await,
+            GetObjectLegalHold => Box::pin(locks::get_object_legal_hold(&call)).await,
+            PutObjectLegalHold => Box::pin(locks::put_object_legal_hold(&mut call, body)).await,
             ListBuckets => Box::pin(call.answer.build(|| bucket_list::list_buckets(&call))).await,
             CreateBucket => {
                 BucketAudit::new(&call, &self.peer)

@@ -13,11 +13,13 @@ use super::buckets::require_bucket;
 use super::call::{S3Call, empty_response};
 use super::conditions::WriteConditions;
 use super::error::{S3Code, S3Error, no_such_upload};
+use super::locks::{lock_in, locked};
 use super::metadata::{
     CHECKSUM_TYPE, ChecksumPlan, ContentDigests, ObjectInfo, PartTable, attributes_of, checksum_field,
-    write_part_checksum,
+    lock_of_record, upload_record, write_part_checksum,
 };
 use super::request::{LISTED_MAX, parse_number};
+use super::versions::{describe_object, new_id, with_id};
 use super::write::{admit_write, check_length, digests_of, require_length};
 use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
 use super::xml_writer::XmlWriter;
@@ -48,6 +50,13 @@ struct NamedPart {
 struct ReceivedPart {
     receipt: PartReceipt,
     digests: ContentDigests,
+}
+
+/// The object that an upload has made.
+struct CompletedUpload {
+    digests: ContentDigests,
+    /// Id of its version, unless that is null.
+    id: Option<String>,
 }
 
 impl ReceivedPart {
@@ -189,8 +198,7 @@ pub(super) async fn create_multipart_upload(call: &S3Call) -> Result<Response, S
         }
         (algorithm, kind) => algorithm.map(|algorithm| ChecksumPlan::new(algorithm, kind)).transpose()?,
     };
-    admit_write(call).await?;
-    let record = plan.map_or_else(|| attributes.encode(), |plan| plan.encode_with(&attributes));
+    let record = upload_record(&attributes, plan, admit_write(call).await?);
     let upload = Multipart::begin(&call.client, request.key(), record).await?;
     let mut xml = XmlWriter::new("InitiateMultipartUploadResult");
     xml.field("Bucket", &request.bucket).field("Key", &request.object);
@@ -250,11 +258,11 @@ pub(super) async fn complete_multipart_upload(
     require_bucket(call, &call.request.bucket).await?;
     call.api.resources.groups.before_body(&call.client, &call.request.key(), body.length).await?;
     let named = named_parts(&call.read_document(body, BodyRole::Completion).await?)?;
-    let digests = match join(call, &upload, &named).await {
+    let CompletedUpload { digests, id } = match join(call, &upload, &named).await {
         Err(error) if error.is(S3Code::NoSuchUpload) || error.is(S3Code::PreconditionFailed) => {
             // Another attempt may have succeeded, and so have ended the upload or broken the condition.
-            let completed = completed_digests(call, &upload).await?;
-            completed.filter(|digests| digests.md5 == md5_of_parts(&named)).ok_or(error)?
+            let completed = completed_object(call, &upload).await?;
+            completed.filter(|it| it.digests.md5 == md5_of_parts(&named)).ok_or(error)?
         }
         joined => joined?,
     };
@@ -265,17 +273,24 @@ pub(super) async fn complete_multipart_upload(
     xml.field("Location", call.api.url_of(&request.headers, request));
     xml.field("Bucket", &request.bucket).field("Key", &request.object);
     digests.write_checksum(xml.field("ETag", format!("\"{}\"", digests.etag())));
-    Ok(xml.into_response())
+    Ok(with_id(xml.into_response(), id))
 }
 
-/// Returns the digests of the request's object, if this upload has made it.
-async fn completed_digests(call: &S3Call, upload: &Multipart) -> Result<Option<ContentDigests>, S3Error> {
-    let object = call.client.stored_info(call.request.key()).await?;
-    let (digests, token) = (object.and_then(|it| ObjectInfo::new(&it).digests), upload.ticket().token);
-    Ok(digests.filter(|digests| digests.parts.as_ref().is_some_and(|parts| parts.token() == token)))
+/// Returns the request's object, if this upload has made it.
+async fn completed_object(call: &S3Call, upload: &Multipart) -> Result<Option<CompletedUpload>, S3Error> {
+    let found = match describe_object(call).await {
+        Err(error) if error.status() == StatusCode::NOT_FOUND => return Ok(None),
+        found => found?,
+    };
+    let is_of_upload = |digests: &ContentDigests| {
+        digests.parts.as_ref().is_some_and(|parts| parts.token() == upload.ticket().token)
+    };
+    let digests = ObjectInfo::new(found.download.stored_info()).digests.filter(is_of_upload);
+    let id = found.facts.filter(|facts| !facts.is_null).map(|facts| facts.shown_id());
+    Ok(digests.map(|digests| CompletedUpload { digests, id }))
 }
 
-async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<ContentDigests, S3Error> {
+async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<CompletedUpload, S3Error> {
     let conditions = WriteConditions::of(&call.request)?;
     let (mut received, mut next, mut record) = (BTreeMap::new(), Some(1), bytes::Bytes::new());
     while let Some(first) = next {
@@ -303,10 +318,15 @@ async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<
     let table = PartTable::new(upload.ticket().token, plan.is_some_and(|plan| plan.is_composite), of_parts);
     let digests = ContentDigests { md5: md5_of_parts(named), checksum, parts: Some(table) };
     let join = upload.join(Batch::new(), parts.iter().map(|part| part.receipt.pieces).collect());
-    conditions
-        .commit(&call.client, &call.request.key(), join.described(digests.encode_with(&attributes)))
-        .await?;
-    Ok(digests)
+    let lock = lock_of_record(&record);
+    // Some clients repeat the headers of the creation.
+    if lock_in(&call.request)?.is_some_and(|repeated| Some(repeated) != lock) {
+        return Err(S3Code::InvalidRequest
+            .because("the completion names another lock than the creation of the upload"));
+    }
+    let batch = locked(join.described(digests.encode_with(&attributes)), lock);
+    let revision = conditions.commit(&call.client, &call.request.key(), batch).await?;
+    Ok(CompletedUpload { digests, id: new_id(call, revision).await })
 }
 
 /// Returns the checksum of the object, if its creation or its completion asks for one. Verifies that of the completion.
@@ -353,7 +373,7 @@ pub(super) async fn abort_multipart_upload(call: &S3Call) -> Result<Response, S3
     upload.receipts(0..=0).await?;
     upload.end().await?;
     // A completion may have come between these two calls. After an error here, the upload has ended nevertheless.
-    if completed_digests(call, &upload).await.map_err(|error| S3Code::InternalError.because(error))?.is_some()
+    if completed_object(call, &upload).await.map_err(|error| S3Code::InternalError.because(error))?.is_some()
     {
         return Err(no_such_upload());
     }

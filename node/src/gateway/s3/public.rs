@@ -5,12 +5,12 @@ use kv_api::buckets::{BucketChange, NamePattern, PublicGrant, PublicPolicy};
 use kv_client::{Client, UserRole};
 
 use super::api::{S3Api, S3Identity};
-use super::buckets::missing_object;
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
 use super::refusals::PRIVATE_ACLS;
-use super::request::{ListForm, S3Operation, S3Request};
+use super::request::{BucketView, ListForm, S3Operation, S3Request};
 use super::settings::{self, BucketSetting};
+use super::versions::describe_object;
 use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
@@ -25,7 +25,8 @@ const INSTANCE: &str = r#"xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance""
 fn client_for(api: &S3Api, buckets: &BucketTable, request: &S3Request) -> Option<Client> {
     let policy = buckets.policy(&request.bucket)?;
     let is_allowed = match request.operation {
-        S3Operation::GetObject => policy.allows_read(request.object.as_bytes()),
+        // Ids can be guessed, and an old version may be one that was withdrawn.
+        S3Operation::GetObject => request.version.is_none() && policy.allows_read(request.object.as_bytes()),
         S3Operation::ListObjects(ListForm::V1 | ListForm::V2) | S3Operation::HeadBucket => {
             policy.allows_list(request.parameter("prefix").unwrap_or_default().as_bytes())
         }
@@ -73,6 +74,7 @@ pub(super) async fn widen(call: &mut S3Call) -> Result<(), S3Error> {
     if let Some(client) = buckets.and_then(|buckets| client_for(&call.api, &buckets, request)) {
         call.client = client;
         call.user = None;
+        call.request.view = BucketView::Public;
     }
     Ok(())
 }
@@ -106,16 +108,13 @@ pub(super) async fn check_object_acl(call: &S3Call) -> Result<(), S3Error> {
 }
 
 fn is_readable(buckets: &BucketTable, request: &S3Request) -> bool {
-    buckets.policy(&request.bucket).is_some_and(|policy| policy.allows_read(request.object.as_bytes()))
-}
-
-async fn require_object(call: &S3Call) -> Result<(), S3Error> {
-    let key = call.request.key();
-    if call.client.exists(key.clone()).await? { Ok(()) } else { Err(missing_object(call, &key).await) }
+    request.version.is_none_or(|id| id == kv_api::versions::NULL_ID)
+        && request.view.time().is_none()
+        && buckets.policy(&request.bucket).is_some_and(|policy| policy.allows_read(request.object.as_bytes()))
 }
 
 pub(super) async fn get_object_acl(call: &S3Call) -> Result<Response, S3Error> {
-    require_object(call).await?;
+    describe_object(call).await?;
     Ok(acl_document(is_readable(&*call.api.newest_settings().await?, &call.request)).into_response())
 }
 
@@ -123,7 +122,7 @@ pub(super) async fn get_object_acl(call: &S3Call) -> Result<Response, S3Error> {
 pub(super) async fn put_object_acl(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
     call.check_may_write(&call.request.key())?;
     check_is_canned(&call.read_document(body, BodyRole::Document).await?)?;
-    require_object(call).await?;
+    describe_object(call).await?;
     check_object_acl(call).await?;
     if !asks_for_public(&call.request)? && is_readable(&*call.api.newest_settings().await?, &call.request) {
         let advice =

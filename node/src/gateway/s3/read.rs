@@ -7,14 +7,15 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use kv_client::ContentHeader;
 
-use super::buckets::missing_object;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, parse_time};
-use super::error::{S3Code, S3Error};
+use super::error::{S3Code, S3Error, VERSION_ID};
 use super::lifecycle::set_expiration;
+use super::locks::set_lock_headers;
 use super::metadata::{ContentDigests, ObjectInfo, set_checksum, write_part_checksum};
 use super::multipart::part_number;
 use super::request::LISTED_MAX;
+use super::versions::{FoundObject, NamedObject, describe_object, with_id};
 use super::xml_writer::XmlWriter;
 use crate::gateway::get::{FirstRead, as_body, set_partial};
 use crate::gateway::reply::set;
@@ -32,7 +33,8 @@ struct AnsweredBytes {
 }
 
 pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
-    let (request, key) = (&call.request, call.request.key());
+    let request = &call.request;
+    let named = NamedObject::of(call);
     let (conditions, if_range) = (ReadConditions::of_read(&request.headers), request.header(IF_RANGE));
     let (asked, part) = (request.header(RANGE).and_then(AskedRange::parse), part_number(call)?);
     if asked.is_some() && part.is_some() {
@@ -43,11 +45,14 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
         false if conditions.is_empty() && if_range.is_none() && part.is_none() => FirstRead::Asked(asked),
         false => FirstRead::Undecided,
     };
-    let Some(download) = first_read.open(&call.client, key.clone()).await? else {
-        return Err(missing_object(call, &request.key()).await);
-    };
-    let (object, mut response) = (ObjectInfo::new(download.stored_info()), Response::default());
+    let FoundObject { download, facts } = named.open(call, first_read).await?;
+    let object = ObjectInfo::new(download.stored_info());
+    let mut response = Response::default();
     response.headers_mut().reserve(HEADERS_USUAL);
+    if let Some(facts) = &facts {
+        set(&mut response, VERSION_ID, facts.shown_id());
+        set_lock_headers(&mut response, facts.lock);
+    }
     object.set_cache_headers(&mut response);
     if !conditions.is_wanted(&object)? {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
@@ -72,8 +77,10 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
     {
         set_checksum(&mut response, plan, &text);
     }
-    object.set_content_headers(&mut response, &key);
-    set_expiration(call, &mut response, || download.stored_info().clone());
+    object.set_content_headers(&mut response, &named.key);
+    if request.view.time().is_none() && facts.is_none_or(|facts| facts.replaced_at.is_none()) {
+        set_expiration(call, &mut response, || download.stored_info().clone());
+    }
     set_overrides(call, &mut response)?;
     range.iter().for_each(|range| set_partial(&mut response, range, object.bytes));
     let range = range.unwrap_or(0..object.bytes);
@@ -111,10 +118,9 @@ pub(super) async fn get_object_attributes(call: &S3Call) -> Result<Response, S3E
     }
     let limit = request.page_limit("x-amz-max-parts", LISTED_MAX)?;
     let marker = request.number("x-amz-part-number-marker")?.unwrap_or(0);
-    let Some(stored) = call.client.stored_info(request.key()).await? else {
-        return Err(missing_object(call, &request.key()).await);
-    };
-    let (object, mut xml) = (ObjectInfo::new(&stored), XmlWriter::new("GetObjectAttributesResponse"));
+    let found = describe_object(call).await?;
+    let object = ObjectInfo::new(found.download.stored_info());
+    let mut xml = XmlWriter::new("GetObjectAttributesResponse");
     xml.optional("ETag", wanted.contains(&"ETag").then_some(&object.etag));
     xml.optional("StorageClass", wanted.contains(&"StorageClass").then_some("STANDARD"));
     xml.optional("ObjectSize", wanted.contains(&"ObjectSize").then_some(object.bytes));
@@ -142,7 +148,7 @@ pub(super) async fn get_object_attributes(call: &S3Call) -> Result<Response, S3E
             xml.field("NextPartNumberMarker", last).field("IsTruncated", last < table.count().into());
         });
     }
-    let mut response = xml.into_long_response(&call.answer)?;
+    let mut response = with_id(xml.into_long_response(&call.answer)?, found.shown_id());
     set(&mut response, axum::http::header::LAST_MODIFIED, crate::gateway::reply::http_date(object.modified));
     Ok(response)
 }

@@ -9,7 +9,7 @@ use crate::gateway::reply::shortened;
 
 const FOR_RIGHTS: &str =
     "`kvadmin user add` gives rights to users, and `kvadmin bucket set --public` to everyone";
-const FOR_KEEPING: &str = "backups keep data safe from its writers, see docs/backup.md";
+const FOR_KEEPING: &str = "docs/s3.md lists the requests that take versions and locks";
 const FOR_ENCRYPTION: &str = "encrypt the disks, and set s3.disks_are_encrypted; or encrypt in the client";
 const FOR_CONDITIONS: &str = "use If-Match or If-None-Match on a put, a copy or a completion";
 const FOR_OTHERS: &str = "docs/s3.md lists all operations";

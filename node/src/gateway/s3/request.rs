@@ -14,6 +14,7 @@ use percent_encoding::utf8_percent_encode;
 
 use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error};
+use super::locks::{BUCKET_LOCK, LOCK_HEADERS};
 use super::metadata::CHECKSUM_TYPE;
 use super::public::ACL;
 use super::refusals::{check_header, check_parameter};
@@ -41,6 +42,7 @@ pub(super) enum S3Operation {
     PutSetting(BucketSetting),
     DeleteSetting(BucketSetting),
     ListObjects(ListForm),
+    ListObjectVersions,
     /// Also `HeadObject`.
     GetObject,
     GetObjectAttributes,
@@ -49,6 +51,10 @@ pub(super) enum S3Operation {
     GetObjectTagging,
     PutObjectTagging,
     DeleteObjectTagging,
+    GetObjectRetention,
+    PutObjectRetention,
+    GetObjectLegalHold,
+    PutObjectLegalHold,
     PutObject,
     /// The upload of a form.
     PostObject,
@@ -69,6 +75,23 @@ pub(super) enum ListForm {
     V1,
     V2,
     Versions,
+}
+
+/// The part of a bucket's history that a request sees.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum BucketView {
+    /// All versions.
+    Whole,
+    /// Only the current objects, without ids and locks.
+    Public,
+    /// The objects at the end of this second since 1970. `name`: the bucket as the request names it.
+    Past { time: u64, name: String },
+}
+
+impl BucketView {
+    pub(super) fn time(&self) -> Option<u64> {
+        if let Self::Past { time, .. } = self { Some(*time) } else { None }
+    }
 }
 
 /// What the path names.
@@ -144,6 +167,10 @@ static ROUTES: &[S3Route] = {
         GetObjectTagging, GET Object ["tagging"], &["versionId"], [];
         PutObjectTagging, PUT Object ["tagging"], &["versionId"], [];
         DeleteObjectTagging, DELETE Object ["tagging"], &["versionId"], [];
+        GetObjectRetention, GET Object ["retention"], &["versionId"], [];
+        PutObjectRetention, PUT Object ["retention"], &["versionId"], [];
+        GetObjectLegalHold, GET Object ["legal-hold"], &["versionId"], [];
+        PutObjectLegalHold, PUT Object ["legal-hold"], &["versionId"], [];
         ListParts, GET Object ["uploadId"], &["max-parts", "part-number-marker"], [];
         GetObject, GET Object [], OF_READ, [READ_CONDITIONS];
         HeadObject as GetObject, HEAD Object [], OF_READ, [READ_CONDITIONS];
@@ -151,15 +178,15 @@ static ROUTES: &[S3Route] = {
             [&OF_COPY, OF_OBJECT, &["x-amz-copy-source-range"]];
         UploadPart, PUT Object ["uploadId"], &["partNumber"], [OF_OBJECT, &[CHECKSUM_TYPE]];
         CopyObject, PUT Object [COPY_SOURCE], &[],
-            [&OF_COPY, OF_OBJECT, WRITE_CONDITIONS];
-        PutObject, PUT Object [], &[], [OF_OBJECT, WRITE_CONDITIONS];
+            [&OF_COPY, OF_OBJECT, LOCK_HEADERS, WRITE_CONDITIONS];
+        PutObject, PUT Object [], &[], [OF_OBJECT, LOCK_HEADERS, WRITE_CONDITIONS];
         AbortMultipartUpload, DELETE Object ["uploadId"], &[], [];
         DeleteObject, DELETE Object [], &["versionId"],
             [&["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"]];
         CreateMultipartUpload, POST Object ["uploads"], &[],
-            [OF_OBJECT, &[CHECKSUM_TYPE]];
+            [OF_OBJECT, LOCK_HEADERS, &[CHECKSUM_TYPE]];
         CompleteMultipartUpload, POST Object ["uploadId"], &[],
-            [OF_OBJECT, WRITE_CONDITIONS, &["x-amz-mp-object-size", CHECKSUM_TYPE]];
+            [OF_OBJECT, LOCK_HEADERS, WRITE_CONDITIONS, &["x-amz-mp-object-size", CHECKSUM_TYPE]];
         GetBucketLocation as GetSetting(Location), GET Bucket ["location"], &[], [];
         GetBucketVersioning as GetSetting(Versioning), GET Bucket ["versioning"], &[], [];
         PutBucketVersioning as PutSetting(Versioning), PUT Bucket ["versioning"], &[], [];
@@ -191,23 +218,24 @@ static ROUTES: &[S3Route] = {
         GetBucketReplication as GetSetting(Replication), GET Bucket ["replication"], &[], [];
         DeleteBucketReplication as DeleteSetting(Replication), DELETE Bucket ["replication"], &[], [];
         GetObjectLockConfiguration as GetSetting(ObjectLock), GET Bucket ["object-lock"], &[], [];
+        PutObjectLockConfiguration as PutSetting(ObjectLock), PUT Bucket ["object-lock"], &[], [];
         GetBucketNotification as GetSetting(Notification), GET Bucket ["notification"], &[], [];
         GetBucketLogging as GetSetting(Logging), GET Bucket ["logging"], &[], [];
         GetBucketAccelerate as GetSetting(Accelerate), GET Bucket ["accelerate"], &[], [];
         GetBucketRequestPayment as GetSetting(RequestPayment), GET Bucket ["requestPayment"], &[], [];
         ListMultipartUploads, GET Bucket ["uploads"],
             &["prefix", "delimiter", "encoding-type", "max-uploads", "key-marker", "upload-id-marker"], [];
-        ListObjectVersions as ListObjects(ListForm::Versions), GET Bucket ["versions"],
+        ListObjectVersions, GET Bucket ["versions"],
             &["prefix", "delimiter", "encoding-type", "max-keys", "key-marker", "version-id-marker"], [];
         ListObjectsV2 as ListObjects(ListForm::V2), GET Bucket ["list-type"],
             &["prefix", "delimiter", "encoding-type", "max-keys", "continuation-token", "start-after", "fetch-owner"], [];
         ListObjects as ListObjects(ListForm::V1), GET Bucket [],
             &["prefix", "delimiter", "encoding-type", "max-keys", "marker"], [];
         HeadBucket, HEAD Bucket [], &[], [];
-        CreateBucket, PUT Bucket [], &[], [&[ACL]];
+        CreateBucket, PUT Bucket [], &[], [&[ACL, BUCKET_LOCK]];
         DeleteBucket, DELETE Bucket [], &[], [];
         DeleteObjects, POST Bucket ["delete"], &[], [];
-        PostObject, POST Bucket [], &[], [OF_OBJECT];
+        PostObject, POST Bucket [], &[], [OF_OBJECT, LOCK_HEADERS];
         ListBuckets, GET Service [], &["prefix", "max-buckets", "continuation-token"], [];
     }
 };
@@ -240,6 +268,9 @@ pub(super) struct S3Request {
     pub bucket: String,
     /// Key of the object in its bucket; empty if the path names none.
     pub object: String,
+    pub view: BucketView,
+    /// The parameter `versionId`; `None` before [`S3Request::with_headers`].
+    pub version: Option<u64>,
     /// Empty before [`S3Request::with_headers`].
     pub headers: HeaderMap,
     parameters: BTreeMap<String, String>,
@@ -286,6 +317,8 @@ impl S3Request {
             is_head: head.method == Method::HEAD,
             bucket,
             object,
+            view: BucketView::Whole,
+            version: None,
             headers: HeaderMap::new(),
             parameters,
             route,
@@ -316,8 +349,17 @@ impl S3Request {
             check_header(name.as_str(), value, self.route.method.is_safe())?;
         }
         self.headers = headers;
-        check_version(self.parameter("versionId"))?;
+        self.version = self.parameter("versionId").map(parse_version).transpose()?;
         Ok(self)
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        self.route.method.is_safe()
+    }
+
+    /// Returns the bucket as the request names it.
+    pub(super) fn named_bucket(&self) -> &str {
+        if let BucketView::Past { name, .. } = &self.view { name } else { &self.bucket }
     }
 
     fn allows(&self, header: &str) -> bool {
@@ -392,14 +434,8 @@ pub(super) fn parse_number(name: &str, text: &str) -> Result<u64, S3Error> {
         .map_err(|_| S3Code::InvalidArgument.because(format!("{name} must be a number that is not negative")))
 }
 
-pub(super) fn check_version(version: Option<&str>) -> Result<(), S3Error> {
-    match version {
-        None | Some("null") => Ok(()),
-        Some(_) => {
-            Err(S3Code::InvalidArgument
-                .because("versioning is off, so the only version of an object is null"))
-        }
-    }
+pub(super) fn parse_version(text: &str) -> Result<u64, S3Error> {
+    kv_api::versions::parse_id(text).map_err(|why| S3Code::InvalidArgument.because(why))
 }
 
 pub(super) fn decode_text(encoded: &str) -> Result<String, S3Error> {

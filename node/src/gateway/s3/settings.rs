@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use kv_api::buckets::{BUCKET_TAGS_MAX, BucketChange, BucketSettings, PolicyError, PublicPolicy};
+use kv_api::buckets::{BUCKET_TAGS_MAX, BucketChange, BucketEdit, BucketSettings, PolicyError, PublicPolicy};
 use kv_client::{BucketCalls, UserRole};
 
 use super::buckets::{require_bucket, require_bucket_now};
@@ -10,7 +10,7 @@ use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::xml_reader::read_records;
 use super::xml_writer::XmlWriter;
-use super::{cors, encryption, lifecycle, public, tags};
+use super::{cors, encryption, lifecycle, public, tags, versioning};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::json_body;
@@ -48,13 +48,19 @@ pub(super) async fn get(call: &S3Call, setting: BucketSetting) -> Result<Respons
     };
     let xml = match setting {
         Location => XmlWriter::new("LocationConstraint"),
-        Versioning => XmlWriter::new("VersioningConfiguration"),
+        // A past moment has one version of each object.
+        Versioning if call.request.view.time().is_some() => versioning::document(None),
+        Versioning => versioning::document(versioning::newest(call, &call.request.bucket).await?),
         Notification => XmlWriter::new("NotificationConfiguration"),
         Logging => XmlWriter::new("BucketLoggingStatus"),
         Accelerate => XmlWriter::new("AccelerateConfiguration"),
         RequestPayment => with_field("RequestPaymentConfiguration", "Payer", "BucketOwner"),
         Encryption => encryption::document(call)?,
-        ObjectLock => return Err(absent(S3Code::ObjectLockConfigurationNotFoundError)),
+        ObjectLock => {
+            let xml =
+                versioning::newest(call, &call.request.bucket).await?.and_then(versioning::lock_document);
+            xml.ok_or_else(|| absent(S3Code::ObjectLockConfigurationNotFoundError))?
+        }
         Ownership => return Err(absent(S3Code::OwnershipControlsNotFoundError)),
         PublicAccessBlock => return Err(absent(S3Code::NoSuchPublicAccessBlockConfiguration)),
         Replication => return Err(absent(S3Code::ReplicationConfigurationNotFoundError)),
@@ -143,10 +149,12 @@ pub(super) async fn put(
         }
         BucketSetting::Encryption => encryption::check_document(call, &document)?,
         BucketSetting::Versioning => {
-            let refusal =
-                S3Error::unsupported("versioning", "backups keep earlier states, see docs/backup.md");
-            check_is_off(&document, "VersioningConfiguration", &["Suspended", "Disabled"], &refusal)?;
+            let is_set = versioning::is_set(call, &call.request.bucket).await?;
+            if let Some(switch) = versioning::parse(&document, is_set)? {
+                change(call, switch).await?;
+            }
         }
+        BucketSetting::ObjectLock => change(call, versioning::parse_lock(&document)?).await?,
         BucketSetting::PublicAccessBlock => {
             let advice = "a bucket is private until it gets a policy, and s3.public_buckets = false blocks all policies";
             let refusal = S3Error::unsupported("a block of public access for one bucket", advice);
@@ -192,7 +200,7 @@ pub(super) async fn delete(call: &S3Call, setting: BucketSetting) -> Result<Resp
 }
 
 /// Changes a setting of the request's bucket.
-pub(super) async fn change(call: &S3Call, change: BucketChange) -> Result<(), S3Error> {
+pub(super) async fn change(call: &S3Call, change: impl Into<BucketEdit>) -> Result<(), S3Error> {
     BucketCalls::new(&call.client).change(&call.request.bucket, &change.into()).await?;
     // So that the next answer of this node follows it. Otherwise a job reads the settings within a second.
     _ = call.api.newest_settings().await;

@@ -2,14 +2,17 @@
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use kv_api::buckets::{OBJECT_TAGS_MAX, Tags, check_tags};
-use kv_client::{BucketCalls, Error};
+use kv_api::buckets::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
+use kv_api::versions::VersionEdit;
+use kv_client::{BucketCalls, Cause, Error, VersionCalls};
 
 use super::buckets::missing_object;
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::metadata::ObjectInfo;
 use super::request::decode_text;
+use super::versioning;
+use super::versions::{describe_object, with_id};
 use super::xml_reader::{XmlRecord, malformed, read_records};
 use super::xml_writer::XmlWriter;
 use crate::gateway::body::RequestBody;
@@ -86,10 +89,9 @@ pub(super) async fn allow(call: &S3Call, tags: &Tags) -> Result<(), S3Error> {
 }
 
 pub(super) async fn get_object_tagging(call: &S3Call) -> Result<Response, S3Error> {
-    match call.client.stored_info(call.request.key()).await? {
-        Some(stored) => Ok(tagging_document(&ObjectInfo::new(&stored).tags).into_response()),
-        None => Err(missing_object(call, &call.request.key()).await),
-    }
+    let found = describe_object(call).await?;
+    let tags = ObjectInfo::new(found.download.stored_info()).tags;
+    Ok(with_id(tagging_document(&tags).into_response(), found.shown_id()))
 }
 
 pub(super) async fn put_object_tagging(
@@ -97,21 +99,32 @@ pub(super) async fn put_object_tagging(
     body: &mut RequestBody,
 ) -> Result<Response, S3Error> {
     let tags = parse_tagging(&call.read_document(body, BodyRole::Document).await?, OBJECT_TAGS_MAX)?;
-    retag(call, &tags).await.map(|()| Response::default())
+    retag(call, &tags).await.map(|id| with_id(Response::default(), id))
 }
 
 pub(super) async fn delete_object_tagging(call: &S3Call) -> Result<Response, S3Error> {
-    retag(call, &Tags::new()).await.map(|()| empty_response(StatusCode::NO_CONTENT))
+    retag(call, &Tags::new()).await.map(|id| with_id(empty_response(StatusCode::NO_CONTENT), id))
 }
 
-async fn retag(call: &S3Call, tags: &Tags) -> Result<(), S3Error> {
+/// Returns the id of the version, if its bucket has versioning.
+async fn retag(call: &S3Call, tags: &Tags) -> Result<Option<String>, S3Error> {
     let key = call.request.key();
     call.check_may_write(&key)?;
     allow(call, tags).await?;
-    match BucketCalls::new(&call.client).retag(&key, tags).await {
-        Ok(true) => Ok(()),
+    let may_have_id =
+        call.request.version.is_some() || versioning::applied(call, &call.request.bucket).await.is_some();
+    let version = if may_have_id { describe_object(call).await?.facts } else { None };
+    let retagged = match version {
+        Some(version) => {
+            let edit = VersionEdit::Retag(ObjectLabels::encode_tags(tags));
+            VersionCalls::new(&call.client).edit(key.clone(), version.id, edit).await.map(|_| true)
+        }
+        None => BucketCalls::new(&call.client).retag(&key, tags).await,
+    };
+    match retagged {
+        Ok(true) => Ok(version.map(|version| version.shown_id())),
         Ok(false) => Err(missing_object(call, &key).await),
-        Err(Error::Invalid(why)) => Err(S3Code::InvalidTag.because(why)),
+        Err(Error::Invalid(why)) if Cause::of_invalid(&why).is_none() => Err(S3Code::InvalidTag.because(why)),
         Err(error) => Err(error.into()),
     }
 }

@@ -1,18 +1,19 @@
-//! `PutObject` and `DeleteObject`.
+//! `PutObject`, and the steps that all writes of objects share.
 
-use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use axum::response::Response;
-use bytes::Bytes;
 use kv_api::listing::ListedKey;
+use kv_api::versions::ObjectLock;
 use kv_client::{Attributes, Batch, Revision, Ttl};
 
 use super::buckets::require_bucket;
-use super::call::{S3Call, empty_response};
+use super::call::S3Call;
 use super::conditions::WriteConditions;
 use super::error::{REVISION, S3Code, S3Error};
+use super::locks::{admit_lock, locked};
 use super::metadata::{ContentDigests, attributes_of};
 use super::request::OBJECT_BYTES_MAX;
+use super::versions::{new_id, with_id};
 use super::{lifecycle, public, tags};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::{BodyRole, CONTENT_BYTES_MAX};
@@ -39,8 +40,8 @@ pub(super) fn digests_of(body: &RequestBody) -> Result<ContentDigests, S3Error> 
         .ok_or_else(|| S3Code::IncompleteBody.because("the body was not read to its end"))
 }
 
-/// Refuses a write of the request's object that cannot succeed.
-pub(super) async fn admit_write(call: &S3Call) -> Result<(), S3Error> {
+/// Refuses a write of the request's object that cannot succeed. Returns the lock for which it asks.
+pub(super) async fn admit_write(call: &S3Call) -> Result<Option<ObjectLock>, S3Error> {
     let bytes = call.request.object.len();
     if bytes > OBJECT_BYTES_MAX {
         let why = format!("the key has {bytes} bytes; at most {OBJECT_BYTES_MAX} are allowed");
@@ -50,7 +51,8 @@ pub(super) async fn admit_write(call: &S3Call) -> Result<(), S3Error> {
     call.check_may_write(&call.request.key())?;
     require_bucket(call, &call.request.bucket).await?;
     public::check_object_acl(call).await?;
-    tags::allow(call, &tags::tags_in(&call.request.headers)?).await
+    tags::allow(call, &tags::tags_in(&call.request.headers)?).await?;
+    admit_lock(call).await
 }
 
 /// Otherwise a client that sends its body nevertheless would store an empty object or part.
@@ -78,9 +80,9 @@ pub(super) async fn store_request(
 ) -> Result<(Response, String), S3Error> {
     let attributes = attributes_of(&call.request.headers)?;
     let conditions = WriteConditions::of(&call.request)?;
-    admit_write(call).await?;
-    let (digests, revision) = store_object(call, body, &attributes, &conditions).await?;
-    let mut response = Response::default();
+    let lock = admit_write(call).await?;
+    let (digests, revision) = store_object(call, body, &attributes, lock, &conditions).await?;
+    let mut response = with_id(Response::default(), new_id(call, revision).await);
     digests.set_headers(&mut response);
     set(&mut response, REVISION, revision);
     lifecycle::set_expiration(call, &mut response, || ListedKey {
@@ -100,6 +102,7 @@ pub(super) async fn store_object(
     call: &S3Call,
     body: &mut RequestBody,
     attributes: &Attributes,
+    lock: Option<ObjectLock>,
     conditions: &WriteConditions,
 ) -> Result<(ContentDigests, Revision), S3Error> {
     let (client, key) = (&call.client, call.request.key());
@@ -116,27 +119,9 @@ pub(super) async fn store_object(
         require_bucket(call, &call.request.bucket).await?;
         let batch =
             Batch::new().put_upload(content.upload(), Ttl::Never).described(digests.encode_with(attributes));
-        conditions.commit(client, &key, batch).await.map(|revision| (digests, revision))
+        conditions.commit(client, &key, locked(batch, lock)).await.map(|revision| (digests, revision))
     };
     let written = writing.await;
     content.end(client, written.is_ok()).await;
     written.map_err(S3Error::of_put)
-}
-
-pub(super) async fn delete_object(call: &S3Call) -> Result<Response, S3Error> {
-    let (key, conditions) = (call.request.key(), WriteConditions::of(&call.request)?);
-    call.check_may_write(&key)?;
-    require_bucket(call, &call.request.bucket).await?;
-    let mut response = empty_response(StatusCode::NO_CONTENT);
-    set(&mut response, REVISION, delete_if(call, key, conditions).await?);
-    Ok(response)
-}
-
-pub(super) async fn delete_if(
-    call: &S3Call,
-    key: Bytes,
-    conditions: WriteConditions,
-) -> Result<Revision, S3Error> {
-    let conditions = WriteConditions { accepts_missing: true, ..conditions };
-    conditions.commit(&call.client, &key, Batch::new().delete(key.clone())).await
 }

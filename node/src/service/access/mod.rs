@@ -9,7 +9,7 @@ mod public;
 mod rights;
 mod stopping;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -55,8 +55,23 @@ const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 /// format.
 #[derive(Debug, Serialize, Deserialize)]
 enum UserRecord {
-    V1 { token: TokenHash, role: UserRole, prefixes: Vec<Bytes> },
-    V2 { secret: SecretKey, role: UserRole, prefixes: Vec<Bytes> },
+    V1 {
+        token: TokenHash,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+    },
+    V2 {
+        secret: SecretKey,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+    },
+    /// A user who may bypass governance.
+    V3 {
+        token: TokenHash,
+        secret: Option<SecretKey>,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+    },
 }
 
 /// All users as of one time.
@@ -65,6 +80,8 @@ struct Users {
     users: Vec<(TokenHash, Arc<User>)>,
     /// Those of them who may sign S3 requests, by name.
     with_secret: BTreeMap<String, (Arc<User>, SecretKey)>,
+    /// Names of those who may bypass governance.
+    bypassing: BTreeSet<String>,
     /// [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before the users were read.
     changes: u64,
 }
@@ -72,6 +89,7 @@ struct Users {
 impl Users {
     fn read(store: &Arc<Store>, changes: u64) -> Result<Self, StoreError> {
         let (mut users, mut with_secret) = (Vec::new(), BTreeMap::new());
+        let mut bypassing = BTreeSet::new();
         for item in store.snapshot().scan(ScanRange::prefix(USER_PREFIX))? {
             let item = item?;
             let value = store.read(&item, None)?.value;
@@ -85,13 +103,19 @@ impl Users {
                     users.push((secret.token().hash(), user.clone()));
                     with_secret.insert(name.into(), (user, secret));
                 }
+                (Ok(UserRecord::V3 { token, secret, role, prefixes }), Ok(name)) => {
+                    let user = Arc::new(User { name: name.into(), role, prefixes });
+                    users.push((token, user.clone()));
+                    with_secret.extend(secret.map(|secret| (name.into(), (user, secret))));
+                    bypassing.insert(name.into());
+                }
                 _ => tracing::warn!(
                     "a user was ignored, because a newer version of kvnode has written it: {}",
                     name.escape_ascii()
                 ),
             }
         }
-        Ok(Self { users, with_secret, changes })
+        Ok(Self { users, with_secret, bypassing, changes })
     }
 
     /// Returns the user with this token. Compares all tokens, so that the duration reveals nothing about
@@ -211,8 +235,38 @@ pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::
     Ok(Some(kv_api::users::OwnUser { user, has_secret_key }))
 }
 
-/// Adds a user whose token is stored, so that nodes can verify its signatures.
-pub(super) async fn add_s3_user(call: ClientCall, user: User, secret: SecretKey) -> Result<(), KvError> {
+/// Returns true if a retention of the mode governance yields to the caller.
+pub(super) async fn may_bypass_governance(call: &ClientCall) -> Result<bool, KvError> {
+    Ok(call.is_admin() || current_users(call).await?.bypassing.contains(call.user_name()))
+}
+
+/// Returns the names of the users who were added with this right.
+pub(super) async fn bypassing_users(shared: &Arc<Shared>) -> Result<Vec<String>, KvError> {
+    shared.raft.read_barrier().await?;
+    Ok(current_users(shared).await?.bypassing.iter().cloned().collect())
+}
+
+/// Adds a user who may bypass governance.
+pub(super) async fn add_bypassing_user(
+    call: ClientCall,
+    user: User,
+    token: TokenHash,
+    secret: Option<SecretKey>,
+) -> Result<(), KvError> {
+    user.validate()?;
+    if secret.is_some() {
+        check_s3_user(&user)?;
+    }
+    call.raft.log_time().await?;
+    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+    // Older nodes would ignore the user.
+    call.ranges.buckets().prepare_versions().await?;
+    let token = secret.as_ref().map_or(token, |secret| secret.token().hash());
+    let record = UserRecord::V3 { token, secret, role: user.role, prefixes: user.prefixes.clone() };
+    store_user(call, user, token, record).await
+}
+
+fn check_s3_user(user: &User) -> Result<(), KvError> {
     if user.role == UserRole::Admin {
         return Err(KvError::Invalid(
             "an S3 user cannot have the role admin, because data directories and backups contain its token: give it \
@@ -226,17 +280,30 @@ pub(super) async fn add_s3_user(call: ClientCall, user: User, secret: SecretKey)
             user.name
         )));
     }
+    Ok(())
+}
+
+/// Adds a user whose token is stored, so that nodes can verify its signatures.
+pub(super) async fn add_s3_user(call: ClientCall, user: User, secret: SecretKey) -> Result<(), KvError> {
+    check_s3_user(&user)?;
     // Older members would ignore the user.
     call.raft.facts().require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
-    add_user(call, user, secret.token().hash(), Some(secret)).await
+    let token = secret.token().hash();
+    let record = UserRecord::V2 { secret, role: user.role, prefixes: user.prefixes.clone() };
+    store_user(call, user, token, record).await
 }
 
 /// Adds a user.
-pub(super) async fn add_user(
+pub(super) async fn add_user(call: ClientCall, user: User, token: TokenHash) -> Result<(), KvError> {
+    let record = UserRecord::V1 { token, role: user.role, prefixes: user.prefixes.clone() };
+    store_user(call, user, token, record).await
+}
+
+async fn store_user(
     call: ClientCall,
     user: User,
     token: TokenHash,
-    secret: Option<SecretKey>,
+    record: UserRecord,
 ) -> Result<(), KvError> {
     user.validate()?;
     if current_users(&call).await?.users.len() >= USERS_MAX {
@@ -244,12 +311,8 @@ pub(super) async fn add_user(
             "there are {USERS_MAX} users, which is the maximum: remove some"
         )));
     }
-    let User { name, role, prefixes } = user.clone();
-    let record = postcard::to_stdvec(&match secret {
-        None => UserRecord::V1 { token, role, prefixes },
-        Some(secret) => UserRecord::V2 { secret, role, prefixes },
-    });
-    let value = record.map_err(|error| KvError::Failed(error.to_string()))?.into();
+    let name = user.name.clone();
+    let value = postcard::to_stdvec(&record).map_err(|error| KvError::Failed(error.to_string()))?.into();
     let request = WriteRequest {
         checks: vec![Check { key: key_of(&name), expect: Expect::Absent }],
         ops: vec![WriteOp::Put { key: key_of(&name), value, ttl_ms: None }],

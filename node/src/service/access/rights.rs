@@ -95,7 +95,7 @@ impl Effect for KvRequest {
 
 impl Effect for AdminRequest {
     fn only_reads(&self) -> bool {
-        self.role() == UserRole::Read || matches!(self, Self::Users { .. })
+        self.role() == UserRole::Read || matches!(self, Self::Users { .. } | Self::BypassingUsers { .. })
     }
 }
 
@@ -173,6 +173,9 @@ methods! {
         PrepareBuckets { } needs Write, Keys::None, "";
         Retag { key } needs Write, Keys::One(key), "the key";
         OwnUser { } needs Read, Keys::None, "";
+        Versions { request } needs Read, Keys::Range(ScanRange::prefix(&request.list.prefix)), "the range";
+        OpenVersion { request } needs Read, Keys::One(&request.get.key), "the key";
+        KeptUsage { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
     }
 }
 
@@ -221,6 +224,8 @@ methods! {
         BeginGroupBackup { } needs Admin, Keys::All, "all keys";
         ReleaseBackup { } needs Admin, Keys::All, "all keys";
         RangeUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
+        AddBypassingUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
+        BypassingUsers { } needs Admin, Keys::None, "";
     }
 }
 

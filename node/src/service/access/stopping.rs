@@ -57,7 +57,7 @@ impl Continues for KvRequest {
             Self::Piece { key, download, .. } | Self::Close { key, download } => {
                 Some((key.clone(), *download))
             }
-            Self::Open { request } | Self::Read { request } => {
+            Self::Open { request } | Self::Read { request } | Self::OpenVersion { request, .. } => {
                 Some((request.get.key.clone(), request.download))
             }
             _ => None,

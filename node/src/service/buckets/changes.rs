@@ -11,7 +11,7 @@ use kv_api::ranges::KeySpan;
 use kv_api::transport::run_to_end;
 use kv_vlog::BUCKET_PREFIX;
 
-use super::BucketTable;
+use super::{BucketTable, closing};
 use crate::service::call::ClientCall;
 
 /// Maximum number of buckets with settings, and maximum length of all settings. One message has them all.
@@ -108,8 +108,14 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
     if after == before {
         return Ok(());
     }
+    if before.versioning.is_some() && after.versioning.is_none() {
+        return Box::pin(closing::delete(call, &table, name)).await;
+    }
     let record = (after != BucketSettings::default()).then(|| after.encode());
     check_total(&table, name, record.as_ref())?;
+    if after.versioning.is_some() {
+        call.ranges.buckets().prepare_versions().await?;
+    }
     let table = prepared(call, table).await?;
     call.ranges.buckets().change(table.stored(), name, record).await?;
     // So that the next put on this leader meets a new quota. Otherwise a job reads the settings within a second.
@@ -125,6 +131,16 @@ fn check_total(table: &BucketTable, name: &str, record: Option<&Bytes>) -> Resul
             "{BUCKETS_MAX} buckets may have settings, with {ALL_BYTES_MAX} bytes in all: remove some; `kvadmin bucket \
              list` shows them"
         )));
+    }
+    Ok(())
+}
+
+/// Opens the buckets whose deletion was cut, for example by a crash. Does nothing while a change has the turn.
+pub(super) async fn open_abandoned(call: &ClientCall) -> Result<(), KvError> {
+    let Ok(_turn) = call.buckets.changing.try_lock() else { return Ok(()) };
+    if call.raft.is_leader() && closing::first_closed(&call.buckets.recent()).is_some() {
+        leading(call).await?;
+        closing::open_all(call).await?;
     }
     Ok(())
 }

@@ -12,17 +12,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::Problem;
-use kv_api::buckets::{LifecycleRule, LifecycleTime, due_rule, split_key};
+use kv_api::buckets::{LifecycleRule, LifecycleTime, VersionAges, due_rule, split_key};
 use kv_api::listing::ListedKey;
 use kv_api::multipart::{OpenMultipart, is_multipart};
 use kv_api::ranges::{KeySpan, OBJECT_PART_INFIX};
+use kv_lsm::keeping::can_read;
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
 use kv_vlog::{Entry, Expect, Op};
 use tokio::time::{Instant, sleep};
 
-use super::pages::{KeyPages, UploadPages};
+use super::old_versions::VersionExpiry;
+use super::pages::{KeyPages, UploadPages, VersionPages};
 use super::{BucketTable, ROUND_INTERVAL};
 use crate::metrics::Metrics;
+use crate::raft::features::VERSIONS;
 use crate::service::call::ClientCall;
 use crate::service::uploads;
 
@@ -40,6 +43,7 @@ pub(super) struct Lifecycle {
     deleted_bytes: AtomicU64,
     ended_uploads: AtomicU64,
     passes: AtomicU64,
+    old_versions: VersionExpiry,
 }
 
 /// Rules that can delete, by the name of their bucket.
@@ -100,7 +104,7 @@ impl Lifecycle {
         call.raft.core().write_timestamp().await?;
         let mut attempts = StepAttempts::default();
         let mut read_time = Duration::ZERO;
-        for prefix in prefixes_of(rules) {
+        for prefix in prefixes_of(rules, LifecycleRule::deletes_objects) {
             let mut pages = KeyPages::new(prefix);
             loop {
                 let page = pages.next(call).await;
@@ -117,12 +121,52 @@ impl Lifecycle {
             }
             read_time += pages.read_time;
         }
+        for prefix in prefixes_of(rules, LifecycleRule::removes_versions) {
+            if call
+                .buckets
+                .recent()
+                .of_key(&prefix)
+                .is_some_and(|(_, settings)| settings.versioning.is_some())
+            {
+                read_time += self.pass_over_versions(call, prefix, &mut attempts).await?;
+            }
+        }
         if rules.values().flatten().any(|rule| rule.upload_days.is_some()) {
             while attempts.must_repeat(call, self.end_due_uploads(call).await.as_ref().err()).await? {}
         }
         call.raft.set_problems("lifecycle", problems(call, now, attempts.given_up));
         self.passes.fetch_add(1, Relaxed);
         Ok(read_time)
+    }
+
+    /// Returns the time that the reads took.
+    async fn pass_over_versions(
+        &self,
+        call: &ClientCall,
+        prefix: Bytes,
+        attempts: &mut StepAttempts,
+    ) -> Result<Duration, KvError> {
+        let mut pages = VersionPages::new(prefix);
+        let mut ages = VersionAges::default();
+        let mut is_at_end = false;
+        while !is_at_end {
+            let page = pages.next(call).await;
+            if attempts.must_repeat(call, page.as_ref().err()).await? {
+                continue;
+            }
+            let Ok(page) = page else { break };
+            is_at_end = page.is_none();
+            let aged = match page {
+                Some(page) => page.into_iter().filter_map(|version| ages.add(version)).collect(),
+                None => Vec::from_iter(ages.end_key()),
+            };
+            let now = present(call).await?;
+            for versions in aged.chunks(DELETES_MAX) {
+                let remove = || self.old_versions.remove_due(call, versions, now);
+                while attempts.must_repeat(call, remove().await.as_ref().err()).await? {}
+            }
+        }
+        Ok(pages.read_time)
     }
 
     /// Deletes those of the objects that are due by the present rules.
@@ -147,6 +191,10 @@ impl Lifecycle {
             let mut ops: Vec<Op> = due.iter().map(|(object, _)| unchanged(object)).collect();
             ops.push(table.stored().unchanged());
             ops.extend(due.iter().map(|(object, _)| Op::Delete { key: object.key.clone() }));
+            // The time of the delete markers.
+            let written_at =
+                u32::try_from(call.store.unix_ms() / 1000).ok().filter(|_| call.raft.has_feature(VERSIONS));
+            ops.extend(written_at.map(|seconds| Op::WriteTime { seconds }));
             call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
             let written = call.raft.write(ops).await.inspect_err(|error| {
                 if matches!(error, KvError::Unknown(_)) {
@@ -191,6 +239,7 @@ impl Lifecycle {
     }
 
     pub(super) fn metrics(&self, metrics: &mut Metrics<'_>) {
+        self.old_versions.metrics(metrics);
         for (name, help, count) in [
             ("kvnode_lifecycle_passes_total", "Complete passes of the lifecycle since start.", &self.passes),
             (
@@ -222,10 +271,10 @@ fn active_rules(table: &BucketTable) -> ActiveRules {
 }
 
 /// Returns the starts of the keys that can expire. No key has two of them.
-fn prefixes_of(rules: &ActiveRules) -> Vec<Bytes> {
+fn prefixes_of(rules: &ActiveRules, deletes: fn(&LifecycleRule) -> bool) -> Vec<Bytes> {
     let mut prefixes = Vec::<Bytes>::new();
     for (bucket, rules) in rules {
-        let deleting = rules.iter().filter(|rule| rule.deletes_objects());
+        let deleting = rules.iter().filter(|rule| deletes(rule));
         prefixes.extend(deleting.map(|rule| Bytes::from(format!("{bucket}/{}", rule.filter.prefix))));
     }
     prefixes.sort();
@@ -293,6 +342,7 @@ fn is_deletable(store: &Arc<Store>, object: &ListedKey) -> Result<bool, StoreErr
     if store.find(&object.key)?.is_none_or(|item| item.client_revision() != object.revision) {
         return Ok(false);
     }
+    can_read(store, &object.key, None)?;
     // Such values have no attributes.
     if !object.attributes.is_empty() {
         return Ok(true);

@@ -1,14 +1,17 @@
-//! Settings of buckets on a node: public reads, CORS, lifecycle, tags and quotas. `docs/buckets.md` describes them.
+//! Settings of buckets on a node: public reads, CORS, versioning, lifecycle, tags and quotas. `docs/buckets.md` describes them.
 //!
 //! ```text
 //! changes     the leader of the first group checks a change, writes it, and tells the other groups
+//! closing     it deletes a bucket that keeps versions only while no group can store one
 //! table       each node has all settings in memory, and reads them again after a system key has changed
 //! lifecycle   the leader of each group deletes what is due
 //! quota       the leader of each group counts its share of the buckets, and refuses puts
 //! ```
 
 pub(super) mod changes;
+mod closing;
 mod lifecycle;
+mod old_versions;
 mod pages;
 mod quota;
 mod table;
@@ -18,7 +21,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::Problem;
-use kv_api::buckets::DAY_SECONDS;
+use kv_api::buckets::{DAY_SECONDS, Versioning};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -29,7 +32,7 @@ use super::access::is_settled;
 use super::call::ClientCall;
 use super::shared::Shared;
 use crate::metrics::Metrics;
-use crate::raft::features::BUCKETS;
+use crate::raft::features::{BUCKETS, VERSIONS};
 use crate::ranges::StoredBuckets;
 
 /// Time between two looks of the jobs at the settings.
@@ -90,6 +93,14 @@ impl Buckets {
         self.current(shared).await.unwrap_or_else(|_| self.recent())
     }
 
+    /// Returns the versioning of a bucket, as far as this node has applied it.
+    pub(crate) async fn versioning(&self, shared: &Arc<Shared>, bucket: &str) -> Option<Versioning> {
+        if !shared.raft.has_feature(VERSIONS) {
+            return None;
+        }
+        self.current(shared).await.unwrap_or_else(|_| self.recent()).get(bucket)?.versioning
+    }
+
     /// Returns the settings that this node has applied.
     pub(crate) async fn current(&self, shared: &Arc<Shared>) -> Result<Arc<BucketTable>, KvError> {
         let changes = shared.raft.system_changes();
@@ -147,7 +158,20 @@ impl Buckets {
                 sleep(ROUND_INTERVAL).await;
             }
         };
-        futures::join!(refresh, Box::pin(buckets.quotas.run(&call)), Box::pin(buckets.lifecycle.run(&call)));
+        let reopen = async {
+            loop {
+                sleep(ROUND_INTERVAL).await;
+                if let Err(error) = changes::open_abandoned(&call).await {
+                    tracing::debug!(%error, "a closed bucket is not opened");
+                }
+            }
+        };
+        futures::join!(
+            refresh,
+            Box::pin(reopen),
+            Box::pin(buckets.quotas.run(&call)),
+            Box::pin(buckets.lifecycle.run(&call))
+        );
     }
 
     /// Returns what an operator should know: public buckets, paused rules, and quotas that are used up.

@@ -8,10 +8,11 @@ use kv_api::listing::{ListRequest, ListedKey};
 use kv_api::multipart::OpenMultipart;
 use kv_api::ranges::KeySpan;
 use kv_api::uploads::UploadsRequest;
+use kv_api::versions::{ObjectVersion, VersionsRequest};
 use tokio::time::Instant;
 
 use crate::service::call::ClientCall;
-use crate::service::{listing, uploads};
+use crate::service::{listing, uploads, versions};
 
 /// Maximum number of keys in a page.
 const PAGE_KEYS_MAX: u32 = 1_024;
@@ -52,6 +53,41 @@ impl KeyPages {
         let page = listing::page(call, request).await?;
         self.read_time += begun.elapsed();
         self.rest = self.rest.take().zip(page.next).map(|(rest, from)| KeySpan { from, ..rest });
+        Ok(Some(page.entries))
+    }
+}
+
+/// The versions of the own keys with one prefix, the current ones included. After an error, the next call repeats the page.
+pub(super) struct VersionPages {
+    prefix: Bytes,
+    /// Position of the next page.
+    next: Option<(Bytes, Option<u64>)>,
+    /// Time of all reads so far.
+    pub read_time: Duration,
+}
+
+impl VersionPages {
+    pub(super) fn new(prefix: Bytes) -> Self {
+        Self { next: Some((prefix.clone(), None)), prefix, read_time: Duration::ZERO }
+    }
+
+    /// Returns `None` at the end.
+    pub(super) async fn next(&mut self, call: &ClientCall) -> Result<Option<Vec<ObjectVersion>>, KvError> {
+        let Some((from, below)) = self.next.clone() else { return Ok(None) };
+        let rest = KeySpan { from, ..KeySpan::prefix(&self.prefix) };
+        let Some(own) = first_owned(call, &rest) else { return Ok(None) };
+        let below = below.filter(|_| own.from == rest.from);
+        let list = ListRequest {
+            prefix: self.prefix.clone(),
+            from: own.from,
+            limit: PAGE_KEYS_MAX,
+            ..ListRequest::default()
+        };
+        let begun = Instant::now();
+        let page =
+            versions::page(call, VersionsRequest { list, below, ..VersionsRequest::default() }).await?;
+        self.read_time += begun.elapsed();
+        self.next = page.next;
         Ok(Some(page.entries))
     }
 }

@@ -1,7 +1,7 @@
 //! Quotas of buckets. They are soft, because an exact count would make each write read the old version.
 //!
 //! A leader counts its share of each bucket from time to time, and adds the bytes that it has admitted since. That sum is too
-//! high after deletes and overwrites, so a put that does not fit asks for a new count. A count costs one pass over the keys of
+//! high after deletes and overwrites, so a put that does not fit asks for a new count. A count costs one pass over the versions of
 //! the bucket, and one over the parts of all unfinished uploads.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::pages::{KeyPages, UploadPages};
+use super::pages::{UploadPages, VersionPages};
 use super::{BucketTable, ROUND_INTERVAL};
 use crate::metrics::Metrics;
 use crate::ranges::BucketBytes;
@@ -200,9 +200,9 @@ impl Quotas {
         for (name, admitted_bytes) in admitted_before {
             let mut bytes = in_uploads.get(&name).copied().unwrap_or(0);
             let share = self.uses.lock().get(&name).map(|usage| usage.share.clone());
-            let mut pages = KeyPages::new(prefix_of(&name));
+            let mut pages = VersionPages::new(prefix_of(&name));
             while let Some(page) = pages.next(call).await? {
-                bytes += page.iter().map(|key| key.value_bytes).sum::<u64>();
+                bytes += page.iter().map(|version| version.stored.value_bytes).sum::<u64>();
             }
             if let Some(usage) = self.uses.lock().get_mut(&name) {
                 let duration = upload_time + pages.read_time;

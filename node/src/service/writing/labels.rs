@@ -11,7 +11,9 @@ use kv_api::kv::WriteReply;
 use kv_api::limits::BATCH_OPS_MAX;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
 use kv_api::ranges::KeySpan;
+use kv_api::versions::VersionEdit;
 use kv_lsm::Store;
+use kv_lsm::keeping::{KeepRules, VersionStamp};
 
 use super::operations::WriteContext;
 use super::{RUNTIME_THREAD_BYTES_MAX, WriteTime, admit_keys, propose, write_reply};
@@ -44,6 +46,13 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8])
         return Err(texts::feature_off("this group has not learnt of bucket settings yet".into()));
     }
     let revision = item.client_revision();
+    let unchanged = Condition::unchanged(key.clone(), Some(revision));
+    if KeepRules::of(&call.store).rule_of(&key).is_some() {
+        // A put would make another version.
+        let edit = VersionEdit::Retag(ObjectLabels::encode_tags(&tags));
+        let change = KeyChange::EditVersion { key, id: VersionStamp::of(&item).id, edit };
+        return write_tags(&call, unchanged, vec![change], WriteTime::Now).await;
+    }
     let etag_revision = before.etag_revision.or(before.digests.is_empty().then_some(revision));
     let attributes = ObjectLabels { tags, etag_revision, ..before }.store_in(attributes).encode();
     Attributes::decode(&attributes).map_err(|why| KvError::Invalid(format!("with these tags, {why}")))?;
@@ -57,11 +66,17 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8])
     } else {
         KeyChange::Touch { key: key.clone(), ttl: PutTtl::Keep }
     };
-    let mut write = AtomicWrite {
-        conditions: vec![Condition::unchanged(key.clone(), Some(revision))],
-        changes: vec![change, KeyChange::Describe { key, attributes }],
-    };
-    let admitted = admit_keys(&call, &mut write, WriteScope::Unit).await?;
+    write_tags(&call, unchanged, vec![change, KeyChange::Describe { key, attributes }], written_at).await
+}
+
+async fn write_tags(
+    call: &ClientCall,
+    unchanged: Condition,
+    changes: Vec<KeyChange>,
+    written_at: WriteTime,
+) -> Result<bool, KvError> {
+    let mut write = AtomicWrite { conditions: vec![unchanged], changes };
+    let admitted = admit_keys(call, &mut write, WriteScope::Unit).await?;
     let session = None;
     match write_reply(propose(call.clone(), write, session, admitted, written_at).await?.outcome())? {
         WriteReply::Done { .. } => Ok(true),
@@ -82,9 +97,14 @@ pub(super) fn note_log_time(
         is_version && table.of_key(change.key()).is_some_and(|(_, settings)| !settings.lifecycle.is_empty())
     };
     let Some(written_at) = context.written_at.filter(|_| write.changes.iter().any(has_rules)) else { return };
+    // Restored versions keep their times.
+    if context.orders.iter().any(|order| matches!(order, kv_vlog::Op::Kept { .. })) {
+        return;
+    }
     let now = call.raft.log_clock();
     // The attributes of each version are an operation of the entry.
-    let has_space = write.ops_count() + 2 * (write.changes.len() as u64) + 2 < BATCH_OPS_MAX.into();
+    let has_space = write.ops_count() + (2 * write.changes.len() + context.orders.len()) as u64 + 2
+        < BATCH_OPS_MAX.into();
     let log_time = if has_space { now } else { written_at };
     for (number, _) in write.changes.iter().enumerate().filter(|(_, change)| has_rules(change)) {
         // A touch has the labels of the version before it.

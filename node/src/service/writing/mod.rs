@@ -5,6 +5,7 @@
 //! find_write    with a session: answer at once if an earlier attempt was applied
 //! admit_keys    with ranges: the keys are in one unit, which this group serves
 //! reservations  wait while another transaction has reserved a key
+//! versions      in a bucket that keeps them: check locks and rights, and read what is replaced
 //! read_ahead    read what the entry will need; copy the times to live that are kept
 //! admit         quotas, disk space and throttling
 //! to_ops        compress the values; then Raft replicates and applies the entry
@@ -14,6 +15,7 @@ mod labels;
 mod operations;
 mod range_checks;
 mod reservations;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,13 +38,14 @@ pub(super) use self::labels::retag;
 use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
 use self::range_checks::check_cost;
 pub(super) use self::reservations::KeyReservations;
+pub(super) use self::versions::read_versions_ahead;
 use super::call::ClientCall;
 use super::errors::to_wire;
 use super::hidden_keys::check_keys;
 use super::lost_keys;
 use super::shared::Shared;
 use super::uploads::{self, CountedWrite};
-use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS};
+use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS, VERSIONS};
 use crate::ranges::WriteScope;
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
@@ -117,6 +120,7 @@ async fn refuse_for_good(call: &ClientCall, session: Op) -> Result<OnceReply, Kv
 }
 
 fn write_reply(outcome: WriteOutcome) -> Result<WriteReply, KvError> {
+    versions::check_refusal(outcome)?;
     match outcome {
         WriteOutcome::Done { revision } => Ok(WriteReply::Done { revision }),
         WriteOutcome::Refused { check: NOT_OWNED, .. } => Err(texts::moved()),
@@ -229,6 +233,7 @@ fn once_reply(shared: &Shared, effect: EntryEffect) -> Result<OnceReply, KvError
         EntryEffect::Overtaken => return Ok(OnceReply::Overtaken),
         EntryEffect::Dead => return Ok(OnceReply::Dead(shared.raft.grant_sessions())),
     };
+    versions::check_refusal(outcome)?;
     match outcome {
         WriteOutcome::Done { revision } => {
             Ok(OnceReply::Done { revision, sums: sums.iter().map(|sum| sum.value).collect() })
@@ -251,6 +256,17 @@ async fn propose(
     admitted: u64,
     write_time: WriteTime,
 ) -> Result<EntryEffect, KvError> {
+    let mut orders = Vec::new();
+    if write.changes.iter().any(KeyChange::concerns_versions) {
+        orders = Box::pin(versions::orders_of(&call, &mut write)).await?;
+    }
+    let has_versions = call.raft.has_feature(VERSIONS);
+    if has_versions {
+        let keys = versions::keys_under_rules(&call.store, &write);
+        if !keys.is_empty() && call.raft.is_leader() {
+            read_versions_ahead(&call, keys).await?;
+        }
+    }
     let described = take_attributes(&mut write);
     let buckets = call.buckets.for_write(&call).await;
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
@@ -262,6 +278,7 @@ async fn propose(
     }
     // They replace those that a touch would keep.
     context.attributes.extend(described);
+    context.orders = orders;
     if has_sums || keeps_ttl {
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
         call.raft.log_time().await?;
@@ -285,7 +302,10 @@ async fn propose(
         let (_counted, compression) = (counted, call.store.options().compression);
         if let WriteTime::Kept(written_at) = write_time {
             context.written_at = written_at;
-        } else if write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES) {
+        } else if has_versions
+            || write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES)
+        {
+            // Any delete may make a marker: a rule can come before its entry.
             context.written_at = u32::try_from(call.store.unix_ms() / 1000).ok();
             note_log_time(&call, &buckets, &write, &mut context);
         }

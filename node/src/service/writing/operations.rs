@@ -1,7 +1,7 @@
 //! Converts a write into the operations of its log entry.
 //!
 //! ```text
-//! conditions    changes, one operation each    checks and deletes of uploads    attributes, write time    session
+//! conditions    changes, one operation each    checks and deletes of uploads    orders, attributes, write time    session
 //! ```
 //! So the number of a refusing operation is the same for client and log, unless it is a check of an upload.
 
@@ -35,6 +35,8 @@ pub(super) struct WriteContext {
     pub lists: BTreeMap<usize, PartList>,
     /// Attributes of the new versions, by the number of the change.
     pub attributes: BTreeMap<usize, Bytes>,
+    /// Operations that say what happens to single versions.
+    pub orders: Vec<Op>,
     /// Wall clock in seconds since 1970; `None`: the cluster records no write times yet.
     pub written_at: Option<u32>,
     /// True if the store has ranges.
@@ -63,13 +65,13 @@ impl WriteContext {
     }
 }
 
-/// Removes each [`KeyChange::Describe`] from a write. Returns the attributes by the new number of their change.
+/// Removes the annotations from a write. Returns the attributes by the new number of their change.
 pub(super) fn take_attributes(write: &mut AtomicWrite) -> BTreeMap<usize, Bytes> {
     let (mut described, mut kept) = (BTreeMap::new(), 0_usize);
     write.changes.retain(|change| {
         let KeyChange::Describe { attributes, .. } = change else {
-            kept += 1;
-            return true;
+            kept += usize::from(!change.is_annotation());
+            return !change.is_annotation();
         };
         described.extend(kept.checked_sub(1).map(|number| (number, attributes.clone())));
         false
@@ -106,6 +108,7 @@ pub(super) fn to_ops(
                 put(key, value, expires)
             }
             KeyChange::Delete { key } => Op::Delete { key },
+            KeyChange::EditVersion { key, id, .. } => Op::EditVersion { key, id },
             KeyChange::Add { key, summand } => Op::Add { key, summand },
             KeyChange::BeginUpload { name } => put(
                 record_key(&name),
@@ -137,6 +140,7 @@ pub(super) fn to_ops(
         });
     }
     ops.extend(of_uploads);
+    ops.extend_from_slice(&context.orders);
     for (number, attributes) in context.attributes.iter().filter(|(_, attributes)| !attributes.is_empty()) {
         ops.push(Op::Attributes { op: (first_change + number) as u16, attributes: attributes.clone() });
     }

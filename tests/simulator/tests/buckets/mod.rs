@@ -6,6 +6,7 @@ mod lifecycle;
 mod public;
 mod quotas;
 mod tags;
+mod versions;
 
 use kv_api::buckets::BucketChange;
 use kv_client::{BucketCalls, Client, Error, User, UserRole};

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand, STILL_LOST, SpanSet};
-use kv_client::{Batch, Cause, Error, Expect, Scan, User, UserRole};
+use kv_api::versions::VersionChoice;
+use kv_client::{Batch, Cause, Error, Expect, Scan, User, UserRole, VersionCalls, VersionList};
 use kv_simulator::{Backup, World, simulate};
 use kv_tests::ranges::is_idle;
 use kv_tests::wait;
@@ -122,15 +124,20 @@ impl ModelledStore {
         for key in KEYS {
             let found = client.get(key).await.map(|found| found.map(|value| value.bytes));
             if lost.contains(key.as_bytes()) {
+                let versions = VersionCalls::new(&client);
                 let causes = [
                     cause(found),
                     cause(client.delete(key).await),
                     cause(client.count(Scan::prefix(key)).await),
                     cause(client.admin().key_history(key.as_bytes(), 1).await),
+                    cause(versions.info(key.into(), VersionChoice::Latest).await),
+                    cause(versions.info(key.into(), VersionChoice::Id(1)).await),
+                    cause(versions.list(VersionList::key(key).at(u64::MAX)).try_next().await),
+                    cause(versions.usage(key.into()).try_next().await),
                     cause(client.commit(Batch::new().check(key, Expect::Absent).put(key, "")).await),
                     cause(client.commit(Batch::new().check(key, Expect::Revision(1))).await),
                 ];
-                assert_eq!(causes, [Some(Cause::KeysLost); 6], "{key}");
+                assert_eq!(causes, [Some(Cause::KeysLost); 10], "{key}");
             } else {
                 assert_eq!(found.unwrap().as_ref(), self.contents.get(key), "{key}");
             }

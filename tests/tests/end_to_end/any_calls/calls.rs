@@ -66,7 +66,7 @@ impl AnyCall for KvRequest {
             p.upload_of(key)
         };
         let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
-        match p.below(55) {
+        match p.below(63) {
             0..4 => Self::Get { request: get(p) },
             4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
             5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
@@ -147,6 +147,7 @@ impl AnyCall for KvRequest {
                 Self::Retag { key: p.key(), tags: p.rarely(4, ArgumentPools::value).unwrap_or(valid) }
             }
             36 => Self::OwnUser {},
+            37..45 => super::versions::request(p),
             _ => Self::WriteOnce { request: once(p) },
         }
     }
@@ -169,7 +170,7 @@ impl AnyCall for KvRequest {
         match response {
             KvResponse::WriteOnce(Ok(OnceReply::Done { revision, .. })) => {
                 p.newest = p.newest.max(*revision);
-                let numbered = changes.iter().filter(|change| !matches!(change, KeyChange::Describe { .. }));
+                let numbered = changes.iter().filter(|change| !change.is_annotation());
                 for (revision, change) in (*revision..).zip(numbered) {
                     let key = change.key().clone();
                     match change {
@@ -184,6 +185,7 @@ impl AnyCall for KvRequest {
                             p.revisions.insert(key.clone(), revision);
                             p.joined = key;
                         }
+                        KeyChange::EditVersion { .. } => {}
                         _ => _ = p.revisions.insert(key, revision),
                     }
                 }
@@ -206,7 +208,7 @@ fn consistency(p: &mut ArgumentPools) -> Consistency {
     p.pick(&[Consistency::Linearizable, Consistency::Stale])
 }
 
-fn get(p: &mut ArgumentPools) -> GetRequest {
+pub fn get(p: &mut ArgumentPools) -> GetRequest {
     let bytes = |p: &mut ArgumentPools| {
         let usual = p.pick(&[0, 1, 2, 30, 1_000, 256 << 10, u64::MAX]);
         p.mostly(usual)
@@ -276,7 +278,7 @@ fn write_op(p: &mut ArgumentPools) -> WriteOp {
 }
 
 /// Returns a change, mostly of this key.
-fn change(p: &mut ArgumentPools, key: Option<&Bytes>) -> KeyChange {
+pub fn change(p: &mut ArgumentPools, key: Option<&Bytes>) -> KeyChange {
     let key = key.filter(|_| !p.one_in(4)).cloned().unwrap_or_else(|| p.key());
     let ttl = match p.below(10) {
         0 => PutTtl::Keep,
@@ -415,6 +417,20 @@ impl AnyCall for AdminRequest {
             32 => Self::ColdStatus { with_files: p.one_in(2) },
             33 => Self::Recall { files: (!p.one_in(4)).then(|| p.list(|p| p.small(40).into())) },
             34 => Self::VerifyCold {},
+            46 | 47 => {
+                let user = User {
+                    name: p.pick(&["bypass", "bypass", "anonymous"]).into(),
+                    role: UserRole::Write,
+                    prefixes: Vec::new(),
+                };
+                let token = Token::new([9; 32]);
+                Self::AddBypassingUser {
+                    user,
+                    token: token.hash(),
+                    secret: p.rarely(2, |_| SecretKey::new(&token)),
+                }
+            }
+            48 => Self::BypassingUsers {},
             39 => Self::StoreStatus {},
             40 if p.has_ranges => Self::AttachGroups { command: range_command(p) },
             41..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },

@@ -14,6 +14,7 @@ mod arguments;
 mod calls;
 mod cases;
 mod tally;
+mod versions;
 
 use std::collections::VecDeque;
 use std::path::Path;

@@ -7,7 +7,13 @@ use kv_api::{KvError, admin::*, members::*, stats::*, users::*};
 use super::{Sample, reply_of, request_of};
 
 pub fn samples() -> Vec<Sample> {
-    requests().into_iter().chain(replies()).chain(error_replies()).chain(super::ranges::of_admin()).collect()
+    requests()
+        .into_iter()
+        .chain(replies())
+        .chain(error_replies())
+        .chain(super::ranges::of_admin())
+        .chain(super::versions::of_admin())
+        .collect()
 }
 
 fn requests() -> Vec<Sample> {

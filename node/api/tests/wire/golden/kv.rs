@@ -16,6 +16,7 @@ pub fn samples() -> Vec<Sample> {
         .chain(watching())
         .chain(super::ranges::of_kv())
         .chain(super::buckets::of_kv())
+        .chain(super::versions::of_kv())
         .collect()
 }
 

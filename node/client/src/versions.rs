@@ -1,0 +1,216 @@
+//! Calls for the versions that buckets keep. The gateway and `kvadmin` make them.
+
+use std::{fmt::Display, ops::Range};
+
+use bytes::Bytes;
+use futures::{
+    Stream, StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use kv_api::{
+    kv::KvRequest,
+    listing::{ListRequest, ListedKey},
+    ranges::KeySpan,
+    versions::{
+        KeptUsage, KeptUsagePage, ObjectVersion, ObjectVersionsPage, VersionChoice, VersionEdit,
+        VersionFacts, VersionTerms, VersionsRequest,
+    },
+};
+
+use crate::{
+    Batch, Client, Download, Error, IntoBytes, Limits, PieceMemory, PutOptions, Revision, ValueStream,
+    download::FIRST_BYTES_MAX,
+    group::call::{read_from_owner, reply_of},
+    prefix_end,
+    upload::{ValueUpload, content::StreamParts},
+};
+
+/// Range and settings of [`VersionCalls::list`].
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct VersionList {
+    request: VersionsRequest,
+    after: Option<(Bytes, Option<u64>)>,
+}
+
+impl VersionList {
+    /// Versions of the keys that begin with `prefix`. The value of a key without versioning is its null version.
+    pub fn prefix<F>(prefix: impl IntoBytes<F>) -> Self {
+        let list = ListRequest { prefix: prefix.into_bytes(), ..ListRequest::default() };
+        Self { request: VersionsRequest { list, ..VersionsRequest::default() }, after: None }
+    }
+
+    /// Versions of one key.
+    pub fn key<F>(key: impl IntoBytes<F>) -> Self {
+        let mut list = Self::prefix(key);
+        list.request.to = KeySpan::of_key(&list.request.list.prefix).to;
+        list
+    }
+
+    /// See [`Browse::delimiter`](crate::Browse::delimiter).
+    pub fn delimiter<F>(mut self, delimiter: impl IntoBytes<F>) -> Self {
+        self.request.list.delimiter = delimiter.into_bytes();
+        self
+    }
+
+    /// Continues after a key or folder; with a [`VersionFacts::id`], after this version of the key.
+    pub fn after(self, name: Bytes, id: Option<u64>) -> Self {
+        Self { after: Some((name, id)), ..self }
+    }
+
+    /// Lists only the values that the keys had at the end of this second since 1970.
+    pub fn at(mut self, time: u64) -> Self {
+        self.request.at = Some(time);
+        self
+    }
+
+    /// Sets the maximum number of entries in a page, for a caller that will probably stop after so many.
+    pub fn page_entries(mut self, entries: u32) -> Self {
+        self.request.list.limit = entries;
+        self
+    }
+
+    /// Returns `None` if no name can follow `after`.
+    fn first_request(self) -> Option<VersionsRequest> {
+        let mut request = self.request;
+        if let Some((name, id)) = self.after {
+            (request.list.from, request.below) = match (request.list.folder_of(&name), id) {
+                (Some(folder), _) => (prefix_end(folder)?, None),
+                (None, Some(_)) if request.at.is_none() => (name, id),
+                (None, _) => (KeySpan::of_key(&name).to?, None),
+            };
+        }
+        Some(request)
+    }
+}
+
+/// Calls of one client. Older nodes answer each with [`Error::Protocol`].
+#[derive(Clone, Copy, Debug)]
+pub struct VersionCalls<'a> {
+    client: &'a Client,
+}
+
+impl<'a> VersionCalls<'a> {
+    /// Makes no call.
+    #[must_use]
+    pub fn new(client: &'a Client) -> Self {
+        Self { client }
+    }
+
+    /// Lists versions in the order of their keys, the newest first. Each page has a snapshot of its own.
+    #[must_use]
+    pub fn list(self, list: VersionList) -> BoxStream<'static, Result<ObjectVersion, Error>> {
+        let pages =
+            stream::try_unfold((self.client.clone(), list.first_request()), |(client, request)| async move {
+                let Some(mut request) = request else { return Ok::<_, Error>(None) };
+                request.list.consistency = client.consistency;
+                let ObjectVersionsPage { entries, next } = versions_page(&client, &request).await?;
+                let next = next.map(|(from, below)| VersionsRequest {
+                    list: ListRequest { from, ..request.list },
+                    below,
+                    ..request
+                });
+                Ok(Some((stream::iter(entries).map(Ok), (client, next))))
+            });
+        pages.try_flatten().boxed()
+    }
+
+    /// Sums up the old versions of each key and folder directly below a prefix, in the order of their names.
+    #[must_use]
+    pub fn usage(self, prefix: Bytes) -> BoxStream<'static, Result<KeptUsage, Error>> {
+        let client = self.client.clone();
+        let first = ListRequest {
+            prefix,
+            delimiter: "/".into(),
+            consistency: client.consistency,
+            ..ListRequest::default()
+        };
+        let start = (Some((Bytes::new(), Bytes::new())), None::<KeptUsage>);
+        let pages = stream::try_unfold(start, move |(position, unfinished)| {
+            let client = client.clone();
+            let first = first.clone();
+            async move {
+                let Some((from, cursor)) = position else { return Ok::<_, Error>(None) };
+                let KeptUsagePage { mut rows, next } =
+                    usage_page(&client, &ListRequest { from, ..first }, &cursor).await?;
+                match (unfinished, rows.first_mut()) {
+                    (Some(begun), Some(rest)) if begun.name == rest.name => rest.add(&begun),
+                    (Some(whole), _) => rows.insert(0, whole),
+                    (None, _) => {}
+                }
+                let unfinished = rows.pop_if(|_| next.is_some());
+                Ok(Some((stream::iter(rows).map(Ok), (next, unfinished))))
+            }
+        });
+        pages.try_flatten().boxed()
+    }
+
+    /// Describes a version or a delete marker. Reads no value.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn info(
+        self,
+        key: Bytes,
+        choice: VersionChoice,
+    ) -> Result<Option<(VersionFacts, ListedKey)>, Error> {
+        let found = Download::open_version(self.client, key, choice, 0..0, 0).await?;
+        Ok(found.map(|(facts, download)| (facts, download.stored_info().clone())))
+    }
+
+    /// Reads a range of a version, which is cut at its end. A delete marker has no bytes.
+    ///
+    /// # Errors
+    /// See [`Client::get_stream`].
+    pub async fn open(
+        self,
+        key: Bytes,
+        choice: VersionChoice,
+        range: Range<u64>,
+    ) -> Result<Option<(VersionFacts, ValueStream)>, Error> {
+        let found = Download::open_version(self.client, key, choice, range.clone(), FIRST_BYTES_MAX).await?;
+        let Some((facts, download)) = found else { return Ok(None) };
+        Ok(Some((facts, download.read(range, &PieceMemory::default()).await?)))
+    }
+
+    /// Removes or changes one version. [`Batch::edit_version`] does so for many.
+    ///
+    /// # Errors
+    /// [`Error::Denied`] if it is locked. Otherwise see [`Client::put`].
+    pub async fn edit(self, key: Bytes, id: u64, edit: VersionEdit) -> Result<Revision, Error> {
+        self.client.commit(Batch::new().edit_version(key, id, edit)).await
+    }
+
+    /// Stores content of this length as a version with a lock, or with its former id. The attributes are encoded.
+    /// [`Batch::stamped`] does so for many short values.
+    ///
+    /// # Errors
+    /// See [`Client::put_stream`].
+    pub async fn put<E: Display>(
+        self,
+        key: Bytes,
+        content: impl Stream<Item = Result<Bytes, E>> + Send,
+        length: u64,
+        attributes: Bytes,
+        terms: VersionTerms,
+    ) -> Result<Revision, Error> {
+        let upload = ValueUpload::new(self.client, key, PutOptions::new().length(length).discard_on_error());
+        upload.put_stamped(StreamParts::new(content), attributes, terms).await
+    }
+}
+
+async fn versions_page(client: &Client, request: &VersionsRequest) -> Result<ObjectVersionsPage, Error> {
+    let list = &request.list;
+    let ask =
+        |limits: &Limits| limits.check_list(list).map(|()| KvRequest::Versions { request: request.clone() });
+    read_from_owner(client, (&list.prefix).max(&list.from), ask, reply_of!(Versions)).await
+}
+
+async fn usage_page(client: &Client, list: &ListRequest, cursor: &Bytes) -> Result<KeptUsagePage, Error> {
+    let ask = |limits: &Limits| {
+        limits
+            .check_list(list)
+            .map(|()| KvRequest::KeptUsage { request: list.clone(), cursor: cursor.clone() })
+    };
+    read_from_owner(client, (&list.prefix).max(&list.from), ask, reply_of!(KeptUsage)).await
+}

@@ -1,0 +1,78 @@
+//! Pages of the list of versions, and of the list of a past time. A folder costs one seek after its first entry.
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::ranges::KeySpan;
+use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionsRequest};
+use kv_lsm::keeping::{ScannedVersion, VersionScan, VersionStep};
+use kv_lsm::{ScanItem, ScanRange, StoreError};
+
+use super::stamps::facts_of;
+use crate::service::call::{ClientCall, Threads};
+use crate::service::listing::{PageSpace, admit, entry_of, own_start};
+use crate::service::reading::PAGE_VERSIONS_MAX;
+use crate::service::shared::Shared;
+
+/// Upper bound for the size of id and lock in a page.
+const FACTS_BYTES: u64 = 40;
+
+/// Returns a page. The caller has passed the barrier.
+pub(in crate::service) async fn page(
+    call: &ClientCall,
+    request: VersionsRequest,
+) -> Result<ObjectVersionsPage, KvError> {
+    let Some(span) = admit(call, &request.list, request.to.clone()).await? else {
+        return Ok(ObjectVersionsPage::default());
+    };
+    call.read(Threads::Page, move |shared, _| fill(shared, &request, &span)).await
+}
+
+/// A version without a write time is older than all times.
+pub(super) fn is_written_after(item: &ScanItem, time: u64) -> bool {
+    item.written_at().is_some_and(|written_at| u64::from(written_at) > time)
+}
+
+fn fill(
+    shared: &Shared,
+    request: &VersionsRequest,
+    span: &KeySpan,
+) -> Result<ObjectVersionsPage, StoreError> {
+    let snapshot = shared.store.snapshot();
+    let own = own_start(shared, &snapshot, span)?;
+    let below = request.below.filter(|_| own.from == request.list.from);
+    let mut scan =
+        VersionScan::new(&snapshot, ScanRange { from: own.from.clone(), to: own.to.clone() }, below)?;
+    let mut space = PageSpace::new(shared, &request.list);
+    let mut entries = Vec::new();
+    let mut versions_left = PAGE_VERSIONS_MAX;
+    let start_of = |key: Option<Bytes>| key.filter(|key| span.contains(key)).map(|key| (key, None));
+    let next = loop {
+        // Decided before the step, so that each page passes at least one version.
+        let is_full = space.is_used_up() || versions_left == 0;
+        let ScannedVersion { key, stamp, is_latest, item } = match scan.next_within(&mut versions_left)? {
+            VersionStep::Version(version) => version,
+            VersionStep::Paused(key) => break start_of(Some(key)),
+            VersionStep::End => break start_of(own.to),
+        };
+        if is_full {
+            break Some((key, (!is_latest).then(|| stamp.id.saturating_add(1))));
+        }
+        if request.at.is_some_and(|time| is_written_after(&item, time)) {
+            continue;
+        }
+        let mut done = request.at.map(|_| KeySpan::of_key(&key));
+        if request.at.is_none() || !stamp.is_marker {
+            let folder = request.list.folder_of(&key);
+            let stored = entry_of(shared, &key, folder, &item);
+            space.take(stored.page_bytes() + FACTS_BYTES);
+            entries.push(ObjectVersion { stored, facts: facts_of(&stamp), is_latest });
+            done = folder.map(KeySpan::prefix).or(done);
+        }
+        match done.map(|done| done.to) {
+            Some(Some(end)) if own.contains(&end) => scan.seek(&end)?,
+            Some(end) => break start_of(end),
+            None => {}
+        }
+    };
+    Ok(ObjectVersionsPage { entries, next })
+}

@@ -1,0 +1,85 @@
+//! Begins the download of one version.
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::cause::texts;
+use kv_api::downloads::OpenRequest;
+use kv_api::ranges::KeySpan;
+use kv_api::versions::{OpenedVersion, VersionChoice};
+use kv_lsm::keeping::{VersionScan, VersionStamp, VersionStep, find_version};
+use kv_lsm::{ScanItem, ScanRange, Snapshot, StoreError};
+
+use super::listing::is_written_after;
+use super::stamps::facts_of;
+use crate::service::call::{ClientCall, Threads};
+use crate::service::downloads;
+use crate::service::hidden_keys::check_keys;
+use crate::service::lost_keys::is_among_lost;
+use crate::service::shared::Shared;
+
+pub(in crate::service) async fn open(
+    call: &ClientCall,
+    request: OpenRequest,
+    choice: VersionChoice,
+) -> Result<Option<OpenedVersion>, KvError> {
+    let key = request.get.key.clone();
+    check_keys([&key])?;
+    call.limits.check_stored_key(&key)?;
+    if request.get.at_revision.is_some() {
+        return Err(KvError::Invalid("a read can name a version or a past revision, not both".into()));
+    }
+    call.barrier(request.get.consistency).await?;
+    call.admit(|| vec![KeySpan::of_key(&key)]).await?;
+    let is_lost = is_among_lost(call, &key);
+    // A scan may pass many versions, so only a look-up runs on this thread.
+    let found =
+        match call.store.try_in_memory(|| look_up(&snapshot_with(call, &key)?, &key, choice)).flatten() {
+            Some(item) => Some(item),
+            None => call.read(Threads::Blocking, move |shared, _| find(shared, &key, choice)).await?,
+        };
+    if is_lost && (found.is_none() || matches!(choice, VersionChoice::At(_))) {
+        return Err(texts::keys_lost());
+    }
+    let Some(item) = found else { return Ok(None) };
+    let facts = facts_of(&VersionStamp::of(&item));
+    let is_current = item.key == request.get.key;
+    Ok(Some(OpenedVersion {
+        opened: downloads::begin(call, request, facts.id, item).await?,
+        facts,
+        is_current,
+    }))
+}
+
+/// Returns a state in which this group serves the key.
+fn snapshot_with(shared: &Shared, key: &[u8]) -> Result<Snapshot, StoreError> {
+    let snapshot = shared.store.snapshot();
+    shared.ranges.gate().confirm(snapshot.seq(), &KeySpan::of_key(key)).map(|_| snapshot)
+}
+
+/// Returns the version, if it is the current value, or its id is given.
+fn look_up(snapshot: &Snapshot, key: &Bytes, choice: VersionChoice) -> Result<Option<ScanItem>, StoreError> {
+    match choice {
+        VersionChoice::Id(id) => find_version(snapshot, key, id),
+        VersionChoice::Latest => snapshot.find(key),
+        VersionChoice::At(time) => Ok(snapshot.find(key)?.filter(|item| !is_written_after(item, time))),
+    }
+}
+
+/// Takes time in proportion to the versions that are newer than the result.
+fn find(shared: &Shared, key: &Bytes, choice: VersionChoice) -> Result<Option<ScanItem>, StoreError> {
+    let snapshot = snapshot_with(shared, key)?;
+    let time = match (look_up(&snapshot, key, choice)?, choice) {
+        (None, VersionChoice::Latest) => u64::MAX,
+        (None, VersionChoice::At(time)) => time,
+        (found, _) => return Ok(found),
+    };
+    let KeySpan { from, to } = KeySpan::of_key(key);
+    let mut scan = VersionScan::new(&snapshot, ScanRange { from, to }, None)?;
+    let mut unlimited = u64::MAX;
+    while let VersionStep::Version(version) = scan.next_within(&mut unlimited)? {
+        if !is_written_after(&version.item, time) {
+            return Ok(Some(version.item));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,95 @@
+//! Versions in several groups, during an upgrade, and during the deletion of their bucket.
+
+use kv_api::versions::KeptUsage;
+use kv_client::{BucketCalls, Cause};
+use kv_simulator::{SlowPool, simulate};
+use kv_tests::wait;
+use kvnode::WorkStage;
+
+use super::*;
+use crate::buckets::groups::divided_shop;
+
+#[test]
+fn lists_and_sums_span_the_groups() {
+    simulate(async |world| {
+        let store = divided_shop(&world, 1, "86400000").await;
+        let client = store.client();
+        set_versioning(&store.s3(2), "Enabled").await.ok();
+        let keys = ["shop/a", "shop/far/a", "shop/far/b", "shop/z"];
+        for key in keys {
+            client.put(key, "123").await.unwrap();
+            client.delete(key).await.unwrap();
+            client.put(key, "4").await.unwrap();
+        }
+        let objects = || VersionList::prefix("shop/").after("shop/".into(), None);
+        let all = listed(&client, objects()).await;
+        assert_eq!(all.len(), 12);
+        assert_eq!(listed(&client, objects().page_entries(1)).await, all);
+        let latest = Vec::from_iter(all.into_iter().filter(|version| version.is_latest));
+        assert_eq!(listed(&client, objects().at(u64::MAX).page_entries(1)).await, latest);
+        assert_eq!(listed(&client, VersionList::prefix("").delimiter("/")).await.len(), 1);
+        let sums: Vec<_> = VersionCalls::new(&client).usage("".into()).try_collect().await.unwrap();
+        assert_eq!(sums, [KeptUsage { name: "shop/".into(), versions: 4, bytes: 12, markers: 4 }]);
+    });
+}
+
+/// Catches: a version without a rule, because it was written after the check that its bucket is empty.
+#[test]
+fn write_in_another_group_stops_the_deletion_of_its_bucket() {
+    simulate(async |world| {
+        let store = divided_shop(&world, 1, "86400000").await;
+        let client = store.client();
+        let s3 = store.s3(1);
+        set_versioning(&s3, "Enabled").await.ok();
+        let in_first = SlowPool::hold("empty_parts", WorkStage::Finished);
+        let writing = async {
+            in_first.reached().await;
+            let in_second = SlowPool::hold("empty_parts", WorkStage::Finished);
+            drop(in_first);
+            in_second.reached().await;
+            client.delete("shop/far/a").await.unwrap();
+        };
+        tokio::join!(s3.ask("DELETE /shop"), writing).0.fails(409, "BucketNotEmpty");
+        put(&s3, "far/a", "1").await;
+        assert_eq!(history(&client, "shop/far/a").await, ["1", "-"]);
+    });
+}
+
+#[test]
+fn bucket_opens_again_after_a_crash_during_its_deletion() {
+    simulate(async |world| {
+        let (mut node, _) = versioned_shop(world.nodes(1)).await;
+        let client = node.client();
+        let first_check = SlowPool::hold("empty_parts", WorkStage::Finished);
+        let crashing = async {
+            first_check.reached().await;
+            let second_check = SlowPool::hold("empty_parts", WorkStage::Finished);
+            drop(first_check);
+            second_check.reached().await;
+            assert_eq!(client.put("shop/a", "0").await.unwrap_err().cause(), Some(Cause::BucketClosed));
+            node.kill(1);
+        };
+        let deletion = BucketChange::Delete.into();
+        assert!(tokio::join!(BucketCalls::new(&client).change("shop", &deletion), crashing).0.is_err());
+        node.launch(1).await;
+        wait().until(async || client.put("shop/a", "1").await, Result::is_ok).await;
+        client.put("shop/a", "2").await.unwrap();
+        assert_eq!(history(&client, "shop/a").await, ["2", "1"]);
+    });
+}
+
+/// Catches: a rule that an older member would ignore; a bucket without the lock for which its creation has asked.
+#[test]
+fn versioning_waits_for_the_last_upgrade() {
+    simulate(async |world| {
+        let mut cluster = world.nodes(3).outdated(3).start().await;
+        let s3 = cluster.s3(1);
+        let create = async || s3.send("PUT /shop", &[("x-amz-bucket-object-lock-enabled", "true")], "").await;
+        assert!(create().await.fails(503, "ServiceUnavailable").text().contains("node 3"));
+        assert_eq!(s3.ask("HEAD /shop").await.status, 404);
+        cluster.upgrade(3).await;
+        wait().until(async || create().await.status, |status| *status == 200).await;
+        set_versioning(&s3, "Suspended").await.fails(409, "InvalidBucketState");
+        cluster.stop().await;
+    });
+}
