@@ -426,7 +426,7 @@ impl BucketSharing {
     }
 }
 
-fn has_versions(store: &Store, ranges: &[ScanRange]) -> Result<bool, StoreError> {
+fn has_versions(store: &Arc<Store>, ranges: &[ScanRange]) -> Result<bool, StoreError> {
     let snapshot = store.snapshot();
     for range in ranges.iter().flat_map(|range| [range.clone(), kept_range(range)]) {
         if snapshot.scan(range)?.next().transpose()?.is_some() {

@@ -380,6 +380,7 @@ mod tests {
         let ann = Arc::new(user("ann", UserRole::Read, vec![]));
         let ben = Arc::new(user("ben", UserRole::Admin, vec!["a/".into()]));
         let users = Users {
+            bypassing: BTreeSet::new(),
             with_secret: Default::default(),
             users: vec![(token(1), ann.clone()), (token(2), ben.clone())],
             changes: 0,

@@ -25,7 +25,7 @@ const LONG_BYTES: usize = 600 << 10;
 /// Name of the route in the gateway, request, and one header. `B` stands for the bucket, and `ID` for an upload of `B/k`.
 type Route = (&'static str, &'static str, &'static str);
 
-const HTTP_ROUTES: [Route; 13] = [
+const HTTP_ROUTES: [Route; 16] = [
     ("Get", "GET /B/k", ""),
     ("Get", "HEAD /B/k", ""),
     ("Put", "PUT /B/k", ""),
@@ -36,18 +36,25 @@ const HTTP_ROUTES: [Route; 13] = [
     ("List", "GET /B/?list&delimiter=/", ""),
     ("Ask", "GET /B/k?stat", ""),
     ("Ask", "GET /B/?usage", ""),
+    ("GetVersion", "GET /B/k?versionId=null", ""),
+    ("RestoreVersion", "PUT /B/k?restore&versionId=null", ""),
+    ("ListVersions", "GET /B/?versions", ""),
     ("Watch", "GET /B/?watch", ""),
     ("Batch", "POST /?batch", "content-type: application/json"),
     ("Batch", "POST /?batch", "content-type: application/json; long"),
 ];
 
-const S3_ROUTES: [Route; 35] = [
+const S3_ROUTES: [Route; 39] = [
     ("GetObjectAttributes", "GET /B/k?attributes", "x-amz-object-attributes: ETag"),
     ("GetObjectAcl", "GET /B/k?acl", ""),
     ("GetObjectTagging", "GET /B/k?tagging", ""),
     ("PutObjectAcl", "PUT /B/k?acl", "x-amz-acl: private"),
     ("PutObjectTagging", "PUT /B/k?tagging", ""),
     ("DeleteObjectTagging", "DELETE /B/k?tagging", ""),
+    ("GetObjectRetention", "GET /B/k?retention", ""),
+    ("PutObjectRetention", "PUT /B/k?retention", ""),
+    ("GetObjectLegalHold", "GET /B/k?legal-hold", ""),
+    ("PutObjectLegalHold", "PUT /B/k?legal-hold", ""),
     ("PostObject", "POST /B", "content-type: multipart/form-data; boundary=BOUNDARY"),
     ("ListParts", "GET /B/k?uploadId=ID", ""),
     ("GetObject", "GET /B/k", ""),
@@ -110,6 +117,8 @@ impl Bucket {
             "Batch" => format!(r#"{{"ops": [{{"put": "{}/k", "value": "new"}}]}}"#, self.name),
             "DeleteObjects" => "<Delete><Object><Key>k</Key></Object></Delete>".into(),
             "PutObjectTagging" | "PutSetting" => "<Tagging><TagSet/></Tagging>".into(),
+            "PutObjectRetention" => "<Retention/>".into(),
+            "PutObjectLegalHold" => "<LegalHold><Status>ON</Status></LegalHold>".into(),
             "CompleteMultipartUpload" => format!(
                 "<{name}><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></{name}>",
                 self.part_etag

@@ -361,7 +361,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(55) {
+        match p.below(58) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 => Self::Verify {},
