@@ -417,7 +417,7 @@ impl AnyCall for AdminRequest {
             32 => Self::ColdStatus { with_files: p.one_in(2) },
             33 => Self::Recall { files: (!p.one_in(4)).then(|| p.list(|p| p.small(40).into())) },
             34 => Self::VerifyCold {},
-            46 | 47 => {
+            55 | 56 => {
                 let user = User {
                     name: p.pick(&["bypass", "bypass", "anonymous"]).into(),
                     role: UserRole::Write,
@@ -430,7 +430,7 @@ impl AnyCall for AdminRequest {
                     secret: p.rarely(2, |_| SecretKey::new(&token)),
                 }
             }
-            48 => Self::BypassingUsers {},
+            57 => Self::BypassingUsers {},
             39 => Self::StoreStatus {},
             40 if p.has_ranges => Self::AttachGroups { command: range_command(p) },
             41..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },

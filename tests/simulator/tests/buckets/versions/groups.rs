@@ -72,7 +72,7 @@ fn bucket_opens_again_after_a_crash_during_its_deletion() {
         let deletion = BucketChange::Delete.into();
         assert!(tokio::join!(BucketCalls::new(&client).change("shop", &deletion), crashing).0.is_err());
         node.launch(1).await;
-        wait().until(async || client.put("shop/a", "1").await, Result::is_ok).await;
+        wait().until(async || client.put("shop/a", "1").await, Result::is_ok).await.unwrap();
         client.put("shop/a", "2").await.unwrap();
         assert_eq!(history(&client, "shop/a").await, ["2", "1"]);
     });

@@ -87,7 +87,7 @@ fn no_native_call_removes_a_locked_version() {
         };
         assert_eq!(remove().await.unwrap_err().cause(), Some(Cause::VersionLocked));
         assert_eq!(history(&client, "shop/a").await, ["-", "1"]);
-        wait().until(remove, Result::is_ok).await;
+        wait().until(remove, Result::is_ok).await.unwrap();
         assert!(begun.elapsed() > Duration::from_secs(19));
     });
 }
