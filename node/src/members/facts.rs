@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,6 +38,8 @@ use crate::raft::{Bootstrap, Core, DIFFERS, problem_of};
 const LOG: &str = "kvnode::raft::facts";
 /// Time in which a member must answer.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
+/// The same while a request waits for a feature. Without the answer, it would fail, or do without the feature.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(2);
 /// Time until a member that does not know the call is asked again. The member counts each such call as a malformed
 /// request.
 const OLD_VERSION_INTERVAL: Duration = Duration::from_secs(10);
@@ -151,9 +153,9 @@ impl Told {
     }
 
     /// Waits for the answer to a call. The deadline of the call itself begins only after dialling.
-    async fn by(call: impl Future<Output = Result<Bytes, CallError>>) -> Self {
+    async fn by(deadline: Duration, call: impl Future<Output = Result<Bytes, CallError>>) -> Self {
         let late = |_| Err(CallError::Unreachable("no answer in time".into()));
-        match timeout(ANSWER_DEADLINE, call).await.unwrap_or_else(late) {
+        match timeout(deadline, call).await.unwrap_or_else(late) {
             Ok(document) => Facts::decode(&document).map_or_else(Self::NoAnswer, Self::Facts),
             Err(CallError::UnknownCall(_)) => Self::Nothing(Instant::now()),
             Err(error) => Self::NoAnswer(error.to_string()),
@@ -207,6 +209,8 @@ pub(crate) struct MemberFacts {
     system_changes: Arc<AtomicU64>,
     /// Last answer of each member, this node included.
     told: Mutex<BTreeMap<u64, Told>>,
+    /// True if a request has waited in vain since all members have last answered. So a member that is down delays only one.
+    has_waited: AtomicBool,
     /// Held by a request that switches a feature on.
     switching: tokio::sync::Mutex<()>,
     /// Figures that this node tells the other members.
@@ -224,7 +228,18 @@ impl MemberFacts {
     ) -> Self {
         on.announce(&core);
         let (on, (told, switching, figures)) = (on.into(), Default::default());
-        Self { core, bootstrap, timekeeper, supported, on, system_changes, told, switching, figures }
+        Self {
+            core,
+            bootstrap,
+            timekeeper,
+            supported,
+            on,
+            system_changes,
+            told,
+            has_waited: false.into(),
+            switching,
+            figures,
+        }
     }
 
     /// Returns the facts about this node.
@@ -262,19 +277,22 @@ impl MemberFacts {
     }
 
     /// Asks all members for their facts, in parallel, and remembers the answers.
-    async fn ask_for_facts(&self) {
+    async fn ask_for_facts(&self, deadline: Duration) {
         let known = self.told.lock().clone();
         let known = &known;
-        let ask = |(id, _)| async move { (id, self.ask_member(id, known.get(&id)).await) };
+        let ask = |(id, _)| async move { (id, self.ask_member(id, known.get(&id), deadline).await) };
         let told = futures::future::join_all(self.core.addresses().into_iter().map(ask)).await;
+        if !told.iter().any(|(_, told)| matches!(told, Told::NoAnswer(_))) {
+            self.has_waited.store(false, Ordering::Relaxed);
+        }
         *self.told.lock() = told.into_iter().collect();
     }
 
-    async fn ask_member(&self, id: u64, last: Option<&Told>) -> Told {
+    async fn ask_member(&self, id: u64, last: Option<&Told>, deadline: Duration) -> Told {
         match last {
             Some(Told::Nothing(asked)) if asked.elapsed() < OLD_VERSION_INTERVAL => Told::Nothing(*asked),
             _ if id == self.core.id() => Told::Facts(self.own()),
-            _ => Told::by(self.core.peers().control(id).call(ANSWER_DEADLINE, peer_call!(facts()))).await,
+            _ => Told::by(deadline, self.core.peers().control(id).call(deadline, peer_call!(facts()))).await,
         }
     }
 
@@ -329,7 +347,12 @@ impl MemberFacts {
         let is_open = self.bootstrap.stage() == Stage::Bootstrapped(BootstrapPhase::Open);
         // Before the first write, the members may have started only after the last question.
         if !self.has_feature(feature) && (!is_open || self.told.lock().is_empty()) {
-            self.ask_for_facts().await;
+            self.ask_for_facts(ANSWER_DEADLINE).await;
+        }
+        // A member that was busy at the last question does not lack the feature.
+        let is_one_silent = self.told.lock().values().any(|told| matches!(told, Told::NoAnswer(_)));
+        if !self.has_feature(feature) && is_one_silent && !self.has_waited.swap(true, Ordering::Relaxed) {
+            self.ask_for_facts(REQUEST_DEADLINE).await;
         }
         Ok(())
     }
@@ -375,7 +398,7 @@ impl MemberFacts {
             if let Err(why) = self.update().await {
                 tracing::debug!(target: LOG, why, "cannot read which features are on");
             }
-            self.ask_for_facts().await;
+            self.ask_for_facts(ANSWER_DEADLINE).await;
             self.compare_logs();
             self.switch_on_all().await;
             sleep(INTERVAL).await;
@@ -414,7 +437,7 @@ impl MemberFacts {
             return Ok(());
         }
         let stranger = self.core.peers().separate(id);
-        match Told::by(stranger.call_at(addr, ANSWER_DEADLINE, peer_call!(facts()))).await {
+        match Told::by(ANSWER_DEADLINE, stranger.call_at(addr, ANSWER_DEADLINE, peer_call!(facts()))).await {
             // The node may not run yet. It gets no vote until it has named all features.
             Told::NoAnswer(_) => Ok(()),
             told => match self.missing_in(Some(&told)) {

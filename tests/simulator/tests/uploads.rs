@@ -321,3 +321,24 @@ fn damaged_object_is_reported_and_leaves_no_upload() {
         node.stop().await;
     });
 }
+
+/// Catches: a new cluster that takes a busy member for one without features, and stores a long value in the old way.
+#[test]
+fn first_long_value_waits_for_a_member_that_answers_late() {
+    simulate(async |world| {
+        for late_ms in [1_200, 1_800, 2_200] {
+            let cluster = with_short_parts(world.nodes(3)).start().await;
+            let leader = cluster.leader().await;
+            let client = cluster.client_of(leader);
+            world.net().cut(next_node(leader), leader);
+            let late_answers = async {
+                tokio::time::sleep(Duration::from_millis(late_ms)).await;
+                world.net().heal();
+            };
+            let value = LongValue { seed: 1, bytes: 100_000 };
+            let (stored, ()) = tokio::join!(client.put_stream("long", value.broken(50_000)), late_answers);
+            assert_eq!(stored, Err(Error::Content("interrupted".into())));
+            assert_eq!(client.uploads(Scan::all()).await.unwrap().len(), 1);
+        }
+    });
+}
