@@ -95,6 +95,8 @@ impl std::fmt::Debug for Scan {
     }
 }
 
+/// Number of overwritten versions of a key after which a forward scan seeks the next key. A memtable may have thousands.
+const STEPPED_VERSIONS_MAX: u32 = 4;
 /// Length in bytes of a chunk of memory for copies of keys. Short, because a reference to one key keeps the
 /// whole chunk in memory.
 const CHUNK_BYTES: usize = 2 << 10;
@@ -249,6 +251,7 @@ impl UserKeyCursor {
         // Key that is read although `versions` is used up. This happens if no earlier key had a visible
         // version.
         let mut key_at_limit: Option<Bytes> = None;
+        let mut older_versions = 0;
         while self.merge.valid() {
             let key = self.merge.key();
             if self.range.to.as_ref().is_some_and(|to| key >= &**to) {
@@ -276,6 +279,12 @@ impl UserKeyCursor {
             }
             *versions = versions.saturating_sub(1);
             if is_older_version || revision > self.read_point.seq {
+                older_versions = if is_older_version { older_versions + 1 } else { 0 };
+                if older_versions == STEPPED_VERSIONS_MAX {
+                    older_versions = 0;
+                    self.merge.skip_to(&[key, b"\0"].concat())?;
+                    continue;
+                }
                 self.merge.step()?;
                 continue;
             }
@@ -286,6 +295,7 @@ impl UserKeyCursor {
             if self.read_point.is_live(&version.value) {
                 return Ok(ScanStep::Item(ScanItem::new(key, version, &self.pin).in_scope(self.scope.keys)));
             }
+            older_versions = 0;
         }
         Ok(ScanStep::End)
     }
