@@ -114,6 +114,14 @@ impl Disk {
         rng.pick(&used).is_some_and(|offset| self.disk.corrupt(path, offset, 1 << rng.range(0..8)).is_ok())
     }
 
+    /// Flips a bit in the first block of the newest table.
+    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
+    pub fn damage_newest_table(&self) {
+        let tables =
+            self.disk.files().into_iter().filter(|path| path.extension().is_some_and(|kind| kind == "sst"));
+        self.disk.corrupt(&tables.max().expect("there is a table"), 20, 1).expect("it has a block");
+    }
+
     /// Cancels faults that have not happened yet, and frees disk space.
     pub fn mend(&self) {
         self.keep_power();

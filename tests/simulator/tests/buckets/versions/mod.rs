@@ -1,6 +1,7 @@
 //! Buckets that keep versions.
 
 mod expiry;
+mod faults;
 mod groups;
 mod locks;
 mod native;
