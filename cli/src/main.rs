@@ -18,6 +18,7 @@ mod local;
 mod offline;
 mod output;
 mod progress;
+mod stored;
 mod terminal;
 mod tree;
 mod views;

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::table::TableError;
 use kv_lsm::{Environment, StoreError};
 use kv_manifest::names::{self, FileName};
@@ -18,6 +19,9 @@ use crate::args::{NumberOrFile, OptionalDataDir};
 use crate::exit::{Exit, Failure};
 use crate::local;
 use crate::progress::message;
+
+/// Data directory of a node that starts without `--data-dir`.
+const DEFAULT_DIRECTORY: &str = "kvnode-data";
 
 /// A data directory, and the contents of its manifest.
 pub struct OfflineDirectory {
@@ -58,6 +62,14 @@ impl OfflineDirectory {
     /// Returns true if the segment file with this number is in object storage.
     pub fn is_cold(&self, file: u64) -> bool {
         self.state().cold.object_of(file).is_some()
+    }
+
+    /// Applies the log after the tables in memory.
+    ///
+    /// # Errors
+    /// Damage; a failed read.
+    pub fn replay(&self) -> Result<ReplayedDirectory<'_>, StoreError> {
+        ReplayedDirectory::open(&self.vfs, &self.path, self.state())
     }
 
     /// State of the manifest.
@@ -213,7 +225,20 @@ pub fn directory_of<'a>(named: &'a NumberOrFile, at: &'a OptionalDataDir) -> Res
         {
             Ok(Path::new("."))
         }
-        (None, _) => Err(Failure::new(Exit::Usage, "the data directory is missing: add --data-dir DIR")),
+        (None, _) => given_or_default(at),
+    }
+}
+
+/// Returns the directory that the user has named, or else [`DEFAULT_DIRECTORY`]. Only for commands that change nothing.
+///
+/// # Errors
+/// There is neither.
+pub fn given_or_default(at: &OptionalDataDir) -> Result<&Path, Failure> {
+    let default = Path::new(DEFAULT_DIRECTORY);
+    match at.path() {
+        Some(given) => Ok(given),
+        None if matches!(local::is_directory(default), Ok(true)) => Ok(default),
+        None => Err(Failure::new(Exit::Usage, "the data directory is missing: add --data-dir DIR")),
     }
 }
 

@@ -7,12 +7,14 @@ use kv_manifest::{
     ColdClaim, ColdObjectState, Edit, Identity, LogPosition, SealedInfo, SegmentKind, SegmentMeta, TableMeta,
     TransferMark,
 };
-use kv_vlog::Expiry;
+use kv_vlog::{Expiry, UploadId};
 use serde_json::{Value, json};
 
 use crate::keys;
 use crate::output::Align;
 use crate::output::Base64;
+use crate::stored::group::GroupAndSessions;
+use crate::stored::reserved::meaning;
 
 /// Maximum number of characters of a key in text output.
 pub const KEY_WIDTH: usize = 40;
@@ -158,7 +160,13 @@ pub fn edit_json(edit: &Edit) -> Value {
             "LogTime",
             json!({ "index": step.index, "unix_s": step.time, "unix_ms": u64::from(step.time) * 1000 }),
         ),
-        Edit::Sessions(sessions) => ("Sessions", json!({ "bytes": sessions.len() })),
+        Edit::Sessions(sessions) => {
+            let decoded = GroupAndSessions::decode(sessions);
+            (
+                "Sessions",
+                json!({ "bytes": sessions.len(), "sessions": decoded.sessions(), "ranges": decoded.ranges_json() }),
+            )
+        }
         Edit::KeySpace { number, name } => ("KeySpace", json!({ "number": number, "name": name })),
         Edit::HistoryFloor(floor) => ("HistoryFloor", json!({ "index": floor })),
         Edit::LogChecksum(log) => {
@@ -205,7 +213,8 @@ pub fn edit_text(edit: &Edit) -> String {
             let TableMeta { id, level, bytes, entries, .. } = table;
             let [smallest, largest] = [&table.smallest, &table.largest].map(|key| preview(key));
             let place = if table.is_staged() { "the staged tables".into() } else { format!("level {level}") };
-            format!("add table {id} to {place}: {bytes} bytes, {entries} entries, {smallest} to {largest}")
+            let versions = count(*entries, "version");
+            format!("add table {id} to {place}: {bytes} bytes, {versions}, {smallest} to {largest}")
         }
         Edit::RemoveTable { id } => format!("remove table {id}"),
         Edit::MoveTable { id, level } => format!("move table {id} to level {level}"),
@@ -231,7 +240,7 @@ pub fn edit_text(edit: &Edit) -> String {
         Edit::KeySpace { number, name: Some(name) } => format!("key space {name:?} has number {number}"),
         Edit::KeySpace { number, name: None } => format!("drop key space {number}"),
         Edit::HistoryFloor(Some(floor)) => format!("revisions from entry {floor} on are readable"),
-        Edit::Sessions(sessions) => format!("client sessions, {} bytes", sessions.len()),
+        Edit::Sessions(sessions) => GroupAndSessions::decode(sessions).lines().join("; "),
         Edit::HistoryFloor(None) => "only the newest revision is readable".to_string(),
         Edit::LogChecksum(log) => {
             format!("checksum {:016x} of the log up to entry {}", log.checksum, log.index)
@@ -255,9 +264,10 @@ pub fn edit_text(edit: &Edit) -> String {
     }
 }
 
-/// Formats a key, cut at [`KEY_WIDTH`] characters.
+/// Formats a key, cut at [`KEY_WIDTH`] characters. Describes the key of an upload, which is a hash.
 pub fn preview(key: &[u8]) -> String {
-    keys::preview(key, KEY_WIDTH)
+    let of_upload = UploadId::of_key(key).and_then(|_| meaning(key, None));
+    of_upload.map_or_else(|| keys::preview(key, KEY_WIDTH), |text| format!("({text})"))
 }
 
 /// Columns of [`group_row`].
@@ -292,6 +302,7 @@ pub fn group_row(group: &GroupOverview) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stored::{UNKNOWN_FORMAT, variant_of, variants_in};
     use kv_manifest::{LogChecksum, TimeStep};
 
     #[test]
@@ -318,7 +329,10 @@ mod tests {
             Edit::Epoch(9),
             Edit::LogTime(TimeStep { index: 1, time: 2 }),
             Edit::HistoryFloor(Some(3)),
-            Edit::Sessions(vec![1]),
+            Edit::Sessions(vec![1, 0, 0, 0, 0]),
+            Edit::ColdObject { object: 1, state: ColdObjectState::InUse { file: 2 } },
+            Edit::ColdClaim(ColdClaim::default()),
+            Edit::Transfer(Some(TransferMark::default())),
             Edit::KeySpace { number: 1, name: Some("users".into()) },
             Edit::LogChecksum(LogChecksum { index: 1, checksum: 2 }),
             Edit::AddValueSegment {
@@ -331,8 +345,13 @@ mod tests {
                 value_bytes: 7,
             },
         ];
+        assert_eq!(
+            variants_in(include_str!("../../manifest/src/edit.rs"), "Edit"),
+            edits.iter().map(variant_of).collect()
+        );
         for edit in &edits {
-            assert!(edit_json(edit)["edit"].is_string(), "{edit:?}");
+            assert_eq!(edit_json(edit)["edit"], variant_of(edit));
+            assert!(!edit_text(edit).contains(UNKNOWN_FORMAT), "{edit:?}");
             assert!(!edit_text(edit).is_empty() && edit_text(edit).is_ascii());
         }
     }

@@ -94,6 +94,24 @@ fn segment(text: &str) -> Result<NumberOrFile, String> {
     NumberOrFile::parse(text, |name| matches!(name, FileName::Segment(_) | FileName::Stub(_)), "00000002.seg")
 }
 
+/// First argument of `vlog inspect`.
+#[derive(Clone, Debug)]
+pub enum Inspected {
+    /// One segment.
+    Segment(NumberOrFile),
+    /// All segments of this data directory.
+    Directory(PathBuf),
+}
+
+fn inspected(text: &str) -> Result<Inspected, String> {
+    match segment(text) {
+        Err(_) if matches!(crate::local::is_directory(Path::new(text)), Ok(true)) => {
+            Ok(Inspected::Directory(text.into()))
+        }
+        parsed => parsed.map(Inspected::Segment),
+    }
+}
+
 fn table(text: &str) -> Result<NumberOrFile, String> {
     NumberOrFile::parse(text, |name| matches!(name, FileName::Table(_)), "00000004.sst")
 }
@@ -101,23 +119,23 @@ fn table(text: &str) -> Result<NumberOrFile, String> {
 /// Commands for the manifest. They work while the node runs.
 #[derive(Debug, Subcommand)]
 pub enum Manifest {
-    /// Show the owner of the data, the last flushed entry, and all tables and segments.
+    /// Show the owner of the data, its ranges, the last flushed entry, and all tables and segments.
     Inspect {
         /// Directory.
         #[command(flatten)]
-        at: DataDir,
+        at: OptionalDataDir,
         /// Also list the change-sets: number, time, cause and edits.
         #[arg(long)]
         changes: bool,
     },
     /// Verify the manifest, and compare it with the files in the directory. Exit 6 on damage.
-    Check(DataDir),
+    Check(OptionalDataDir),
     /// List the change-sets, oldest first: number, time, cause and edits. A rewrite of the manifest removes
     /// older ones.
     History {
         /// Directory.
         #[command(flatten)]
-        at: DataDir,
+        at: OptionalDataDir,
         /// Filters.
         #[command(flatten)]
         filter: HistoryFilter,
@@ -128,7 +146,7 @@ pub enum Manifest {
         number: u64,
         /// Directory.
         #[command(flatten)]
-        at: DataDir,
+        at: OptionalDataDir,
     },
     /// Write the manifest again without its history. The node must be stopped.
     Rewrite(DataDir),
@@ -174,9 +192,9 @@ pub enum Vlog {
     },
     /// Show header, groups and records of a segment. Works while the node runs.
     Inspect {
-        /// Number of the segment, as `vlog list` shows it, or the path of its file.
-        #[arg(value_parser = segment)]
-        segment: NumberOrFile,
+        /// Number of the segment, as `vlog list` shows it, or the path of its file. Without it, --key searches all segments.
+        #[arg(value_parser = inspected, required_unless_present = "key")]
+        segment: Option<Inspected>,
         /// Directory.
         #[command(flatten)]
         at: OptionalDataDir,
@@ -211,17 +229,18 @@ pub struct InspectFilter {
     #[arg(long, value_name = "N")]
     pub term: Option<u64>,
     /// Only records of this kind: entry, blank, membership, values, vote, truncate, footer, put, delete,
-    /// check.
+    /// check, add, session, attributes.
     #[arg(long, value_name = "KIND", value_parser = record_kind)]
     pub kind: Option<String>,
-    /// Only operations on this key, with their records.
+    /// Only operations on this key and its parts, with their records.
     #[arg(long, value_name = "KEY", value_parser = key())]
     pub key: Option<Key>,
     /// Show the remap instead: where this file holds values that garbage collection has moved from other
     /// segments.
     #[arg(long, conflicts_with_all = ["dump_value", "key", "kind", "term", "from", "from_index", "to_index"])]
     pub remap: bool,
-    /// Print the value whose record begins at this offset, verified and decompressed.
+    /// Print the value whose record begins at this offset, verified and decompressed. For a list of parts, print the
+    /// whole value.
     #[arg(long, value_name = "OFFSET", conflicts_with_all = ["key", "kind", "term", "from", "from_index", "to_index", "limit"])]
     pub dump_value: Option<u64>,
     /// Write the value to this file instead of standard output. The file appears when it is complete.
@@ -267,7 +286,7 @@ pub enum Gc {
 pub struct Report {
     /// Directory.
     #[command(flatten)]
-    pub at: DataDir,
+    pub at: OptionalDataDir,
     /// The new file.
     #[arg(long, value_name = "FILE", default_value = "kvnode-report.html")]
     pub out: PathBuf,
@@ -277,7 +296,7 @@ pub struct Report {
 #[derive(Debug, Subcommand)]
 pub enum Sst {
     /// List the tables in the manifest.
-    List(DataDir),
+    List(OptionalDataDir),
     /// Show the properties of a table, and the segments it points to.
     Inspect {
         /// Number of the table, as `sst list` shows it, or the path of its file.
@@ -303,7 +322,16 @@ pub struct Find {
     pub key: Key,
     /// Directory.
     #[command(flatten)]
-    pub at: DataDir,
+    pub at: OptionalDataDir,
+    /// Print the value instead, verified and decompressed.
+    #[arg(long)]
+    pub dump_value: bool,
+    /// Write the value to this file instead of standard output. The file appears when it is complete.
+    #[arg(long, value_name = "FILE", requires = "dump_value")]
+    pub out: Option<PathBuf>,
+    /// Object storage.
+    #[command(flatten)]
+    pub cold: ColdUrl,
 }
 
 /// Options of `check`.
@@ -311,7 +339,7 @@ pub struct Find {
 pub struct Check {
     /// Directory.
     #[command(flatten)]
-    pub at: DataDir,
+    pub at: OptionalDataDir,
     /// Object storage.
     #[command(flatten)]
     pub cold: ColdUrl,
@@ -370,8 +398,21 @@ pub enum Recover {
 }
 
 fn record_kind(name: &str) -> Result<String, String> {
-    const KINDS: [&str; 10] =
-        ["entry", "blank", "membership", "values", "vote", "truncate", "footer", "put", "delete", "check"];
+    const KINDS: [&str; 13] = [
+        "entry",
+        "blank",
+        "membership",
+        "values",
+        "vote",
+        "truncate",
+        "footer",
+        "put",
+        "delete",
+        "check",
+        "add",
+        "session",
+        "attributes",
+    ];
     match KINDS.contains(&name) {
         true => Ok(name.to_owned()),
         false => Err(format!("unknown kind; use {}", KINDS.join(", "))),

@@ -203,7 +203,7 @@ pub struct Scan {
     /// List the keys at this past revision, if the node keeps it.
     #[arg(long, value_name = "N")]
     pub revision: Option<u64>,
-    /// Show the time of the last write and the content type, instead of the value.
+    /// Show the time of the last write, the content type and the expiry, instead of the value.
     #[arg(short, long, conflicts_with_all = OF_SNAPSHOT, conflicts_with = "plain")]
     pub long: bool,
     /// List all keys that have a slash after the prefix as one folder, which ends with this slash. Leaves out the

@@ -12,13 +12,14 @@ use crate::output::{Align, Base64, JsonArray, Output, TextTable};
 use crate::progress::message;
 use crate::{args, keys, views};
 
-/// The last two need `--long`.
-const COLUMNS: [(&str, Align); 5] = [
+/// The last three need `--long`.
+const COLUMNS: [(&str, Align); 6] = [
     ("KEY", Align::Left),
     ("REVISION", Align::Right),
     ("BYTES", Align::Right),
     ("WRITTEN", Align::Left),
     ("TYPE", Align::Left),
+    ("EXPIRES", Align::Left),
 ];
 
 /// Runs the command.
@@ -115,6 +116,7 @@ impl Rows {
                     info.and_then(|info| info.written_at).map(views::seconds),
                     info.and_then(|info| info.attributes.content_type())
                         .map(|text| keys::format(text.as_bytes())),
+                    info.and_then(|info| info.expires_at).map(views::seconds),
                 ];
                 table.row(
                     out,

@@ -10,7 +10,7 @@ use crate::args::Check;
 use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{failure, lock_to_read};
+use crate::offline::{failure, given_or_default, lock_to_read};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::views::count;
 
@@ -20,7 +20,7 @@ use crate::views::count;
 /// The directory holds no data, is in use, or was written by a newer program.
 pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
-    let (dir, objects) = (args.at.path(), cold_storage::open(args.cold.url.as_ref())?);
+    let (dir, objects) = (given_or_default(&args.at)?, cold_storage::open(args.cold.url.as_ref())?);
     let _lock = lock_to_read(&*vfs, dir, "kvadmin check")?;
     let report = {
         let progress = ProgressLine::start(context.progress(), "check", Unit::Bytes, TOTAL_FOLLOWS);

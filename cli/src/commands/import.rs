@@ -68,8 +68,10 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
     let limits = context.client()?.limits().await?;
     let client = context.patient_client()?;
     let has_no_old_parts = keys::none_with_prefix(&client, &prefix).await?;
+    let knows_attributes = require_attributes(&client, &prefix).await;
+    let stores_types = knows_attributes.is_ok().into();
     if args.times {
-        require_attributes(&client, &prefix).await?;
+        knows_attributes?;
     }
     let style = context.progress();
     let progress = Arc::new(ProgressLine::start(style, "import", Unit::Bytes, TOTAL_FOLLOWS));
@@ -84,6 +86,7 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
         budget,
         has_no_old_parts,
         keeps_times: args.times,
+        stores_types,
         progress: Arc::clone(&progress),
     };
 

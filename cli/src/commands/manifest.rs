@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_api::overview::short_size;
-use kv_manifest::{CrossCheck, Edit, LoggedChangeSet, ManifestDump, ManifestState, SegmentMeta, cross_check};
+use kv_manifest::{
+    ColdCatalog, CrossCheck, Edit, LoggedChangeSet, ManifestDump, ManifestState, SegmentMeta, cross_check,
+};
 use kv_vfs::{RealVfs, SystemClock, Vfs};
 use serde_json::{Value, json};
 
@@ -13,8 +15,11 @@ use crate::args::{HistoryFilter, Manifest};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::keys;
-use crate::offline::{OfflineDirectory, failure, lock};
+use crate::offline::{OfflineDirectory, failure, given_or_default, lock};
 use crate::output::{Align, Base64, Output, TextTable};
+use crate::progress::message;
+use crate::stored::group::GroupAndSessions;
+use crate::stored::values::counted_tables;
 use crate::views::{self, count};
 
 /// Maximum number of comparisons. A running node may change the files and the manifest during each.
@@ -26,16 +31,22 @@ const ATTEMPTS: u32 = 16;
 /// The directory holds no data, or the manifest cannot be read.
 pub fn run(command: &Manifest, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Manifest::Inspect { at, changes } => inspect(at.path(), *changes, context),
-        Manifest::Check(at) => check(at.path(), context),
-        Manifest::History { at, filter } => history(at.path(), filter, context),
-        Manifest::At { number, at } => past(at.path(), *number, context),
+        Manifest::Inspect { at, changes } => inspect(given_or_default(at)?, *changes, context),
+        Manifest::Check(at) => check(given_or_default(at)?, context),
+        Manifest::History { at, filter } => history(given_or_default(at)?, filter, context),
+        Manifest::At { number, at } => past(given_or_default(at)?, *number, context),
         Manifest::Rewrite(at) => rewrite(at.path(), context),
     }
 }
 
 fn inspect(dir: &Path, changes: bool, context: &mut Context) -> Result<Exit, Failure> {
-    show(&OfflineDirectory::open(dir)?.dump, changes, context)
+    let directory = OfflineDirectory::open(dir)?;
+    // The manifest has the ranges as of the last flush, and a move needs none.
+    let sessions = directory.replay().map(|replayed| replayed.sessions()).unwrap_or_else(|error| {
+        message(&format!("note: ranges and sessions are those of the last flush: {error}"));
+        directory.state().sessions.to_vec()
+    });
+    show(&directory, &GroupAndSessions::decode(&sessions), changes, context)
 }
 
 fn check(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
@@ -89,14 +100,20 @@ fn compare(dir: &Path) -> Result<(OfflineDirectory, CrossCheck), Failure> {
 }
 
 /// Shows a manifest. `changes`: also lists its change-sets.
-fn show(dump: &ManifestDump, changes: bool, context: &mut Context) -> Result<Exit, Failure> {
+fn show(
+    directory: &OfflineDirectory,
+    group: &GroupAndSessions,
+    changes: bool,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let dump = &directory.dump;
     if context.out.is_json() {
-        context.out.json(&dump_json(dump, changes))?;
+        context.out.json(&dump_json(dump, group, changes))?;
         return Ok(Exit::Ok);
     }
-    context.out.text(&head(dump).join("\n"))?;
+    context.out.text(&[head(dump), group.lines()].concat().join("\n"))?;
     context.out.line("")?;
-    sst::table(dump.state.tables.values(), &mut context.out)?;
+    sst::table(counted_tables(directory, &dump.state).iter(), &mut context.out)?;
     context.out.line("")?;
     segments(&dump.state, &mut context.out)?;
     if changes {
@@ -106,7 +123,7 @@ fn show(dump: &ManifestDump, changes: bool, context: &mut Context) -> Result<Exi
     Ok(Exit::Ok)
 }
 
-fn dump_json(dump: &ManifestDump, changes: bool) -> Value {
+fn dump_json(dump: &ManifestDump, group: &GroupAndSessions, changes: bool) -> Value {
     let state = &dump.state;
     let torn =
         |torn: &kv_manifest::TornTail| json!({ "offset": torn.offset, "bytes": torn.bytes, "why": torn.why });
@@ -122,6 +139,11 @@ fn dump_json(dump: &ManifestDump, changes: bool) -> Value {
         "purge_floor": state.purge_floor.as_ref().map(views::position_json),
         "tables": state.tables.values().map(views::table_json).collect::<Vec<_>>(),
         "segments": state.segments.values().map(views::segment_json).collect::<Vec<_>>(),
+        "ranges": group.ranges_json(),
+        "sessions": group.sessions(),
+        "history_floor": state.history_floor,
+        "transfer": state.transfer.map(|mark| json!({ "index": mark.index, "distrusts": mark.distrusts })),
+        "cold_files": Value::from_iter(state.cold.files().map(|(file, object)| json!({ "file": file, "object": format!("{object:032x}") }))),
         "torn_tail": dump.torn_tail.as_ref().map(torn),
     });
     if let Some(fields) = json.as_object_mut().filter(|_| state.key_spaces.highest() > 0) {
@@ -170,11 +192,10 @@ fn head(dump: &ManifestDump) -> Vec<String> {
     let options = identity.options.iter().map(|(name, value)| format!("{name} = {value}"));
     let mut lines = vec![
         format!(
-            "cluster {}  node {}\nincarnation {}  group {}",
+            "cluster {}  node {}\nincarnation {}",
             hex::encode(identity.cluster_id),
             identity.node_id,
             identity.incarnation,
-            identity.group_id
         ),
         format!(
             "created {}\n{}",
@@ -192,6 +213,8 @@ fn head(dump: &ManifestDump) -> Vec<String> {
     ];
     lines
         .extend(state.key_spaces.iter().map(|(name, number)| format!("key space {name:?}: number {number}")));
+    lines.extend(state.history_floor.map(|floor| views::edit_text(&Edit::HistoryFloor(Some(floor)))));
+    lines.extend(state.transfer.map(|mark| views::edit_text(&Edit::Transfer(Some(mark)))));
     lines
 }
 
@@ -202,19 +225,20 @@ fn segments(state: &ManifestState, out: &mut Output) -> Result<(), Failure> {
     columns.extend(["FIRST", "LAST", "VALUES", "VALUE SIZE"].map(right));
     let mut table = TextTable::new(&columns);
     for segment in state.segments.values() {
-        table.row(out, segment_row(segment))?;
+        table.row(out, segment_row(segment, &state.cold))?;
     }
     table.end(out)
 }
 
-fn segment_row(meta: &SegmentMeta) -> Vec<String> {
+fn segment_row(meta: &SegmentMeta, cold: &ColdCatalog) -> Vec<String> {
     let SegmentMeta { segment, file, generation, epoch, sealed, .. } = meta;
     let mut row = [*segment, *file, u64::from(*generation), *epoch].map(|number| number.to_string()).to_vec();
     let info = sealed.as_ref();
     row.push(views::or_dash(info.map(|info| info.end)));
     let name = match info {
-        None => "open",
+        None => "active",
         Some(_) if meta.remapped => "moved",
+        Some(_) if cold.object_of(*file).is_some() => "cold",
         // Recovery has ended the segment at an unfinished write.
         Some(info) if info.cut => "cut",
         Some(_) => "sealed",
@@ -265,7 +289,8 @@ fn segment_of(edit: &Edit) -> Option<u64> {
 
 /// Shows the state after a change-set.
 fn past(dir: &Path, number: u64, context: &mut Context) -> Result<Exit, Failure> {
-    let dump = OfflineDirectory::open(dir)?.dump;
+    let mut directory = OfflineDirectory::open(dir)?;
+    let dump = &directory.dump;
     let state = dump.state_at(number).map_err(|why| Failure::error(why.to_string()))?;
     let Some(state) = state else {
         let first = dump.change_sets.first().map_or(0, |recorded| recorded.change_set.number);
@@ -274,7 +299,8 @@ fn past(dir: &Path, number: u64, context: &mut Context) -> Result<Exit, Failure>
         return Err(Failure::new(Exit::NotFound, what));
     };
     let changes = false;
-    show(&ManifestDump { state, ..dump }, changes, context)
+    directory.dump.state = state;
+    show(&directory, &GroupAndSessions::decode(&directory.state().sessions), changes, context)
 }
 
 /// Writes a new manifest with the current state and without history.
@@ -301,9 +327,15 @@ mod tests {
     #[test]
     fn a_segment_is_a_row() {
         let mut segment = SegmentMeta { segment: 7, file: 12, generation: 1, epoch: 3, ..Default::default() };
-        assert_eq!(segment_row(&segment), ["7", "12", "1", "3", "-", "open", "-", "-", "-", "-"]);
+        assert_eq!(
+            segment_row(&segment, &ColdCatalog::default()),
+            ["7", "12", "1", "3", "-", "active", "-", "-", "-", "-"]
+        );
         segment.sealed =
             Some(SealedInfo { end: 8192, first_index: Some(4), last_index: Some(5), ..Default::default() });
-        assert_eq!(segment_row(&segment), ["7", "12", "1", "3", "8192", "sealed", "4", "5", "0", "0 B"]);
+        assert_eq!(
+            segment_row(&segment, &ColdCatalog::default()),
+            ["7", "12", "1", "3", "8192", "sealed", "4", "5", "0", "0 B"]
+        );
     }
 }

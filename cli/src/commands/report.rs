@@ -10,15 +10,16 @@ use kv_api::overview::{DiskOverview, SegmentOverview, page_with};
 use kv_api::stats::Level;
 use kv_lsm::offline::{check, disk_map};
 use kv_lsm::{DiskMap, FileParts};
-use kv_manifest::{ChangeSet, Edit, ManifestState, names};
+use kv_manifest::{ChangeSet, Edit, ManifestState, TableMeta, names};
 use kv_vfs::{RealVfs, Vfs};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{OfflineDirectory, failure, lock_to_read, require_outside};
+use crate::offline::{OfflineDirectory, failure, given_or_default, lock_to_read, require_outside};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit};
+use crate::stored::values::counted_tables;
 use crate::views::count;
 use crate::{args, keys, local};
 
@@ -46,7 +47,7 @@ struct PastState {
 /// # Errors
 /// A node uses the directory; its manifest cannot be read; the file exists, or cannot be written.
 pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> {
-    let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(RealVfs), args.at.path());
+    let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(RealVfs), given_or_default(&args.at)?);
     let of_file = |error: std::io::Error| Failure::from(error).of(args.out.display());
     if args.out.as_os_str() == "-" {
         return Err(Failure::new(Exit::Usage, "--out needs the name of a file"));
@@ -68,7 +69,10 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
         map => map.map_err(failure)?,
     };
     let sets: Vec<&ChangeSet> = directory.dump.change_sets.iter().map(|logged| &logged.change_set).collect();
-    let history = states(&sets, last)?;
+    let mut history = states(&sets, last)?;
+    if let Some(now) = history.last_mut() {
+        now.levels = levels(counted_tables(&directory, directory.state()).iter());
+    }
     let identity = &directory.dump.identity;
     let problem = |found: &kv_lsm::offline::Problem| {
         // The report has no keys: it may be sent to others.
@@ -128,7 +132,7 @@ fn states(sets: &[&ChangeSet], last: DiskMap) -> Result<Vec<PastState>, Failure>
             number: set.number,
             cause: set.cause.clone(),
             disk: DiskOverview::new(map.parts.by_name(), None),
-            levels: levels(&state),
+            levels: levels(state.tables.values()),
             segments: now.values().filter(|entry| before.get(&entry.file) != Some(*entry)).cloned().collect(),
             gone: before.keys().filter(|file| !now.contains_key(file)).copied().collect(),
         });
@@ -155,9 +159,9 @@ fn shown(sets: &[&ChangeSet]) -> Vec<usize> {
     shown
 }
 
-fn levels(state: &ManifestState) -> Vec<Level> {
+fn levels<'a>(tables: impl Iterator<Item = &'a TableMeta>) -> Vec<Level> {
     let mut levels = BTreeMap::<u64, Level>::new();
-    for table in state.tables.values().filter(|table| !table.is_staged()) {
+    for table in tables.filter(|table| !table.is_staged()) {
         let level = levels
             .entry(table.level.into())
             .or_insert(Level { level: table.level.into(), ..Level::default() });

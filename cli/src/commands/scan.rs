@@ -110,6 +110,12 @@ struct JsonItem<'a> {
     expires_at: Option<u64>,
 }
 
+/// Returns true if the start of a value is text. Unless it is the whole value, it may end within a character.
+fn is_text(start: &[u8], is_whole: bool) -> bool {
+    str::from_utf8(start).err().is_none_or(|error| !is_whole && error.error_len().is_none())
+        && !start.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
+}
+
 /// Output of the command.
 enum Listing {
     Json(JsonArray),
@@ -152,7 +158,12 @@ impl Listing {
                     let value = value.as_deref().unwrap_or_default();
                     // Half of a narrow terminal is for the key.
                     let width = out.width().map_or(PREVIEW_WIDTH, |width| (width / 2).saturating_sub(24));
-                    cells.push(keys::preview(value, width.clamp(8, PREVIEW_WIDTH)));
+                    let is_whole = value.len() as u64 == *value_bytes;
+                    cells.push(if is_text(value, is_whole) {
+                        keys::preview(value, width.clamp(8, PREVIEW_WIDTH))
+                    } else {
+                        "(binary)".into()
+                    });
                 }
                 table.row(out, cells)
             }

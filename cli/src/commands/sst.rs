@@ -4,20 +4,23 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_api::overview::short_size;
-use kv_lsm::VersionMetadata;
 use kv_lsm::cursor::Cursor as _;
 use kv_lsm::key::InternalValue;
-use kv_lsm::offline::table_identity;
+use kv_lsm::offline::{DistinctValues, table_identity};
 use kv_lsm::table::{Properties, SegmentOffsets, TableCursor, TableReader};
-use kv_manifest::TableMeta;
+use kv_manifest::{SegmentRef, TableMeta};
 use kv_vfs::{RealVfs, Vfs as _};
+use kv_vlog::UploadId;
 use serde_json::{Value, json};
 
 use crate::args::{NumberOrFile, Sst};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{OfflineDirectory, directory_of, failure, not_found};
+use crate::offline::{OfflineDirectory, directory_of, failure, given_or_default, not_found};
 use crate::output::{Align, Base64, Output, TextTable};
+use crate::stored::attributes::VersionFacts;
+use crate::stored::reserved;
+use crate::stored::values::counted_tables;
 use crate::{keys, views};
 
 /// Runs the command.
@@ -26,7 +29,7 @@ use crate::{keys, views};
 /// The directory has no data or no such table, or the table cannot be read.
 pub fn run(command: &Sst, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Sst::List(at) => list(at.path(), context),
+        Sst::List(at) => list(given_or_default(at)?, context),
         Sst::Inspect { id, at, keys, limit } => {
             let dir = directory_of(id, at)?;
             let (NumberOrFile::Number(id) | NumberOrFile::File { number: id, .. }) = id;
@@ -50,12 +53,19 @@ fn deleted_meanwhile(id: u64) -> Failure {
 
 fn list(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
     let directory = OfflineDirectory::open(dir)?;
-    let tables = directory.state().tables.values();
+    let counted = counted_tables(&directory, directory.state());
     if context.out.is_json() {
-        let tables: Vec<Value> = tables.map(views::table_json).collect();
+        let with_size = |(meta, counted): (&TableMeta, &TableMeta)| {
+            let mut json = views::table_json(meta);
+            if let Some(fields) = json.as_object_mut() {
+                fields.insert("distinct_bytes".into(), bytes_of(&counted.refs).into());
+            }
+            json
+        };
+        let tables: Value = directory.state().tables.values().zip(&counted).map(with_size).collect();
         context.out.json(&json!({ "tables": tables }))?;
     } else {
-        table(tables, &mut context.out)?;
+        table(counted.iter(), &mut context.out)?;
     }
     Ok(Exit::Ok)
 }
@@ -76,13 +86,16 @@ pub fn table<'a>(tables: impl Iterator<Item = &'a TableMeta>, out: &mut Output) 
     table.end(out)
 }
 
+fn bytes_of(refs: &[SegmentRef]) -> u64 {
+    refs.iter().map(|refs| refs.bytes).fold(0, u64::saturating_add)
+}
+
 fn row(meta: &TableMeta) -> Vec<String> {
     let TableMeta { id, level, bytes, entries, tombstones, refs, .. } = meta;
-    let referenced = refs.iter().map(|refs| refs.bytes).fold(0, u64::saturating_add);
     let level = if meta.is_staged() { "staged".into() } else { level.to_string() };
     let mut cells = vec![id.to_string(), level, short_size(*bytes)];
     cells.extend([*entries, *tombstones, refs.len() as u64].map(|number| number.to_string()));
-    cells.push(short_size(referenced));
+    cells.push(short_size(bytes_of(refs)));
     cells.extend([&meta.smallest, &meta.largest].map(|key| views::preview(key)));
     cells
 }
@@ -120,7 +133,11 @@ fn show(reader: &Arc<TableReader>, versions_max: Option<u64>, out: &mut Output) 
         out.json(&json)?;
         return Ok(Exit::Ok);
     }
-    for line in property_lines(reader) {
+    // The properties of a table with a damaged block can still be shown.
+    let refs = DistinctValues::default().count(reader).unwrap_or_else(|_| {
+        refs.iter().map(|to| SegmentRef { segment: to.segment, count: to.count, bytes: to.bytes }).collect()
+    });
+    for line in property_lines(reader, &refs) {
         out.text(&line)?;
     }
     out.line("")?;
@@ -160,7 +177,7 @@ fn table_json(reader: &TableReader, refs: &[SegmentOffsets]) -> Value {
     })
 }
 
-fn property_lines(reader: &TableReader) -> Vec<String> {
+fn property_lines(reader: &TableReader, refs: &[SegmentRef]) -> Vec<String> {
     let p: &Properties = reader.properties();
     let cause = keys::format(p.cause.as_bytes());
     let mut lines = vec![
@@ -176,10 +193,10 @@ fn property_lines(reader: &TableReader) -> Vec<String> {
         format!("revisions {} to {}", p.seq_min, p.seq_max),
         format!("keys {} to {}", keys::format(&p.smallest), keys::format(&p.largest)),
         format!(
-            "size: keys {}, inline values {}, values pointed to {}",
+            "size: keys {}, inline values {}, records pointed to {}",
             short_size(p.key_bytes),
             short_size(p.inline_bytes),
-            short_size(p.value_bytes)
+            short_size(bytes_of(refs))
         ),
         format!("{}, {} before compression", views::count(p.blocks, "data block"), short_size(p.block_bytes)),
     ];
@@ -192,7 +209,7 @@ fn property_lines(reader: &TableReader) -> Vec<String> {
     lines
 }
 
-fn refs_table(refs: &[SegmentOffsets], out: &mut Output) -> Result<(), Failure> {
+fn refs_table(refs: &[SegmentRef], out: &mut Output) -> Result<(), Failure> {
     let mut table = TextTable::new(&["SEGMENT", "VALUES", "SIZE"].map(|name| (name, Align::Right)));
     for refs in refs {
         table.row(out, vec![refs.segment.to_string(), refs.count.to_string(), short_size(refs.bytes)])?;
@@ -238,23 +255,15 @@ fn version_json(cursor: &TableCursor) -> Value {
         if let Some(revision) = cursor.extras().metadata.revision() {
             fields.insert("revision".into(), revision.into());
         }
-        fields.extend(metadata_json(&cursor.extras().metadata));
+        fields.extend(VersionFacts::stored(&cursor.extras().metadata).json());
+        fields.extend(meaning(cursor).map(|text| ("meaning".into(), text.into())));
     }
     json
 }
 
-/// Returns the fields for the write time and the attributes that a version has.
-pub(super) fn metadata_json(metadata: &VersionMetadata) -> impl Iterator<Item = (String, Value)> {
-    let (written_at, attributes) = (metadata.written_at(), metadata.attributes());
-    let attributes = (!attributes.is_empty()).then(|| ("attributes".into(), json!(Base64(&attributes))));
-    written_at.map(|seconds| ("written_at".into(), seconds.into())).into_iter().chain(attributes)
-}
-
-/// Returns name and text of the write time and the attributes that a version has.
-pub(super) fn metadata_texts(metadata: &VersionMetadata) -> impl Iterator<Item = (&'static str, String)> {
-    let (written_at, bytes) = (metadata.written_at(), metadata.attributes().len() as u64);
-    let attributes = (bytes > 0).then(|| ("has", format!("{} of attributes", views::count(bytes, "byte"))));
-    written_at.map(|seconds| ("written", views::seconds(seconds.into()))).into_iter().chain(attributes)
+fn meaning(cursor: &TableCursor) -> Option<String> {
+    let value = if let InternalValue::Inline(value, _) = cursor.slot() { Some(value) } else { None };
+    reserved::meaning(cursor.key(), value.as_deref())
 }
 
 fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Result<(), Failure> {
@@ -272,10 +281,13 @@ fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Re
             }
             InternalValue::Inline(..) | InternalValue::Tombstone => String::new(),
         };
-        let metadata = metadata_texts(&cursor.extras().metadata).map(|(name, text)| format!("{name} {text}"));
-        let details: Vec<_> = [place].into_iter().filter(|place| !place.is_empty()).chain(metadata).collect();
+        let (key, meaning) = match UploadId::of_key(cursor.key()) {
+            Some(_) => (views::preview(cursor.key()), String::new()),
+            None => (keys::format(cursor.key()), meaning(cursor).unwrap_or_default()),
+        };
+        let mut details = vec![place, meaning, VersionFacts::stored(&cursor.extras().metadata).text()];
+        details.retain(|detail| !detail.is_empty());
         let revision = cursor.extras().metadata.revision().unwrap_or(cursor.seq()).to_string();
-        let key = keys::format(cursor.key());
         let (kind, expires) = (kind(&value).to_owned(), views::expiry(value.expires()));
         table
             .row(out, vec![key, revision, kind, value.value_bytes().to_string(), expires, details.join("; ")])
@@ -294,7 +306,6 @@ fn kind(value: &InternalValue) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kv_manifest::SegmentRef;
 
     #[test]
     fn a_table_is_a_row() {
@@ -312,22 +323,6 @@ mod tests {
         let row = row(&meta);
         assert_eq!(row[..8], ["12", "1", "500 B", "9", "2", "2", "2.0 KiB", r"a\x00"]);
         assert!(row[8].ends_with("z..."));
-    }
-
-    #[test]
-    fn only_the_metadata_that_a_version_has_is_shown() {
-        let shown = |written_at, attributes: &'static str| {
-            let metadata = VersionMetadata::new(written_at, attributes.into());
-            let texts: Vec<_> =
-                metadata_texts(&metadata).map(|(name, text)| format!("{name} {text}")).collect();
-            (Value::Object(metadata_json(&metadata).collect()), texts.join("; "))
-        };
-        assert_eq!(shown(None, ""), (json!({}), String::new()));
-        let text = "written 2023-11-14T22:13:20Z; has 2 bytes of attributes";
-        assert_eq!(
-            shown(Some(1_700_000_000), "ab"),
-            (json!({ "written_at": 1_700_000_000, "attributes": "YWI=" }), text.into())
-        );
     }
 
     /// Catches: damage reported for a table that a node compacts and deletes while `sst` reads it.

@@ -18,7 +18,7 @@ use crate::args::Vlog;
 use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{OfflineDirectory, directory_of, failure};
+use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::progress::{ProgressLine, Unit};
 use crate::views;
@@ -140,7 +140,7 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
         }
         Vlog::Gc(command) => vlog_gc::run(command, context).await,
         Vlog::Inspect { segment, at, shown, cold } => {
-            inspect::run(segment, directory_of(segment, at)?, shown, cold, context)
+            inspect::run(segment.as_ref(), at, shown, cold, context)
         }
     }
 }
@@ -169,12 +169,14 @@ fn row(segment: &SegmentRow) -> Vec<String> {
     let SegmentStatus { segment, file, bytes, live_bytes, free, moved, first_index, last_index, .. } =
         segment;
     let mut cells = vec![if *free { "-".to_owned() } else { segment.to_string() }];
-    cells.extend([file.to_string(), short_size(*bytes), short_size(*live_bytes)]);
-    let percent = u128::from(*garbage_bytes) * 100 / u128::from(*bytes).max(1);
-    cells.extend(match *moved || gc.as_deref().is_some_and(vlog_gc::is_in_log) {
-        true => ["-".to_owned(), "-".to_owned()],
-        false => [short_size(*garbage_bytes), percent.to_string()],
-    });
+    let why = gc.as_deref().unwrap_or_default();
+    cells.extend([file.to_string(), short_size(*bytes), vlog_gc::live_text(*live_bytes, why)]);
+    if *moved || vlog_gc::is_in_log(why) {
+        cells.extend(["-".to_owned(), "-".to_owned()]);
+    } else {
+        cells.extend([short_size(*garbage_bytes), vlog_gc::percent_text(*garbage_bytes, *bytes, why)]);
+    }
+    let state = if object.is_some() && !moved { "cold" } else { state };
     cells.extend([views::or_dash(age_ms.map(|age| age / 1000)), state_text(state)]);
     cells.extend([views::or_dash(*first_index), views::or_dash(*last_index)]);
     cells.push(match pins.as_deref() {
@@ -306,7 +308,7 @@ mod tests {
             "8.0 MiB",
             "1.0 MiB",
             "6.0 MiB",
-            "75",
+            "75.0",
             "61",
             "sealed",
             "5",
@@ -332,6 +334,6 @@ mod tests {
         assert_eq!((&free[0][..], &free[2][..], &free[7][..]), ("-", "4.0 KiB", "free"));
         let active = SegmentStatus { sealed: false, bytes: 0, ..segment };
         let active = row(&SegmentRow::of(active, &GcStatus::default(), FROM_NODE));
-        assert_eq!((&active[7][..], &active[5][..], &active[11][..]), ("active", "0", ""));
+        assert_eq!((&active[7][..], &active[5][..], &active[11][..]), ("active", "0.0", ""));
     }
 }

@@ -160,6 +160,21 @@ pub fn is_in_log(why: &str) -> bool {
     ["active:", "has log entries", "recovery reads"].iter().any(|start| why.starts_with(start))
 }
 
+/// Formats the live bytes of a file. Only tables count them, so the figure is a lower bound while the file is in the log.
+pub fn live_text(bytes: u64, why: &str) -> String {
+    match bytes {
+        _ if !is_in_log(why) => short_size(bytes),
+        0 => "-".into(),
+        _ => format!(">={}", short_size(bytes)),
+    }
+}
+
+/// Formats the share of garbage. If the reason names the share, repeats it: GC also counts the headers that a copy saves.
+pub fn percent_text(garbage_bytes: u64, bytes: u64, why: &str) -> String {
+    let named = why.strip_prefix("below ratio: ").and_then(|rest| rest.split(' ').next()?.parse().ok());
+    format!("{:.1}", named.unwrap_or(100.0 * garbage_bytes as f64 / bytes.max(1) as f64))
+}
+
 /// Lists the kinds of readers, each with the number of its readers.
 pub fn pins_text(pins: &[GcPin]) -> String {
     let pin = |GcPin { by, count }: &GcPin| format!("{by} ({count})");
@@ -198,13 +213,12 @@ fn reclaimed_bytes(done: &GcTotals) -> i64 {
 
 fn row(file: &GcFile) -> Vec<String> {
     let garbage = file.bytes.saturating_sub(file.live_bytes);
-    let percent = u128::from(garbage) * 100 / u128::from(file.bytes).max(1);
     let moved = listed(file.segments.iter().filter(|segment| **segment != file.owner));
     vec![
         file.owner.to_string(),
         if file.bytes == 0 { "-".into() } else { short_size(file.bytes) },
-        short_size(file.live_bytes),
-        if is_in_log(&file.why) { "-".into() } else { percent.to_string() },
+        live_text(file.live_bytes, &file.why),
+        if is_in_log(&file.why) { "-".into() } else { percent_text(garbage, file.bytes, &file.why) },
         views::or_dash(file.age_ms.map(|age| age / 1000)),
         if moved.is_empty() {
             file.why.clone()
@@ -339,6 +353,16 @@ mod tests {
     use kv_lsm::gc::Eligibility;
 
     use super::*;
+
+    #[test]
+    fn figures_agree_with_the_reason() {
+        assert_eq!(
+            percent_text(7, 1000, &FileDecision::BelowRatio { ratio: 0.009, min: 0.25 }.to_string()),
+            "0.9"
+        );
+        let active = FileDecision::Needed(Eligibility::Active).to_string();
+        assert_eq!([live_text(0, &active), live_text(5, &active), live_text(0, "")], ["-", ">=5 B", "0 B"]);
+    }
 
     /// Catches: new values that are shown as garbage, after a change of these texts.
     #[test]

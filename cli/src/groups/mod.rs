@@ -11,6 +11,7 @@ use crate::commands::{failure_of_new_call, failure_with_advice};
 use crate::context::{Context, first_answering};
 use crate::exit::{Exit, Failure};
 use crate::keys;
+use crate::output::Base64;
 
 /// Description of a store that has neither rules nor further groups.
 pub const NO_RANGES: &str =
@@ -110,6 +111,11 @@ pub fn span_text(span: &KeySpan) -> String {
         None => format!("'{from}' until the end"),
         Some(to) => format!("'{from}' until '{}'", keys::format(to)),
     }
+}
+
+/// Returns an interval as JSON.
+pub fn span_json(span: &KeySpan) -> serde_json::Value {
+    serde_json::json!({ "from": Base64(&span.from), "until": span.to.as_deref().map(Base64) })
 }
 
 /// Describes a move.

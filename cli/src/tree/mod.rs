@@ -3,6 +3,7 @@
 //!
 //! `docs/format/objects.md` describes the layout for users.
 
+mod content_type;
 pub mod download;
 mod mtime;
 pub mod upload;

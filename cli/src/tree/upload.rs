@@ -5,12 +5,13 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_client::{Batch, Client, Error, PutOptions};
+use kv_client::{Batch, Cause, Client, ContentHeader, Error, PutOptions};
 
-use super::{Budget, STREAM_BYTES, mtime};
+use super::{Budget, STREAM_BYTES, content_type, mtime};
 use crate::exit::Failure;
 use crate::local::{self, FileKind, PIECE_BYTES, Source};
 use crate::progress::ProgressLine;
@@ -36,6 +37,8 @@ pub struct Uploader {
     pub has_no_old_parts: bool,
     /// True if the modification times of the files are stored.
     pub keeps_times: bool,
+    /// True unless the cluster is known to be too old for content types.
+    pub stores_types: AtomicBool,
     /// Counts the bytes stored.
     pub progress: Arc<ProgressLine>,
 }
@@ -46,12 +49,31 @@ impl Uploader {
     /// # Errors
     /// The file cannot be read, or changes meanwhile; or the cluster refuses the write.
     pub async fn store(&self, path: PathBuf, key: Bytes) -> Result<Stored, Failure> {
+        let content_type = content_type::of(&path).filter(|_| self.stores_types.load(Ordering::Relaxed));
+        match self.store_as(path.clone(), key.clone(), content_type).await {
+            Err(failure) if content_type.is_some() && failure.cause == Some(Cause::FeatureOff) => {
+                self.stores_types.store(false, Ordering::Relaxed);
+                self.store_as(path, key, None).await
+            }
+            stored => stored,
+        }
+    }
+
+    async fn store_as(
+        &self,
+        path: PathBuf,
+        key: Bytes,
+        content_type: Option<&str>,
+    ) -> Result<Stored, Failure> {
         let source = Arc::new(local::blocking(move || Source::open(&path)).await?);
         let (bytes, in_parts) = (source.length(), source.length() >= self.part_bytes);
         let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
         let content = source.pieces().inspect_ok(|piece| self.progress.advance(piece.len() as u64));
         let time = source.modified().filter(|_| self.keeps_times);
-        let attributes = time.map(mtime::attributes).unwrap_or_default();
+        let mut attributes = time.map(mtime::attributes).unwrap_or_default();
+        if let Some(content_type) = content_type {
+            attributes = attributes.with_header(ContentHeader::ContentType, content_type);
+        }
         if self.has_no_old_parts && !in_parts && bytes <= PIECE_BYTES {
             // Saves the request that looks for old parts.
             let value = Box::pin(source.pieces()).try_next().await?.unwrap_or_default();

@@ -104,7 +104,7 @@ impl fmt::Display for ColdDecision {
             Self::Collect => write!(f, "cold, and collected next: at least half of it is garbage"),
             Self::Off => write!(f, "stays: cold.url is empty, or all files were recalled since the start"),
             Self::Needed(Eligibility::AboveFloor { .. }) => {
-                write!(f, "stays: its log entries wait for a flush, or followers may need them")
+                write!(f, "stays: its log entries wait for a flush, or are not purged yet")
             }
             Self::Needed(standing) => write!(f, "stays: {}", FileDecision::Needed(*standing)),
             Self::Obstacle(reason) => write!(f, "stays: {}", FileDecision::Obstacle(reason.clone())),

@@ -129,7 +129,7 @@ impl fmt::Display for FileDecision {
             Self::Needed(Eligibility::Complete) => write!(f, "complete"),
             Self::Needed(Eligibility::Active) => write!(f, "active: the log is written into it"),
             Self::Needed(Eligibility::AboveFloor { last_index }) => {
-                write!(f, "has log entries up to {last_index} that are not purged: followers may need them")
+                write!(f, "has log entries up to {last_index} that are not purged yet")
             }
             Self::Needed(Eligibility::Replayed) => write!(f, "recovery reads the log from this file on"),
             Self::Obstacle(IneligibleReason::Claimed) => {

@@ -69,6 +69,8 @@ impl PartSum {
 pub(crate) struct CountedParts {
     segments: BTreeMap<u64, PartSum>,
     all: PartSum,
+    /// References within each table that has any. Only an open store has them.
+    tables: BTreeMap<u64, PartSum>,
     /// Number of changes so far.
     changes: u64,
 }
@@ -129,6 +131,23 @@ impl CountedParts {
         Live { bytes: sealed.map_or(live.bytes, |sealed| live.bytes.min(sealed.end)), ..live }
     }
 
+    /// Returns a function that gives the repeated references of each table, by its id. Their sum is exact. Parts that
+    /// several tables share are taken from the tables that come first, so the caller begins with the newest.
+    pub(crate) fn repeated_by_table(&self) -> impl FnMut(u64) -> Live {
+        let mut shared = self.all.repeated;
+        for table in self.tables.values() {
+            shared.values = shared.values.saturating_sub(table.repeated.values);
+            shared.bytes = shared.bytes.saturating_sub(table.repeated.bytes);
+        }
+        move |id| {
+            let PartSum { distinct, repeated } = self.tables.get(&id).copied().unwrap_or_default();
+            let values = shared.values.min(distinct.values);
+            let bytes = shared.bytes.min(distinct.bytes);
+            shared = Live { values: shared.values - values, bytes: shared.bytes - bytes };
+            Live { values: repeated.values + values, bytes: repeated.bytes + bytes }
+        }
+    }
+
     /// Returns the bytes of the values in a file that tables point to.
     pub(crate) fn live_bytes_in(&self, state: &ManifestState, file: u64) -> u64 {
         state.segments_in(file).map(|segment| self.live_in(state, segment.segment).bytes).sum()
@@ -187,13 +206,20 @@ impl PartCounter {
         for (table, operation) in added.chain(removed).filter(|(table, _)| !table.is_empty()) {
             Arc::make_mut(&mut counted).change(merged, table, operation);
         }
+        for (id, _) in gone.iter().filter(|(_, table)| !table.is_empty()) {
+            Arc::make_mut(&mut counted).tables.remove(id);
+        }
+        for (id, table) in new.iter().filter(|(_, table)| !table.is_empty()) {
+            let sum = Arc::make_mut(&mut counted).tables.entry(*id).or_default();
+            table.iter().for_each(|((.., length), references)| sum.add(*length, *references));
+        }
         by_table.extend(new);
         counted.clone()
     }
 }
 
 /// Reads the references of a table to parts. Of a table without joined values, reads only the keys of parts.
-fn read_references(table: &Arc<TableReader>) -> Result<PartReferences, TableError> {
+pub(crate) fn read_references(table: &Arc<TableReader>) -> Result<PartReferences, TableError> {
     let (mut references, properties) = (PartReferences::new(), table.properties());
     let (from, to) = if table.has_parts() { (&[][..], None) } else { (PART_PREFIX, Some(PART_PREFIX_END)) };
     if *properties.largest < *from || to.is_some_and(|to| *to <= *properties.smallest) {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use kv_manifest::{Manifest, ManifestState, names};
 use kv_vfs::Vfs;
-use kv_vlog::{Entry, LogTime, SegmentFiles, VlogError};
+use kv_vlog::{LogTime, SegmentFiles, VlogError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::files::missing_change_sets;
-use super::{DirectoryCheck, OF_KEY, Problem, problem_of};
+use super::{DirectoryCheck, OF_KEY, Problem, ReplayedDirectory, problem_of};
 use crate::error::{StoreError, names_key};
-use crate::extras::{VersionExtras, VersionMetadata};
+use crate::extras::VersionMetadata;
 use crate::gc::parts::CountedParts;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, pointer};
 use crate::key_space;
@@ -25,7 +25,7 @@ use crate::store::{LsmTree, recover, visible_after};
 use crate::table::CacheUse;
 
 /// Segment files that are open at a time.
-const OPEN_SEGMENTS_MAX: usize = 64;
+pub(super) const OPEN_SEGMENTS_MAX: usize = 64;
 
 /// Computes [`CheckReport::content_hash`](super::CheckReport::content_hash).
 #[derive(Default)]
@@ -84,28 +84,11 @@ pub fn unflushed_key(
     state: &ManifestState,
     key: &[u8],
 ) -> Result<UnflushedKey, StoreError> {
-    let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, Options::default(), state)?;
-    let manifest_to_change = None;
-    let (recovered, pending) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
-    let (view, applied) = (tree.view(), tree.progress().applied.map(|at| at.index));
-    let version = if view.is_in_memtable(key, Seq::MAX) { view.find(key, Seq::MAX)? } else { None };
-    let (version, VersionExtras { parts, metadata }) =
-        version.map(|found| (Some((found.seq, found.value)), found.extras)).unwrap_or_default();
-    let changes_key = |entry: &&Entry| entry.payload.ops().iter().any(|op| op.is_change() && op.key() == key);
-    let first_change = pending.iter().filter(|entry| Some(entry.at.index) > applied).find(changes_key);
-    if let Some(change) = first_change.filter(|change| change.at.index < recovered.end.committed_next) {
-        return Err(StoreError::Damaged(format!(
-            "the committed entry {} writes this key, but {}",
-            change.at.index,
-            undecided_reason(applied)
-        )));
-    }
-    let has_uncommitted_change = first_change.is_some();
-    Ok(UnflushedKey { version, parts, metadata, time: tree.progress().time, has_uncommitted_change })
+    ReplayedDirectory::open(vfs, dir, state)?.unflushed(key)
 }
 
 /// Returns the reason why recovery has not applied the committed entries after `applied`.
-fn undecided_reason(applied: Option<u64>) -> String {
+pub(super) fn undecided_reason(applied: Option<u64>) -> String {
     format!(
         "the replay of the log stops at entry {}, which reads damaged data; a cluster heals that, and otherwise \
          `kvadmin repair` restores all that is intact",
@@ -299,7 +282,7 @@ fn read_pieces(
     Ok(())
 }
 
-fn read_record(
+pub(super) fn read_record(
     state: &ManifestState,
     files: &SegmentFiles,
     key: &[u8],

@@ -15,6 +15,8 @@
 mod cold;
 mod contents;
 pub(crate) mod files;
+mod replayed;
+mod values;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -30,6 +32,8 @@ pub use cold::cold_report;
 pub(crate) use contents::ContentHash;
 pub use contents::{UnflushedKey, disk_map, unflushed_key};
 pub use files::table_identity;
+pub use replayed::{OfflinePieces, ReplayedDirectory, SessionsSummary, ownership_detail};
+pub use values::DistinctValues;
 
 pub use crate::error::OF_KEY;
 use crate::error::{StoreError, names_missing_object, without_key};

@@ -239,7 +239,7 @@ impl Store {
         };
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Ok(Stats {
-            levels: levels(&view.tables),
+            levels: levels(&view.tables, &self.shared.manifest.parts.last()),
             memtable_bytes: (view.active.approximate_bytes() + frozen) as u64,
             memtables_waiting: view.frozen.len() as u64,
             unflushed_bytes: tree.unflushed_bytes(),
@@ -273,7 +273,7 @@ impl Store {
     /// Returns the levels of tables, from level 0 on.
     #[must_use]
     pub fn levels(&self) -> Vec<LevelStats> {
-        levels(&self.shared.tree.view().tables)
+        levels(&self.shared.tree.view().tables, &self.shared.manifest.parts.last())
     }
 
     /// Returns the time by the clock of the store, in ms since 1970.
@@ -306,7 +306,8 @@ impl Store {
     }
 }
 
-fn levels(tables: &Levels) -> Vec<LevelStats> {
+fn levels(tables: &Levels, parts: &CountedParts) -> Vec<LevelStats> {
+    let mut repeated_in = parts.repeated_by_table();
     let mut levels = vec![LevelStats::default(); LEVELS];
     for table in tables.iter() {
         if let Some(level) = levels.get_mut(usize::from(table.meta.level)) {
@@ -314,8 +315,10 @@ fn levels(tables: &Levels) -> Vec<LevelStats> {
             level.bytes += table.meta.bytes;
             level.entries += table.meta.entries;
             level.tombstones += table.meta.tombstones;
-            level.values += table.meta.refs.iter().map(|refs| refs.count).sum::<u64>();
-            level.value_bytes += value_bytes(&table.meta);
+            let repeated = repeated_in(table.meta.id);
+            level.values +=
+                table.meta.refs.iter().map(|refs| refs.count).sum::<u64>().saturating_sub(repeated.values);
+            level.value_bytes += value_bytes(&table.meta).saturating_sub(repeated.bytes);
         }
     }
     levels

@@ -114,3 +114,28 @@ fn kvadmin_finds_the_map_in_each_version_of_the_record() {
         assert_eq!(StoreMap::in_record(&stored), Some(record.map));
     }
 }
+
+/// Catches: a change of the record that `manifest inspect` and `find` do not follow.
+#[test]
+fn kvadmin_reads_the_record_in_each_step_of_a_move() {
+    let [mut source, mut target] = groups();
+    hand_over(&mut source, &mut target, 1);
+    let (ticket, _) = source.moving.clone().unwrap();
+    source.uncancelled.push(ticket.clone());
+    source.last_abort = Some("why".into());
+    source.lost = KeySpan::prefix(b"p/").into();
+    let released = MoveStep::Released(RangeRelease { revision: 900, time: Some(700) });
+    let incoming = MoveStep::Incoming(Reception::new([200; 14], 500, 20));
+    for step in
+        [MoveStep::Sending, MoveStep::Frozen, released, MoveStep::Aborted, incoming, MoveStep::Cleaning]
+    {
+        source.moving = Some((ticket.clone(), step));
+        let read =
+            kv_api::ranges::RecordedGroup::decode(&crate::ranges::state::encode(&source).unwrap()).unwrap();
+        assert_eq!(
+            (&read.owned, &read.lost, &read.departed),
+            (&source.claim.keys, &source.lost, &ticket.keys())
+        );
+        assert_eq!(read.moving, Some((ticket.planned.clone(), step.phase())));
+    }
+}

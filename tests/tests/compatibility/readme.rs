@@ -66,10 +66,14 @@ fn first_free_port() -> u16 {
     bases.find(|base| (*base..base + 8).all(is_free)).unwrap()
 }
 
-/// Returns the words of a text, with `N` for each number: revisions, sizes and times differ from run to run.
+/// Returns the words of a text, with `N` for each number: revisions, sizes, times and checksums differ from run to run.
 fn words_without_numbers(text: &str) -> Vec<String> {
     let mut result = String::new();
-    for letter in text.chars() {
+    let is_checksum = |word: &str| {
+        word.len() >= 8 && word.chars().all(|letter| letter.is_ascii_hexdigit() || letter == '-')
+    };
+    let words = text.split_whitespace().map(|word| if is_checksum(word) { "0" } else { word });
+    for letter in Vec::from_iter(words).join(" ").chars() {
         match letter.is_ascii_digit() {
             true if result.ends_with('N') => {}
             true => result.push('N'),
@@ -82,9 +86,20 @@ fn words_without_numbers(text: &str) -> Vec<String> {
 /// Catches: a command in README.md that fails, needs a missing step, or prints something else than README.md shows.
 #[test]
 fn the_commands_print_what_the_readme_shows() {
+    run_console_blocks("README.md");
+}
+
+/// Catches: a column or a line of the offline tools that their manual does not follow.
+#[test]
+fn the_way_from_a_key_to_its_bytes_is_the_one_that_the_manual_shows() {
+    run_console_blocks("docs/key-to-bytes.md");
+}
+
+/// Runs the commands of a page beside a new node, and compares their output.
+fn run_console_blocks(page: &str) {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&dir.path().join("kvnode-data"));
-    let session = format!("\n{}", blocks(&text_of("README.md"), "console").concat());
+    let session = format!("\n{}", blocks(&text_of(page), "console").concat());
     let steps: Vec<_> = session.split("\n$ ").skip(1).collect();
     assert!(steps.len() >= 5, "{session}");
     for step in steps {

@@ -29,6 +29,7 @@ mod identity;
 mod image;
 mod import_export;
 mod inspection;
+mod key_to_bytes;
 mod libfiu;
 mod limits;
 mod linearizable;

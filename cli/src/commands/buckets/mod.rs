@@ -3,6 +3,8 @@
 mod edits;
 mod view;
 
+pub use view::bucket_lines;
+
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;

@@ -97,6 +97,11 @@ pub(super) fn show(bucket: &BucketStatus, out: &mut Output) -> Result<(), Failur
     if out.is_json() {
         return out.json(&BucketJson::new(bucket));
     }
+    bucket_lines(bucket).iter().try_for_each(|(name, text)| out.line(&format!("{name:<11}{text}")))
+}
+
+/// Returns name and text of each setting.
+pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
     let settings = &bucket.settings;
     let mut lines =
         vec![("bucket", bucket.name.clone()), ("public", public(bucket)), ("quota", quota(bucket))];
@@ -113,7 +118,7 @@ pub(super) fn show(bucket: &BucketStatus, out: &mut Output) -> Result<(), Failur
             .then(|| ("lifecycle", "paused: nothing expires until `kvadmin bucket resume`".into())),
     );
     lines.extend(settings.tags.iter().map(|(key, value)| ("tag", format!("{key}={value}"))));
-    lines.iter().try_for_each(|(name, text)| out.line(&format!("{name:<11}{text}")))
+    lines
 }
 
 fn public(bucket: &BucketStatus) -> String {

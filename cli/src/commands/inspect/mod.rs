@@ -2,14 +2,16 @@
 
 mod rows;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use kv_lsm::ScanRange;
 use kv_lsm::gc::file_usage;
 use kv_lsm::offline::segment_input;
 use kv_manifest::names;
 use kv_vlog::{
     Entry, Op, Payload, Record, ScanEnd, ScannedGroup, SegmentDescriptor, SegmentHeader, SegmentScanner,
-    read_moves,
+    UploadId, read_moves,
 };
 use serde_json::{Value, json};
 
@@ -17,13 +19,15 @@ use self::rows::{
     columns, group_json, group_row, header_json, op_kind, payload_kind, record_rows, vote_text,
 };
 use super::find::value_at;
-use crate::args::{ColdUrl, InspectFilter, NumberOrFile};
+use crate::args::{ColdUrl, InspectFilter, Inspected, NumberOrFile, OptionalDataDir};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::local::AtomicFile;
-use crate::offline::{OfflineDirectory, failure, not_found};
-use crate::output::{Align, Output, TextTable};
+use crate::offline::{OfflineDirectory, directory_of, failure, given_or_default, not_found};
+use crate::output::{Align, JsonArray, Output, TextTable};
 use crate::progress::message;
+use crate::stored::uploads::UploadOwners;
+use crate::stored::values;
+use crate::{cold_storage, keys, views};
 
 /// A record with its offset and its length.
 type Placed = (u32, u32, Record);
@@ -33,14 +37,27 @@ type Placed = (u32, u32, Record);
 /// # Errors
 /// The directory has no data or no such segment, or the segment cannot be read.
 pub fn run(
-    segment: &NumberOrFile,
-    dir: &Path,
+    named: Option<&Inspected>,
+    at: &OptionalDataDir,
     options: &InspectFilter,
     cold: &ColdUrl,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let directory =
-        OfflineDirectory::open(dir)?.with_cold_files(crate::cold_storage::open(cold.url.as_ref())?)?;
+    let dir = match named {
+        Some(Inspected::Segment(segment)) => directory_of(segment, at)?,
+        Some(Inspected::Directory(dir)) if options.key.is_some() && at.path().is_none() => dir,
+        Some(Inspected::Directory(_)) => {
+            return Err(Failure::new(
+                Exit::Usage,
+                "name a segment before the directory, or search all with --key KEY DIR",
+            ));
+        }
+        None => given_or_default(at)?,
+    };
+    let directory = OfflineDirectory::open(dir)?.with_cold_files(cold_storage::open(cold.url.as_ref())?)?;
+    let Some(Inspected::Segment(segment)) = named else {
+        return search_all(&directory, options, cold, &mut context.out);
+    };
     let segment = match *segment {
         NumberOrFile::Number(segment) => segment,
         NumberOrFile::File { number, .. } => {
@@ -70,13 +87,90 @@ fn inspect(
     }
     let mut scanner = open(directory, input)?;
     match options.dump_value {
-        Some(offset) => match dump(&mut scanner, offset, options.out.as_deref(), context) {
+        Some(offset) => match dump(directory, &mut scanner, offset, options.out.as_deref(), context) {
             // Any error counts: in a recycled file, the scan ends early and does not find the value.
             Err(_) if is_deleted(directory, input)? => Err(deleted_meanwhile(input)),
             dumped => dumped,
         },
         None => list(directory, input, &mut scanner, options, &mut context.out),
     }
+}
+
+/// Lists the records of a key in all segments. Damage in one does not hide the others.
+fn search_all(
+    directory: &OfflineDirectory,
+    options: &InspectFilter,
+    cold: &ColdUrl,
+    out: &mut Output,
+) -> Result<Exit, Failure> {
+    let key = options.key.as_ref().map_or(&[][..], |key| &key.0);
+    let mut filter = RecordFilter::new(options, UploadOwners::of_key(directory, key));
+    let owners = directory.state().segments.values().filter(|meta| !meta.remapped);
+    let (skipped, searched): (Vec<_>, Vec<_>) =
+        owners.partition(|meta| cold.url.is_none() && directory.is_cold(meta.file));
+    let mut array = JsonArray::new();
+    let mut exit = Exit::Ok;
+    for meta in searched {
+        let input = segment_input(&directory.path, directory.state(), meta);
+        let listed = open(directory, &input)
+            .and_then(|mut scanner| list_matches(directory, &input, &mut scanner, &mut filter, None, out));
+        match listed {
+            Ok((state, document)) => {
+                exit = if state == Exit::Ok { exit } else { state };
+                document.map_or(Ok(()), |document| array.item(out, &document))?;
+            }
+            Err(_) if !directory.is_cold(meta.file) && is_deleted(directory, &input)? => {
+                return Err(deleted_meanwhile(&input));
+            }
+            Err(failure) if failure.exit == Exit::Corruption => {
+                message(&format!("damaged: {failure}"));
+                exit = Exit::Corruption;
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    if !skipped.is_empty() {
+        message(&format!(
+            "note: skipped {}: --cold URL reads them",
+            views::count(skipped.len() as u64, "cold file")
+        ));
+    }
+    if out.is_json() {
+        array.end(out)?;
+    } else if filter.matched == 0 {
+        message(&format!(
+            "found no record of {}; `kvadmin find` also searches the tables",
+            keys::format(key)
+        ));
+    }
+    Ok(exit)
+}
+
+/// Returns the uploads that have keys in the matching records of a segment, as far as it can be read.
+fn uploads_in(
+    directory: &OfflineDirectory,
+    input: &SegmentDescriptor,
+    options: &InspectFilter,
+) -> BTreeSet<UploadId> {
+    let mut uploads = BTreeSet::new();
+    let Ok(mut scanner) = open(directory, input) else { return uploads };
+    // The listing meets the same error, and reports it.
+    _ = walk(&mut scanner, &mut RecordFilter::new(options, UploadOwners::default()), |_, records, _| {
+        let upload_of = |key: &[u8]| UploadId::of_key(key).map(|(id, _)| id);
+        for (_, _, record) in records {
+            match record {
+                Record::Entry(entry, _) => {
+                    uploads.extend(entry.payload.ops().iter().filter_map(|op| upload_of(op.key())))
+                }
+                Record::Values(values) => {
+                    uploads.extend(values.iter().filter_map(|value| upload_of(&value.key)))
+                }
+                Record::Vote(_) | Record::Truncate(_) | Record::Footer => {}
+            }
+        }
+        Ok(())
+    });
+    uploads
 }
 
 fn open(directory: &OfflineDirectory, input: &SegmentDescriptor) -> Result<SegmentScanner, Failure> {
@@ -101,9 +195,38 @@ fn list(
     options: &InspectFilter,
     out: &mut Output,
 ) -> Result<Exit, Failure> {
+    let owners = match &options.key {
+        Some(key) => UploadOwners::of_key(directory, &key.0),
+        None => UploadOwners::of_uploads(directory, &uploads_in(directory, input, options)),
+    };
+    let listing = Some(Listing::begin(input, scanner.header(), out)?);
+    let (exit, document) =
+        list_matches(directory, input, scanner, &mut RecordFilter::new(options, owners), listing, out)?;
+    document.map_or(Ok(()), |document| out.json(&document))?;
+    Ok(exit)
+}
+
+/// Prints the matching records as a table, or returns them as JSON. Without a `listing`, the first match begins one.
+fn list_matches(
+    directory: &OfflineDirectory,
+    input: &SegmentDescriptor,
+    scanner: &mut SegmentScanner,
+    filter: &mut RecordFilter<'_>,
+    mut listing: Option<Listing>,
+    out: &mut Output,
+) -> Result<(Exit, Option<Value>), Failure> {
     let sealed_end = input.sealed.as_ref().map(|summary| summary.end);
-    let mut listing = Listing::begin(input, scanner.header(), out)?;
-    let ended = walk(scanner, options, &mut listing, out)?;
+    let header = scanner.header().to_owned();
+    let follows_table = filter.matched > 0 && !out.is_json();
+    let ended = walk(scanner, filter, |found, records, owners| {
+        if listing.is_none() {
+            if follows_table {
+                out.line("")?;
+            }
+            listing = Some(Listing::begin(input, &header, out)?);
+        }
+        listing.as_mut().map_or(Ok(()), |listing| listing.group(found, records, owners, out))
+    })?;
     let unreadable = match &ended {
         Some(ScanEnd::Broken { offset, why, is_stale }) => {
             // The broken group was durable if the segment was sealed after it, or if the header of a later
@@ -121,19 +244,20 @@ fn list(
     if unreadable.is_some() && is_deleted(directory, input)? {
         return Err(deleted_meanwhile(input));
     }
-    listing.end(ended.as_ref(), unreadable.as_ref(), out)?;
+    let document =
+        listing.map_or(Ok(None), |listing| listing.end(ended.as_ref(), unreadable.as_ref(), out))?;
     match unreadable {
         Some(Unreadable { was_durable: true, what }) => {
             message(&format!("damaged: {what}"));
-            Ok(Exit::Corruption)
+            Ok((Exit::Corruption, document))
         }
         Some(Unreadable { was_durable: false, what }) => {
             message(&format!(
                 "note: {what}; the data from there on was never acknowledged, or is still being written"
             ));
-            Ok(Exit::Ok)
+            Ok((Exit::Ok, document))
         }
-        None => Ok(Exit::Ok),
+        None => Ok((Exit::Ok, document)),
     }
 }
 
@@ -151,26 +275,28 @@ fn deleted_meanwhile(input: &SegmentDescriptor) -> Failure {
     ))
 }
 
-/// Lists the matching records of each group. Returns `None` if it stopped at the limit.
+/// Calls `each` with the matching records of each group. Returns `None` if it stopped at the limit.
 fn walk(
     scanner: &mut SegmentScanner,
-    options: &InspectFilter,
-    listing: &mut Listing,
-    out: &mut Output,
+    filter: &mut RecordFilter<'_>,
+    mut each: impl FnMut(&ScannedGroup, &[Placed], &UploadOwners) -> Result<(), Failure>,
 ) -> Result<Option<ScanEnd>, Failure> {
-    let filter = RecordFilter(options);
-    let mut left = usize::try_from(options.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
-    while left > 0 {
+    let limit = usize::try_from(filter.options.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
+    while filter.matched < limit {
         let found = match scanner.next_group().map_err(failure)? {
             Ok(found) => found,
             Err(end) => return Ok(Some(end)),
         };
-        let records: Vec<Placed> =
-            found.records.iter().filter_map(|record| filter.part(record)).take(left).collect();
-        left -= records.len();
+        let records: Vec<Placed> = found
+            .records
+            .iter()
+            .filter_map(|record| filter.part(record))
+            .take(limit - filter.matched)
+            .collect();
+        filter.matched += records.len();
         // With a filter, groups without matching records are left out.
         if !records.is_empty() || !filter.is_set() {
-            listing.group(&found, &records, out)?;
+            each(&found, &records, &filter.owners)?;
         }
     }
     Ok(None)
@@ -201,18 +327,24 @@ impl Listing {
             log_state.vote.map_or_else(|| "none".into(), vote_text)
         ))?;
         let sealed = input.sealed.as_ref();
-        out.line(&sealed.map_or_else(|| "open".into(), |summary| format!("sealed at {}", summary.end)))?;
+        out.line(&sealed.map_or_else(|| "active".into(), |summary| format!("sealed at {}", summary.end)))?;
         out.line("")?;
         Ok(Self::Table(TextTable::new(&columns())))
     }
 
-    fn group(&mut self, found: &ScannedGroup, records: &[Placed], out: &mut Output) -> Result<(), Failure> {
+    fn group(
+        &mut self,
+        found: &ScannedGroup,
+        records: &[Placed],
+        owners: &UploadOwners,
+        out: &mut Output,
+    ) -> Result<(), Failure> {
         match self {
-            Self::Json { groups, .. } => groups.push(group_json(found, records.iter())),
+            Self::Json { groups, .. } => groups.push(group_json(found, records.iter(), owners)),
             Self::Table(table) => {
                 table.row(out, group_row(found.offset, &found.header))?;
                 for (offset, length, record) in records {
-                    for row in record_rows(*offset, *length, record) {
+                    for row in record_rows(*offset, *length, record, owners) {
                         table.row(out, row)?;
                     }
                 }
@@ -226,10 +358,10 @@ impl Listing {
         ended: Option<&ScanEnd>,
         unreadable: Option<&Unreadable>,
         out: &mut Output,
-    ) -> Result<(), Failure> {
+    ) -> Result<Option<Value>, Failure> {
         let (head, groups) = match self {
             Self::Json { head, groups } => (head, groups),
-            Self::Table(table) => return table.end(out),
+            Self::Table(table) => return table.end(out).map(|()| None),
         };
         let end = ended.map(|ended| match ended {
             ScanEnd::Complete { offset } | ScanEnd::Broken { offset, .. } => *offset,
@@ -239,23 +371,32 @@ impl Listing {
             Some(Unreadable { was_durable: true, what }) => (None, Some(what)),
             None => (None, None),
         };
-        out.json(&json!({
+        Ok(Some(json!({
             "header": head,
             "groups": groups,
             "end": end,
             "torn": torn,
             "damaged": damaged,
-        }))
+        })))
     }
 }
 
 /// Conditions for a record. Of the operations of an entry, only the matching ones are shown.
-struct RecordFilter<'a>(&'a InspectFilter);
+struct RecordFilter<'a> {
+    options: &'a InspectFilter,
+    owners: UploadOwners,
+    /// Number of records so far, in all segments.
+    matched: usize,
+}
 
-impl RecordFilter<'_> {
+impl<'a> RecordFilter<'a> {
+    fn new(options: &'a InspectFilter, owners: UploadOwners) -> Self {
+        Self { options, owners, matched: 0 }
+    }
+
     /// Returns true if there is any condition.
     fn is_set(&self) -> bool {
-        let InspectFilter { from, from_index, to_index, term, kind, key, .. } = self.0;
+        let InspectFilter { from, from_index, to_index, term, kind, key, .. } = self.options;
         from.is_some()
             || from_index.is_some()
             || to_index.is_some()
@@ -269,13 +410,13 @@ impl RecordFilter<'_> {
         if !self.is_set() {
             return Some((*offset, *length, record.clone()));
         }
-        if self.0.from.is_some_and(|from| u64::from(*offset) < from) {
+        if self.options.from.is_some_and(|from| u64::from(*offset) < from) {
             return None;
         }
         let record = match record {
             Record::Entry(entry, offsets) => self.entry(entry, offsets)?,
             Record::Values(values) => {
-                if !self.allows_index(None) || self.0.term.is_some() {
+                if !self.allows_index(None) || self.options.term.is_some() {
                     return None;
                 }
                 // If the kind of the record matches, the kinds of its operations do not matter.
@@ -292,12 +433,14 @@ impl RecordFilter<'_> {
     }
 
     fn entry(&self, entry: &Entry, offsets: &[u32]) -> Option<Record> {
-        if self.0.term.is_some_and(|term| entry.at.term != term) || !self.allows_index(Some(entry.at.index)) {
+        if self.options.term.is_some_and(|term| entry.at.term != term)
+            || !self.allows_index(Some(entry.at.index))
+        {
             return None;
         }
         let allows_record_kind = self.allows_kind(payload_kind(&entry.payload));
         let Payload::Ops(ops) = &entry.payload else {
-            let shown = allows_record_kind && self.0.key.is_none();
+            let shown = allows_record_kind && self.options.key.is_none();
             return shown.then(|| Record::Entry(entry.clone(), offsets.to_vec()));
         };
         let wanted = |op: &Op| {
@@ -313,19 +456,20 @@ impl RecordFilter<'_> {
 
     /// Returns a record without entries and values (vote, truncation or footer) if it matches.
     fn plain_record(&self, kind: &str, term: Option<u64>, record: &Record) -> Option<Record> {
-        let allows_term = self.0.term.is_none() || term == self.0.term;
-        let shown = allows_term && self.allows_index(None) && self.allows_kind(kind) && self.0.key.is_none();
+        let allows_term = self.options.term.is_none() || term == self.options.term;
+        let shown =
+            allows_term && self.allows_index(None) && self.allows_kind(kind) && self.options.key.is_none();
         shown.then(|| record.clone())
     }
 
     fn allows_kind(&self, kind: &str) -> bool {
-        self.0.kind.as_ref().is_none_or(|wanted| wanted == kind)
+        self.options.kind.as_ref().is_none_or(|wanted| wanted == kind)
     }
 
     /// Returns true if the index of a record matches. A record without an index (`None`) matches only if there is
     /// no filter by index.
     fn allows_index(&self, index: Option<u64>) -> bool {
-        let InspectFilter { from_index, to_index, .. } = self.0;
+        let InspectFilter { from_index, to_index, .. } = self.options;
         match index {
             Some(index) => {
                 from_index.is_none_or(|from| index >= from) && to_index.is_none_or(|to| index <= to)
@@ -335,7 +479,10 @@ impl RecordFilter<'_> {
     }
 
     fn allows_key(&self, key: &[u8]) -> bool {
-        self.0.key.as_ref().is_none_or(|wanted| key == &wanted.0[..])
+        self.options
+            .key
+            .as_ref()
+            .is_none_or(|wanted| key == wanted.0 || self.owners.owner_of(key) == Some(&wanted.0))
     }
 }
 
@@ -370,12 +517,13 @@ fn remap(
 
 /// Writes the value whose record begins at this offset to `file`, or to standard output.
 fn dump(
+    directory: &OfflineDirectory,
     scanner: &mut SegmentScanner,
     offset: u64,
     file: Option<&Path>,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let value = loop {
+    let (key, value) = loop {
         // The inner `Err` is the end of the scan.
         let Ok(found) = scanner.next_group().map_err(failure)? else {
             let why = format!("no value begins at offset {offset}; `vlog inspect` lists all values");
@@ -385,13 +533,30 @@ fn dump(
             break value;
         }
     };
-    let exit = if value.part_list().is_some() { Exit::Error } else { Exit::Corruption };
-    let bytes = value.decode().map_err(|why| Failure::new(exit, why))?;
-    match file {
-        None => context.out.bytes(&bytes)?,
-        Some(file) => AtomicFile::write_whole(file, &bytes)?,
-    }
-    Ok(Exit::Ok)
+    let Some(list) = value.part_list() else {
+        let bytes = value.decode().map_err(|why| Failure::new(Exit::Corruption, why))?;
+        return values::dump(&key, [Ok(bytes)], file, &mut context.out);
+    };
+    // A list has only the names of its parts. Their pointers are in the version.
+    let replayed = directory.replay().map_err(failure)?;
+    let mut joined = None;
+    let visited = replayed.visit(&ScanRange::between(&key[..]..=&key[..]), |version| {
+        if version
+            .parts
+            .is_some_and(|parts| parts.list().upload == list.upload && parts.list().parts == list.parts)
+        {
+            joined = version.parts.cloned();
+        }
+    });
+    visited.map_err(failure)?;
+    let joined = joined.ok_or_else(|| {
+        Failure::error(format!(
+            "cannot join the parts: this value of {} is replaced, refused, or not known to be committed; \
+             `vlog inspect --key` lists the parts that remain",
+            keys::format(&key)
+        ))
+    })?;
+    values::dump(&key, replayed.parts(&joined).map_err(failure)?, file, &mut context.out)
 }
 
 #[cfg(test)]

@@ -1,14 +1,22 @@
 //! Groups and records of a segment, as rows of a table and as JSON.
 
+use kv_api::members::Membership;
+use kv_api::ranges::KeySpan;
+use kv_lsm::VersionMetadata;
+use kv_lsm::key::RESERVED_PREFIX;
 use kv_vlog::{
     Expect, GroupHeader, LogTime, Op, OpValue, Payload, Record, ScannedGroup, SegmentHeader, StoredValue,
-    ValueRecord, Vote,
+    UploadId, ValueRecord, Vote,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::commands::find::codec_name;
+use crate::groups::span_text;
 use crate::output::{Align, Base64};
+use crate::stored::UNKNOWN_FORMAT;
+use crate::stored::attributes::VersionFacts;
+use crate::stored::uploads::{JoinedPart, RECORD, UploadOwners};
 use crate::{keys, views};
 
 /// Bytes before the key of an operation.
@@ -68,18 +76,27 @@ pub(super) fn group_row(offset: u64, header: &GroupHeader) -> Vec<String> {
 }
 
 /// Returns the row of a record, and those of its operations.
-pub(super) fn record_rows(offset: u32, length: u32, record: &Record) -> Vec<Vec<String>> {
+pub(super) fn record_rows(
+    offset: u32,
+    length: u32,
+    record: &Record,
+    owners: &UploadOwners,
+) -> Vec<Vec<String>> {
     let (what, term, index, detail) = match record {
         Record::Vote(vote) => ("vote", Some(vote.term), None, format!("({})", vote_text(*vote))),
         Record::Truncate(next) => ("truncate", None, Some(*next), "(void from here on)".into()),
         Record::Footer => ("footer", None, None, String::new()),
         Record::Values(_) => ("values", None, None, String::new()),
         Record::Entry(entry, _) => {
-            let time = match entry.time {
-                0 => String::new(),
-                time => format!("(at {})", views::seconds(time.into())),
-            };
-            (payload_kind(&entry.payload), Some(entry.at.term), Some(entry.at.index), time)
+            let time = (entry.time > 0).then(|| format!("at {}", views::seconds(entry.time.into())));
+            let details =
+                time.into_iter().chain(members_text(&entry.payload)).map(|text| format!("({text})"));
+            (
+                payload_kind(&entry.payload),
+                Some(entry.at.term),
+                Some(entry.at.index),
+                Vec::from_iter(details).join(" "),
+            )
         }
     };
     let mut row =
@@ -87,7 +104,66 @@ pub(super) fn record_rows(offset: u32, length: u32, record: &Record) -> Vec<Vec<
     // Empty cells up to the last column, KEY.
     row.resize(10, String::new());
     row.push(detail);
-    std::iter::once(row).chain(OpRow::all(record).iter().map(OpRow::cells)).collect()
+    std::iter::once(row).chain(OpRow::all(record, owners).iter().map(OpRow::cells)).collect()
+}
+
+fn members_text(payload: &Payload) -> Option<String> {
+    let Payload::Membership(encoded) = payload else { return None };
+    let Ok(Membership { voters, addresses, .. }) = Membership::decode(encoded) else {
+        return Some(UNKNOWN_FORMAT.into());
+    };
+    let member = |(node, address): (&u64, &String)| {
+        let role = if voters.iter().any(|set| set.contains(node)) { "voter" } else { "learner" };
+        format!("{role} {node} at {}", keys::format(address.as_bytes()))
+    };
+    Some(Vec::from_iter(addresses.iter().map(member)).join(", "))
+}
+
+/// Returns the key of an operation if it has a real one, and a description of its other fields.
+fn key_and_detail(op: &Op) -> (Option<&[u8]>, Option<String>) {
+    let detail = match op {
+        Op::Put { key, .. }
+        | Op::Delete { key }
+        | Op::Owned { key }
+        | Op::Check { key, expect: Expect::Absent } => {
+            return (Some(key), None);
+        }
+        Op::Check { key, expect: Expect::Seq(seq) } => {
+            return (Some(key), Some(format!("has revision {seq}")));
+        }
+        Op::Add { key, summand } => return (Some(key), Some(format!("{summand:+}"))),
+        Op::CheckRange(range) => {
+            let span = span_text(&KeySpan { from: range.start(), to: range.end() });
+            format!("{span} has {}, none after revision {}", views::count(range.keys, "key"), range.newest)
+        }
+        Op::Session { id, number, is_repeated } => {
+            format!(
+                "write {number} of session {}{}",
+                hex::encode(id),
+                if *is_repeated { ", repeated" } else { "" }
+            )
+        }
+        Op::Attributes { op, attributes } => {
+            format!(
+                "of operation {op}: {}",
+                VersionFacts::stored(&VersionMetadata::new(None, attributes.clone())).text()
+            )
+        }
+        Op::WriteTime { seconds } => views::seconds((*seconds).into()),
+        Op::Kept { op, revision, written_at } => {
+            let written = written_at.map(|seconds| format!(", written {}", views::seconds(seconds.into())));
+            format!("of operation {op}: {revision}{}", written.unwrap_or_default())
+        }
+    };
+    (None, Some(detail))
+}
+
+/// The value to which a part belongs.
+#[derive(Serialize)]
+struct PartOf<'a> {
+    key: Base64<'a>,
+    part: usize,
+    expires_at: Option<LogTime>,
 }
 
 fn or_empty(number: Option<u64>) -> String {
@@ -116,18 +192,34 @@ struct OpRow<'a> {
     written_at: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    part_of: Option<PartOf<'a>>,
+    /// Decoded form of all that is not a plain key.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    meaning: String,
+    /// Cell of the column KEY.
+    #[serde(skip)]
+    text: String,
+    #[serde(skip)]
+    value: Option<&'a StoredValue>,
 }
 
 impl<'a> OpRow<'a> {
     /// Returns all operations of a record. Values outside of log entries are shown like puts.
-    fn all(record: &'a Record) -> Vec<Self> {
+    fn all(record: &'a Record, owners: &'a UploadOwners) -> Vec<Self> {
         match record {
-            Record::Entry(entry, offsets) => {
-                entry.payload.ops().iter().zip(offsets).map(|(op, offset)| Self::of(op, *offset)).collect()
-            }
+            Record::Entry(entry, offsets) => entry
+                .payload
+                .ops()
+                .iter()
+                .zip(offsets)
+                .map(|(op, offset)| Self::of(op, *offset).explained(key_and_detail(op), owners))
+                .collect(),
             Record::Values(values) => {
-                let row =
-                    |value: &'a ValueRecord| Self::new(value.offset, "put", &value.key, Some(&value.value));
+                let row = |value: &'a ValueRecord| {
+                    Self::new(value.offset, "put", &value.key, Some(&value.value))
+                        .explained((Some(&value.key), None), owners)
+                };
                 values.iter().map(row).collect()
             }
             Record::Vote(_) | Record::Truncate(_) | Record::Footer => Vec::new(),
@@ -155,7 +247,7 @@ impl<'a> OpRow<'a> {
         }
     }
 
-    fn new(offset: u32, kind: &'static str, key: &'a [u8], value: Option<&StoredValue>) -> Self {
+    fn new(offset: u32, kind: &'static str, key: &'a [u8], value: Option<&'a StoredValue>) -> Self {
         let stored_bytes = value.map(|value| value.stored_bytes() as u64);
         Self {
             offset,
@@ -171,7 +263,35 @@ impl<'a> OpRow<'a> {
             of_op: None,
             written_at: None,
             revision: None,
+            part_of: None,
+            meaning: String::new(),
+            text: String::new(),
+            value,
         }
+    }
+
+    fn explained(mut self, (key, detail): (Option<&[u8]>, Option<String>), owners: &'a UploadOwners) -> Self {
+        let key = key.unwrap_or_default();
+        let upload = UploadId::of_key(key);
+        let has_system_value =
+            key.starts_with(RESERVED_PREFIX) && upload.is_none_or(|(_, number)| number == RECORD);
+        let value = self.value.filter(|_| has_system_value).and_then(|value| value.decode().ok());
+        let list = self.value.and_then(StoredValue::part_list);
+        let list = list.map(|list| format!("list of {}", views::count(list.parts.len() as u64, "part")));
+        self.meaning =
+            Vec::from_iter([owners.meaning(key, value.as_deref()), list, detail].into_iter().flatten())
+                .join("; ");
+        self.part_of = owners.joined(key).map(|JoinedPart { key, part, expires }| PartOf {
+            key: Base64(key),
+            part,
+            expires_at: expires.time(),
+        });
+        self.text = match &self.meaning {
+            meaning if meaning.is_empty() => keys::format(key),
+            meaning if key.is_empty() || upload.is_some() => format!("({meaning})"),
+            meaning => format!("{} ({meaning})", keys::format(key)),
+        };
+        self
     }
 
     fn cells(&self) -> Vec<String> {
@@ -180,17 +300,13 @@ impl<'a> OpRow<'a> {
         cells.extend([String::new(), String::new(), or_empty(self.value_bytes), or_empty(self.stored_bytes)]);
         cells.push(self.codec.unwrap_or_default().to_owned());
         cells.push(self.value_crc.map(|crc| format!("{crc:08x}")).unwrap_or_default());
-        cells.push(self.expires_at.map(|time| views::seconds(time.into())).unwrap_or_default());
-        cells.push(match (self.of_op, self.written_at) {
-            (Some(op), written_at) if let Some(revision) = self.revision => {
-                let written =
-                    written_at.map(|seconds| format!(", written {}", views::seconds(seconds.into())));
-                format!("(of operation {op}: {revision}{})", written.unwrap_or_default())
-            }
-            (Some(op), _) => format!("(of operation {op}) {}", keys::format(self.key.0)),
-            (_, Some(seconds)) => format!("({})", views::seconds(seconds.into())),
-            _ => keys::format(self.key.0),
-        });
+        let expires_at = self
+            .part_of
+            .as_ref()
+            .filter(|_| self.value.is_some())
+            .map_or(self.expires_at, |of| of.expires_at);
+        cells.push(expires_at.map(|time| views::seconds(time.into())).unwrap_or_default());
+        cells.push(self.text.clone());
         cells
     }
 }
@@ -217,6 +333,7 @@ pub(super) fn header_json(header: &SegmentHeader) -> Value {
 pub(super) fn group_json<'a>(
     found: &ScannedGroup,
     records: impl Iterator<Item = &'a (u32, u32, Record)>,
+    owners: &UploadOwners,
 ) -> Value {
     let header = &found.header;
     json!({
@@ -229,26 +346,29 @@ pub(super) fn group_json<'a>(
         "durable_end": header.durable_end,
         "committed_next": header.committed_next,
         "change_set": header.change_set,
-        "records": records.map(|(at, length, record)| record_json(*at, *length, record)).collect::<Vec<_>>(),
+        "records": records.map(|(at, length, record)| record_json(*at, *length, record, owners)).collect::<Vec<_>>(),
     })
 }
 
-pub(super) fn record_json(offset: u32, length: u32, record: &Record) -> Value {
+pub(super) fn record_json(offset: u32, length: u32, record: &Record, owners: &UploadOwners) -> Value {
     let (kind, fields) = match record {
         Record::Entry(entry, _) => {
-            let fields = json!({
+            let mut fields = json!({
                 "term": entry.at.term,
                 "index": entry.at.index,
                 "time": (entry.time > 0).then_some(entry.time),
                 "payload": payload_kind(&entry.payload),
-                "ops": OpRow::all(record),
+                "ops": OpRow::all(record, owners),
             });
+            if let (Some(fields), Some(members)) = (fields.as_object_mut(), members_text(&entry.payload)) {
+                fields.insert("meaning".into(), members.into());
+            }
             ("entry", fields)
         }
         Record::Vote(vote) => ("vote", vote_json(*vote)),
         Record::Truncate(next) => ("truncate", json!({ "from_index": next })),
         Record::Footer => ("footer", json!({})),
-        Record::Values(_) => ("values", json!({ "ops": OpRow::all(record) })),
+        Record::Values(_) => ("values", json!({ "ops": OpRow::all(record, owners) })),
     };
     let mut json = json!({ "offset": offset, "bytes": length, "kind": kind });
     if let (Some(json), Value::Object(fields)) = (json.as_object_mut(), fields) {

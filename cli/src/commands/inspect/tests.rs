@@ -2,10 +2,72 @@ use kv_vlog::{Compression, Expiry, Position};
 
 use kv_vlog::{Expect, OpValue, StoredValue, ValueRecord, Vote};
 
-use super::rows::record_json;
 use super::*;
 use crate::args::Key;
-use crate::keys;
+use crate::stored::{UNKNOWN_FORMAT, variant_of, variants_in};
+
+fn record_rows(offset: u32, length: u32, record: &Record) -> Vec<Vec<String>> {
+    rows::record_rows(offset, length, record, &UploadOwners::default())
+}
+
+fn record_json(offset: u32, length: u32, record: &Record) -> Value {
+    rows::record_json(offset, length, record, &UploadOwners::default())
+}
+
+fn filter(options: &InspectFilter) -> RecordFilter<'_> {
+    RecordFilter::new(options, UploadOwners::default())
+}
+
+/// Catches: a new kind of operation or record that is shown as raw bytes, or not at all.
+#[test]
+fn each_kind_of_operation_and_record_has_a_readable_form() {
+    let value = StoredValue::new(b"k", "v".into(), &Compression::default());
+    let attributes = kv_client::Attributes::new().with_metadata("by", "ann").encode();
+    let ops = [
+        (Op::Put { key: "k".into(), value: OpValue::Full(value) }, "k"),
+        (
+            Op::Delete { key: UploadId([0; 24]).part_key(2).to_vec().into() },
+            "(part 3 of upload 0000000000000000)",
+        ),
+        (Op::Check { key: "k".into(), expect: Expect::Seq(9) }, "k (has revision 9)"),
+        (
+            Op::CheckRange(kv_vlog::RangeCheck::new(b"a", Some(b"c"), 9, 2).unwrap()),
+            "('a' until 'c' has 2 keys, none after revision 9)",
+        ),
+        (Op::Add { key: "k".into(), summand: 5 }, "k (+5)"),
+        (
+            Op::Session { id: vec![0, 255].into(), number: 4, is_repeated: true },
+            "(write 4 of session 00ff, repeated)",
+        ),
+        (Op::Attributes { op: 0, attributes }, "(of operation 0: metadata by: ann)"),
+        (Op::WriteTime { seconds: 60 }, "(1970-01-01T00:01:00Z)"),
+        (Op::Owned { key: "k".into() }, "k"),
+        (Op::Kept { op: 0, revision: 7, written_at: None }, "(of operation 0: 7)"),
+    ];
+    let source = include_str!("../../../../vlog/src/entry.rs");
+    assert_eq!(variants_in(source, "Op"), ops.iter().map(|(op, _)| variant_of(op)).collect());
+    let entry =
+        |payload| Record::Entry(Entry { at: Position { term: 1, index: 1 }, time: 0, payload }, vec![0]);
+    for (op, text) in ops {
+        assert_eq!(record_rows(0, 0, &entry(Payload::Ops(vec![op])))[1][10], text);
+    }
+    let members = kv_api::members::Membership { addresses: [(1, "h:1".into())].into(), ..Default::default() };
+    let payloads =
+        [Payload::Blank, Payload::Ops(Vec::new()), Payload::Membership(members.encode().unwrap().into())];
+    assert_eq!(variants_in(source, "Payload"), payloads.iter().map(variant_of).collect());
+    let vote = Record::Vote(Vote { term: 3, node: None, committed: false });
+    let records =
+        [&payloads.map(entry)[..], &[vote, Record::Truncate(4), Record::Footer, Record::Values(Vec::new())]]
+            .concat();
+    let source = include_str!("../../../../vlog/src/scan/mod.rs");
+    assert_eq!(variants_in(source, "Record"), records.iter().map(variant_of).collect());
+    for row in records.iter().flat_map(|record| record_rows(0, 0, record)) {
+        assert!(
+            !row[2].is_empty() && !row[10].contains(r"\x") && !row[10].contains(UNKNOWN_FORMAT),
+            "{row:?}"
+        );
+    }
+}
 
 #[test]
 fn an_entry_comes_with_its_operations() {
@@ -48,7 +110,10 @@ fn attributes_and_write_times_have_rows_of_their_own() {
     let entry = Entry { at: Position { term: 2, index: 5 }, time: 0, payload: Payload::Ops(ops) };
     let record = Record::Entry(entry, vec![100, 142]);
     let rows = record_rows(68, 114, &record);
-    assert_eq!([&rows[1][1], &rows[1][2], &rows[1][10]], ["42", "  attributes", "(of operation 3) ab"]);
+    assert_eq!(
+        [&rows[1][1], &rows[1][2], &rows[1][10]],
+        ["42", "  attributes", "(of operation 3: has 2 bytes of attributes: unknown format)"]
+    );
     assert_eq!([&rows[2][1], &rows[2][2], &rows[2][10]], ["40", "  write time", "(2023-11-14T22:13:20Z)"]);
     let ops = &record_json(68, 114, &record)["ops"];
     assert_eq!((&ops[0]["of_op"], &ops[1]["written_at"]), (&json!(3), &json!(1_700_000_000)));
@@ -95,7 +160,7 @@ fn matching(shown: &InspectFilter, records: &[Placed]) -> Vec<String> {
         Record::Values(values) => values.iter().map(|value| keys::format(&value.key)).collect(),
         other => format!("{other:?}").split(['(', ' ']).next().unwrap_or_default().to_owned(),
     };
-    records.iter().filter_map(|record| RecordFilter(shown).part(record)).map(text).collect()
+    records.iter().filter_map(|record| filter(shown).part(record)).map(text).collect()
 }
 
 #[test]
@@ -126,7 +191,7 @@ fn records_must_match_all_filters() {
     .collect();
     let all = ["4:a,b", "5:b,c", "Vote", "v", "Footer"];
     assert_eq!(matching(&InspectFilter::default(), &records), all);
-    assert!(!RecordFilter(&InspectFilter::default()).is_set());
+    assert!(!filter(&InspectFilter::default()).is_set());
     let cases = [
         (InspectFilter { from: Some(200), ..InspectFilter::default() }, vec!["5:b,c", "Vote", "v", "Footer"]),
         (InspectFilter { from_index: Some(5), ..InspectFilter::default() }, vec!["5:b,c"]),
@@ -145,7 +210,7 @@ fn records_must_match_all_filters() {
         (InspectFilter { key: Some(Key(b"x".to_vec())), ..InspectFilter::default() }, vec![]),
     ];
     for (shown, expected) in cases {
-        assert!(RecordFilter(&shown).is_set());
+        assert!(filter(&shown).is_set());
         assert_eq!(matching(&shown, &records), expected, "{shown:?}");
     }
 }

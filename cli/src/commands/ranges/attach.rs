@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand, SpanSet};
 use serde_json::{Value, json};
 
-use super::lists::span_json;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
+use crate::groups::span_json;
 use crate::{groups, keys};
 
 pub(super) async fn run(

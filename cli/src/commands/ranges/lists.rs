@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::groups::{NO_RANGES, answers, move_text};
+use crate::groups::{NO_RANGES, answers, move_text, span_json};
 use crate::keys;
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
@@ -137,10 +137,6 @@ pub(super) async fn plan(context: &mut Context) -> Result<Exit, Failure> {
     let json = json!({ "next_move": next_move, "reasons": reasons, "paused": map.settings.is_paused });
     context.out.result(&json, &lines.join("\n"))?;
     Ok(Exit::Ok)
-}
-
-pub(super) fn span_json(span: &KeySpan) -> Value {
-    json!({ "from": Base64(&span.from), "until": span.to.as_deref().map(Base64) })
 }
 
 pub(super) fn rule_json(rule: &UnitRule) -> Value {

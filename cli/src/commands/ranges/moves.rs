@@ -6,12 +6,11 @@ use kv_api::ranges::{FIRST_GROUP, GroupId, GroupStatus, KeySpan, RangeCommand, S
 use kv_client::Client;
 use serde_json::json;
 
-use super::lists::span_json;
 use crate::args::{Key, MoveKeys};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::groups::waiting::{MoveWait, holding_planner};
-use crate::groups::{self, answer_of, answers, last_moves, span_text};
+use crate::groups::{self, answer_of, answers, last_moves, span_json, span_text};
 use crate::keys::Range;
 
 /// Number of moves without a result after which a drain fails, if the planner repeats them faster than they are seen to end.

@@ -54,7 +54,7 @@ pub fn part_title(part: &str) -> &str {
         "past" => "past revisions",
         "used" => "not counted yet",
         "new" => "not in tables yet",
-        "followers" => "kept for followers",
+        "followers" => "retained log",
         "recycled" => "recycled files",
         "foreign" => "foreign files",
         other => other,
@@ -126,7 +126,7 @@ pub struct SegmentOverview {
     pub file: u64,
     /// Bytes in use.
     pub parts: PartBytes,
-    /// `open`: the log writes into it. `next`, `collected`: GC has chosen it, or is copying it.
+    /// `open`: the active segment. `next`, `collected`: GC has chosen it, or is copying it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// Number of files, if there are several.

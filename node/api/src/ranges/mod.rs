@@ -3,6 +3,7 @@
 mod map;
 mod rules;
 mod span;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use self::map::{GroupClaim, MapStamp, MappedGroup, StoreMap, StoreSettings};
 pub use self::rules::{OBJECT_PART_INFIX, UnitRule, UnitRules};
 pub use self::span::{KeySpan, SpanSet, quoted};
+pub use self::stored::RecordedGroup;
 use crate::admin::Problem;
 use crate::kv::Revision;
 

@@ -1,0 +1,262 @@
+//! `find`: shows where a data directory stores the current value of a key.
+//!
+//! Order of the search: log entries that are not in tables yet (newer than all tables) -> tables -> record of
+//! the value in a segment.
+
+mod places;
+mod view;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_lsm::cursor::Cursor as _;
+use kv_lsm::key::InternalValue;
+use kv_lsm::offline::{segment_input, table_identity};
+use kv_lsm::table::TableReader;
+use kv_lsm::{PartPointers, StoreError, VersionExtras, VersionMetadata};
+use kv_vlog::{Codec, Expiry, Op, OpValue, Record, SegmentScanner, StoredValue, with_seqs};
+
+use self::places::{RecordLocation, RecordLocator, missing_record};
+use self::view::LocatedVersion;
+use crate::args::Find;
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::offline::{OfflineDirectory, failure, given_or_default};
+use crate::progress::message;
+use crate::stored::group::GroupAndSessions;
+use crate::stored::values::dump;
+use crate::{cold_storage, keys, views};
+
+/// Runs the command.
+///
+/// # Errors
+/// There is no such key, or the directory cannot be read.
+pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
+    let key = &args.key.0[..];
+    let directory = OfflineDirectory::open(given_or_default(&args.at)?)?;
+    let directory = directory.with_cold_files(cold_storage::open(args.cold.url.as_ref())?)?;
+    let tables = Tables::open(&directory)?;
+    let replayed = directory.replay().map_err(failure)?;
+    let unflushed = replayed.unflushed(key).map_err(failure)?;
+    let not_served = GroupAndSessions::decode(&replayed.sessions()).why_not_served(key);
+    if directory.state().transfer.is_some() {
+        message(
+            "note: ignores the staged tables of an unfinished transfer, which may have a later write to this key",
+        );
+    }
+    if unflushed.has_uncommitted_change {
+        message("note: ignores a later write to this key, which is not known to be committed");
+    }
+    let version = match unflushed.version {
+        Some((seq, found)) => Some(Version {
+            parts: unflushed.parts,
+            metadata: unflushed.metadata,
+            ..Version::new(seq, found, None)
+        }),
+        None => tables.newest(key).map_err(failure)?,
+    };
+    let no_such_key = |why: &str| {
+        // The end of a move deletes its keys at the source.
+        let why = not_served.as_ref().map_or(why.to_owned(), |reason| format!(" ({reason})"));
+        let (key, dir) = (keys::format(key), directory.path.display());
+        Err(Failure::new(Exit::NotFound, format!("no such key in {dir}: {key}{why}")))
+    };
+    let Some(version) = version else { return no_such_key("") };
+    if version.value == Value::Deleted {
+        return no_such_key(&format!(" (deleted at revision {})", version.revision()));
+    }
+    if version.expires.is_past(unflushed.time) {
+        return no_such_key(&format!(" (expired at {})", views::expiry(version.expires)));
+    }
+    if let Some(reason) = &not_served {
+        message(&format!("note: clients may not see this value: {reason}"));
+    }
+    if args.dump_value {
+        return dump(key, replayed.pieces(key).map_err(failure)?, args.out.as_deref(), &mut context.out);
+    }
+    LocatedVersion::new(&directory, key, &version)?.show(&mut context.out)?;
+    Ok(Exit::Ok)
+}
+
+/// A version of a key.
+#[derive(Clone, Debug)]
+struct Version {
+    seq: u64,
+    /// The table that has the version; `None`: only the log has it.
+    table: Option<u64>,
+    value: Value,
+    /// Length of the value in bytes.
+    value_bytes: u64,
+    expires: Expiry,
+    /// Parts of a joined value. `value` is then the location of their list.
+    parts: Option<PartPointers>,
+    metadata: VersionMetadata,
+}
+
+impl Version {
+    /// Returns the revision that clients see.
+    fn revision(&self) -> u64 {
+        self.metadata.revision().unwrap_or(self.seq)
+    }
+
+    fn new(seq: u64, found: InternalValue, table: Option<u64>) -> Self {
+        let (expires, value_bytes) = (found.expires(), found.value_bytes());
+        let value = match found {
+            InternalValue::Tombstone => Value::Deleted,
+            InternalValue::Inline(value, _) => Value::Short(value),
+            InternalValue::Pointer(at, _) => Value::At { segment: at.segment, offset: at.offset },
+        };
+        Self { seq, table, value, value_bytes, expires, parts: None, metadata: VersionMetadata::default() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Value {
+    Deleted,
+    /// In a data block of the table, or in the log entry of the version.
+    Short(Bytes),
+    /// In a segment, at this offset.
+    At {
+        segment: u64,
+        offset: u32,
+    },
+}
+
+/// The tables of a directory.
+struct Tables(Vec<Arc<TableReader>>);
+
+impl Tables {
+    fn open(directory: &OfflineDirectory) -> Result<Self, Failure> {
+        let state = directory.state();
+        let open = |(id, meta): (&u64, &kv_manifest::TableMeta)| {
+            TableReader::open(&directory.vfs, &directory.path, &table_identity(state, *id), meta.bytes)
+        };
+        state
+            .tables
+            .iter()
+            .filter(|(_, meta)| !meta.is_staged())
+            .map(open)
+            .collect::<Result<_, _>>()
+            .map(Self)
+            .map_err(failure)
+    }
+
+    /// Returns the newest version of a key.
+    fn newest(&self, key: &[u8]) -> Result<Option<Version>, StoreError> {
+        let mut newest: Option<Version> = None;
+        for table in &self.0 {
+            let properties = table.properties();
+            if key < &properties.smallest[..] || key > &properties.largest[..] {
+                continue;
+            }
+            let seq_max = u64::MAX;
+            let Some((seq, found)) = table.get(key, seq_max)? else { continue };
+            if newest.as_ref().is_none_or(|newest| newest.seq < seq) {
+                let mut cursor = table.cursor();
+                cursor.seek(key, seq)?;
+                let VersionExtras { parts, metadata } = cursor.extras().clone();
+                newest = Some(Version {
+                    parts,
+                    metadata,
+                    ..Version::new(seq, found, Some(table.identity().table_id))
+                });
+            }
+        }
+        Ok(newest)
+    }
+}
+
+/// Finds the record of a value, and reads it unless it is cold. Returns `None` if the value is in a table, or is a sum that
+/// no table has yet.
+fn locate(
+    directory: &OfflineDirectory,
+    key: &[u8],
+    version: &Version,
+) -> Result<Option<(RecordLocation, Option<StoredValue>)>, Failure> {
+    let mut locator = RecordLocator::new(directory);
+    match &version.value {
+        Value::Deleted => Ok(None),
+        Value::Short(_) if version.table.is_some() => Ok(None),
+        &Value::At { segment, offset } => {
+            let at = locator.locate(segment, offset)?;
+            if at.object.is_some() {
+                return Ok(Some((at, None)));
+            }
+            let found = search(directory, at.segment, |record| value_at(record, at.offset.into()))?;
+            let (_, stored) = found.ok_or_else(|| missing_record(directory))?;
+            Ok(Some((at, Some(stored))))
+        }
+        Value::Short(value) => {
+            let in_entry = |record: &Record| {
+                let Record::Entry(entry, offsets) = record else { return None };
+                let mut ops = with_seqs(entry.at.index, entry.payload.ops().iter().zip(offsets));
+                let (_, (op, offset)) = ops.find(|(seq, _)| *seq == version.seq)?;
+                let (_, stored) = value_at(record, (*offset).into())?;
+                // A truncated entry can have the same index.
+                (op.key() == key && stored.decode().is_ok_and(|found| found == value))
+                    .then_some((*offset, stored))
+            };
+            // Newest segment first: the entry is not in tables yet, so it is near the end of the log.
+            let segments = directory
+                .state()
+                .segments
+                .values()
+                .rev()
+                .filter(|segment| !segment.remapped && !directory.is_cold(segment.file));
+            for meta in segments {
+                if let Some((offset, stored)) = search(directory, meta.segment, in_entry)? {
+                    return Ok(Some((locator.locate(meta.segment, offset)?, Some(stored))));
+                }
+            }
+            Ok(None)
+        }
+    }
+}
+
+/// Returns the first value that `value_in` finds in a record of the segment.
+fn search<T>(
+    directory: &OfflineDirectory,
+    segment: u64,
+    value_in: impl Fn(&Record) -> Option<T>,
+) -> Result<Option<T>, Failure> {
+    let Some(meta) = directory.state().segments.get(&segment) else { return Ok(None) };
+    let segment = segment_input(&directory.path, directory.state(), meta);
+    let end = segment.sealed.as_ref().map(|summary| summary.end);
+    let mut scanner = SegmentScanner::open(&*directory.vfs, &segment.path, end).map_err(failure)?;
+    scanner.check_identity(&segment.identity).map_err(failure)?;
+    // `?` returns failed reads. The inner `Err` is the end of the scan.
+    while let Ok(group) = scanner.next_group().map_err(failure)? {
+        if let Some(found) = group.records.iter().find_map(|(_, _, record)| value_in(record)) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns key and value of the value record that begins at this offset; `None` if it is not in `record`.
+pub fn value_at(record: &Record, offset: u64) -> Option<(Bytes, StoredValue)> {
+    match record {
+        Record::Entry(entry, offsets) => {
+            let number = offsets.iter().position(|op_offset| u64::from(*op_offset) == offset)?;
+            match entry.payload.ops().get(number)? {
+                Op::Put { key, value: OpValue::Full(value) } => Some((key.clone(), value.clone())),
+                _ => None,
+            }
+        }
+        Record::Values(values) => {
+            let found = values.iter().find(|value| u64::from(value.offset) == offset)?;
+            Some((found.key.clone(), found.value.clone()))
+        }
+        Record::Vote(_) | Record::Truncate(_) | Record::Footer => None,
+    }
+}
+
+/// Returns the name of a codec in the output.
+pub fn codec_name(codec: Codec) -> &'static str {
+    match codec {
+        Codec::Raw => "raw",
+        Codec::Zstd => "zstd",
+        Codec::Chunked => "chunked",
+        Codec::Parts => "parts",
+    }
+}

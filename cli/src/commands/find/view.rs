@@ -1,0 +1,171 @@
+//! Output of `find`.
+
+use std::collections::BTreeSet;
+
+use kv_lsm::PartPointers;
+use kv_manifest::names;
+use kv_vlog::StoredValue;
+use serde::Serialize;
+use serde_json::json;
+
+use super::places::{RecordLocation, RecordLocator};
+use super::{Value, Version, codec_name, locate};
+use crate::exit::Failure;
+use crate::offline::OfflineDirectory;
+use crate::output::{Align, Base64, Output, TextTable};
+use crate::stored::attributes::VersionFacts;
+use crate::stored::reserved::meaning;
+use crate::views::count;
+use crate::{keys, views};
+
+#[derive(Serialize)]
+struct PartRow {
+    part: u64,
+    /// Offset of its first byte in the value.
+    from: u64,
+    value_bytes: u64,
+    /// Length of its record: header, key and stored bytes.
+    bytes: u32,
+    #[serde(flatten)]
+    at: RecordLocation,
+}
+
+/// A version, and the locations of all its bytes.
+pub(super) struct LocatedVersion<'a> {
+    key: &'a [u8],
+    version: &'a Version,
+    /// Record of the value, or of the list of its parts.
+    at: Option<RecordLocation>,
+    /// Contents of that record, unless it is cold.
+    stored: Option<StoredValue>,
+    parts: Vec<PartRow>,
+}
+
+impl<'a> LocatedVersion<'a> {
+    pub(super) fn new(
+        directory: &OfflineDirectory,
+        key: &'a [u8],
+        version: &'a Version,
+    ) -> Result<Self, Failure> {
+        let (at, stored) = locate(directory, key, version)?.unzip();
+        let mut locator = RecordLocator::new(directory);
+        let mut parts = Vec::new();
+        for (part, found) in (1..).zip(version.parts.iter().flat_map(PartPointers::iter)) {
+            let pointer = found.pointer;
+            let at = locator.locate(pointer.segment, pointer.offset)?;
+            parts.push(PartRow {
+                part,
+                from: found.range.start,
+                value_bytes: pointer.value_bytes,
+                bytes: pointer.length,
+                at,
+            });
+        }
+        Ok(Self { key, version, at, stored: stored.flatten(), parts })
+    }
+
+    pub(super) fn show(&self, out: &mut Output) -> Result<(), Failure> {
+        if out.is_json() {
+            return out.json(&self.json());
+        }
+        for (name, text) in self.lines() {
+            out.line(&format!("{name:<8}  {text}"))?;
+        }
+        if self.parts.is_empty() {
+            return Ok(());
+        }
+        out.line("")?;
+        let numbers =
+            ["PART", "FROM", "VALUE", "SEGMENT", "OFFSET", "BYTES"].map(|name| (name, Align::Right));
+        let mut table = TextTable::new(&[&numbers[..], &[("FILE", Align::Left)]].concat());
+        for PartRow { part, from, value_bytes, bytes, at } in &self.parts {
+            let numbers = [*part, *from, *value_bytes, at.segment, at.offset.into(), (*bytes).into()];
+            let file =
+                at.object.as_ref().map_or(at.file.clone(), |object| format!("{}, object {object}", at.file));
+            table.row(out, numbers.iter().map(u64::to_string).chain([file]).collect())?;
+        }
+        table.end(out)
+    }
+
+    fn stored_bytes(&self) -> Option<u64> {
+        let in_parts: u64 = self.parts.iter().map(|part| u64::from(part.bytes)).sum();
+        self.stored.as_ref().map(|stored| stored.stored_bytes() as u64 + in_parts)
+    }
+
+    fn meaning(&self) -> Option<String> {
+        meaning(self.key, if let Value::Short(value) = &self.version.value { Some(value) } else { None })
+    }
+
+    fn facts(&self) -> VersionFacts {
+        VersionFacts::stored(&self.version.metadata).with_etag(self.version.revision())
+    }
+
+    fn json(&self) -> serde_json::Value {
+        let Self { key, version, at, stored, parts } = self;
+        let at = at.as_ref();
+        let mut json = json!({
+            "key": Base64(key),
+            "revision": version.revision(),
+            "found_in": if version.table.is_some() { "table" } else { "log" },
+            "table": version.table,
+            "segment": at.map(|at| at.segment),
+            "file": at.map(|at| at.file.clone()).or(version.table.map(names::table_name)),
+            "object": at.map(|at| &at.object),
+            "offset": at.map(|at| at.offset),
+            "value_bytes": version.value_bytes,
+            "stored_bytes": self.stored_bytes(),
+            "parts": version.parts.as_ref().map(|_| parts.len()),
+            "part_list": parts,
+            "codec": stored.as_ref().map(|stored| codec_name(stored.codec)),
+            "expires_at": version.expires.time(),
+        });
+        if let Some(fields) = json.as_object_mut() {
+            fields.extend(self.facts().json());
+            fields.extend(self.meaning().map(|text| ("meaning".into(), text.into())));
+        }
+        json
+    }
+
+    fn lines(&self) -> Vec<(&'static str, String)> {
+        let Self { key, version, at, stored, parts } = self;
+        let found_in = match version.table {
+            Some(id) => format!("table {id}, file {}", names::table_name(id)),
+            None => "the log (not in a table yet)".to_owned(),
+        };
+        let value_in = match at {
+            Some(at) if parts.is_empty() => at.to_string(),
+            Some(at) => {
+                let segments = BTreeSet::from_iter(parts.iter().map(|part| part.at.segment)).len() as u64;
+                format!(
+                    "{} in {}; their list: {at}",
+                    count(parts.len() as u64, "part"),
+                    count(segments, "segment")
+                )
+            }
+            None if version.table.is_none() => "no file: it is the sum of additions".to_owned(),
+            None => "the table, next to the key".to_owned(),
+        };
+        let mut length = format!("{} bytes", version.value_bytes);
+        length.extend(self.stored_bytes().map(|bytes| format!(", stored as {bytes}")));
+        length.extend(
+            stored
+                .iter()
+                .filter(|_| parts.is_empty())
+                .map(|stored| format!(" ({})", codec_name(stored.codec))),
+        );
+        let mut lines = vec![
+            ("key", keys::format(key)),
+            ("revision", version.revision().to_string()),
+            ("found in", found_in),
+            ("value in", value_in),
+            ("length", length),
+            (
+                "expires",
+                version.expires.time().map_or_else(|| "never".into(), |time| views::seconds(time.into())),
+            ),
+        ];
+        lines.extend(self.facts().lines());
+        lines.extend(self.meaning().map(|text| ("meaning", text)));
+        lines
+    }
+}

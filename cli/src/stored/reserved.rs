@@ -1,0 +1,165 @@
+//! Keys that are reserved for the system, and their values. `docs/format/objects.md` has the bytes.
+
+use bytes::Bytes;
+use kv_api::buckets::BucketSettings;
+use kv_api::ranges::RecordedGroup;
+use kv_api::users::UserRole;
+use kv_lsm::Fork;
+use kv_lsm::offline::ownership_detail;
+use kv_vlog::{BUCKET_PREFIX, OWNERSHIP_KEY, PART_PREFIX, USER_PREFIX, UploadId};
+
+use super::UNKNOWN_FORMAT;
+use super::group::group_lines;
+use super::uploads::{RECORD, decode_record, role_in_upload};
+use crate::commands::bucket_lines;
+use crate::keys;
+use crate::views::count;
+
+/// Length of a token, and of its hash.
+const SECRET_BYTES: usize = 32;
+
+/// Describes the rest of a key after its prefix, and the value if that is known. `None`: they cannot be decoded.
+type Describe = fn(&[u8], Option<&[u8]>) -> Option<String>;
+
+/// All kinds of reserved keys, by their prefixes.
+const KINDS: &[(&[u8], Describe)] = &[
+    (BUCKET_PREFIX, bucket),
+    (b"\0kv/feature/", |name, _| Some(format!("switch of the feature {}", keys::format(name)))),
+    (OWNERSHIP_KEY, ownership),
+    (PART_PREFIX, upload),
+    (Fork::KEY_PREFIX, skipped),
+    (b"\0kv/space/", key_space),
+    (USER_PREFIX, user),
+];
+
+/// Describes a reserved key, and its value if that is given. Returns `None` for other keys.
+pub fn meaning(key: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let (rest, describe) =
+        KINDS.iter().find_map(|(prefix, describe)| Some((key.strip_prefix(*prefix)?, describe)))?;
+    Some(describe(rest, value).unwrap_or_else(|| UNKNOWN_FORMAT.into()))
+}
+
+/// Returns a value with zeros in place of its secret; `None` if such a key has no secret.
+pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
+    let secret = match value.first() {
+        Some(0 | 1) if key.starts_with(USER_PREFIX) => 1..1 + SECRET_BYTES,
+        Some(0) if key == BUCKET_PREFIX => value.len().saturating_sub(SECRET_BYTES)..value.len(),
+        // A newer format may have it anywhere.
+        _ if key.starts_with(USER_PREFIX) || key == BUCKET_PREFIX => 1..value.len(),
+        _ => return None,
+    };
+    Some(value.iter().enumerate().map(|(at, byte)| if secret.contains(&at) { 0 } else { *byte }).collect())
+}
+
+fn bucket(name: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let Some(value) = value else { return Some("bucket settings".into()) };
+    if name.is_empty() {
+        let changes: u64 = postcard::from_bytes(value.strip_prefix(&[0])?).ok()?;
+        return Some(format!("head of the bucket settings: {}", count(changes, "change")));
+    }
+    let settings = BucketSettings::decode(value).ok()?;
+    let bucket =
+        kv_client::BucketStatus { name: String::from_utf8_lossy(name).into(), settings, used_bytes: None };
+    let lines = bucket_lines(&bucket).into_iter().map(|(name, text)| format!("{name} {text}"));
+    Some(keys::format(Vec::from_iter(lines).join("; ").as_bytes()))
+}
+
+fn ownership(_: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let Some(value) = value else { return Some("ranges of the group".into()) };
+    Some(group_lines(&RecordedGroup::decode(&ownership_detail(value)?)?).join("; "))
+}
+
+fn upload(rest: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let (id, number) = UploadId::of_key(&[PART_PREFIX, rest].concat())?;
+    let role = role_in_upload(id, number);
+    let Some(value) = value.filter(|_| number == RECORD) else { return Some(role) };
+    let (user, key) = decode_record(value)?;
+    let user = if user.is_empty() { user } else { format!(" by {}", keys::format(user.as_bytes())) };
+    Some(format!("{role}{user} for {}", keys::format(&key)))
+}
+
+fn skipped(index: &[u8], _: Option<&[u8]>) -> Option<String> {
+    Some(format!(
+        "a restore or a repair has skipped the entries from {} on",
+        u64::from_be_bytes(index.try_into().ok()?)
+    ))
+}
+
+fn key_space(rest: &[u8], _: Option<&[u8]>) -> Option<String> {
+    let (number, key) = rest.split_first_chunk()?;
+    Some(format!("{} in key space {}", keys::format(key), u32::from_be_bytes(*number)))
+}
+
+fn user(name: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let name = keys::format(name);
+    let Some(value) = value else { return Some(format!("user {name}")) };
+    let kind = ["user", "S3 user"].get(usize::from(*value.first()?))?;
+    let (role, prefixes): (UserRole, Vec<Bytes>) =
+        postcard::from_bytes(value.get(1 + SECRET_BYTES..)?).ok()?;
+    let prefixes =
+        Vec::from_iter(prefixes.iter().map(|prefix| format!(", prefix '{}'", keys::format(prefix))));
+    Some(format!("{kind} {name}: role {role}{}", prefixes.concat()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
+    use kv_lsm::key::RESERVED_PREFIX;
+    use kv_vfs::{RealVfs, Vfs as _};
+
+    use super::*;
+
+    /// Collects the constants with a reserved key in the sources below `dir`.
+    fn collect_constants(dir: &Path, found: &mut BTreeSet<Vec<u8>>) {
+        for entry in RealVfs.list(dir).unwrap().iter().filter(|entry| !entry.name.contains("test")) {
+            let path = dir.join(&entry.name);
+            if entry.is_dir {
+                collect_constants(&path, found);
+                continue;
+            }
+            let source = RealVfs.read_all(&path, 1 << 20).unwrap();
+            for rest in String::from_utf8_lossy(&source).split(r#"= b"\0kv/"#).skip(1) {
+                // A constant that ends with `0` is the end of a prefix.
+                let name = rest.split('"').next().filter(|name| !name.is_empty() && !name.ends_with('0'));
+                found.extend(name.map(|name| [RESERVED_PREFIX, name.as_bytes()].concat()));
+            }
+        }
+    }
+
+    /// Catches: a new reserved key that the tools show as raw bytes; a prefix that is spelt in two ways.
+    #[test]
+    fn each_reserved_key_has_a_readable_form() {
+        let mut found = BTreeSet::new();
+        for sources in ["../vlog/src", "../lsm/src", "../node/src", "../node/api/src"] {
+            collect_constants(&Path::new(env!("CARGO_MANIFEST_DIR")).join(sources), &mut found);
+        }
+        assert!(KINDS.iter().all(|(prefix, _)| found.contains(*prefix)));
+        for key in found {
+            assert!(meaning(&key, None).is_some(), "add {} to KINDS", keys::format(&key));
+        }
+    }
+
+    #[test]
+    fn any_bytes_give_a_line_without_control_characters() {
+        for (prefix, _) in KINDS {
+            for bytes in (0..60).flat_map(|length| [0, 1, 2, 10, 0xff].map(|byte| vec![byte; length])) {
+                let text = meaning(&[prefix, &bytes[..]].concat(), Some(&bytes)).unwrap();
+                assert!(!text.contains(char::is_control), "{text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn secrets_become_zeros() {
+        let with =
+            |before: &[u8], secret: u8, after: &[u8]| [before, &[secret; SECRET_BYTES], after].concat();
+        let formats: [(&[u8], &[u8], &[u8]); 3] =
+            [(USER_PREFIX, &[1], &[1, 0]), (USER_PREFIX, &[9, 0], &[]), (BUCKET_PREFIX, &[0, 0x80, 1], &[])];
+        for (key, before, after) in formats {
+            assert_eq!(without_secret(key, &with(before, 7, after)).unwrap(), with(before, 0, after));
+        }
+        assert_eq!(without_secret(b"\0kv/bucket/shop", &[0; 40]), None);
+    }
+}
