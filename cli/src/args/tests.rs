@@ -83,7 +83,7 @@ fn an_invalid_command_line_fails_with_a_hint() {
         ("bench --warm-up 0", "a time above 0"),
         ("bench --seconds 1 --ops 1", "cannot be used"),
         ("bench --clients 0", "1..=4096"),
-        ("manifest inspect", "<DIR>"),
+        ("manifest rewrite", "<DIR>"),
         ("check", "<DIR>"),
         ("vlog inspect x --data-dir d", "not a number"),
         ("sst inspect 1 --limit 5 --data-dir d", "--keys"),

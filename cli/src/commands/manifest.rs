@@ -108,12 +108,12 @@ fn show(
 ) -> Result<Exit, Failure> {
     let dump = &directory.dump;
     if context.out.is_json() {
-        context.out.json(&dump_json(dump, group, changes))?;
+        context.out.json(&dump_json(directory, group, changes))?;
         return Ok(Exit::Ok);
     }
     context.out.text(&[head(dump), group.lines()].concat().join("\n"))?;
     context.out.line("")?;
-    sst::table(counted_tables(directory, &dump.state).iter(), &mut context.out)?;
+    sst::table(counted_tables(directory).iter(), &mut context.out)?;
     context.out.line("")?;
     segments(&dump.state, &mut context.out)?;
     if changes {
@@ -123,7 +123,8 @@ fn show(
     Ok(Exit::Ok)
 }
 
-fn dump_json(dump: &ManifestDump, group: &GroupAndSessions, changes: bool) -> Value {
+fn dump_json(directory: &OfflineDirectory, group: &GroupAndSessions, changes: bool) -> Value {
+    let dump = &directory.dump;
     let state = &dump.state;
     let torn =
         |torn: &kv_manifest::TornTail| json!({ "offset": torn.offset, "bytes": torn.bytes, "why": torn.why });
@@ -137,7 +138,7 @@ fn dump_json(dump: &ManifestDump, group: &GroupAndSessions, changes: bool) -> Va
         "membership": Base64(&state.membership),
         "replay_from": state.replay_from,
         "purge_floor": state.purge_floor.as_ref().map(views::position_json),
-        "tables": state.tables.values().map(views::table_json).collect::<Vec<_>>(),
+        "tables": sst::tables_json(directory),
         "segments": state.segments.values().map(views::segment_json).collect::<Vec<_>>(),
         "ranges": group.ranges_json(),
         "sessions": group.sessions(),

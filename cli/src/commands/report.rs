@@ -71,7 +71,7 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     let sets: Vec<&ChangeSet> = directory.dump.change_sets.iter().map(|logged| &logged.change_set).collect();
     let mut history = states(&sets, last)?;
     if let Some(now) = history.last_mut() {
-        now.levels = levels(counted_tables(&directory, directory.state()).iter());
+        now.levels = levels(counted_tables(&directory).iter());
     }
     let identity = &directory.dump.identity;
     let problem = |found: &kv_lsm::offline::Problem| {

@@ -53,21 +53,24 @@ fn deleted_meanwhile(id: u64) -> Failure {
 
 fn list(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
     let directory = OfflineDirectory::open(dir)?;
-    let counted = counted_tables(&directory, directory.state());
     if context.out.is_json() {
-        let with_size = |(meta, counted): (&TableMeta, &TableMeta)| {
-            let mut json = views::table_json(meta);
-            if let Some(fields) = json.as_object_mut() {
-                fields.insert("distinct_bytes".into(), bytes_of(&counted.refs).into());
-            }
-            json
-        };
-        let tables: Value = directory.state().tables.values().zip(&counted).map(with_size).collect();
-        context.out.json(&json!({ "tables": tables }))?;
+        context.out.json(&json!({ "tables": tables_json(&directory) }))?;
     } else {
-        table(counted.iter(), &mut context.out)?;
+        table(counted_tables(&directory).iter(), &mut context.out)?;
     }
     Ok(Exit::Ok)
+}
+
+/// Returns the tables as the manifest describes them, with the size of their values.
+pub fn tables_json(directory: &OfflineDirectory) -> Value {
+    let with_size = |(meta, counted): (&TableMeta, TableMeta)| {
+        let mut json = views::table_json(meta);
+        if let Some(fields) = json.as_object_mut() {
+            fields.insert("distinct_bytes".into(), bytes_of(&counted.refs).into());
+        }
+        json
+    };
+    directory.state().tables.values().zip(counted_tables(directory)).map(with_size).collect()
 }
 
 /// Prints one row for each table.

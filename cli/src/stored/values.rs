@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kv_lsm::StoreError;
 use kv_lsm::offline::{DistinctValues, table_identity};
 use kv_lsm::table::TableReader;
-use kv_manifest::{ManifestState, TableMeta};
+use kv_manifest::TableMeta;
 
 use super::reserved::without_secret;
 use crate::exit::{Exit, Failure};
@@ -18,7 +18,8 @@ use crate::progress::message;
 
 /// Returns the tables, ascending by id. In their `refs`, a part counts only for the newest table that points to it. A table
 /// that cannot be read keeps the counts of the manifest.
-pub fn counted_tables(directory: &OfflineDirectory, state: &ManifestState) -> Vec<TableMeta> {
+pub fn counted_tables(directory: &OfflineDirectory) -> Vec<TableMeta> {
+    let state = directory.state();
     let mut tables = Vec::from_iter(state.tables.values().cloned());
     tables.sort_by_key(|table| (table.level, Reverse(table.seq_max)));
     let mut distinct = DistinctValues::default();

@@ -232,7 +232,7 @@ fn a_scan_is_a_table_or_one_array() {
     let lines: Vec<_> = table.lines().collect();
     assert_eq!(lines[0], "KEY    REVISION  BYTES  VALUE");
     assert_eq!(lines[1], "a/1           1      3  one");
-    assert_eq!(lines[2], format!("a/2           2    300  {}...", r"\x00".repeat(9)));
+    assert_eq!(lines[2], "a/2           2    300  (binary)");
     assert_eq!(lines[4], r"b\x0a         4      0");
     assert_eq!(kvadmin(&node, ["scan", "--keys-only", "--prefix", "b"]).stdout(0).lines().count(), 2);
 

@@ -96,7 +96,11 @@ impl Site {
     async fn collect(&self) {
         let file = || self.json("find shop/long")["part_list"][0]["file"].clone();
         let before = file();
-        self.node.client().put("shop/garbage", noise(1, 3 << 20)).await.unwrap();
+        self.ask_node("vlog gc pause");
+        // Fills the active segment.
+        for seed in 0..7 {
+            self.node.client().put("shop/garbage", noise(seed, 3 << 20)).await.unwrap();
+        }
         self.ask_node("delete shop/garbage");
         self.ask_node("compact");
         wait().block_until(|| (self.ask_node("vlog gc run"), file()), |(_, now)| *now != before);
