@@ -84,7 +84,7 @@ fn an_invalid_command_line_fails_with_a_hint() {
         ("bench --seconds 1 --ops 1", "cannot be used"),
         ("bench --clients 0", "1..=4096"),
         ("manifest rewrite", "<DIR>"),
-        ("check", "<DIR>"),
+        ("recover collect", "<DIR>"),
         ("vlog inspect x --data-dir d", "not a number"),
         ("sst inspect 1 --limit 5 --data-dir d", "--keys"),
         ("vlog inspect 1 --kind x --data-dir d", "entry, blank"),
