@@ -32,7 +32,10 @@ fn large_value() -> Vec<u8> {
 /// Writes 40 small and 40 large values, and deletes one key: 81 log entries, and 79 keys in the end. The
 /// first key is `k\0`, which JSON shows in base64: `awA=`.
 fn fill(dir: &Path) -> Db {
-    let db = Db::open(dir, Options { segment_bytes: 64 << 10..=64 << 10, ..Options::default() }).unwrap();
+    // An idle store would flush and compact while a test reads its files.
+    let idle_after = std::time::Duration::from_secs(3600);
+    let options = Options { segment_bytes: 64 << 10..=64 << 10, idle_after, ..Options::default() };
+    let db = Db::open(dir, options).unwrap();
     for n in 0..40u8 {
         db.put(&[b'k', n], vec![n; 3]).unwrap();
         db.put(format!("key{n:02}").as_bytes(), large_value()).unwrap();
@@ -172,6 +175,8 @@ fn manifest_and_check_know_key_spaces() {
 fn find_names_the_record_of_the_current_value() {
     let dir = tempfile::tempdir().unwrap();
     let db = fill(dir.path());
+    // GC must not move a value between `find` and its dump.
+    db.gc_pause();
     for n in 0..30 {
         db.put(format!("key{n:02}").as_bytes(), vec![n; 2000]).unwrap();
     }
