@@ -330,7 +330,7 @@ fn first_long_value_waits_for_a_member_that_answers_late() {
             let cluster = with_short_parts(world.nodes(3)).start().await;
             let leader = cluster.leader().await;
             let client = cluster.client_of(leader);
-            world.net().cut(next_node(leader), leader);
+            world.net().cut(cluster.ids().into_iter().find(|id| *id != leader).unwrap(), leader);
             let late_answers = async {
                 tokio::time::sleep(Duration::from_millis(late_ms)).await;
                 world.net().heal();
