@@ -16,6 +16,7 @@ use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::cause::texts;
 use kv_lsm::cold::why_no_file_moves;
+use kv_lsm::keeping::KeepRules;
 use kv_lsm::{DiskSpace, Store};
 use kv_manifest::names;
 use kv_vfs::{BLOCK, Reserve};
@@ -77,6 +78,9 @@ pub const DISK_LOW: &str = "disk-low";
 /// Kind of the problem of a node whose disk has no space left, not even for deletes.
 pub const DISK_FULL: &str = "disk-full";
 
+const OLD_VERSIONS_ADVICE: &str = "; in a bucket that keeps versions, a delete frees nothing: `kvadmin du` shows the \
+                                   old versions, and `kvadmin bucket prune BUCKET` removes them";
+
 /// Free disk space of this node, as last measured. Decides which writes are admitted. Clones share it.
 #[derive(Clone, Debug)]
 pub struct DiskGuard(Arc<Measured>);
@@ -100,6 +104,8 @@ struct Measured {
     put_refused: Mutex<Option<(Instant, Instant)>>,
     /// True if the node has object storage that works.
     can_move_files: AtomicBool,
+    /// True if a bucket keeps versions.
+    keeps_versions: AtomicBool,
     /// Reason why no file moves to object storage, while puts are about to be refused.
     why_no_file_moves: Mutex<Option<String>>,
     /// Time at which the last put that is slowed down continues.
@@ -121,6 +127,7 @@ impl DiskGuard {
             free_files: u64::MAX.into(),
             put_refused: Mutex::default(),
             can_move_files: false.into(),
+            keeps_versions: false.into(),
             why_no_file_moves: Mutex::default(),
             paced_until: Mutex::new(Instant::now()),
         }))
@@ -129,6 +136,7 @@ impl DiskGuard {
     /// Measures the free disk space, and refills the reserve file if there is enough.
     pub fn measure(&self, store: &Store) {
         self.0.can_move_files.store(store.cold_accepts_files(), Ordering::Relaxed);
+        self.0.keeps_versions.store(!KeepRules::of(store).by_prefix().is_empty(), Ordering::Relaxed);
         match store.disk_space() {
             Ok(mut space) => {
                 // Queued log entries will use some of the free space.
@@ -256,7 +264,12 @@ impl DiskGuard {
         if available >= put_free_min {
             return self.check_files(PUT_FREE_FILES_MIN);
         }
-        Err(texts::disk_nearly_full(available, put_free_min, self.0.why_no_file_moves.lock().as_deref()))
+        match texts::disk_nearly_full(available, put_free_min, self.0.why_no_file_moves.lock().as_deref()) {
+            KvError::Failed(why) if self.0.keeps_versions.load(Ordering::Relaxed) => {
+                Err(KvError::Failed(why + OLD_VERSIONS_ADVICE))
+            }
+            refused => Err(refused),
+        }
     }
 
     /// Slows a put of `bytes` bytes down while moves to object storage make space for it. Without this, all puts would

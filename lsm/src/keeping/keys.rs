@@ -53,7 +53,8 @@ pub fn kept_range(objects: &ScanRange) -> ScanRange {
 }
 
 /// Returns the hidden keys of one object. The start of the range stands for all of them in reports.
-pub(crate) fn history_of(key: &[u8]) -> ScanRange {
+#[must_use]
+pub fn history_of(key: &[u8]) -> ScanRange {
     let mut prefix = kept_bound(key);
     prefix.extend_from_slice(&END_OF_KEY);
     ScanRange::prefix(prefix)
@@ -69,6 +70,16 @@ pub fn object_of(hidden: &[u8]) -> Option<Bytes> {
 #[must_use]
 pub fn version_in(hidden: &[u8]) -> Option<u64> {
     Some(inverted(u64::from_be_bytes(split(hidden)?.1.try_into().ok()?)))
+}
+
+/// Returns the words that follow the key of an object in a report on this hidden key.
+#[must_use]
+pub fn version_in_words(hidden: &[u8]) -> String {
+    match version_in(hidden) {
+        Some(NULL_VERSION) => "(version null)".into(),
+        Some(id) => format!("(version {id:016x})"),
+        None => "(all older versions)".into(),
+    }
 }
 
 fn split(hidden: &[u8]) -> Option<(Vec<u8>, &[u8])> {

@@ -26,8 +26,10 @@ mod rules;
 mod scan;
 mod stamp;
 
-pub(crate) use keys::history_of;
-pub use keys::{KEPT_KEY_BYTES_MAX, NULL_VERSION, kept_key, kept_range, object_of, record_name, version_in};
+pub use keys::{
+    KEPT_KEY_BYTES_MAX, NULL_VERSION, history_of, kept_key, kept_range, object_of, record_name, version_in,
+    version_in_words,
+};
 pub use order::{KeepOrder, KeepRefusal};
 pub use remote::EntryResult;
 pub use rules::{KeepRule, KeepRules};

@@ -13,6 +13,7 @@ use super::{DirectoryCheck, OF_KEY, Problem, ReplayedDirectory, problem_of};
 use crate::error::{StoreError, names_key};
 use crate::extras::VersionMetadata;
 use crate::gc::parts::CountedParts;
+use crate::keeping::{object_of, version_in_words};
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, pointer};
 use crate::key_space;
 use crate::options::Options;
@@ -109,7 +110,7 @@ pub fn disk_map(vfs: &Arc<dyn Vfs>, dir: &Path, state: &ManifestState) -> Result
         state.history_floor.map(|floor| ReadPoint { seq: visible_after(floor), time: tree.time_at(floor) });
     let mut census = Census::default();
     PassState { view, newest, oldest }.visit(&ScanRange::default(), u64::MAX, &mut |version| {
-        census.add(version);
+        census.add(&tree, version);
         true
     })?;
     // Without a running log, preallocated space counts as written.
@@ -234,7 +235,7 @@ impl DirectoryCheck<'_> {
                             found.file == problem.file && is_near && !names_key(&found.why)
                         };
                         self.report.problems.retain(|found| !is_same(found));
-                        problem.why = format!("{}{OF_KEY}{}", problem.why, escaped(&key));
+                        problem.why = format!("{}{OF_KEY}{}", problem.why, named(&key));
                     }
                     self.report.add_problem(problem);
                 }
@@ -249,6 +250,11 @@ impl DirectoryCheck<'_> {
         self.report.content_hash = (are_all_readable && skipped_values == 0).then(|| hash.finish());
         Ok(())
     }
+}
+
+fn named(key: &[u8]) -> String {
+    object_of(key)
+        .map_or_else(|| escaped(key), |object| format!("{} {}", escaped(&object), version_in_words(key)))
 }
 
 /// Returns a key as `kvadmin` reads it.

@@ -11,6 +11,7 @@ use kv_vlog::{Entry, Recovered, SegmentFiles};
 use super::contents::{OPEN_SEGMENTS_MAX, UnflushedKey, read_record, undecided_reason};
 use crate::error::StoreError;
 use crate::extras::VersionExtras;
+use crate::keeping::{KeepRules, record_name};
 use crate::key::{InternalValue, Seq};
 use crate::options::Options;
 use crate::parts::PartPointers;
@@ -26,6 +27,8 @@ pub struct SessionsSummary {
     pub sessions: usize,
     /// `None` in a store without ranges.
     pub ownership: Option<Arc<Ownership>>,
+    /// Prefixes that keep versions.
+    pub keep_rules: KeepRules,
 }
 
 impl SessionsSummary {
@@ -35,7 +38,8 @@ impl SessionsSummary {
     /// They are damaged, or of a newer version.
     pub fn decode(stored: &[u8]) -> Result<Self, StoreError> {
         let (ownership, sessions) = Ownership::load(stored).map_err(StoreError::Damaged)?;
-        Ok(Self { sessions: sessions.count(), ownership })
+        let (keep_rules, _) = KeepRules::load(stored).map_err(StoreError::Damaged)?;
+        Ok(Self { sessions: sessions.count(), ownership, keep_rules })
     }
 }
 
@@ -123,7 +127,8 @@ impl<'a> ReplayedDirectory<'a> {
         let value = match (version.extras.parts, version.value) {
             (Some(parts), _) => return self.parts(&parts),
             (None, InternalValue::Pointer(at, _)) => {
-                Some(read_record(self.state, &self.files()?, key, version.seq, &at))
+                let (key, seq) = record_name(key, version.seq, &version.extras.metadata);
+                Some(read_record(self.state, &self.files()?, &key, seq, &at))
             }
             (None, InternalValue::Inline(value, _)) => Some(Ok(value)),
             (None, InternalValue::Tombstone) => None,

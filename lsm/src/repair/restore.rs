@@ -17,6 +17,7 @@ use super::{RepairOptions, RepairReport, copy_intact};
 use crate::error::StoreError;
 use crate::fork::Fork;
 use crate::gc::GcOptions;
+use crate::keeping::kept_range;
 use crate::options::{Options, options_for_replacement};
 use crate::read::scan::ScanOrder;
 use crate::read::values::ScanRange;
@@ -33,7 +34,8 @@ pub struct RestoreOptions {
     /// Index of the last entry of the backup, from [`FilesExport::last`](crate::FilesExport::last). `None`: the last
     /// entry that the log calls committed.
     pub last_entry: Option<u64>,
-    /// Keys that the caller is going to list. Damage in their tables causes a repair, because it would end the list.
+    /// Keys that the caller is going to list, with their versions. Damage in their tables causes a repair, because it
+    /// would end the list.
     pub listed_keys: Option<ScanRange>,
     /// Settings of the new store if the copy is repaired: see [`RepairOptions::store`].
     pub store: Options,
@@ -85,7 +87,9 @@ fn replay_in_memory(
     let store = open_read_only(environment, dir)?;
     let checked = require_applied(&store, options.last_entry).and_then(|()| {
         let Some(keys) = options.listed_keys.clone() else { return Ok(()) };
-        store.snapshot().scan_in(keys, ScanOrder::Ascending)?.try_for_each(|item| item.map(drop))
+        [kept_range(&keys), keys].into_iter().try_for_each(|keys| {
+            store.snapshot().scan_in(keys, ScanOrder::Ascending)?.try_for_each(|item| item.map(drop))
+        })
     });
     store.stop();
     checked

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use kv_manifest::ManifestState;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::DirEntry;
-use kv_vlog::UploadId;
+use kv_vlog::{KEPT_PREFIX, UploadId};
 
-use super::Store;
+use super::{LsmTree, Store, visible_after};
 use crate::error::StoreError;
 use crate::gc::parts::CountedParts;
 use crate::gc::usage::file_usage_with;
 use crate::gc::{FileDecision, FileUsage, IneligibleReason, Priority, file_usage};
+use crate::keeping::plan::possible_keys;
+use crate::keeping::{VersionStamp, record_name};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::read::values::ScanRange;
 use crate::read::versions::{KeptVersion, VersionUse};
@@ -43,6 +46,8 @@ pub enum DiskPart {
     Cold,
     /// Cache of cold files.
     ColdCache,
+    /// Values in segments that a keep rule has kept as old versions. They are not [`DiskPart::Live`].
+    Versions,
 }
 
 impl DiskPart {
@@ -62,6 +67,7 @@ impl DiskPart {
             Self::Reserved => "reserved",
             Self::Cold => "cold",
             Self::ColdCache => "cold cache",
+            Self::Versions => "versions",
         }
     }
 }
@@ -96,16 +102,19 @@ pub struct Census {
     segments: BTreeMap<u64, Counted>,
     /// Revision of the first part of the last counted value. After a `touch`, two versions have the same parts.
     last_parts: Option<Seq>,
+    /// Revision of the last version. It has replaced the next one, if that has the same key.
+    last_revision: Seq,
     keys: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Counted {
     live: u64,
+    versions: u64,
     past: u64,
     /// Bytes of all pointers in tables, as the manifest counts them.
     referenced: u64,
-    /// Bytes of `live` and `past` that were written after the last flush. The manifest does not count them yet.
+    /// Bytes of `live`, `versions` and `past` that were written after the last flush. The manifest does not count them yet.
     unflushed: u64,
 }
 
@@ -116,7 +125,8 @@ impl Census {
         self.keys
     }
 
-    pub(crate) fn add(&mut self, version: &KeptVersion<'_>) {
+    pub(crate) fn add(&mut self, tree: &LsmTree, version: &KeptVersion<'_>) {
+        let replaced_by = std::mem::replace(&mut self.last_revision, version.revision);
         self.keys += u64::from(
             version.usage == VersionUse::Live && !version.key.starts_with(crate::key::RESERVED_PREFIX),
         );
@@ -126,6 +136,7 @@ impl Census {
             let (counted, bytes) = (self.segments.entry(at.segment).or_default(), u64::from(at.length));
             counted.referenced += if is_in_table { bytes } else { 0 };
             match usage {
+                VersionUse::Live if version.key.starts_with(KEPT_PREFIX) => counted.versions += bytes,
                 VersionUse::Live => counted.live += bytes,
                 VersionUse::Past => counted.past += bytes,
                 VersionUse::Dead => return,
@@ -133,16 +144,32 @@ impl Census {
             counted.unflushed += if revision > version.flushed { bytes } else { 0 };
         };
         // A part whose key is deleted counts with its joined value.
-        let is_joined = version.usage == VersionUse::Past && UploadId::of_key(version.key).is_some();
-        count(pointer, version.revision, if is_joined { VersionUse::Dead } else { version.usage });
+        let counts_elsewhere = version.usage == VersionUse::Past
+            && (UploadId::of_key(version.key).is_some() || is_taken_over(tree, version, replaced_by));
+        let usage = if counts_elsewhere { VersionUse::Dead } else { version.usage };
+        count(pointer, version.revision, usage);
         let Some(parts) = version.parts else { return };
         let first = parts.iter().next().map(|part| part.seq);
-        let usage = if self.last_parts == first { VersionUse::Dead } else { version.usage };
+        let usage = if self.last_parts == first { VersionUse::Dead } else { usage };
         parts.iter().for_each(|part| count(&part.pointer, part.seq, usage));
         if usage != VersionUse::Dead {
             self.last_parts = first;
         }
     }
+}
+
+/// Returns true if the entry that has replaced a row has given its value to another row.
+fn is_taken_over(tree: &LsmTree, version: &KeptVersion<'_>, replaced_by: Seq) -> bool {
+    if version.metadata.stamp().is_none() && tree.keeper.rules().rule_of(version.key).is_none() {
+        return false;
+    }
+    let (object, record) = record_name(version.key, version.revision, version.metadata);
+    let id = VersionStamp::of_row(version.revision, version.metadata).id;
+    let view = tree.view();
+    // The pass itself meets each damaged block, and reports it.
+    possible_keys(&Bytes::copy_from_slice(&object), id)
+        .filter_map(|key| view.find(&key, visible_after(replaced_by >> 16)).ok().flatten())
+        .any(|row| row.seq > version.revision && row.record_seq() == record)
 }
 
 /// Contents of a segment file.
@@ -266,15 +293,20 @@ impl DiskMap {
         let unflushed = sum(|counted| counted.unflushed);
         let needed_max = usage.live_bytes + if rest == DiskPart::New { unflushed } else { 0 };
         let live = sum(|counted| counted.live).min(needed_max);
-        let past = sum(|counted| counted.past).min(needed_max - live);
+        let versions = sum(|counted| counted.versions).min(needed_max - live);
+        let past = sum(|counted| counted.past).min(needed_max - live - versions);
         let referenced: u64 = usage.segments.iter().map(|segment| state.references_to(*segment).bytes).sum();
         let seen = sum(|counted| counted.referenced) + unflushed;
-        let unseen = referenced.saturating_sub(seen).min(needed_max - live - past);
+        let unseen = referenced.saturating_sub(seen).min(needed_max - live - versions - past);
         let (mut parts, all) = (DiskParts::default(), bytes.min(disk_bytes));
         let mut left = all;
-        for (part, bytes) in
-            [(DiskPart::Live, live), (DiskPart::Past, past), (DiskPart::Used, unseen), (rest, all)]
-        {
+        for (part, bytes) in [
+            (DiskPart::Live, live),
+            (DiskPart::Versions, versions),
+            (DiskPart::Past, past),
+            (DiskPart::Used, unseen),
+            (rest, all),
+        ] {
             let bytes = bytes.min(left);
             parts.add(part, bytes);
             self.parts.add(part, bytes);
@@ -294,7 +326,7 @@ impl Store {
     pub fn census(&self) -> Result<Census, StoreError> {
         let mut census = Census::default();
         self.visit_versions(ScanRange::default(), |version| {
-            census.add(version);
+            census.add(&self.shared.tree, version);
             true
         })?;
         Ok(census)

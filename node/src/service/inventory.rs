@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX};
 use kv_api::ranges::{KeySpan, SpanSet};
+use kv_lsm::keeping::KeepRules;
 use kv_lsm::key::InternalValue;
 use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
 use tokio_util::sync::CancellationToken;
@@ -63,6 +64,7 @@ fn count(
     given_up: &CancellationToken,
 ) -> Result<(PrefixUsage, SpanSet), StoreError> {
     let mut groups = Groups { limit: limit.min(ROWS_MAX) as usize, ..Groups::default() };
+    let rules = KeepRules::of(store);
     // `next` is the key just after the last one that is counted.
     let (mut versions, mut next) = (0u64, Vec::new());
     for KeySpan { from, to } in keys.spans().iter().take_while(|_| !given_up.is_cancelled()).cloned() {
@@ -75,7 +77,9 @@ fn count(
                 next.push(0);
             }
             let is_value = version.usage != VersionUse::Dead && version.value != InternalValue::Tombstone;
-            if is_value && hidden(version.key).is_none() {
+            // Its bytes count among the old versions.
+            let is_kept = version.usage == VersionUse::Past && rules.rule_of(version.key).is_some();
+            if is_value && !is_kept && hidden(version.key).is_none() {
                 groups.add(prefix_bytes, version);
             }
             versions += 1;

@@ -51,6 +51,7 @@ impl DiskOverview {
 #[must_use]
 pub fn part_title(part: &str) -> &str {
     match part {
+        "versions" => "old versions",
         "past" => "past revisions",
         "used" => "not counted yet",
         "new" => "not in tables yet",

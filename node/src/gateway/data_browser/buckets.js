@@ -7,15 +7,17 @@ import { keyOf, keyOfText } from "./keys.js";
 /**
  * @typedef {import("./api.js").Usage} Usage
  * @typedef {{ name: string, public_reads: string[], public_lists: string[], origins: string[], lifecycle: string[],
- *   paused: boolean, quota_bytes: number | null }} Settings
+ *   paused: boolean, quota_bytes: number | null, versioning?: "enabled" | "suspended" | null, object_lock?: boolean }} Settings
  */
 
 /** @param {Settings} settings */
-const inWords = ({ public_reads, public_lists, origins, lifecycle, paused, quota_bytes }) =>
+const inWords = ({ public_reads, public_lists, origins, lifecycle, paused, quota_bytes, versioning, object_lock }) =>
   [
     public_reads.length > 0 && `public: ${public_reads.join(", ")}`,
     public_lists.length > 0 && `public lists: ${public_lists.join(", ")}`,
     quota_bytes !== null && `quota ${size(quota_bytes)}`,
+    versioning && `versioning ${versioning}`,
+    object_lock && "object lock",
     origins.length > 0 && `CORS: ${origins.join(", ")}`,
     ...lifecycle.map(rule => (paused ? `${rule} (paused)` : rule)),
   ]
@@ -50,4 +52,23 @@ export function describeBuckets({ user, signal }) {
       fill(keys, sum && count(sum.keys, "key"));
     });
   };
+}
+
+/** Time for the settings, in milliseconds. They are in the first group, whose outage must not hide the keys of others. */
+const SETTINGS_MS = 1000;
+
+/**
+ * Returns the versioning of the bucket of a key: null if it has none, "unknown" if the user may not read the settings.
+ * @param {string} key @param {AbortSignal} signal
+ */
+export async function versioningOf(key, signal) {
+  const bucket = key.slice(0, key.indexOf("/") + 1);
+  if (!bucket) return null;
+  try {
+    /** @type {{ buckets: Settings[] }} */
+    const { buckets } = await getJson(pathOf(bucket, "buckets"), AbortSignal.any([signal, AbortSignal.timeout(SETTINGS_MS)]));
+    return buckets[0]?.versioning ?? null;
+  } catch {
+    return "unknown";
+  }
 }

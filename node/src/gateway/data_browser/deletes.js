@@ -7,11 +7,11 @@ import { folderOf, keyOf, listLink, parentOf, shown } from "./keys.js";
 /** Number of keys that are deleted at the same time. A batch would be refused if they are in different units. */
 const PARALLEL = 6;
 
-/** Deletes only the version that the person has seen. @param {string} key @param {string} revision */
-export function askToDeleteKey(key, revision) {
+/** Deletes only the version that the person has seen. @param {string} key @param {string} revision @param {boolean} isKept */
+export function askToDeleteKey(key, revision, isKept) {
   openDialog({
     title: `Delete ${shown(key)}?`,
-    content: [element("p", {}, "This cannot be undone.")],
+    content: [element("p", {}, isKept ? "The bucket keeps it as an old version." : "This cannot be undone.")],
     submit: "Delete",
     isDanger: true,
     async action(signal) {
@@ -23,9 +23,10 @@ export function askToDeleteKey(key, revision) {
   });
 }
 
-/** @param {string} folder */
-export function askToDeleteFolder(folder) {
-  const status = element("p", { role: "status" }, "This deletes all keys in it, and cannot be undone.");
+/** @param {string} folder @param {boolean} isKept True if the bucket keeps versions. */
+export function askToDeleteFolder(folder, isKept) {
+  const outlook = isKept ? "but the bucket keeps their versions" : "and cannot be undone";
+  const status = element("p", { role: "status" }, `This deletes all keys in it, ${outlook}.`);
   let deleted = 0;
   const closed = openDialog({
     title: `Delete ${shown(folder)}?`,
@@ -52,7 +53,7 @@ export function askToDeleteFolder(folder) {
   closed.onabort = () => deleted > 0 && refresh();
   getJson(pathOf(folder, "usage"), closed).then(
     (/** @type {import("./api.js").Usage} */ { total }) => {
-      if (deleted === 0) fill(status, `This deletes ${count(total.keys, "key")} with ${size(total.value_bytes)}, and cannot be undone.`);
+      if (deleted === 0) fill(status, `This deletes ${count(total.keys, "key")} with ${size(total.value_bytes)}, ${outlook}.`);
     },
     // The question is right without the figures, too.
     () => {},

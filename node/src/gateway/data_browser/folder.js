@@ -1,10 +1,10 @@
 // The view of a folder: its entries page by page, a search by prefix, and what changes the folder.
 
 import { getJson, hasStatus, pathOf, request } from "./api.js";
-import { describeBuckets } from "./buckets.js";
+import { describeBuckets, versioningOf } from "./buckets.js";
 import { askToDeleteFolder } from "./deletes.js";
 import { bar, button, date, element, errorBox, fill, heading, headingIn, openDialog, size } from "./dom.js";
-import { folderOf, keyLink, keyOf, keyOfText, listLink, parentOf, shown } from "./keys.js";
+import { deletedLink, folderOf, keyLink, keyOf, keyOfText, listLink, parentOf, shown } from "./keys.js";
 
 /** @typedef {import("./main.js").View} View */
 
@@ -104,12 +104,13 @@ export const mayWrite = ({ role, prefixes }, key) =>
 export async function showFolder(view, prefix) {
   const folder = folderOf(prefix);
   const listing = new Listing(view, folder);
-  await listing.show(prefix);
+  const [versioning] = await Promise.all([versioningOf(folder, view.signal), listing.show(prefix)]);
   view.signal.throwIfAborted();
   const name = shown(folder.slice(parentOf(folder).length));
   const top = folder ? headingIn(parentOf(folder), name) : [element("nav"), heading("Buckets")];
-  const tools = mayWrite(view.user, folder) ? toolsOf(view, folder) : [];
-  fill(view.area, ...top, bar(searchField(view, prefix, listing), ...tools), ...listing.elements);
+  const tools = mayWrite(view.user, folder) ? toolsOf(view, folder, versioning === "enabled") : [];
+  const deleted = versioning && button("Deleted files", () => (location.hash = deletedLink(folder)));
+  fill(view.area, ...top, bar(searchField(view, prefix, listing), ...tools, deleted), ...listing.elements);
   if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
 }
 
@@ -132,8 +133,8 @@ function searchField({ signal }, prefix, listing) {
   return field;
 }
 
-/** @param {View} view @param {string} folder */
-function toolsOf({ uploads }, folder) {
+/** @param {View} view @param {string} folder @param {boolean} keepsVersions */
+function toolsOf({ uploads }, folder, keepsVersions) {
   /** @param {string} text @param {boolean} webkitdirectory */
   const picker = (text, webkitdirectory) => {
     const input = element("input", { type: "file", multiple: true, webkitdirectory, hidden: true });
@@ -147,7 +148,7 @@ function toolsOf({ uploads }, folder) {
     ...picker("Upload files", false),
     ...picker("Upload folder", true),
     button(folder ? "New folder" : "New bucket", () => askForName(folder), folder ? "" : "primary"),
-    folder && button(parentOf(folder) ? "Delete folder" : "Delete all keys", () => askToDeleteFolder(folder), "danger"),
+    folder && button(parentOf(folder) ? "Delete folder" : "Delete all keys", () => askToDeleteFolder(folder, keepsVersions), "danger"),
   ];
 }
 

@@ -46,3 +46,6 @@ export const listLink = prefix => `#list=${encoded(prefix)}`;
 
 /** @param {string} key */
 export const keyLink = key => `#key=${encoded(key)}`;
+
+/** @param {string} folder */
+export const deletedLink = folder => `#deleted=${encoded(folder)}`;

@@ -1,4 +1,4 @@
-// Signs the person in, and shows the view that the fragment of the URL names: `#list=PREFIX` or `#key=KEY`.
+// Signs the person in, and shows the view that the fragment of the URL names: `#list=PREFIX`, `#deleted=FOLDER` or `#key=KEY`.
 
 import { getJson, hasStatus, hasToken, setToken } from "./api.js";
 import { bar, button, byId, element, errorBox, fill, heading } from "./dom.js";
@@ -6,6 +6,7 @@ import { showFolder } from "./folder.js";
 import { decoded } from "./keys.js";
 import { showObject } from "./object.js";
 import { UploadQueue } from "./uploads.js";
+import { showDeleted } from "./versions.js";
 
 /**
  * What each view gets. The signal is aborted when the person leaves the view.
@@ -28,9 +29,10 @@ async function show() {
   try {
     const user = await getJson("/?user", signal);
     showAccount(user);
-    const [, kind, key = ""] = location.hash.match(/^#(list|key)=(.*)/) ?? [];
+    const [, kind, key = ""] = location.hash.match(/^#(list|key|deleted)=(.*)/) ?? [];
     const view = { area, user, uploads, signal };
-    await (kind === "key" && key ? showObject(view, decoded(key)) : showFolder(view, decoded(key)));
+    if (kind === "deleted" && key) await showDeleted(view, decoded(key));
+    else await (kind === "key" && key ? showObject(view, decoded(key)) : showFolder(view, decoded(key)));
   } catch (error) {
     if (signal.aborted) return;
     if (hasStatus(error, 401)) return showSignIn(hasToken() ? "This node does not know the token." : "");

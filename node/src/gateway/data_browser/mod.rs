@@ -15,7 +15,7 @@ macro_rules! files {
     ($($name:literal),*) => { [$(($name, include_str!($name))),*] };
 }
 
-const SCRIPTS: [(&str, &str); 11] = files![
+const SCRIPTS: [(&str, &str); 12] = files![
     "api.js",
     "buckets.js",
     "deletes.js",
@@ -26,7 +26,8 @@ const SCRIPTS: [(&str, &str); 11] = files![
     "object.js",
     "preview.js",
     "uploads.js",
-    "value.js"
+    "value.js",
+    "versions.js"
 ];
 
 /// The setting `web.browser`.

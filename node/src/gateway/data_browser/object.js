@@ -1,12 +1,14 @@
-// The view of one key: its facts, a preview, and download, share and delete.
+// The view of one key: its facts, a preview, its versions, and download, share and delete.
 
 import { getJson, hasStatus, pathOf } from "./api.js";
+import { versioningOf } from "./buckets.js";
 import { askToDeleteKey } from "./deletes.js";
 import { bar, button, count, date, element, errorBox, fill, headingIn, openDialog, size } from "./dom.js";
 import { mayWrite } from "./folder.js";
 import { folderOf, shown } from "./keys.js";
 import { showPreview } from "./preview.js";
-import { StoredValue } from "./value.js";
+import { StoredValue, save } from "./value.js";
+import { versionsOf } from "./versions.js";
 
 /**
  * @typedef {import("./api.js").Item & { content_type: string | null, etag: string, group: number,
@@ -17,23 +19,28 @@ import { StoredValue } from "./value.js";
 const LIFETIMES = { "1h": "1 hour", "1d": "1 day", "7d": "7 days" };
 
 /** @param {import("./main.js").View} view @param {string} key */
-export async function showObject({ area, user, signal }, key) {
+export async function showObject(view, key) {
+  const { area, user, signal } = view;
   const name = shown(key.slice(folderOf(key).length)) || "(no name)";
+  const versioning = await versioningOf(key, signal);
+  const versions = versioning && (await versionsOf(view, key, name));
   /** @type {Facts} */
   let facts;
   try {
     facts = await getJson(pathOf(key, "stat"), signal);
   } catch (error) {
     if (signal.aborted) throw error;
-    return fill(area, ...headingIn(key, name), errorBox(hasStatus(error, 404) ? "There is no such key." : error));
+    const missing = versions ? element("p", {}, "This key is deleted.") : errorBox("There is no such key.");
+    return fill(area, ...headingIn(key, name), hasStatus(error, 404) ? missing : errorBox(error), versions);
   }
   const value = new StoredValue(key, facts.value_bytes, user, signal);
   const status = element("div", { role: "status" });
   const preview = element("div", { className: "preview" });
   const download = button("Download", () => save(value, name, download, status), "primary");
-  const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision), "danger");
+  const isKept = versioning === "enabled";
+  const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision, isKept), "danger");
   const tools = bar(download, button("Share", () => share(key, user)), remove);
-  fill(area, ...headingIn(key, name), tools, status, element("div", { className: "object" }, preview, factList(facts)));
+  fill(area, ...headingIn(key, name), tools, status, element("div", { className: "object" }, preview, factList(facts)), versions);
   showPreview(preview, value, facts.content_type);
 }
 
@@ -55,22 +62,6 @@ function factList({ value_bytes, content_type, written_at, expires_at, lifecycle
     ["Group", String(group)],
   ];
   return element("dl", {}, ...rows.flatMap(([name, text]) => (text ? [element("dt", {}, name), element("dd", {}, text)] : [])));
-}
-
-/** @param {StoredValue} value @param {string} name @param {HTMLButtonElement} trigger @param {HTMLElement} status */
-async function save(value, name, trigger, status) {
-  const progress = element("progress", { max: value.bytes, value: 0, ariaLabel: "Download" });
-  trigger.disabled = true;
-  fill(status, progress);
-  try {
-    const href = await value.url("application/octet-stream", bytes => (progress.value = bytes));
-    element("a", { href, download: name }).click();
-    fill(status);
-  } catch (error) {
-    fill(status, errorBox(error));
-  }
-  trigger.disabled = false;
-  trigger.focus();
 }
 
 /** @param {string} key @param {import("./api.js").User} user */

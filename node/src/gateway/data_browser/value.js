@@ -1,6 +1,7 @@
 // Ways to the bytes of a value. An element such as <video> cannot send a token, and no URL may contain it.
 
 import { ApiError, NO_ANSWER, getJson, hasStatus, hasToken, pathOf, request } from "./api.js";
+import { element, errorBox, fill } from "./dom.js";
 
 /** Length up to which a value is read without a question, in bytes. */
 const SHORT_BYTES = 32 << 20;
@@ -10,13 +11,16 @@ const KEPT_MS = 60_000;
 export class StoredValue {
   #user;
   #signal;
+  /** Names a version; empty for the current value. */
+  #query;
 
   /** @param {string} key @param {number} bytes @param {import("./api.js").User} user @param {AbortSignal} signal */
-  constructor(key, bytes, user, signal) {
+  constructor(key, bytes, user, signal, versionId = "") {
     this.key = key;
     this.bytes = bytes;
     this.#user = user;
     this.#signal = signal;
+    this.#query = versionId && `versionId=${versionId}`;
   }
 
   get isShort() {
@@ -25,14 +29,15 @@ export class StoredValue {
 
   /** Returns the first bytes. @param {number} bytesMax */
   async start(bytesMax) {
-    const answer = await request(pathOf(this.key), { headers: { Range: `bytes=0-${bytesMax - 1}` }, signal: this.#signal });
+    const answer = await request(pathOf(this.key, this.#query), { headers: { Range: `bytes=0-${bytesMax - 1}` }, signal: this.#signal });
     return new Uint8Array(await answer.arrayBuffer());
   }
 
   /** Returns a URL from which the browser can stream the value; null if this user has none. */
   async streamUrl() {
-    if (!hasToken()) return pathOf(this.key);
-    if (this.isShort || !this.#user.can_share) return null;
+    if (!hasToken()) return pathOf(this.key, this.#query);
+    // A shared link names the current value.
+    if (this.isShort || this.#query || !this.#user.can_share) return null;
     try {
       return String((await getJson(pathOf(this.key, "share&ttl=6h"), this.#signal)).path);
     } catch (error) {
@@ -53,7 +58,7 @@ export class StoredValue {
 
   /** @param {string} type @param {(bytes: number) => void} onProgress */
   async #copy(type, onProgress) {
-    const answer = await request(pathOf(this.key), { signal: this.#signal });
+    const answer = await request(pathOf(this.key, this.#query), { signal: this.#signal });
     let bytes = 0;
     const counter = new TransformStream({
       transform(piece, stream) {
@@ -68,4 +73,20 @@ export class StoredValue {
     this.#signal.addEventListener("abort", () => setTimeout(() => URL.revokeObjectURL(url), KEPT_MS));
     return url;
   }
+}
+
+/** @param {StoredValue} value @param {string} name @param {HTMLButtonElement} trigger @param {HTMLElement} status */
+export async function save(value, name, trigger, status) {
+  const progress = element("progress", { max: value.bytes, value: 0, ariaLabel: "Download" });
+  trigger.disabled = true;
+  fill(status, progress);
+  try {
+    const href = await value.url("application/octet-stream", bytes => (progress.value = bytes));
+    element("a", { href, download: name }).click();
+    fill(status);
+  } catch (error) {
+    fill(status, errorBox(error));
+  }
+  trigger.disabled = false;
+  trigger.focus();
 }
