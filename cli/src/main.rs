@@ -18,9 +18,12 @@ mod local;
 mod offline;
 mod output;
 mod progress;
+mod question;
+mod store_clock;
 mod stored;
 mod terminal;
 mod tree;
+mod versions;
 mod views;
 mod workload;
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use kv_api::overview::{GroupOverview, short_size};
+use kv_lsm::keeping::{object_of, version_in_words};
 use kv_manifest::{
     ColdClaim, ColdObjectState, Edit, Identity, LogPosition, SealedInfo, SegmentKind, SegmentMeta, TableMeta,
     TransferMark,
@@ -164,7 +165,10 @@ pub fn edit_json(edit: &Edit) -> Value {
             let decoded = GroupAndSessions::decode(sessions);
             (
                 "Sessions",
-                json!({ "bytes": sessions.len(), "sessions": decoded.sessions(), "ranges": decoded.ranges_json() }),
+                json!({
+                    "bytes": sessions.len(), "sessions": decoded.sessions(), "ranges": decoded.ranges_json(),
+                    "keep_rules": decoded.keep_rules_json(),
+                }),
             )
         }
         Edit::KeySpace { number, name } => ("KeySpace", json!({ "number": number, "name": name })),
@@ -266,6 +270,9 @@ pub fn edit_text(edit: &Edit) -> String {
 
 /// Formats a key, cut at [`KEY_WIDTH`] characters. Describes the key of an upload, which is a hash.
 pub fn preview(key: &[u8]) -> String {
+    if let Some(object) = object_of(key) {
+        return format!("{} {}", keys::preview(&object, KEY_WIDTH), version_in_words(key));
+    }
     let of_upload = UploadId::of_key(key).and_then(|_| meaning(key, None));
     of_upload.map_or_else(|| keys::preview(key, KEY_WIDTH), |text| format!("({text})"))
 }

@@ -1,8 +1,11 @@
 //! Arguments of `kvadmin bucket`.
 
+use std::time::Duration;
+
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::keys::size;
+use super::versions::{KeepVersions, age, keep_versions};
 
 /// Settings of S3 buckets.
 #[derive(Debug, Subcommand)]
@@ -11,8 +14,10 @@ pub enum Bucket {
     List,
     /// Show all settings of a bucket.
     Show(NamedBucket),
-    /// Make a prefix public, allow a web site, expire a prefix, or set a quota. Other settings stay as they are.
+    /// Keep versions, make a prefix public, allow a web site, expire a prefix, or set a quota. Other settings stay as they are.
     Set(SetBucket),
+    /// Remove old versions now, for good. Current values and locked versions stay. Shows how much, and asks.
+    Prune(PruneBucket),
     /// Stop the lifecycle of a bucket, so that nothing expires. Its rules stay.
     Pause(NamedBucket),
     /// Continue the lifecycle of a bucket.
@@ -33,6 +38,23 @@ pub struct NamedBucket {
     pub name: String,
 }
 
+/// Options of `bucket prune`.
+#[derive(Debug, Args)]
+pub struct PruneBucket {
+    /// The bucket.
+    #[command(flatten)]
+    pub bucket: NamedBucket,
+    /// Only versions of the objects with this prefix in the bucket.
+    #[arg(long, value_parser = prefix)]
+    pub prefix: Option<String>,
+    /// Only versions that were replaced or deleted at least so long ago, such as 12h.
+    #[arg(long, value_name = "TIME", value_parser = age)]
+    pub older_than: Option<Duration>,
+    /// Do not ask.
+    #[arg(long)]
+    pub yes: bool,
+}
+
 /// Changes of the settings of a bucket. Each prefix is one within the bucket; `''` stands for all of it.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true)))]
@@ -41,6 +63,13 @@ pub struct SetBucket {
     /// The bucket.
     #[command(flatten)]
     pub bucket: NamedBucket,
+    /// Keep overwritten and deleted objects for this time, such as 30d, or `forever`. First shows how much is due now. `off`
+    /// keeps no further ones.
+    #[arg(long, value_name = "TIME", value_parser = keep_versions, group = "change")]
+    pub keep_versions: Option<KeepVersions>,
+    /// Let S3 clients lock versions. Afterwards, neither this nor versioning can be turned off.
+    #[arg(long, group = "change")]
+    pub object_lock: bool,
     /// Let everyone read the objects with this prefix in the bucket, without a key. '' is the whole bucket.
     #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change")]
     pub public: Vec<String>,
@@ -65,13 +94,13 @@ pub struct SetBucket {
     /// End the expiry of all objects with this prefix.
     #[arg(long, value_name = "PREFIX", group = "change")]
     pub keep: Vec<String>,
-    /// Refuse puts once the objects and unfinished uploads have this size, such as 100GiB.
+    /// Refuse puts once the objects, old versions and unfinished uploads have this size, such as 100GiB.
     #[arg(long, value_name = "SIZE", value_parser = size, group = "change")]
     pub quota: Option<u64>,
     /// Remove the quota.
     #[arg(long, group = "change", conflicts_with = "quota")]
     pub no_quota: bool,
-    /// Also set a rule that deletes objects now.
+    /// Also set a rule that deletes objects or old versions now.
     #[arg(long)]
     pub yes: bool,
 }

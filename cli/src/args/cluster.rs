@@ -200,6 +200,10 @@ pub enum User {
         /// its backups then store the token itself, so the role cannot be admin.
         #[arg(long)]
         s3: bool,
+        /// Let the user remove versions, and shorten their retention, despite a lock of the mode governance.
+        /// Administrators always may.
+        #[arg(long)]
+        bypass_governance: bool,
     },
     /// List the users with their roles and prefixes.
     List,
@@ -390,6 +394,9 @@ pub struct Restore {
     /// With --prefix or --from: also replace keys that have another value in the cluster.
     #[arg(long, requires = "keys", conflicts_with = "data_dir")]
     pub overwrite: bool,
+    /// With --prefix or --from: leave out old versions, delete markers and locks.
+    #[arg(long, requires = "keys", conflicts_with = "data_dir")]
+    pub current_only: bool,
     /// With --prefix or --from: only show what would be written.
     #[arg(long, requires = "keys", conflicts_with = "data_dir")]
     pub dry_run: bool,

@@ -323,6 +323,9 @@ pub struct Find {
     /// Directory.
     #[command(flatten)]
     pub at: OptionalDataDir,
+    /// Find this version, whose id `history` shows.
+    #[arg(long, value_name = "ID", value_parser = kv_api::versions::parse_id)]
+    pub version: Option<u64>,
     /// Print the value instead, verified and decompressed.
     #[arg(long)]
     pub dump_value: bool,

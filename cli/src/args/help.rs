@@ -11,8 +11,8 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Key",
         &[
-            "put", "get", "stat", "share", "delete", "scan", "add", "touch", "watch", "history", "uploads",
-            "import", "export",
+            "put", "get", "stat", "share", "delete", "scan", "add", "touch", "watch", "history", "undo",
+            "uploads", "import", "export",
         ],
     ),
     ("Cluster", &["top", "stats", "du", "cluster", "group", "range", "bench", "support-bundle"]),
@@ -33,6 +33,7 @@ What checks what:
   backup verify    that a backup is complete and intact
 
 What restores what:
+  undo                  deleted or overwritten keys, from their versions
   restore --prefix      some keys of a backup, into the running store
   restore --data-dir    a whole backup, as a new cluster
   cluster replace-node  one lost node, from the other members

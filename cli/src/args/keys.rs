@@ -144,6 +144,9 @@ pub struct Get {
     /// engine.keep_age_ms is set.
     #[arg(long, value_name = "N")]
     pub revision: Option<u64>,
+    /// Read this version, whose id `history` shows.
+    #[arg(long, value_name = "ID", value_parser = kv_api::versions::parse_id, conflicts_with = "revision")]
+    pub version: Option<u64>,
 }
 
 /// Delete keys.
@@ -239,7 +242,7 @@ pub struct History {
     /// The key.
     #[arg(value_parser = key())]
     pub key: Key,
-    /// Maximum number of revisions, up to 1000.
+    /// Maximum number of versions or revisions, up to 1000.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = rows())]
     pub limit: u32,
     /// Also show the content types.

@@ -9,6 +9,7 @@ mod keys;
 mod lenient;
 mod objects;
 mod ranges;
+mod versions;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand};
 
 use crate::output::Format;
-pub use buckets::{Bucket, SetBucket};
+pub use buckets::{Bucket, PruneBucket, SetBucket};
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
     ManPages, Nodes, Restore, Stats, SupportBundle, Top, User, Verify,
@@ -35,6 +36,7 @@ pub use keys::{
 pub use lenient::asks_for_json;
 pub use objects::{Origin, Share, Stat};
 pub use ranges::{GroupAction, MoveKeys, RangeAction};
+pub use versions::{KeepVersions, Undo};
 
 /// Reads, writes and inspects a kvnode store. The S3 object NAME in BUCKET is the key BUCKET/NAME.
 ///
@@ -172,8 +174,13 @@ pub enum Command {
     /// List keys in order.
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
-    /// List the revisions of a key that can be read.
+    /// List the versions or revisions of a key that can be read.
     History(History),
+    /// Give the keys with a prefix the values that they had at a past time.
+    ///
+    /// Needs a bucket that keeps versions. Shows the changes, and asks. It only adds versions, so it can be undone, too.
+    /// Exit 1 if it skips keys that clients change meanwhile.
+    Undo(Undo),
     /// Show the sizes of the keys by prefix, and the largest keys.
     Du(Du),
     /// Show problems, members, load and disk, and renew the screen every 2 s.
@@ -200,7 +207,7 @@ pub enum Command {
     /// Add, list and remove users.
     #[command(subcommand)]
     User(User),
-    /// Show and change the settings of S3 buckets: public reads, CORS, expiry and quotas.
+    /// Show and change the settings of S3 buckets: versions, public reads, CORS, expiry and quotas.
     #[command(subcommand)]
     Bucket(Bucket),
     /// Show the cluster, as `cluster status` does.

@@ -13,6 +13,9 @@ pub struct Stat {
     /// The key.
     #[arg(value_parser = key())]
     pub key: Key,
+    /// Show this version, whose id `history` shows.
+    #[arg(long, value_name = "ID", value_parser = kv_api::versions::parse_id)]
+    pub version: Option<u64>,
 }
 
 /// Options of `share`.

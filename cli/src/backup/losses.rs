@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kv_api::ranges::{KeySpan, SpanSet};
+use kv_lsm::ScanRange;
+use kv_lsm::keeping::{kept_range, object_of};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::repair::{RepairReport, RepairedKeys};
 
-use crate::keys;
+use crate::stored::kept::key_text;
 
 /// Keys that a restore must not write, and descriptions of all that it lacks. The default is an intact backup.
 #[derive(Debug, Default)]
@@ -21,17 +23,25 @@ pub struct BackupLosses {
 }
 
 impl BackupLosses {
-    /// Returns the losses among the `wanted` keys, from the report of the backup's repair.
-    pub fn of(report: &RepairReport, wanted: &SpanSet) -> Self {
+    /// Returns the losses among the `wanted` keys, from the report of the backup's repair. `has_versions`: their old
+    /// versions are wanted, too.
+    pub fn of(report: &RepairReport, wanted: &SpanSet, has_versions: bool) -> Self {
         let listed =
             report.lost_keys.listed.iter().chain(&report.doubtful_keys.listed).map(|listed| &listed.key);
-        let keys =
-            listed.filter(|key| wanted.contains(key) && !key.starts_with(RESERVED_PREFIX)).cloned().collect();
+        let is_of_wanted = |key: &&Bytes| {
+            let object = object_of(key).filter(|_| has_versions).unwrap_or_else(|| (*key).clone());
+            wanted.contains(&object) && !object.starts_with(RESERVED_PREFIX)
+        };
+        let keys = listed.filter(is_of_wanted).cloned().collect();
+        let hidden =
+            wanted.spans().iter().cloned().map(|KeySpan { from, to }| kept_range(&ScanRange { from, to }));
+        let hidden: SpanSet = hidden.map(|ScanRange { from, to }| KeySpan { from, to }).collect();
+        let wanted = if has_versions { wanted.with(&hidden) } else { wanted.clone() };
         let is_wanted = |from: Option<&Bytes>, last: Option<&Bytes>| {
             let to = last.map(|last| [last, &b"\0"[..]].concat().into());
             wanted.within(&KeySpan { from: from.cloned().unwrap_or_default(), to }).next().is_some()
         };
-        let shown = |key: Option<&Bytes>| key.map_or_else(|| "?".into(), |key| keys::format(key));
+        let shown = |key: Option<&Bytes>| key.map_or_else(|| "?".into(), |key| key_text(key));
         let mut gaps = Vec::new();
         for range in &report.lost_ranges {
             let from = range.from.as_ref();
@@ -42,7 +52,7 @@ impl BackupLosses {
         }
         for list in [&report.lost_keys, &report.doubtful_keys] {
             if let Some(last) = last_if_cut_short(list).filter(|last| is_wanted(Some(last), None)) {
-                gaps.push(format!("keys after {} may be missing: too many are damaged", keys::format(last)));
+                gaps.push(format!("keys after {} may be missing: too many are damaged", key_text(last)));
             }
         }
         for (from, to) in &report.lost_entries {
@@ -86,10 +96,10 @@ mod tests {
         for (count, is_cut_short) in [(1, false), (2, true)] {
             let doubtful_keys = RepairedKeys { listed: listed.clone(), count };
             let report = RepairReport { doubtful_keys, ..RepairReport::default() };
-            let losses = BackupLosses::of(&report, &KeySpan::default().into());
+            let losses = BackupLosses::of(&report, &KeySpan::default().into(), false);
             assert_eq!([b"a", b"m", b"z"].map(|key| losses.withholds(key)), [false, true, is_cut_short]);
             assert_eq!(losses.gaps().len(), usize::from(is_cut_short));
-            assert!(BackupLosses::of(&report, &KeySpan::prefix(b"a").into()).gaps().is_empty());
+            assert!(BackupLosses::of(&report, &KeySpan::prefix(b"a").into(), false).gaps().is_empty());
         }
     }
 }

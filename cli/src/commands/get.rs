@@ -6,14 +6,17 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_client::{Client, Error, Value};
+use kv_api::versions::VersionChoice;
+use kv_client::{Client, Error, Value, VersionCalls};
 use serde::Serialize;
 
+use super::failure_of_new_call;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Base64;
 use crate::progress::message;
 use crate::tree::download::{ATTEMPTS, is_replaced, write_all};
+use crate::versions::no_such_version;
 use crate::{args, keys, local, views};
 
 #[derive(Serialize)]
@@ -136,12 +139,20 @@ fn is_rest_of_character(byte: u8) -> bool {
 }
 
 /// Returns a value without its bytes, and those that were asked for.
-async fn read(client: &Client, key: Bytes, args: &args::Get) -> Result<Option<(Value, Content)>, Error> {
+async fn read(client: &Client, key: Bytes, args: &args::Get) -> Result<Option<(Value, Content)>, Failure> {
     let (offset, length) = (args.offset.unwrap_or(0), args.length.unwrap_or(u64::MAX));
     let range = offset..offset.saturating_add(length);
-    let found = match args.revision {
-        None => client.get_stream_range(key, range).await?,
-        Some(revision) => client.get_stream_at(key, revision, range).await?,
+    let found = match (args.version, args.revision) {
+        (Some(id), _) => match VersionCalls::new(client)
+            .open(key.clone(), VersionChoice::Id(id), range)
+            .await
+            .map_err(failure_of_new_call)?
+        {
+            Some((facts, value)) if !facts.is_marker => Some(value),
+            marker => return Err(no_such_version(&key, id, marker.is_some())),
+        },
+        (None, None) => client.get_stream_range(key, range).await?,
+        (None, Some(revision)) => client.get_stream_at(key, revision, range).await?,
     };
     let Some(found) = found else { return Ok(None) };
     let (revision, value_bytes, expires_at) = (found.revision, found.value_bytes, found.expires_at);

@@ -1,4 +1,4 @@
-//! `du`: sizes of the keys below a prefix. `history`: revisions of a key.
+//! `du`: sizes of the keys below a prefix. `history`: versions and revisions of a key.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,14 @@ use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, short_size};
 use kv_api::ranges::{GroupId, KeySpan, SpanSet};
-use kv_client::{Admin, Client, Error, Scan};
+use kv_api::versions::KeptUsage;
+use kv_client::{Admin, Cause, Client, Error, Scan};
 use serde::Serialize;
 use serde_json::json;
 
+use super::key_versions::NewestVersions;
 use super::node::{failure_of_new_call, require_attributes};
+use super::version_sizes::VersionSizes;
 use crate::context::{Context, SHORT_REQUEST_INTERVAL};
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, TextTable};
@@ -83,7 +86,21 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
         Some(_) => client.admin().members().await.map(|_| KeyOwners::all_of(prefix))?,
         None => KeyOwners::ask(&client, prefix).await?,
     };
-    let count = async |admin: Admin| admin.usage_within(prefix, owners.reachable.clone(), args.limit).await;
+    let count = async |admin: Admin| {
+        let mut usage = admin.usage_within(prefix, owners.reachable.clone(), args.limit).await?;
+        // Old versions can only be counted for a whole prefix.
+        if group.is_some() || !owners.silent.is_empty() {
+            return Ok((usage, VersionSizes::default()));
+        }
+        match VersionSizes::count(&client, &admin, prefix, args.limit as usize, &mut usage).await {
+            Err(error)
+                if matches!(error, Error::Protocol { .. }) || error.cause() == Some(Cause::KeysLost) =>
+            {
+                Ok((usage, VersionSizes::default()))
+            }
+            sizes => Ok((usage, sizes?)),
+        }
+    };
     let usage = tokio::select! {
         usage = context.long_request_to(group, count) => usage?,
         Err(error) = owners.watch(&client), if group.is_none() => Err(error),
@@ -92,39 +109,54 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
         message(&format!("the sums lack the keys of group {group}: {failure}"));
     }
     let exit = if owners.silent.is_empty() { Exit::Ok } else { Exit::Unreachable };
-    let PrefixUsage { groups, other_groups, total, largest } = usage.map_err(failure_of_new_call)?;
+    let (PrefixUsage { groups, other_groups, total, largest }, old) = usage.map_err(failure_of_new_call)?;
     let hint = keys::wildcard_hint(prefix);
     if total.keys == 0 && !hint.is_empty() {
         message(&format!("no keys found{hint}"));
     }
     if context.out.is_json() {
-        let group = |KeyGroup { prefix, keys, live_bytes, past_bytes }: &KeyGroup| json!({ "prefix": Base64(prefix), "keys": keys, "live_bytes": live_bytes, "past_bytes": past_bytes });
+        let group = |KeyGroup { prefix, keys, live_bytes, past_bytes }: &KeyGroup, old: &KeptUsage| {
+            json!({
+                "prefix": Base64(prefix), "keys": keys, "live_bytes": live_bytes, "past_bytes": past_bytes,
+                "old_versions": old.versions, "old_version_bytes": old.bytes, "delete_markers": old.markers,
+            })
+        };
         let largest = largest.iter().map(|(key, bytes)| json!({ "key": Base64(key), "value_bytes": bytes }));
         context.out.json(&json!({
-            "groups": groups.iter().map(group).collect::<Vec<_>>(),
+            "groups": groups.iter().map(|row| group(row, &old.of(&row.prefix))).collect::<Vec<_>>(),
             "other_groups": other_groups,
-            "total": group(&KeyGroup { prefix: prefix.to_vec().into(), ..total }),
+            "total": group(&KeyGroup { prefix: prefix.to_vec().into(), ..total }, old.total()),
             "largest": largest.collect::<Vec<_>>(),
             "silent_groups": owners.silent.keys().collect::<Vec<_>>(),
         }))?;
         return Ok(exit);
     }
-    let sizes = ["LIVE", "KEYS", "PAST REVISIONS"].map(|name| (name, Align::Right));
-    let mut table = TextTable::new(&[&sizes[..], &[("PREFIX", Align::Left)]].concat());
-    let row = |group: &KeyGroup, name| {
-        vec![short_size(group.live_bytes), group.keys.to_string(), short_size(group.past_bytes), name]
+    let sizes =
+        ["LIVE", "KEYS", "PAST REVISIONS"].into_iter().chain((!old.is_empty()).then_some("OLD VERSIONS"));
+    let mut table = TextTable::new(&Vec::from_iter(
+        sizes.map(|name| (name, Align::Right)).chain([("PREFIX", Align::Left)]),
+    ));
+    let row = |group: &KeyGroup, old_bytes, name| {
+        let sizes = [short_size(group.live_bytes), group.keys.to_string(), short_size(group.past_bytes)];
+        Vec::from_iter(
+            sizes.into_iter().chain((!old.is_empty()).then(|| short_size(old_bytes))).chain([name]),
+        )
     };
     let mut others = total.clone();
     for group in &groups {
-        table.row(&mut context.out, row(group, keys::format(&group.prefix)))?;
+        table.row(&mut context.out, row(group, old.of(&group.prefix).bytes, keys::format(&group.prefix)))?;
         others.keys = others.keys.saturating_sub(group.keys);
         others.live_bytes = others.live_bytes.saturating_sub(group.live_bytes);
         others.past_bytes = others.past_bytes.saturating_sub(group.past_bytes);
     }
     if other_groups > 0 {
-        table.row(&mut context.out, row(&others, format!("({other_groups} more)")))?;
+        let shown: u64 = groups.iter().map(|group| old.of(&group.prefix).bytes).sum();
+        table.row(
+            &mut context.out,
+            row(&others, old.total().bytes - shown, format!("({other_groups} more)")),
+        )?;
     }
-    table.row(&mut context.out, row(&total, "(in all)".into()))?;
+    table.row(&mut context.out, row(&total, old.total().bytes, "(in all)".into()))?;
     table.end(&mut context.out)?;
     let largest =
         largest.iter().map(|(key, bytes)| format!("{} ({})", keys::format(key), short_size(*bytes)));
@@ -141,6 +173,8 @@ struct HistoryJson<'a> {
     count: u64,
     value_bytes: u64,
     keep: &'a Option<String>,
+    #[serde(flatten)]
+    versions: Option<serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -181,7 +215,8 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
     }
     let history = client.admin().key_history(key, args.limit).await.map_err(failure_of_new_call)?;
     let KeyHistory { revisions, count: all, value_bytes, keep } = &history;
-    if revisions.is_empty() {
+    let versions = NewestVersions::read(&client, key, args.limit).await?;
+    if revisions.is_empty() && versions.is_none() {
         let why = if keep.is_some() { "no past revision of it is kept" } else { NOT_KEPT };
         let key = keys::format(key);
         return Err(Failure::new(Exit::NotFound, format!("no such key: {key}; {why}")));
@@ -193,8 +228,21 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
     });
     let rows: Vec<_> = rows.buffered(PARALLEL).try_collect().await?;
     if context.out.is_json() {
-        context.out.json(&HistoryJson { revisions: rows, count: *all, value_bytes: *value_bytes, keep })?;
+        context.out.json(&HistoryJson {
+            revisions: rows,
+            count: *all,
+            value_bytes: *value_bytes,
+            keep,
+            versions: versions.as_ref().map(NewestVersions::json),
+        })?;
         return Ok(Exit::Ok);
+    }
+    if let Some(versions) = versions {
+        versions.print(args.long, &mut context.out)?;
+        if keep.is_none() || rows.is_empty() {
+            return Ok(Exit::Ok);
+        }
+        context.out.line("")?;
     }
     let mut columns = vec![
         ("REVISION", Align::Right),

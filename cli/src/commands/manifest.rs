@@ -141,6 +141,7 @@ fn dump_json(directory: &OfflineDirectory, group: &GroupAndSessions, changes: bo
         "tables": sst::tables_json(directory),
         "segments": state.segments.values().map(views::segment_json).collect::<Vec<_>>(),
         "ranges": group.ranges_json(),
+        "keep_rules": group.keep_rules_json(),
         "sessions": group.sessions(),
         "history_floor": state.history_floor,
         "transfer": state.transfer.map(|mark| json!({ "index": mark.index, "distrusts": mark.distrusts })),

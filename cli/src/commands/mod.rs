@@ -14,6 +14,7 @@ mod get;
 mod import;
 mod inspect;
 mod inventory;
+mod key_versions;
 mod manifest;
 mod node;
 mod put;
@@ -30,9 +31,11 @@ mod sst;
 mod stat;
 mod stats;
 mod top;
+mod undo;
 mod uploads;
 mod users;
 mod verify;
+mod version_sizes;
 mod vlog;
 mod vlog_gc;
 mod watch;
@@ -108,6 +111,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Scan(args) if args.long || args.folders => browse::run(&args, context).await,
         Command::Scan(args) => scan::run(args, context).await,
         Command::History(args) => inventory::history(&args, context).await,
+        Command::Undo(args) => undo::run(args, context).await,
         Command::Du(args) => inventory::du(&args, context).await,
         Command::Top(args) => top::run(&args, context).await,
         Command::Report(args) => report::run(&args, context),

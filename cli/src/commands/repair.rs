@@ -2,6 +2,7 @@
 
 use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair};
 use kv_vfs::RealVfs;
+use kv_vlog::KEPT_PREFIX;
 use serde_json::{Value, json};
 
 use crate::args::Repair;
@@ -10,7 +11,8 @@ use crate::exit::{Exit, Failure};
 use crate::offline::{environment, failure, lock_to_read, new_directory};
 use crate::output::Base64;
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
-use crate::{cold_storage, keys, views};
+use crate::stored::kept::{hidden_key_json, key_text};
+use crate::{cold_storage, views};
 
 /// Runs the command.
 ///
@@ -85,7 +87,10 @@ pub fn report_json(report: &RepairReport) -> Value {
 }
 
 fn keys_json(keys: &RepairedKeys) -> Value {
-    let key = |RepairedKey { key, revision, why }: &RepairedKey| json!({ "key": Base64(key), "revision": revision, "why": why });
+    let key = |RepairedKey { key, revision, why }: &RepairedKey| {
+        let fields = [("key", json!(Base64(key))), ("revision", json!(revision)), ("why", json!(why))];
+        Value::from_iter(fields.into_iter().chain(hidden_key_json(key).map(|version| ("version", version))))
+    };
     json!({ "count": keys.count, "listed": keys.listed.iter().map(key).collect::<Vec<_>>() })
 }
 
@@ -94,6 +99,8 @@ fn range_json(range: &LostRange) -> Value {
         "file": range.file,
         "from": range.from.as_ref().map(|key| Base64(key)),
         "to": range.to.as_ref().map(|key| Base64(key)),
+        "from_version": range.from.as_deref().and_then(hidden_key_json),
+        "to_version": range.to.as_deref().and_then(hidden_key_json),
         "versions": range.versions.map(|(versions, _)| versions),
         "tombstones": range.versions.map(|(_, tombstones)| tombstones),
     })
@@ -152,7 +159,7 @@ pub fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<Str
 }
 
 fn range_text(range: &LostRange) -> String {
-    let key = |key: &Option<bytes::Bytes>| key.as_ref().map_or_else(|| "?".into(), |key| keys::format(key));
+    let key = |key: &Option<bytes::Bytes>| key.as_ref().map_or_else(|| "?".into(), |key| key_text(key));
     let versions = range.versions.map_or_else(String::new, |(versions, tombstones)| {
         format!(": {versions} versions, {tombstones} of them deletions")
     });
@@ -161,7 +168,11 @@ fn range_text(range: &LostRange) -> String {
 
 fn keys_text(what: &str, keys: &RepairedKeys) -> Vec<String> {
     let line = |RepairedKey { key, revision, why }: &RepairedKey| {
-        format!("{what}: key {}, version {revision}: {why}", keys::format(key))
+        if key.starts_with(KEPT_PREFIX) {
+            format!("{what}: key {}: {why}", key_text(key))
+        } else {
+            format!("{what}: key {}, version {revision}: {why}", key_text(key))
+        }
     };
     let unlisted = keys.count.saturating_sub(keys.listed.len() as u64);
     let more = (unlisted > 0).then(|| format!("{what}: {unlisted} more keys"));
@@ -172,6 +183,17 @@ fn keys_text(what: &str, keys: &RepairedKeys) -> Vec<String> {
 mod tests {
     use super::*;
     use kv_vlog::Position;
+
+    #[test]
+    fn hidden_keys_are_shown_as_objects_and_versions() {
+        let [one, all] = [kv_lsm::keeping::kept_key(b"b/k", 255), kv_lsm::keeping::history_of(b"b/l").from];
+        let range = LostRange { file: "7.sst".into(), from: Some(one), to: Some(all), versions: None };
+        assert_eq!(
+            range_text(&range),
+            "lost: 7.sst, keys b/k (version 00000000000000ff) to b/l (all older versions)"
+        );
+        assert_eq!(range_json(&range)["to_version"], json!({ "key": "Yi9s", "id": null }));
+    }
 
     #[test]
     fn a_report_is_shown_as_json_and_as_text() {

@@ -18,7 +18,8 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, directory_of, failure, given_or_default, not_found};
 use crate::output::{Align, Base64, Output, TextTable};
-use crate::stored::attributes::VersionFacts;
+use crate::stored::attributes::StoredFacts;
+use crate::stored::kept::key_text;
 use crate::stored::reserved;
 use crate::stored::values::counted_tables;
 use crate::{keys, views};
@@ -194,7 +195,7 @@ fn property_lines(reader: &TableReader, refs: &[SegmentRef]) -> Vec<String> {
             p.entries.saturating_sub(p.tombstones).saturating_sub(p.pointers)
         ),
         format!("revisions {} to {}", p.seq_min, p.seq_max),
-        format!("keys {} to {}", keys::format(&p.smallest), keys::format(&p.largest)),
+        format!("keys {} to {}", key_text(&p.smallest), key_text(&p.largest)),
         format!(
             "size: keys {}, inline values {}, records pointed to {}",
             short_size(p.key_bytes),
@@ -258,7 +259,7 @@ fn version_json(cursor: &TableCursor) -> Value {
         if let Some(revision) = cursor.extras().metadata.revision() {
             fields.insert("revision".into(), revision.into());
         }
-        fields.extend(VersionFacts::stored(&cursor.extras().metadata).json());
+        fields.extend(StoredFacts::stored(&cursor.extras().metadata).json());
         fields.extend(meaning(cursor).map(|text| ("meaning".into(), text.into())));
     }
     json
@@ -286,9 +287,10 @@ fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Re
         };
         let (key, meaning) = match UploadId::of_key(cursor.key()) {
             Some(_) => (views::preview(cursor.key()), String::new()),
+            None if cursor.key().starts_with(kv_vlog::KEPT_PREFIX) => (key_text(cursor.key()), String::new()),
             None => (keys::format(cursor.key()), meaning(cursor).unwrap_or_default()),
         };
-        let mut details = vec![place, meaning, VersionFacts::stored(&cursor.extras().metadata).text()];
+        let mut details = vec![place, meaning, StoredFacts::stored(&cursor.extras().metadata).text()];
         details.retain(|detail| !detail.is_empty());
         let revision = cursor.extras().metadata.revision().unwrap_or(cursor.seq()).to_string();
         let (kind, expires) = (kind(&value).to_owned(), views::expiry(value.expires()));

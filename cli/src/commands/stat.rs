@@ -1,7 +1,10 @@
 //! `stat`: all that is known about a key, except its value.
 
+use bytes::Bytes;
 use kv_api::overview::short_size;
-use kv_client::{KeyDetails, RuleExpiry};
+use kv_api::ranges::{FIRST_GROUP, KeySpan};
+use kv_api::versions::{VersionChoice, VersionFacts};
+use kv_client::{Attributes, Client, Error, KeyDetails, RuleExpiry, VersionCalls};
 use serde_json::{Value, json};
 
 use super::node::failure_of_new_call;
@@ -9,6 +12,7 @@ use crate::args::Stat;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Base64;
+use crate::versions::{is_plain, no_such_version, version_json, version_lines};
 use crate::{keys, views};
 
 /// Runs the command.
@@ -16,24 +20,71 @@ use crate::{keys, views};
 /// # Errors
 /// There is no such key, no node answers, or the user lacks the right.
 pub async fn run(args: Stat, context: &mut Context) -> Result<Exit, Failure> {
-    let details =
-        KeyDetails::read(&context.client()?, args.key.0.clone().into()).await.map_err(failure_of_new_call)?;
-    let details = details.ok_or_else(|| no_such_key(&args.key.0))?;
+    let client = context.client()?;
+    let (details, facts) = match args.version {
+        Some(id) => of_version(&client, args.key.0.into(), id).await?,
+        None => of_current(&client, args.key.0.into()).await?,
+    };
     if context.out.is_json() {
-        context.out.json(&as_json(&details))?;
+        context.out.json(&as_json(&details, facts.as_ref()))?;
         return Ok(Exit::Ok);
     }
-    for (name, text) in lines(&details) {
+    let mut lines = lines(&details);
+    // The expiry of an old version depends on the newer ones.
+    lines.retain(|(name, _)| args.version.is_none() || *name != "expires");
+    for (name, text) in lines.into_iter().chain(facts.iter().flat_map(version_lines)) {
         context.out.line(&format!("{name:<10}{text}"))?;
     }
     Ok(Exit::Ok)
+}
+
+async fn of_current(client: &Client, key: Bytes) -> Result<(KeyDetails, Option<VersionFacts>), Failure> {
+    let details = KeyDetails::read(client, key.clone()).await.map_err(failure_of_new_call)?;
+    let latest = match VersionCalls::new(client).info(key.clone(), VersionChoice::Latest).await {
+        // An older node keeps no versions.
+        Err(Error::Protocol { .. }) => None,
+        latest => latest?,
+    };
+    let Some(details) = details else {
+        let hint =
+            if latest.is_some() { "; it is deleted, and `kvadmin history` lists its versions" } else { "" };
+        return Err(no_such_key(&key).and(hint));
+    };
+    let same = latest.filter(|(facts, stored)| {
+        !is_plain(facts) && stored.revision == details.stored.revision
+    });
+    Ok((details, same.map(|(facts, _)| facts)))
+}
+
+async fn of_version(
+    client: &Client,
+    key: Bytes,
+    id: u64,
+) -> Result<(KeyDetails, Option<VersionFacts>), Failure> {
+    let found = VersionCalls::new(client)
+        .info(key.clone(), VersionChoice::Id(id))
+        .await
+        .map_err(failure_of_new_call)?;
+    let (facts, stored) = match found {
+        Some((facts, stored)) if !facts.is_marker => (facts, stored),
+        marker => return Err(no_such_version(&key, id, marker.is_some())),
+    };
+    let owner =
+        client.store_map().await?.and_then(|map| map.shares_of(&KeySpan::of_key(&key)).into_keys().next());
+    let details = KeyDetails {
+        attributes: Attributes::decode(&stored.attributes).unwrap_or_default(),
+        group: owner.unwrap_or(FIRST_GROUP),
+        rule_expiry: RuleExpiry::Unknown,
+        stored,
+    };
+    Ok((details, Some(facts)))
 }
 
 pub(super) fn no_such_key(key: &[u8]) -> Failure {
     Failure::new(Exit::NotFound, format!("no such key: {}", keys::format(key)))
 }
 
-fn as_json(details: &KeyDetails) -> Value {
+fn as_json(details: &KeyDetails, facts: Option<&VersionFacts>) -> Value {
     let KeyDetails { stored, attributes, group, rule_expiry } = details;
     json!({
         "key": Base64(&stored.key),
@@ -52,6 +103,7 @@ fn as_json(details: &KeyDetails) -> Value {
         "metadata": Value::from_iter(attributes.all_metadata()),
         "tags": details.tags(),
         "group": group,
+        "version": facts.map(version_json),
     })
 }
 

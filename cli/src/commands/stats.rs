@@ -61,6 +61,7 @@ fn parts(disk: &DiskOverview, out: &mut Output) -> Result<(), Failure> {
     for (part, bytes) in parts {
         let remedy = match (part.as_str(), &disk.keep) {
             ("live", _) => "delete keys: see kvadmin du, kvadmin uploads".into(),
+            ("versions", _) => "kvadmin bucket prune: see kvadmin du".into(),
             ("past", Some(keep)) => format!("lower {keep}"),
             ("followers", _) => "if it stays large: kvadmin cluster health".into(),
             ("recycled", _) => "if it stays large: end the backups and scans that keep files".into(),

@@ -29,17 +29,38 @@ struct UserJson<'a> {
     /// Access key of a new user of S3, whose secret key is the token.
     #[serde(skip_serializing_if = "Option::is_none")]
     access_key: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    bypass_governance: bool,
+}
+
+/// Rights of a new user beside role and prefixes.
+#[derive(Clone, Copy)]
+struct UserExtras {
+    s3: bool,
+    bypass_governance: bool,
 }
 
 impl<'a> UserJson<'a> {
     fn new(user: &'a User) -> Self {
         let prefixes = user.prefixes.iter().map(|prefix| Base64(prefix)).collect();
         let (name, role) = (&user.name, user.role.to_string());
-        Self { name, role, prefixes, token: None, token_file: None, access_key: None }
+        Self {
+            name,
+            role,
+            prefixes,
+            token: None,
+            token_file: None,
+            access_key: None,
+            bypass_governance: false,
+        }
     }
 
-    fn added(user: &'a User, s3: bool) -> Self {
-        Self { access_key: s3.then_some(&user.name), ..Self::new(user) }
+    fn added(user: &'a User, extras: UserExtras) -> Self {
+        Self {
+            access_key: extras.s3.then_some(&user.name),
+            bypass_governance: extras.bypass_governance,
+            ..Self::new(user)
+        }
     }
 }
 
@@ -50,12 +71,13 @@ impl<'a> UserJson<'a> {
 pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     match command {
-        args::User::Add { name, role, prefixes, out, s3 } => {
+        args::User::Add { name, role, prefixes, out, s3, bypass_governance } => {
+            let extras = UserExtras { s3, bypass_governance };
             let prefixes = prefixes.into_iter().map(|prefix| prefix.0.into()).collect();
             let user = User { name, role: role.into(), prefixes };
             match out.filter(|path| path.as_os_str() != "-") {
-                Some(path) => add_with_file(&client, &user, s3, &path, context).await,
-                None => add(&client, &user, s3, context).await,
+                Some(path) => add_with_file(&client, &user, extras, &path, context).await,
+                None => add(&client, &user, extras, context).await,
             }
         }
         args::User::List => list(&client, context).await,
@@ -64,11 +86,18 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
 }
 
 /// Adds a user, and returns the token.
-async fn add_user(client: &Client, user: &User, s3: bool) -> Result<String, Failure> {
-    let added = if s3 { client.admin().add_s3_user(user).await } else { client.admin().add_user(user).await };
+async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<String, Failure> {
+    let UserExtras { s3, bypass_governance } = extras;
+    let added = if bypass_governance {
+        client.admin().add_bypassing_user(user, s3).await
+    } else if s3 {
+        client.admin().add_s3_user(user).await
+    } else {
+        client.admin().add_user(user).await
+    };
     let advice = "if `kvadmin user list` shows the user, remove it, and add it again";
     let token = added.map_err(|error| match error {
-        Error::Protocol { .. } if s3 => failure_of_new_call(error),
+        Error::Protocol { .. } if s3 || bypass_governance => failure_of_new_call(error),
         error => failure_with_advice(error, advice),
     })?;
     if s3 {
@@ -79,10 +108,15 @@ async fn add_user(client: &Client, user: &User, s3: bool) -> Result<String, Fail
 }
 
 /// Adds a user, and prints the token.
-async fn add(client: &Client, user: &User, s3: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let token = add_user(client, user, s3).await?;
+async fn add(
+    client: &Client,
+    user: &User,
+    extras: UserExtras,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let token = add_user(client, user, extras).await?;
     if context.out.is_json() {
-        context.out.json(&UserJson { token: Some(token), ..UserJson::added(user, s3) })?;
+        context.out.json(&UserJson { token: Some(token), ..UserJson::added(user, extras) })?;
     } else {
         message("store this token in a file that only its user can read: it is not shown again");
         context.out.line(&token)?;
@@ -94,7 +128,7 @@ async fn add(client: &Client, user: &User, s3: bool, context: &mut Context) -> R
 async fn add_with_file(
     client: &Client,
     user: &User,
-    s3: bool,
+    extras: UserExtras,
     path: &Path,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
@@ -106,7 +140,7 @@ async fn add_with_file(
         };
         Failure::from(error).of(path.display()).and(hint)
     })?;
-    let token = add_user(client, user, s3).await?;
+    let token = add_user(client, user, extras).await?;
     if let Err(error) = file.write(&format!("{token}\n")) {
         let removed = client.admin().remove_user(&user.name).await;
         let state = match removed {
@@ -117,14 +151,22 @@ async fn add_with_file(
     }
     let file = path.display().to_string();
     let text = format!("added user {}; the token is in {file}", user.name);
-    context.out.result(&UserJson { token_file: Some(file), ..UserJson::added(user, s3) }, &text)?;
+    context.out.result(&UserJson { token_file: Some(file), ..UserJson::added(user, extras) }, &text)?;
     Ok(Exit::Ok)
 }
 
 async fn list(client: &Client, context: &mut Context) -> Result<Exit, Failure> {
     let users = client.admin().users().await?;
+    let bypassing = match client.admin().bypassing_users().await {
+        // An older node has no such users.
+        Err(Error::Protocol { .. }) => Vec::new(),
+        names => names?,
+    };
     if context.out.is_json() {
-        let documents: Vec<_> = users.iter().map(UserJson::new).collect();
+        let documents: Vec<_> = users
+            .iter()
+            .map(|user| UserJson { bypass_governance: bypassing.contains(&user.name), ..UserJson::new(user) })
+            .collect();
         context.out.json(&documents)?;
         return Ok(Exit::Ok);
     }
@@ -133,7 +175,8 @@ async fn list(client: &Client, context: &mut Context) -> Result<Exit, Failure> {
     for user in users {
         let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| keys::format(prefix)).collect();
         let prefixes = if prefixes.is_empty() { "all keys".into() } else { prefixes.join(", ") };
-        table.row(&mut context.out, vec![user.name, user.role.to_string(), prefixes])?;
+        let bypass = if bypassing.contains(&user.name) { ", bypasses governance" } else { "" };
+        table.row(&mut context.out, vec![user.name, format!("{}{bypass}", user.role), prefixes])?;
     }
     table.end(&mut context.out)?;
     Ok(Exit::Ok)

@@ -6,18 +6,20 @@ use kv_lsm::VersionMetadata;
 use serde_json::{Map, Value, json};
 
 use super::UNKNOWN_FORMAT;
+use super::kept::facts_of;
 use crate::output::Base64;
+use crate::versions::{version_json, version_lines};
 use crate::{keys, views};
 
-/// Write time and decoded attributes.
-pub struct VersionFacts {
+/// Write time, stamp and decoded attributes.
+pub struct StoredFacts {
     metadata: VersionMetadata,
     /// `None`: they cannot be decoded.
     attributes: Option<Attributes>,
     etag: Option<String>,
 }
 
-impl VersionFacts {
+impl StoredFacts {
     /// Decodes what is stored. Only objects that came through S3 store an ETag.
     pub fn stored(metadata: &VersionMetadata) -> Self {
         let attributes = Attributes::decode(&metadata.attributes()).ok();
@@ -30,6 +32,7 @@ impl VersionFacts {
 
     /// Adds the ETag that S3 derives for other values.
     pub fn with_etag(self, revision: u64) -> Self {
+        let revision = self.metadata.stamp().map_or(revision, |stamp| stamp.id);
         let written_at = self.metadata.written_at().map(u64::from);
         Self {
             etag: self.attributes.as_ref().map(|attributes| etag_of(attributes, revision, written_at)),
@@ -41,6 +44,7 @@ impl VersionFacts {
     pub fn lines(&self) -> Vec<(&'static str, String)> {
         let mut lines =
             Vec::from_iter(self.metadata.written_at().map(|time| ("written", views::seconds(time.into()))));
+        lines.extend(self.metadata.stamp().into_iter().flat_map(|stamp| version_lines(&facts_of(stamp))));
         let Some(attributes) = &self.attributes else {
             let bytes = views::count(self.metadata.attributes().len() as u64, "byte");
             lines.push(("has", format!("{bytes} of attributes: {UNKNOWN_FORMAT}")));
@@ -66,6 +70,7 @@ impl VersionFacts {
         let attributes = self.attributes.clone().unwrap_or_default();
         let fields = [
             ("written_at", json!(self.metadata.written_at())),
+            ("version", self.metadata.stamp().map(|stamp| version_json(&facts_of(stamp))).into()),
             ("attributes", json!((!encoded.is_empty()).then_some(Base64(&encoded)))),
             ("content_type", json!(attributes.content_type())),
             ("etag", json!(self.etag)),
@@ -90,7 +95,7 @@ mod tests {
     #[test]
     fn only_the_facts_that_a_version_has_are_shown() {
         let shown = |written_at, attributes| {
-            let facts = VersionFacts::stored(&VersionMetadata::new(written_at, attributes));
+            let facts = StoredFacts::stored(&VersionMetadata::new(written_at, attributes));
             (Value::Object(facts.json()), facts.text())
         };
         assert_eq!(shown(None, "".into()), (json!({}), String::new()));

@@ -1,11 +1,13 @@
-//! The group of a directory, and its client sessions. The manifest stores both in one edit.
+//! The group of a directory, its keep rules and its client sessions. The manifest stores them in one edit.
 
 use kv_api::ranges::{KeySpan, RecordedGroup, SpanSet};
+use kv_lsm::keeping::KeepRules;
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::offline::SessionsSummary;
 use serde_json::{Value, json};
 
 use super::UNKNOWN_FORMAT;
+use super::kept::{rule_lines, rules_json};
 use crate::groups::{move_text, span_json, span_text};
 use crate::views::count;
 
@@ -15,6 +17,7 @@ pub struct GroupAndSessions {
     sessions: Option<usize>,
     /// `None` in a store without ranges.
     group: Option<RecordedGroup>,
+    keep_rules: KeepRules,
 }
 
 impl GroupAndSessions {
@@ -25,9 +28,9 @@ impl GroupAndSessions {
                 Some(ownership) => Some(RecordedGroup::decode(ownership.detail())?),
                 None => None,
             };
-            Some(Self { sessions: Some(summary.sessions), group })
+            Some(Self { sessions: Some(summary.sessions), group, keep_rules: summary.keep_rules })
         });
-        decoded.unwrap_or(Self { sessions: None, group: None })
+        decoded.unwrap_or(Self { sessions: None, group: None, keep_rules: KeepRules::default() })
     }
 
     /// Returns one line for each fact.
@@ -37,6 +40,7 @@ impl GroupAndSessions {
         };
         let mut lines =
             self.group.as_ref().map_or_else(|| vec!["no ranges: has all keys".into()], group_lines);
+        lines.extend(rule_lines(&self.keep_rules));
         lines.push(count(sessions as u64, "client session"));
         lines
     }
@@ -44,6 +48,11 @@ impl GroupAndSessions {
     /// Returns the number of sessions, if it is known.
     pub fn sessions(&self) -> Option<usize> {
         self.sessions
+    }
+
+    /// Returns the keep rules as JSON.
+    pub fn keep_rules_json(&self) -> Value {
+        rules_json(&self.keep_rules)
     }
 
     /// Returns the group as JSON; null without ranges.
@@ -102,7 +111,8 @@ mod tests {
         let mut group = RecordedGroup::decode(&[0; 100]).unwrap();
         group.owned = KeySpan::prefix(b"p").into();
         group.lost = KeySpan::prefix(b"p/").into();
-        let decoded = GroupAndSessions { sessions: Some(0), group: Some(group) };
+        let decoded =
+            GroupAndSessions { sessions: Some(0), group: Some(group), keep_rules: KeepRules::default() };
         assert!(decoded.why_not_served(b"p/a").unwrap().contains("is lost"));
         assert_eq!(decoded.why_not_served(b"pa"), None);
         assert_eq!(decoded.why_not_served(b"q").unwrap(), "its range belongs to group 1");

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`attributes`] | content type, ETag, metadata and tags of a version |
 //! | [`group`] | the group, its ranges and its lost keys; client sessions |
+//! | [`kept`] | hidden keys of old versions, their stamps, orders and keep rules |
 //! | [`reserved`] | keys of the system, and their values |
 //! | [`uploads`] | the keys to which parts belong |
 //! | [`values`] | sizes of the values that tables point to; contents for `--dump-value` |
 
 pub mod attributes;
 pub mod group;
+pub mod kept;
 pub mod reserved;
 pub mod uploads;
 pub mod values;

@@ -5,11 +5,15 @@ use kv_api::buckets::BucketSettings;
 use kv_api::ranges::RecordedGroup;
 use kv_api::users::UserRole;
 use kv_lsm::Fork;
+use kv_lsm::keeping::KeepRules;
 use kv_lsm::offline::ownership_detail;
-use kv_vlog::{BUCKET_PREFIX, OWNERSHIP_KEY, PART_PREFIX, USER_PREFIX, UploadId};
+use kv_vlog::{
+    BUCKET_PREFIX, KEEP_RULES_KEY, KEPT_PREFIX, OWNERSHIP_KEY, PART_PREFIX, USER_PREFIX, UploadId,
+};
 
 use super::UNKNOWN_FORMAT;
 use super::group::group_lines;
+use super::kept::{key_text, rule_lines};
 use super::uploads::{RECORD, decode_record, role_in_upload};
 use crate::commands::bucket_lines;
 use crate::keys;
@@ -25,6 +29,8 @@ type Describe = fn(&[u8], Option<&[u8]>) -> Option<String>;
 const KINDS: &[(&[u8], Describe)] = &[
     (BUCKET_PREFIX, bucket),
     (b"\0kv/feature/", |name, _| Some(format!("switch of the feature {}", keys::format(name)))),
+    (KEEP_RULES_KEY, keep_rules),
+    (KEPT_PREFIX, |rest, _| Some(key_text(&[KEPT_PREFIX, rest].concat()))),
     (OWNERSHIP_KEY, ownership),
     (PART_PREFIX, upload),
     (Fork::KEY_PREFIX, skipped),
@@ -64,6 +70,12 @@ fn bucket(name: &[u8], value: Option<&[u8]>) -> Option<String> {
     Some(keys::format(Vec::from_iter(lines).join("; ").as_bytes()))
 }
 
+fn keep_rules(_: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let Some(value) = value else { return Some("keep rules".into()) };
+    let lines = rule_lines(&KeepRules::decode(0, value)?);
+    Some(if lines.is_empty() { "keeps no versions".into() } else { lines.join("; ") })
+}
+
 fn ownership(_: &[u8], value: Option<&[u8]>) -> Option<String> {
     let Some(value) = value else { return Some("ranges of the group".into()) };
     Some(group_lines(&RecordedGroup::decode(&ownership_detail(value)?)?).join("; "))
@@ -93,12 +105,17 @@ fn key_space(rest: &[u8], _: Option<&[u8]>) -> Option<String> {
 fn user(name: &[u8], value: Option<&[u8]>) -> Option<String> {
     let name = keys::format(name);
     let Some(value) = value else { return Some(format!("user {name}")) };
-    let kind = ["user", "S3 user"].get(usize::from(*value.first()?))?;
-    let (role, prefixes): (UserRole, Vec<Bytes>) =
-        postcard::from_bytes(value.get(1 + SECRET_BYTES..)?).ok()?;
+    let (kind, rest) = match (value.first()?, value.get(1 + SECRET_BYTES..)?) {
+        (0, rest) | (2, [0, rest @ ..]) => ("user", rest),
+        (1, rest) => ("S3 user", rest),
+        (2, [1, rest @ ..]) => ("S3 user", rest.get(SECRET_BYTES..)?),
+        _ => return None,
+    };
+    let bypass = if value.starts_with(&[2]) { ", bypasses governance" } else { "" };
+    let (role, prefixes): (UserRole, Vec<Bytes>) = postcard::from_bytes(rest).ok()?;
     let prefixes =
         Vec::from_iter(prefixes.iter().map(|prefix| format!(", prefix '{}'", keys::format(prefix))));
-    Some(format!("{kind} {name}: role {role}{}", prefixes.concat()))
+    Some(format!("{kind} {name}: role {role}{bypass}{}", prefixes.concat()))
 }
 
 #[cfg(test)]

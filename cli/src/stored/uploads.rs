@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv_api::multipart::{PiecePlace, RECEIPT, is_multipart};
 use kv_api::uploads::{LEASE_PART, UploadName, is_leased};
+use kv_lsm::keeping::object_of;
 use kv_lsm::key::InternalValue;
 use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::{KeptVersion, ScanRange, StoreError, VersionUse};
 use kv_vlog::{Expiry, UploadId};
 
+use super::kept::ranges_of;
 use super::reserved::meaning;
 use crate::keys;
 use crate::offline::OfflineDirectory;
@@ -69,10 +71,9 @@ impl UploadOwners {
     /// Finds the uploads of a key.
     pub fn of_key(directory: &OfflineDirectory, key: &[u8]) -> Self {
         let mut owners = Self { sought: Some(Bytes::copy_from_slice(key)), ..Self::default() };
-        let range = ScanRange::between(key..=key);
-        note_failure(
-            directory.replay().and_then(|replayed| replayed.visit(&range, |version| owners.add(version))),
-        );
+        note_failure(directory.replay().and_then(|replayed| {
+            ranges_of(key).iter().try_for_each(|range| replayed.visit(range, |version| owners.add(version)))
+        }));
         owners
     }
 
@@ -121,7 +122,7 @@ impl UploadOwners {
         };
         // After a touch, several versions have these parts. The newest one comes first.
         self.by_upload.entry(parts.list().upload).or_insert_with(|| Owner {
-            key: Bytes::copy_from_slice(version.key),
+            key: object_of(version.key).unwrap_or_else(|| Bytes::copy_from_slice(version.key)),
             numbers: parts.list().parts.iter().map(|part| part.number).collect(),
             expires: *expires,
         });

@@ -152,6 +152,15 @@ fn the_commands_for_a_web_site_work_in_their_order() {
     ProcessResult::from(command.env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap()).expect_code(0);
 }
 
+#[test]
+fn the_commands_for_deleted_data_bring_it_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("kvnode-data"));
+    let mut command = shell(&blocks(&text_of("docs/versions.md"), "sh").concat(), dir.path());
+    ProcessResult::from(command.env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap()).expect_code(0);
+    assert_eq!(node.kvadmin(["get", "shop/notes.txt"]).expect_code(0), "first draft");
+}
+
 /// Catches: an example for a client of S3 that fails, or needs a missing step.
 #[test]
 fn the_examples_of_s3_clients_work() {

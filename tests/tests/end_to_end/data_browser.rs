@@ -312,3 +312,39 @@ async fn kvadmin_shows_the_facts_of_an_object_and_shares_it() {
     share(&["shop/../a"]).fails_with_code(2, &["BUCKET/NAME"]);
     share(&["shop/a b", "--ttl", "8d"]).fails_with_code(2, &["7 days"]);
 }
+
+/// Catches: a folder that cannot be reached once all its files are deleted; a download of the wrong version.
+#[tokio::test(flavor = "multi_thread")]
+async fn person_finds_downloads_and_restores_a_deleted_file() {
+    let prepare = [
+        "put shop/kept 1",
+        "bucket set shop --keep-versions 30d",
+        "put shop/docs/a.txt first-draft --content-type text/plain",
+        "put shop/docs/a.txt second",
+        "delete shop/docs/a.txt",
+    ];
+    let Some(mut visit) = Visit::begin(&prepare) else { return };
+    visit.enter(&visit.ann.clone());
+    visit.browser.wait_for("versioning enabled");
+    for text in ["shop/", "Deleted files", "docs/"] {
+        visit.choose(text);
+    }
+    visit.browser.wait_for("a.txt");
+    visit.browser.check_screens("deleted");
+    visit.choose("a.txt");
+    visit.browser.wait_for("This key is deleted.");
+    let saved = visit.dir.path().join("saved");
+    visit.browser.call("Browser.setDownloadBehavior", json!({ "behavior": "allow", "downloadPath": saved }));
+    visit.choose("Download");
+    wait().block_until(|| saved.join("a.txt").exists(), |is_there| *is_there);
+    assert_eq!(files::read(&saved.join("a.txt")), b"first-draft");
+    visit.choose("Restore");
+    visit.browser.wait_for("becomes the current value");
+    visit.choose("Restore");
+    visit.browser.wait_for("first-draft");
+    visit.browser.wait_for("text/plain");
+    visit.browser.check_screens("versions");
+    visit.go_to("#deleted=shop/docs/");
+    visit.browser.wait_for("No deleted file");
+    visit.end();
+}

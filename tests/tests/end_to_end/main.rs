@@ -56,6 +56,7 @@ mod tls;
 mod transactions;
 mod transit;
 mod users;
+mod versions;
 mod watch;
 mod weather;
 mod written_once;

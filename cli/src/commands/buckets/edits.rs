@@ -5,7 +5,7 @@ use kv_api::buckets::{
     PublicGrant, PublicPolicy,
 };
 
-use crate::args::SetBucket;
+use crate::args::{KeepVersions, SetBucket};
 use crate::exit::{Exit, Failure};
 
 /// Headers that a page needs to upload in parts, and to read ranges.
@@ -25,10 +25,57 @@ pub(super) fn changes(args: &SetBucket, before: &BucketSettings) -> Result<Vec<B
     if !args.allow_origin.is_empty() || !args.remove_origin.is_empty() {
         changes.push(BucketChange::Cors(cors_rules(args, before.cors.clone())?));
     }
+    let mut rules = None;
     if !args.expire.is_empty() || !args.keep.is_empty() {
-        changes.push(BucketChange::Lifecycle(lifecycle_rules(args, before.lifecycle.clone())?));
+        rules = Some(lifecycle_rules(args, before.lifecycle.clone())?);
+    }
+    match args.keep_versions {
+        None => {}
+        // A bucket without versioning would get delete markers from a suspension.
+        Some(KeepVersions::Off) => changes.extend(before.versioning.map(|_| BucketChange::Versioning(false))),
+        Some(time) => {
+            let days = if let KeepVersions::Days(days) = time { Some(days) } else { None };
+            rules = Some(keeping_versions(days, rules.unwrap_or_else(|| before.lifecycle.clone()))?);
+            changes.push(BucketChange::Versioning(true));
+        }
+    }
+    changes.extend(rules.map(BucketChange::Lifecycle));
+    if args.object_lock {
+        changes.push(BucketChange::ObjectLock(before.versioning.and_then(|it| it.default_retention)));
     }
     Ok(changes)
+}
+
+/// Returns the rules by which all old versions stay for these days; `None`: for ever.
+fn keeping_versions(days: Option<u32>, mut rules: Vec<LifecycleRule>) -> Result<Vec<LifecycleRule>, Failure> {
+    let is_general = |rule: &LifecycleRule| {
+        rule.is_enabled && rule.noncurrent_days.is_some() && rule.filter == ObjectFilter::default()
+    };
+    if !rules.iter().any(is_general) {
+        rules.extend(days.map(LifecycleRule::keeping_versions));
+    }
+    for rule in rules.iter_mut().filter(|rule| is_general(rule)) {
+        rule.noncurrent_days = days;
+        if days.is_none() {
+            rule.noncurrent_versions = None;
+            rule.expiration = rule.expiration.filter(|_| rule.deletes_objects());
+        }
+    }
+    rules.retain(has_action);
+    let is_sooner = |own| days.is_none_or(|days| own < days);
+    if let Some(other) =
+        rules.iter().find(|rule| rule.is_enabled && rule.noncurrent_days.is_some_and(is_sooner))
+    {
+        let why = format!(
+            "another rule would remove old versions sooner, so change it with an S3 client first: {other}"
+        );
+        return Err(Failure::new(Exit::Refused, why));
+    }
+    Ok(rules)
+}
+
+fn has_action(rule: &LifecycleRule) -> bool {
+    rule.upload_days.or(rule.noncurrent_days).is_some() || rule.expiration.is_some()
 }
 
 fn grants(args: &SetBucket, before: &BucketSettings) -> Result<Vec<PublicGrant>, Failure> {
@@ -124,7 +171,7 @@ fn lifecycle_rules(args: &SetBucket, mut rules: Vec<LifecycleRule>) -> Result<Ve
             rule.expiration = None;
         }
     }
-    rules.retain(|rule| rule.expiration.is_some() || rule.upload_days.or(rule.noncurrent_days).is_some());
+    rules.retain(has_action);
     let days = args.days.unwrap_or_default();
     for prefix in &args.expire {
         let new = LifecycleRule::expiring(prefix, days);

@@ -1,6 +1,7 @@
-//! `bucket list`, `show`, `set`, `pause` and `resume`.
+//! `bucket list`, `show`, `set`, `prune`, `pause` and `resume`.
 
 mod edits;
+mod old_versions;
 mod view;
 
 pub use view::bucket_lines;
@@ -38,6 +39,10 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             let before = find(&client, &args.bucket.name).await?;
             change(&client, &before, edits::changes(&args, &before.settings)?, args.yes).await?;
             before.name
+        }
+        args::Bucket::Prune(args) => {
+            find(&client, &args.bucket.name).await?;
+            return old_versions::prune(&args, context).await;
         }
         args::Bucket::Pause(bucket) => {
             let is_confirmed = false;
@@ -103,6 +108,25 @@ async fn change(
     let new_rules: Vec<_> = after.active_rules().filter(is_new).collect();
     if !new_rules.is_empty() && show_due(client, name, &new_rules, now).await? > 0 && !is_confirmed {
         return Err(Failure::new(Exit::Refused, "nothing was changed: add --yes to delete these objects"));
+    }
+    let is_stricter = |rule: &&LifecycleRule| {
+        rule.noncurrent_days.is_some()
+            && !settings.active_rules().any(|old| {
+                (&old.filter, old.noncurrent_versions) == (&rule.filter, rule.noncurrent_versions)
+                    && old.noncurrent_days.is_some()
+                    && old.noncurrent_days <= rule.noncurrent_days
+            })
+    };
+    let stricter: Vec<_> = after.active_rules().filter(is_stricter).collect();
+    if settings.versioning.is_some()
+        && !stricter.is_empty()
+        && old_versions::show_due(client, name, &stricter, now).await? > 0
+        && !is_confirmed
+    {
+        return Err(Failure::new(
+            Exit::Refused,
+            "nothing was changed: add --yes to remove these versions for good",
+        ));
     }
     BucketCalls::new(client).change(name, &edit).await.map_err(|error| match error {
         Error::Protocol { .. } => failure_of_new_call(error),

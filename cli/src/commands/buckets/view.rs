@@ -1,12 +1,13 @@
 //! Prints the settings of buckets.
 
-use kv_api::buckets::{CorsRule, Expiration, LifecycleRule, PublicGrant, PublicPolicy, Tags};
+use kv_api::buckets::{CorsRule, Expiration, LifecycleRule, ObjectFilter, PublicGrant, PublicPolicy, Tags};
 use kv_api::overview::short_size;
 use kv_client::BucketStatus;
 use serde::Serialize;
 
 use crate::exit::Failure;
 use crate::output::{Align, Output, TextTable};
+use crate::views::count;
 
 /// The document of `-o json`.
 #[derive(Serialize)]
@@ -22,6 +23,10 @@ struct BucketJson<'a> {
     tags: &'a Tags,
     quota_bytes: Option<u64>,
     used_bytes: Option<u64>,
+    /// `enabled` or `suspended`.
+    versioning: Option<&'static str>,
+    object_lock: bool,
+    default_retention: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -29,11 +34,13 @@ struct RuleJson<'a> {
     id: &'a str,
     enabled: bool,
     #[serde(flatten)]
-    filter: &'a kv_api::buckets::ObjectFilter,
+    filter: &'a ObjectFilter,
     days: Option<u32>,
     /// In seconds since 1970.
     date: Option<u64>,
     upload_days: Option<u32>,
+    noncurrent_days: Option<u32>,
+    noncurrent_versions: Option<u32>,
 }
 
 impl<'a> BucketJson<'a> {
@@ -54,6 +61,8 @@ impl<'a> BucketJson<'a> {
             days: if let Some(Expiration::Days(days)) = rule.expiration { Some(days) } else { None },
             date: if let Some(Expiration::Date(date)) = rule.expiration { Some(date) } else { None },
             upload_days: rule.upload_days,
+            noncurrent_days: rule.noncurrent_days,
+            noncurrent_versions: rule.noncurrent_versions,
         };
         Self {
             name,
@@ -66,6 +75,9 @@ impl<'a> BucketJson<'a> {
             tags: &settings.tags,
             quota_bytes: settings.quota_bytes,
             used_bytes: *used_bytes,
+            versioning: settings.versioning.map(|it| if it.is_suspended { "suspended" } else { "enabled" }),
+            object_lock: settings.versioning.is_some_and(|it| it.has_locks),
+            default_retention: settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
         }
     }
 }
@@ -79,6 +91,7 @@ pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Fai
         ("CORS RULES", Align::Right),
         ("LIFECYCLE RULES", Align::Right),
         ("QUOTA", Align::Left),
+        ("VERSIONS", Align::Left),
         ("PUBLIC", Align::Left),
     ]);
     for bucket in buckets {
@@ -87,7 +100,14 @@ pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Fai
             format!("{}{}", settings.lifecycle.len(), if settings.is_paused { ", paused" } else { "" });
         table.row(
             out,
-            vec![bucket.name.clone(), settings.cors.len().to_string(), rules, quota(bucket), public(bucket)],
+            vec![
+                bucket.name.clone(),
+                settings.cors.len().to_string(),
+                rules,
+                quota(bucket),
+                versions(bucket),
+                public(bucket),
+            ],
         )?;
     }
     table.end(out)
@@ -105,6 +125,10 @@ pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
     let settings = &bucket.settings;
     let mut lines =
         vec![("bucket", bucket.name.clone()), ("public", public(bucket)), ("quota", quota(bucket))];
+    if let Some(versioning) = settings.versioning {
+        lines.push(("versions", versions(bucket)));
+        lines.extend(versioning.default_retention.map(|retention| ("retention", retention.to_string())));
+    }
     lines.extend(
         settings
             .cors
@@ -123,6 +147,19 @@ pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
 
 fn public(bucket: &BucketStatus) -> String {
     bucket.settings.policy.as_ref().map_or("no".into(), ToString::to_string)
+}
+
+fn versions(BucketStatus { settings, .. }: &BucketStatus) -> String {
+    let Some(versioning) = settings.versioning else { return "off".into() };
+    let limits = settings
+        .active_rules()
+        .filter_map(|rule| Some((rule.noncurrent_days?, rule.filter != ObjectFilter::default())));
+    let time = match limits.min() {
+        _ if versioning.is_suspended => "suspended".into(),
+        None => "forever".into(),
+        Some((days, is_partial)) => count(days, "day") + if is_partial { " or more" } else { "" },
+    };
+    if versioning.has_locks { time + ", object lock" } else { time }
 }
 
 fn quota(bucket: &BucketStatus) -> String {

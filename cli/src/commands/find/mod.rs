@@ -1,15 +1,17 @@
-//! `find`: shows where a data directory stores the current value of a key.
+//! `find`: shows where a data directory stores the current value of a key, or one of its versions.
 //!
 //! Order of the search: log entries that are not in tables yet (newer than all tables) -> tables -> record of
 //! the value in a segment.
 
 mod places;
+mod versions;
 mod view;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::cursor::Cursor as _;
+use kv_lsm::keeping::record_name;
 use kv_lsm::key::InternalValue;
 use kv_lsm::offline::{segment_input, table_identity};
 use kv_lsm::table::TableReader;
@@ -25,6 +27,7 @@ use crate::offline::{OfflineDirectory, failure, given_or_default};
 use crate::progress::message;
 use crate::stored::group::GroupAndSessions;
 use crate::stored::values::dump;
+use crate::versions::no_such_version;
 use crate::{cold_storage, keys, views};
 
 /// Runs the command.
@@ -37,7 +40,18 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
     let directory = directory.with_cold_files(cold_storage::open(args.cold.url.as_ref())?)?;
     let tables = Tables::open(&directory)?;
     let replayed = directory.replay().map_err(failure)?;
-    let unflushed = replayed.unflushed(key).map_err(failure)?;
+    let stored_key = match args.version {
+        Some(id) => versions::stored_key(&replayed, key, id)
+            .map_err(failure)?
+            .ok_or_else(|| no_such_version(key, id, false))?,
+        None => {
+            if let Some(note) = versions::note_on(&replayed, key) {
+                message(&note);
+            }
+            Bytes::copy_from_slice(key)
+        }
+    };
+    let unflushed = replayed.unflushed(&stored_key).map_err(failure)?;
     let not_served = GroupAndSessions::decode(&replayed.sessions()).why_not_served(key);
     if directory.state().transfer.is_some() {
         message(
@@ -53,7 +67,7 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
             metadata: unflushed.metadata,
             ..Version::new(seq, found, None)
         }),
-        None => tables.newest(key).map_err(failure)?,
+        None => tables.newest(&stored_key).map_err(failure)?,
     };
     let no_such_key = |why: &str| {
         // The end of a move deletes its keys at the source.
@@ -65,6 +79,11 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
     if version.value == Value::Deleted {
         return no_such_key(&format!(" (deleted at revision {})", version.revision()));
     }
+    if let Some(id) = args.version
+        && version.metadata.stamp().is_some_and(|stamp| stamp.is_marker)
+    {
+        return Err(no_such_version(key, id, true));
+    }
     if version.expires.is_past(unflushed.time) {
         return no_such_key(&format!(" (expired at {})", views::expiry(version.expires)));
     }
@@ -72,7 +91,12 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
         message(&format!("note: clients may not see this value: {reason}"));
     }
     if args.dump_value {
-        return dump(key, replayed.pieces(key).map_err(failure)?, args.out.as_deref(), &mut context.out);
+        return dump(
+            key,
+            replayed.pieces(&stored_key).map_err(failure)?,
+            args.out.as_deref(),
+            &mut context.out,
+        );
     }
     LocatedVersion::new(&directory, key, &version)?.show(&mut context.out)?;
     Ok(Exit::Ok)
@@ -187,10 +211,11 @@ fn locate(
             Ok(Some((at, Some(stored))))
         }
         Value::Short(value) => {
+            let (_, record_seq) = record_name(key, version.seq, &version.metadata);
             let in_entry = |record: &Record| {
                 let Record::Entry(entry, offsets) = record else { return None };
                 let mut ops = with_seqs(entry.at.index, entry.payload.ops().iter().zip(offsets));
-                let (_, (op, offset)) = ops.find(|(seq, _)| *seq == version.seq)?;
+                let (_, (op, offset)) = ops.find(|(seq, _)| *seq == record_seq)?;
                 let (_, stored) = value_at(record, (*offset).into())?;
                 // A truncated entry can have the same index.
                 (op.key() == key && stored.decode().is_ok_and(|found| found == value))

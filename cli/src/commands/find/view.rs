@@ -13,7 +13,7 @@ use super::{Value, Version, codec_name, locate};
 use crate::exit::Failure;
 use crate::offline::OfflineDirectory;
 use crate::output::{Align, Base64, Output, TextTable};
-use crate::stored::attributes::VersionFacts;
+use crate::stored::attributes::StoredFacts;
 use crate::stored::reserved::meaning;
 use crate::views::count;
 use crate::{keys, views};
@@ -96,8 +96,8 @@ impl<'a> LocatedVersion<'a> {
         meaning(self.key, if let Value::Short(value) = &self.version.value { Some(value) } else { None })
     }
 
-    fn facts(&self) -> VersionFacts {
-        VersionFacts::stored(&self.version.metadata).with_etag(self.version.revision())
+    fn facts(&self) -> StoredFacts {
+        StoredFacts::stored(&self.version.metadata).with_etag(self.version.revision())
     }
 
     fn json(&self) -> serde_json::Value {
@@ -141,6 +141,11 @@ impl<'a> LocatedVersion<'a> {
                     count(parts.len() as u64, "part"),
                     count(segments, "segment")
                 )
+            }
+            None if version.table.is_none()
+                && version.metadata.stamp().is_some_and(|stamp| stamp.origin.is_some()) =>
+            {
+                "an earlier row of the key, from which the next flush copies it".to_owned()
             }
             None if version.table.is_none() => "no file: it is the sum of additions".to_owned(),
             None => "the table, next to the key".to_owned(),

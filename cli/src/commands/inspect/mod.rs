@@ -5,8 +5,8 @@ mod rows;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kv_lsm::ScanRange;
 use kv_lsm::gc::file_usage;
+use kv_lsm::keeping::object_of;
 use kv_lsm::offline::segment_input;
 use kv_manifest::names;
 use kv_vlog::{
@@ -25,6 +25,7 @@ use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, directory_of, failure, given_or_default, not_found};
 use crate::output::{Align, JsonArray, Output, TextTable};
 use crate::progress::message;
+use crate::stored::kept::ranges_of;
 use crate::stored::uploads::UploadOwners;
 use crate::stored::values;
 use crate::{cold_storage, keys, views};
@@ -479,10 +480,11 @@ impl<'a> RecordFilter<'a> {
     }
 
     fn allows_key(&self, key: &[u8]) -> bool {
-        self.options
-            .key
-            .as_ref()
-            .is_none_or(|wanted| key == wanted.0 || self.owners.owner_of(key) == Some(&wanted.0))
+        self.options.key.as_ref().is_none_or(|wanted| {
+            key == wanted.0
+                || object_of(key).is_some_and(|object| object == wanted.0)
+                || self.owners.owner_of(key) == Some(&wanted.0)
+        })
     }
 }
 
@@ -540,15 +542,17 @@ fn dump(
     // A list has only the names of its parts. Their pointers are in the version.
     let replayed = directory.replay().map_err(failure)?;
     let mut joined = None;
-    let visited = replayed.visit(&ScanRange::between(&key[..]..=&key[..]), |version| {
-        if version
-            .parts
-            .is_some_and(|parts| parts.list().upload == list.upload && parts.list().parts == list.parts)
-        {
-            joined = version.parts.cloned();
-        }
-    });
-    visited.map_err(failure)?;
+    for range in ranges_of(&key) {
+        let visited = replayed.visit(&range, |version| {
+            if version
+                .parts
+                .is_some_and(|parts| parts.list().upload == list.upload && parts.list().parts == list.parts)
+            {
+                joined = version.parts.cloned();
+            }
+        });
+        visited.map_err(failure)?;
+    }
     let joined = joined.ok_or_else(|| {
         Failure::error(format!(
             "cannot join the parts: this value of {} is replaced, refused, or not known to be committed; \

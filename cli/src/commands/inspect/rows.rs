@@ -2,11 +2,12 @@
 
 use kv_api::members::Membership;
 use kv_api::ranges::KeySpan;
+use kv_api::versions::format_id;
 use kv_lsm::VersionMetadata;
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_vlog::{
-    Expect, GroupHeader, LogTime, Op, OpValue, Payload, Record, ScannedGroup, SegmentHeader, StoredValue,
-    UploadId, ValueRecord, Vote,
+    Expect, GroupHeader, KEPT_PREFIX, LogTime, Op, OpValue, Payload, Record, ScannedGroup, SegmentHeader,
+    StoredValue, UploadId, ValueRecord, Vote,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -15,7 +16,8 @@ use crate::commands::find::codec_name;
 use crate::groups::span_text;
 use crate::output::{Align, Base64};
 use crate::stored::UNKNOWN_FORMAT;
-use crate::stored::attributes::VersionFacts;
+use crate::stored::attributes::StoredFacts;
+use crate::stored::kept::order_text;
 use crate::stored::uploads::{JoinedPart, RECORD, UploadOwners};
 use crate::{keys, views};
 
@@ -132,6 +134,8 @@ fn key_and_detail(op: &Op) -> (Option<&[u8]>, Option<String>) {
             return (Some(key), Some(format!("has revision {seq}")));
         }
         Op::Add { key, summand } => return (Some(key), Some(format!("{summand:+}"))),
+        Op::EditVersion { key, id } => return (Some(key), Some(format!("version {}", format_id(*id)))),
+        Op::Keeping { op, order } => format!("of operation {op}: {}", order_text(order)),
         Op::CheckRange(range) => {
             let span = span_text(&KeySpan { from: range.start(), to: range.end() });
             format!("{span} has {}, none after revision {}", views::count(range.keys, "key"), range.newest)
@@ -146,7 +150,7 @@ fn key_and_detail(op: &Op) -> (Option<&[u8]>, Option<String>) {
         Op::Attributes { op, attributes } => {
             format!(
                 "of operation {op}: {}",
-                VersionFacts::stored(&VersionMetadata::new(None, attributes.clone())).text()
+                StoredFacts::stored(&VersionMetadata::new(None, attributes.clone())).text()
             )
         }
         Op::WriteTime { seconds } => views::seconds((*seconds).into()),
@@ -288,6 +292,7 @@ impl<'a> OpRow<'a> {
         });
         self.text = match &self.meaning {
             meaning if meaning.is_empty() => keys::format(key),
+            meaning if key.starts_with(KEPT_PREFIX) => meaning.clone(),
             meaning if key.is_empty() || upload.is_some() => format!("({meaning})"),
             meaning => format!("{} ({meaning})", keys::format(key)),
         };

@@ -10,8 +10,8 @@ use crate::views;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// Parts with a shade of their own, in the order of the bar. All others share [`OTHER`].
-const SHADES: [(&str, char); 5] =
-    [("live", '█'), ("past", '▓'), ("used", '▄'), ("new", '▒'), ("garbage", '░')];
+const SHADES: [(&str, char); 6] =
+    [("live", '█'), ("versions", '▚'), ("past", '▓'), ("used", '▄'), ("new", '▒'), ("garbage", '░')];
 const OTHER: char = '·';
 /// Columns of a row of the load, besides its chart.
 const BESIDE_CHART: usize = 35;

@@ -1,7 +1,7 @@
 //! What an operator looks at, with real nodes: `/status.json`, `top`, `stats`, `du`, `history` and `report`.
 
 mod page;
-mod terminal;
+pub(crate) mod terminal;
 
 use std::time::Duration;
 

@@ -8,6 +8,7 @@ use kv_tests::{NO_NODE, Node, Signal, kvadmin};
 
 use super::Groups;
 use super::operator::{json, run};
+use crate::versions::all_versions;
 use kv_tests::noise;
 
 /// Starts a store with `u/a/` in group 1, `u/b/` and `u/c/` in group 2, and `u/d/` in group 3. Creates its backup, and
@@ -149,6 +150,35 @@ async fn backup_of_the_store_ends_a_loss_and_keeps_newer_values() {
     assert!(last.contains("no lost keys") && !last.contains("--overwrite"), "{last}");
     assert!(first.client().get("u/a/long").await.unwrap().unwrap().bytes == long);
     assert_eq!(run(first, "get u/a/short").expect_code(0).trim(), "new");
+}
+
+/// Catches: versions that stay lost, or get other ids; a deleted key that returns; a newer value that is displaced.
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_range_gets_its_versions_back() {
+    let mut groups = Groups::start(2, 1).await;
+    groups.allow("u/", 0).await;
+    // The ids are far beyond the log of group 2.
+    for _ in 0..200 {
+        groups.operator.put("u/a", "1").await.unwrap();
+    }
+    let url = groups.dir.path().join("backups").display().to_string();
+    for line in
+        ["bucket set u --keep-versions 1d", "put u/a 2", "put u/b 1", "put u/b 2", "put u/c 1", "delete u/c"]
+    {
+        json(groups.node(1), line);
+    }
+    json(groups.node(1), &format!("backup create {url}"));
+    let before = all_versions(groups.node(1), "u").await;
+    groups.move_to(KeySpan::prefix(b"u/"), 2).await;
+    groups.cluster(2).kill_all();
+    let first = groups.node(1);
+    let second = restored(&groups, &url, 2);
+    run(first, &format!("group attach 2={}", second.listen)).expect_code(1);
+    json(first, "put u/a newer");
+    assert_eq!(json(first, &format!("restore {url} --prefix u/"))["versions"]["written"], 6);
+    assert_eq!(all_versions(first, "u").await[2..], before[1..]);
+    assert_eq!(run(first, "get u/a").expect_code(0), "newer");
+    run(first, "get u/c").expect_code(4);
 }
 
 /// Catches: acknowledged writes that end in a cluster which is no longer part of the store.

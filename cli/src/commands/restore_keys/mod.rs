@@ -3,6 +3,9 @@
 //! Backup -> temporary data directory -> keys that the cluster lacks. Each key is compared first, so the command can be
 //! repeated after an interruption. Of a store with several groups, it reads those that had such keys, one at a time.
 
+mod merge;
+mod versions;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,13 +14,14 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::ranges::{KeySpan, STILL_LOST, SpanSet};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use kv_client::{Attributes, Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream};
-use kv_lsm::key::RESERVED_PREFIX;
+use kv_lsm::keeping::{KEPT_KEY_BYTES_MAX, KeepRules, VersionScan, VersionStep};
 use kv_lsm::restore::RestoreOptions;
 use kv_lsm::{Environment, Found, IterOptions, LogTime, Ownership, ScanRange, Snapshot, StoreError};
 use kv_vfs::RealVfs;
 use serde_json::json;
 use tokio::sync::mpsc;
 
+use self::versions::{VersionCopy, VersionCounts, check_buckets};
 use super::node::failure_of_new_call;
 use super::restore::{check_space, chosen, fill_without_segments, finish, group_in};
 use super::restore_loss::LossRepair;
@@ -31,6 +35,7 @@ use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
 use crate::offline::{environment, failure};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
+use crate::stored::kept::key_text;
 use crate::tree::{BYTES_MAX, Budget, STREAM_BYTES};
 use crate::views::count;
 use crate::{keys, offline};
@@ -66,6 +71,13 @@ struct Summary {
     has_gaps: bool,
     /// Length of all values that were written, in bytes.
     bytes: u64,
+    versions: VersionCounts,
+}
+
+impl Summary {
+    fn has_damage(&self) -> bool {
+        self.damaged + self.versions.damaged > 0 || self.has_gaps
+    }
 }
 
 /// Result for one key.
@@ -76,6 +88,8 @@ enum Done {
     Unchanged,
     Different,
     Expired,
+    /// A bucket with versions accepts no time to live, and no very long key.
+    Refused,
     Damaged,
 }
 
@@ -102,7 +116,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
             restore_cluster(&args, &wanted, &target, cluster, owned, &mut summary, context).await?;
         loss.iter_mut().for_each(|loss| loss.cover(&keys, cluster, ownership.as_deref()));
     }
-    let has_ended_loss = match loss.filter(|_| !args.dry_run && summary.damaged == 0 && !summary.has_gaps) {
+    let has_ended_loss = match loss.filter(|_| !args.dry_run && !summary.has_damage()) {
         Some(loss) => loss.end(&context.client()?).await?,
         None => false,
     };
@@ -164,9 +178,12 @@ async fn restore_cluster(
     let ownership = Ownership::of(&store);
     let owned = owned.cloned().unwrap_or_else(|| keys_of_cluster(ownership.as_deref(), wanted));
     let wanted = common(&owned, wanted);
-    let losses = outcome.repair.map(|report| BackupLosses::of(&report, &wanted)).unwrap_or_default();
+    let rules = if args.current_only { Arc::default() } else { KeepRules::of(&store) };
+    let has_versions = !rules.by_prefix().is_empty();
+    let losses =
+        outcome.repair.map(|report| BackupLosses::of(&report, &wanted, has_versions)).unwrap_or_default();
     for key in losses.keys() {
-        message(&format!("{}: the value is lost, or may be outdated, in the backup", keys::format(key)));
+        message(&format!("{}: the value is lost, or may be outdated, in the backup", key_text(key)));
     }
     for gap in losses.gaps() {
         message(&format!("the backup is damaged: {gap}"));
@@ -176,6 +193,7 @@ async fn restore_cluster(
     let copier = Arc::new(Copier {
         wanted: wanted.clone(),
         losses,
+        rules,
         client: context.patient_client()?,
         contents: store.snapshot(),
         clock_ahead: store.clock_offsets().unwrap_or_default().wall_offset_ms / 1000,
@@ -183,6 +201,10 @@ async fn restore_cluster(
         dry_run: args.dry_run,
         budget: Budget::new(PARALLEL, BYTES_MAX),
     });
+    if let Err(refusal) = check_buckets(&copier).await {
+        store.stop();
+        return Err(refusal);
+    }
     let progress = ProgressLine::start(context.progress(), "restore", Unit::Bytes, TOTAL_FOLLOWS);
     let copied = copy_all(&copier, *summary, &progress).await;
     drop(progress);
@@ -213,7 +235,8 @@ fn print(
     has_ended_loss: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let Summary { written, replaced, unchanged, different, expired, damaged, has_gaps, bytes } = summary;
+    let Summary { written, replaced, unchanged, different, expired, damaged, has_gaps, bytes, versions } =
+        summary;
     let name = &catalogue.backup;
     if summary == Summary::default() && !has_ended_loss {
         let why = match &args.prefix {
@@ -226,16 +249,28 @@ fn print(
     }
     let json = json!({
         "backup": name, "dry_run": args.dry_run, "written": written, "replaced": replaced, "unchanged": unchanged,
-        "different": different, "expired": expired, "damaged": damaged, "bytes": bytes,
+        "different": different, "expired": expired, "damaged": damaged, "bytes": bytes, "versions": versions,
     });
     let verb = if args.dry_run { "would write" } else { "wrote" };
-    let text = format!(
+    let mut text = format!(
         "{verb} {} of backup {name}, {}: {written} new, {replaced} replaced\n\
          {unchanged} had this value already, {different} have another value and were kept, {expired} have expired",
         count(written + replaced, "key"),
         count(bytes, "byte")
     );
+    if versions != VersionCounts::default() {
+        let VersionCounts { written, unchanged, left_out, .. } = versions;
+        text += &format!(
+            "\nversions and delete markers: {verb} {written}, {unchanged} were there already, {left_out} left out"
+        );
+    }
     context.out.result(&json, &text)?;
+    if versions.renumbered > 0 {
+        message(&format!(
+            "{} got a new id, because this store has not reached the former one",
+            count(versions.renumbered, "version")
+        ));
+    }
     if different > 0 {
         let kept = count(different, "key");
         message(&match has_ended_loss {
@@ -243,15 +278,18 @@ fn print(
             false => format!("{kept} kept: to replace them by the values of the backup, add --overwrite"),
         });
     }
-    if damaged > 0 || has_gaps {
-        let lost = count(damaged, "key");
+    if summary.has_damage() {
+        let mut lost = count(damaged, "key");
+        if versions.damaged > 0 {
+            lost += &format!(" and {}", count(versions.damaged, "version"));
+        }
         let more = if has_gaps { ", and perhaps more," } else { "" };
         message(&format!(
             "{lost}{more} not restored, because backup {name} is damaged: try another one with --at"
         ));
         return Ok(Exit::Corruption);
     }
-    Ok(if different == 0 || has_ended_loss { Exit::Ok } else { Exit::Error })
+    Ok(if different + versions.left_out == 0 || has_ended_loss { Exit::Ok } else { Exit::Error })
 }
 
 async fn copy_all(
@@ -260,24 +298,37 @@ async fn copy_all(
     progress: &ProgressLine,
 ) -> Result<Summary, Failure> {
     let found = copier.keys().map(|found| async {
-        let (key, bytes) = found?;
-        let (done, bytes) = match copier.copy(&key).await {
-            Err(_) if copier.is_damaged(&key).await => {
-                message(&format!("{}: the value is damaged in the backup", keys::format(&key)));
-                (Done::Damaged, bytes)
-            }
-            copied => copied.map_err(|failure| failure.of(keys::format(&key)))?,
-        };
-        progress.advance(bytes);
-        Ok::<_, Failure>((done, bytes))
+        let (key, has_value) = found?;
+        let of_key = |failure: Failure| failure.of(keys::format(&key));
+        let (versions, mut current) =
+            match copier.rules.rule_of(&key).filter(|_| key.len() <= KEPT_KEY_BYTES_MAX) {
+                Some(_) => VersionCopy::new(copier, &key).run().await.map_err(of_key)?,
+                None => Default::default(),
+            };
+        progress.advance(versions.bytes);
+        if has_value && current.is_none() {
+            let (done, bytes) = match copier.copy(&key).await {
+                Err(_) if copier.is_damaged(&key).await => {
+                    message(&format!("{}: the value is damaged in the backup", keys::format(&key)));
+                    (Done::Damaged, 0)
+                }
+                copied => copied.map_err(of_key)?,
+            };
+            progress.advance(bytes);
+            current = Some((done, bytes));
+        }
+        Ok::<_, Failure>((versions, current))
     });
-    let add = |mut sum: Summary, (done, bytes)| async move {
+    let add = |mut sum: Summary, (versions, current)| async move {
+        sum.versions.add(versions);
+        let Some((done, bytes)) = current else { return Ok(sum) };
         let (counter, bytes) = match done {
             Done::Written => (&mut sum.written, bytes),
             Done::Replaced => (&mut sum.replaced, bytes),
             Done::Unchanged => (&mut sum.unchanged, 0),
             Done::Different => (&mut sum.different, 0),
             Done::Expired => (&mut sum.expired, 0),
+            Done::Refused => (&mut sum.versions.left_out, 0),
             Done::Damaged => (&mut sum.damaged, 0),
         };
         *counter += 1;
@@ -304,6 +355,8 @@ struct Copier {
     /// The selected keys that the cluster owned. Others are outdated or incomplete copies of a move.
     wanted: SpanSet,
     losses: BackupLosses,
+    /// Prefixes whose versions are restored.
+    rules: Arc<KeepRules>,
     /// Time by which the clock was ahead of log time when the backup was created, in seconds.
     clock_ahead: i64,
     overwrite: bool,
@@ -312,40 +365,34 @@ struct Copier {
 }
 
 impl Copier {
-    /// Returns the wanted keys of the backup, and the lengths of their values. Omits parts of long values, keys of the system,
-    /// and doubtful keys. Dropping the stream ends the search.
-    fn keys(self: &Arc<Self>) -> impl Stream<Item = Result<(Bytes, u64), Failure>> + use<> {
+    /// Returns the wanted keys of the backup, each with true if it has a current value that is not doubtful. Omits parts of
+    /// long values, and keys of the system. Dropping the stream ends the search.
+    fn keys(self: &Arc<Self>) -> impl Stream<Item = Result<(Bytes, bool), Failure>> + use<> {
         let (sender, mut receiver) = mpsc::channel(KEYS_AHEAD);
         let copier = self.clone();
         tokio::task::spawn_blocking(move || {
-            for KeySpan { from, to } in copier.wanted.spans().iter().cloned() {
-                let mut iter = copier
-                    .contents
-                    .iter(IterOptions { range: ScanRange { from, to }, ..IterOptions::default() });
-                loop {
-                    let found = match iter.next() {
-                        Ok(true) => {
-                            Ok((iter.key().unwrap_or_default(), iter.value_bytes().unwrap_or_default()))
-                        }
-                        Ok(false) => break,
-                        Err(error) => Err(failure(error)),
-                    };
-                    if found.as_ref().is_ok_and(|(key, _)| {
-                        key.starts_with(RESERVED_PREFIX)
-                            || copier.losses.withholds(key)
-                            || copier.is_part(key)
-                    }) {
-                        continue;
-                    }
-                    let is_last = found.is_err();
-                    let found = found.map(|(key, bytes)| (Bytes::copy_from_slice(key), bytes));
-                    if sender.blocking_send(found).is_err() || is_last {
-                        return;
-                    }
-                }
+            if let Err(error) = copier.visit_keys(|found| sender.blocking_send(Ok(found)).is_ok()) {
+                // Without a receiver, the command has failed already.
+                _ = sender.blocking_send(Err(failure(error)));
             }
         });
         stream::poll_fn(move |context| receiver.poll_recv(context))
+    }
+
+    fn visit_keys(&self, mut each: impl FnMut((Bytes, bool)) -> bool) -> Result<(), StoreError> {
+        let mut budget = u64::MAX;
+        for KeySpan { from, to } in self.wanted.spans().iter().cloned() {
+            let mut scan = VersionScan::new(&self.contents, ScanRange { from, to }, None)?;
+            while let VersionStep::Version(latest) = scan.next_within(&mut budget)? {
+                let key = latest.key;
+                scan.seek(&[&key[..], b"\0"].concat())?;
+                let has_value = latest.item.key == key && !self.losses.withholds(&key);
+                if !self.is_part(&key) && !each((key, has_value)) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if the key is a part of an object. If its header is damaged, the copy of that key reports it.
@@ -371,13 +418,18 @@ impl Copier {
         Ok(Some(BackupHead { found, attributes, header }))
     }
 
+    /// Returns the rest of the time to live; `None` if the value has expired.
+    fn ttl_of(&self, head: &BackupHead) -> Option<Ttl> {
+        head.found
+            .expires
+            .time()
+            .map_or(Some(Ttl::Never), |expires| lifetime(expires, self.clock_ahead, now()).map(Ttl::After))
+    }
+
     /// Copies a key, and returns the length of its value.
     async fn copy(self: &Arc<Self>, key: &Bytes) -> Result<(Done, u64), Failure> {
         let (head, bytes) = self.head(key).await?;
-        let ttl = match head.found.expires.time().map(|expires| lifetime(expires, self.clock_ahead, now())) {
-            Some(None) => return Ok((Done::Expired, 0)),
-            left => left.flatten().map_or(Ttl::Never, Ttl::After),
-        };
+        let Some(ttl) = self.ttl_of(&head) else { return Ok((Done::Expired, 0)) };
         let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
         for _ in 0..ATTEMPTS {
             let (done, expect) = match self.client.get_stream(key.clone()).await {
@@ -411,6 +463,10 @@ impl Copier {
                 Ok(_) => return Ok((done, bytes)),
                 // Another client has changed the key, or the outcome is unknown: compare again.
                 Err(Error::Refused { .. } | Error::Unknown(_)) => {}
+                Err(error) if error.cause() == Some(Cause::BucketState) => {
+                    message(&format!("{}: {error}", keys::format(key)));
+                    return Ok((Done::Refused, bytes));
+                }
                 Err(error) if head.attributes.is_empty() => return Err(error.into()),
                 Err(error) => return Err(failure_of_new_call(error)),
             }

@@ -1,0 +1,124 @@
+//! Options of the commands for the versions that buckets keep.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use clap::Args;
+use kv_api::buckets::DAY_SECONDS;
+
+use super::keys::{Key, duration, key};
+
+/// Options of `undo`.
+#[derive(Debug, Args)]
+pub struct Undo {
+    /// A bucket, or the start of keys in one: shop, shop/photos/
+    #[arg(value_parser = key())]
+    pub prefix: Key,
+    /// The time: '2h ago', or a date in UTC, such as 2027-01-05 or 2027-01-05T09:30:15Z.
+    #[arg(long, value_name = "TIME", value_parser = past_time)]
+    pub to: PastTime,
+    /// Do not ask.
+    #[arg(long)]
+    pub yes: bool,
+    /// List all changes, and make none.
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+}
+
+/// A time on the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PastTime {
+    /// Seconds since 1970.
+    At(u64),
+    /// So long before the present.
+    Ago(Duration),
+}
+
+impl PastTime {
+    /// Returns the seconds since 1970.
+    pub fn seconds(self, now: u64) -> u64 {
+        match self {
+            Self::At(time) => time,
+            Self::Ago(time) => now.saturating_sub(time.as_secs()),
+        }
+    }
+}
+
+fn past_time(text: &str) -> Result<PastTime, String> {
+    if let Some(time) = text.strip_suffix("ago") {
+        return age(time.trim()).map(PastTime::Ago);
+    }
+    date_seconds(text).map(PastTime::At).ok_or_else(|| {
+        "write a time such as '2h ago', or a date in UTC, such as 2027-01-05 or 2027-01-05T09:30:15Z".into()
+    })
+}
+
+/// Also accepts the form in the name of a bucket at a past moment.
+fn date_seconds(text: &str) -> Option<u64> {
+    let text = text.strip_suffix(['Z', 'z']).unwrap_or(text);
+    let (day, clock) = text.split_once(['T', 't', ' ']).unwrap_or((text, "0000"));
+    let clock =
+        Some(clock).filter(|clock| clock.is_ascii() && clock.split(':').all(|part| part.len() % 2 == 0))?;
+    let clock = Some(clock.replace(':', "")).filter(|digits| matches!(digits.len(), 4 | 6))?;
+    let whole =
+        format!("{day}T{}:{}:{}Z", clock.get(..2)?, clock.get(2..4)?, clock.get(4..6).unwrap_or("00"));
+    Some(humantime::parse_rfc3339(&whole).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
+}
+
+/// Value of `--keep-versions`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeepVersions {
+    /// Old versions expire after so many days.
+    Days(u32),
+    /// They never expire.
+    Forever,
+    /// Versioning is suspended.
+    Off,
+}
+
+pub(super) fn keep_versions(text: &str) -> Result<KeepVersions, String> {
+    match text {
+        "forever" => Ok(KeepVersions::Forever),
+        "off" => Ok(KeepVersions::Off),
+        _ => duration(text)
+            .ok()
+            .filter(|time| time.as_secs() >= DAY_SECONDS)
+            .and_then(|time| time.as_secs().div_ceil(DAY_SECONDS).try_into().ok())
+            .map(KeepVersions::Days)
+            .ok_or_else(|| "write a time of at least one day, such as 30d or 1y; or forever, or off".into()),
+    }
+}
+
+/// Parses an age. It needs a unit: `30` must not mean seconds to a command that removes data.
+pub(super) fn age(text: &str) -> Result<Duration, String> {
+    if text.ends_with(char::is_alphabetic) {
+        duration(text)
+    } else {
+        Err("add a unit, as in 12h or 7d".into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: an offset or a misspelt time that is taken for another time.
+    #[test]
+    fn time_is_a_date_in_utc_or_an_age() {
+        let seconds = |text| past_time(text).ok().map(|time| time.seconds(10_000));
+        for text in ["2027-01-05T09:30:00Z", "2027-01-05 09:30", "2027-01-05t0930z"] {
+            assert_eq!(seconds(text), Some(1_799_141_400), "{text}");
+        }
+        assert_eq!(["1970-01-02", "2h ago"].map(seconds), [Some(86_400), Some(2_800)]);
+        for text in
+            ["2027-01-05T09:30+02:00", "2027-01-05T1:2:30", "2027-02-30", "2 ago", "2h", "2027-01-05T0930é"]
+        {
+            assert_eq!(seconds(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn versions_are_kept_for_whole_days() {
+        assert_eq!(["1d", "25h"].map(keep_versions), [1, 2].map(|days| Ok(KeepVersions::Days(days))));
+        assert!(["30", "23h", "on"].map(keep_versions).iter().all(Result::is_err));
+    }
+}

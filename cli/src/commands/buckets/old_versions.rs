@@ -1,0 +1,139 @@
+//! Removal of old versions: the preview of a lifecycle rule, and `bucket prune`.
+
+use std::future::ready;
+use std::pin::pin;
+
+use futures::{Stream, TryStreamExt as _};
+use kv_api::buckets::{DAY_SECONDS, LifecycleRule, LifecycleTime, VersionAges, prefix_of};
+use kv_api::overview::short_size;
+use kv_api::versions::{ObjectVersion, VersionChoice, VersionEdit};
+use kv_client::{Batch, Cause, Client, Error, Expect, VersionCalls, VersionList};
+use serde::Serialize;
+
+use crate::args::PruneBucket;
+use crate::commands::failure_of_new_call;
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::progress::message;
+use crate::question::confirm;
+use crate::store_clock;
+use crate::views::count;
+
+/// Maximum number of versions that are removed at the same time.
+const PARALLEL: usize = 32;
+
+/// Old versions with a value. The document of `bucket prune -o json`.
+#[derive(Default, Serialize)]
+struct VersionSum {
+    versions: u64,
+    bytes: u64,
+    /// Versions that stay, and do not count above.
+    locked: u64,
+}
+
+impl VersionSum {
+    fn add(&mut self, version: &ObjectVersion, is_locked: bool) {
+        if is_locked {
+            self.locked += 1;
+        } else if !version.facts.is_marker {
+            self.versions += 1;
+            self.bytes += version.stored.value_bytes;
+        }
+    }
+
+    fn text(&self) -> String {
+        let locked =
+            if self.locked > 0 { format!("; locks keep {} more", self.locked) } else { String::new() };
+        format!("{} with {}{locked}", count(self.versions, "old version"), short_size(self.bytes))
+    }
+}
+
+/// Prints how much these rules remove now. Returns the number of such versions.
+pub(super) async fn show_due(
+    client: &Client,
+    bucket: &str,
+    rules: &[&LifecycleRule],
+    now: u64,
+) -> Result<u64, Failure> {
+    let now = LifecycleTime { wall: now, log: now, day_seconds: DAY_SECONDS };
+    let mut listed = VersionCalls::new(client).list(VersionList::prefix(prefix_of(bucket)));
+    let mut ages = VersionAges::default();
+    let mut due = VersionSum::default();
+    while let Some(version) = listed.try_next().await? {
+        if let Some(aged) =
+            ages.add(version).filter(|aged| aged.due_rule(rules.iter().copied(), now).is_some())
+        {
+            due.add(aged.version(), false);
+        }
+    }
+    message(&format!("due now: {}", due.text()));
+    Ok(due.versions)
+}
+
+/// Runs `bucket prune`.
+pub(super) async fn prune(args: &PruneBucket, context: &mut Context) -> Result<Exit, Failure> {
+    let client = context.patient_client()?;
+    let now = store_clock::finish_second(&client).await?;
+    let prefix = format!("{}/{}", args.bucket.name, args.prefix.as_deref().unwrap_or_default());
+    let selected = || {
+        replaced_until(&client, &prefix, now.saturating_sub(args.older_than.unwrap_or_default().as_secs()))
+    };
+    if !args.yes {
+        let mut planned = VersionSum::default();
+        let mut versions = pin!(selected());
+        while let Some(version) = versions.try_next().await.map_err(failure_of_new_call)? {
+            planned.add(&version, version.facts.lock.holds_at(now));
+        }
+        if planned.versions > 0 {
+            message(&format!("to remove for good: {}", planned.text()));
+            confirm("remove them").await?;
+        }
+    }
+    let mut removed = VersionSum::default();
+    let mut removals =
+        pin!(selected().map_ok(|version| remove(&client, version)).try_buffer_unordered(PARALLEL));
+    while let Some(outcome) = removals.try_next().await.map_err(failure_of_new_call)? {
+        if let Some((version, is_locked)) = outcome {
+            removed.add(&version, is_locked);
+        }
+    }
+    context.out.result(&removed, &format!("removed {}", removed.text())).map(|()| Exit::Ok)
+}
+
+/// Lists the old values whose successors were written up to this second. Markers stay: they may hide a locked version.
+fn replaced_until(
+    client: &Client,
+    prefix: &str,
+    time: u64,
+) -> impl Stream<Item = Result<ObjectVersion, Error>> + use<> {
+    let mut last_written_at = None;
+    VersionCalls::new(client).list(VersionList::prefix(prefix.to_owned())).try_filter(move |version| {
+        let replaced_at = std::mem::replace(&mut last_written_at, version.stored.written_at);
+        ready(!version.is_latest && !version.facts.is_marker && replaced_at <= Some(time))
+    })
+}
+
+/// Returns the version, and true if a lock has kept it; `None` if another client is changing its key.
+async fn remove(client: &Client, version: ObjectVersion) -> Result<Option<(ObjectVersion, bool)>, Error> {
+    let key = &version.stored.key;
+    // Since the list, the removal of a marker may have made this version the current value.
+    let unchanged = match VersionCalls::new(client).info(key.clone(), VersionChoice::Latest).await? {
+        Some((latest, _)) if latest.is_marker => Expect::Absent,
+        Some((latest, stored)) if latest.id != version.facts.id => Expect::Revision(stored.revision),
+        _ => return Ok(None),
+    };
+    let removal = VersionEdit::Remove { bypasses_governance: false };
+    match client
+        .commit(Batch::new().check(key.clone(), unchanged).edit_version(
+            key.clone(),
+            version.facts.id,
+            removal,
+        ))
+        .await
+    {
+        Ok(_) => Ok(Some((version, false))),
+        Err(error) if error.cause() == Some(Cause::VersionLocked) => Ok(Some((version, true))),
+        Err(Error::Refused { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}

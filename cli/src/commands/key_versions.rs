@@ -1,0 +1,87 @@
+//! The part of `history` for a key in a bucket that keeps versions.
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use kv_api::overview::short_size;
+use kv_api::versions::ObjectVersion;
+use kv_client::{Attributes, Cause, Client, Error, VersionCalls, VersionList};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::exit::Failure;
+use crate::output::{Align, Output, TextTable};
+use crate::versions::{is_plain, lock_text, version_json};
+use crate::{keys, views};
+
+/// The newest versions of a key.
+pub(super) struct NewestVersions {
+    versions: Vec<ObjectVersion>,
+    has_more: bool,
+}
+
+#[derive(Serialize)]
+struct VersionRow {
+    #[serde(flatten)]
+    facts: Value,
+    latest: bool,
+    value_bytes: u64,
+    written_at: Option<u64>,
+    content_type: Option<String>,
+}
+
+impl NewestVersions {
+    /// Returns `None` if the key has no more than a plain value.
+    pub(super) async fn read(client: &Client, key: &[u8], limit: u32) -> Result<Option<Self>, Error> {
+        let listed = VersionCalls::new(client).list(VersionList::key(key).page_entries(limit + 1));
+        let mut versions: Vec<_> = match listed.take(limit as usize + 1).try_collect().await {
+            // An older node keeps no versions, and a lost range lists none. Both still have revisions.
+            Err(Error::Protocol { .. }) => return Ok(None),
+            Err(error) if error.cause() == Some(Cause::KeysLost) => return Ok(None),
+            listed => listed?,
+        };
+        let has_versions = !versions.iter().all(|version| is_plain(&version.facts));
+        let has_more = versions.len() > limit as usize;
+        versions.truncate(limit as usize);
+        Ok(has_versions.then_some(Self { versions, has_more }))
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let row = |version: &ObjectVersion| VersionRow {
+            facts: version_json(&version.facts),
+            latest: version.is_latest,
+            value_bytes: version.stored.value_bytes,
+            written_at: version.stored.written_at,
+            content_type: content_type(version),
+        };
+        json!({ "versions": Vec::from_iter(self.versions.iter().map(row)), "more_versions": self.has_more })
+    }
+
+    pub(super) fn print(&self, with_types: bool, out: &mut Output) -> Result<(), Failure> {
+        let mut columns = vec![
+            ("VERSION", Align::Left),
+            ("WRITTEN", Align::Left),
+            ("SIZE", Align::Right),
+            ("STATE", Align::Left),
+        ];
+        columns.extend(with_types.then_some(("TYPE", Align::Left)));
+        let mut table = TextTable::new(&columns);
+        for version @ ObjectVersion { stored, facts, is_latest } in &self.versions {
+            let current = (*is_latest && !facts.is_marker).then(|| "current".to_owned());
+            let mut cells = vec![
+                facts.shown_id(),
+                stored.written_at.map_or("-".into(), views::seconds),
+                if facts.is_marker { "deleted".into() } else { short_size(stored.value_bytes) },
+                Vec::from_iter(current.into_iter().chain(lock_text(facts.lock))).join(", "),
+            ];
+            if with_types {
+                cells.push(keys::format(content_type(version).as_deref().unwrap_or("-").as_bytes()));
+            }
+            table.row(out, cells)?;
+        }
+        table.end(out)?;
+        if self.has_more { out.text("the key has older versions: raise --limit") } else { Ok(()) }
+    }
+}
+
+fn content_type(version: &ObjectVersion) -> Option<String> {
+    Attributes::decode(&version.stored.attributes).ok()?.content_type().map(Into::into)
+}

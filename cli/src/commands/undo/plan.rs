@@ -1,0 +1,152 @@
+//! Decides what `undo` does with each key, from the list of all versions.
+
+use bytes::Bytes;
+use kv_api::buckets::{BucketSettings, DAY_SECONDS, split_key};
+use kv_api::versions::ObjectVersion;
+use kv_client::Expect;
+use kv_lsm::keeping::KEPT_KEY_BYTES_MAX;
+
+use crate::versions::attributes_of_copy;
+use crate::views;
+
+/// Change of one key.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct UndoStep {
+    pub key: Bytes,
+    /// State of the key in the list.
+    pub expect: Expect,
+    /// The version to copy; `None`: delete the key.
+    pub wanted: Option<ObjectVersion>,
+    /// True if a client has changed the key since the command began. It then stays as it is.
+    pub is_overtaken: bool,
+}
+
+/// Reads versions in the order of their list. Remembers one.
+pub(super) struct UndoPlanner {
+    to: u64,
+    begun: u64,
+    /// The latest version of the key that is not decided yet.
+    latest: Option<ObjectVersion>,
+}
+
+impl UndoPlanner {
+    pub(super) fn new(to: u64, begun: u64) -> Self {
+        Self { to, begun, latest: None }
+    }
+
+    /// Takes the next version, or the end of the list.
+    pub(super) fn add(&mut self, version: Option<ObjectVersion>) -> Option<UndoStep> {
+        let Some(version) = version else { return self.decide(None) };
+        let is_newer = version.stored.written_at > Some(self.to);
+        if self.latest.as_ref().is_some_and(|latest| latest.stored.key == version.stored.key) {
+            return if is_newer { None } else { self.decide(Some(version)) };
+        }
+        let of_last_key = self.decide(None);
+        if version.is_latest && is_newer && has_versions(&version.stored.key) {
+            self.latest = Some(version);
+        }
+        of_last_key
+    }
+
+    fn decide(&mut self, then: Option<ObjectVersion>) -> Option<UndoStep> {
+        let latest = self.latest.take()?;
+        let wanted = then.filter(|version| !version.facts.is_marker);
+        let is_done = wanted.as_ref().map_or(latest.facts.is_marker, |wanted| is_copy(&latest, wanted));
+        (!is_done).then_some(UndoStep {
+            key: latest.stored.key,
+            expect: if latest.facts.is_marker {
+                Expect::Absent
+            } else {
+                Expect::Revision(latest.stored.revision)
+            },
+            wanted,
+            is_overtaken: latest.stored.written_at > Some(self.begun),
+        })
+    }
+}
+
+/// Returns false for the marker of the bucket, and for too long keys. Their delete could not be undone.
+fn has_versions(key: &[u8]) -> bool {
+    key.len() <= KEPT_KEY_BYTES_MAX && split_key(key).is_some_and(|(_, name)| !name.is_empty())
+}
+
+fn is_copy(latest: &ObjectVersion, wanted: &ObjectVersion) -> bool {
+    let [ours, theirs] = [latest, wanted].map(|it| attributes_of_copy(&it.stored.attributes, it.facts.id));
+    !latest.facts.is_marker
+        && latest.stored.value_bytes == wanted.stored.value_bytes
+        && ours.is_some()
+        && ours == theirs
+}
+
+/// Returns the reasons why the bucket may lack versions that the names with a prefix had at the time `to`.
+pub(super) fn gaps(settings: &BucketSettings, prefix: &[u8], to: u64, now: u64) -> Vec<String> {
+    let since = settings.versioning.map(|versioning| versioning.since).filter(|since| to < *since);
+    let overlaps = |other: &[u8]| other.starts_with(prefix) || prefix.starts_with(other);
+    // A paused rule may have run before.
+    let rules =
+        settings.lifecycle.iter().filter(|rule| rule.is_enabled && overlaps(rule.filter.prefix.as_bytes()));
+    let days = rules
+        .filter_map(|rule| rule.noncurrent_days)
+        .min()
+        .filter(|days| to + u64::from(*days) * DAY_SECONDS < now);
+    let since = since.map(|since| format!("the bucket keeps versions only since {}", views::seconds(since)));
+    let days =
+        days.map(|days| format!("the lifecycle keeps old versions only for {}", views::count(days, "day")));
+    since.into_iter().chain(days).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_api::buckets::{LifecycleRule, Versioning};
+    use kv_api::listing::ListedKey;
+    use kv_api::versions::VersionFacts;
+
+    use super::*;
+
+    /// Plans an undo to the second 10 that has begun at 20. Each version is its write time, which is negative for a marker.
+    fn planned(key: &'static str, times: &[i64]) -> Vec<(Option<u64>, bool)> {
+        let versions = times.iter().map(|time| {
+            let id = time.unsigned_abs();
+            let stored = ListedKey {
+                key: key.into(),
+                is_folder: false,
+                revision: id,
+                value_bytes: 1,
+                expires_at: None,
+                written_at: Some(id),
+                attributes: Bytes::new(),
+            };
+            let facts = VersionFacts { id, is_marker: *time < 0, ..VersionFacts::default() };
+            Some(ObjectVersion { stored, facts, is_latest: *time == times[0] })
+        });
+        let mut planner = UndoPlanner::new(10, 20);
+        let steps = versions.chain([None]).filter_map(|version| planner.add(version));
+        steps.map(|step| (step.wanted.map(|wanted| wanted.facts.id), step.is_overtaken)).collect()
+    }
+
+    /// Catches: a key that returns although it was deleted then; a write during the question that is overwritten.
+    #[test]
+    fn each_key_gets_its_state_at_the_end_of_that_second() {
+        assert_eq!(planned("b/k", &[20, 11, 10, 9]), [(Some(10), false)]);
+        assert_eq!(planned("b/k", &[-21, 9]), [(Some(9), true)]);
+        assert_eq!(planned("b/k", &[11, -10, 9]), [(None, false)]);
+        assert_eq!(planned("b/k", &[11]), [(None, false)]);
+        for (key, times) in
+            [("b/k", &[10, 9][..]), ("b/k", &[-12, 11]), ("b/k", &[-12, -9, 8]), ("b/", &[11])]
+        {
+            assert_eq!(planned(key, times), [], "{times:?}");
+        }
+    }
+
+    #[test]
+    fn time_before_the_kept_versions_has_gaps() {
+        let rule = LifecycleRule { noncurrent_days: Some(1), ..LifecycleRule::expiring("tmp/", 9) };
+        let versioning = Some(Versioning { since: 5, ..Versioning::default() });
+        let settings = BucketSettings { lifecycle: vec![rule], versioning, ..BucketSettings::default() };
+        let found = [("", 10), ("", 9), ("tmp/a", 4), ("img/", 5)];
+        assert_eq!(
+            found.map(|(prefix, to)| gaps(&settings, prefix.as_bytes(), to, DAY_SECONDS + 10).len()),
+            [0, 1, 2, 0]
+        );
+    }
+}

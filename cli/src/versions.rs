@@ -1,0 +1,66 @@
+//! Ids, locks and attributes of the versions that buckets keep, as all commands show and copy them.
+
+use bytes::Bytes;
+use kv_api::buckets::ObjectLabels;
+use kv_api::versions::{ObjectLock, ObjectRetention, VersionFacts, format_id};
+use kv_client::Attributes;
+use serde_json::{Value, json};
+
+use crate::exit::{Exit, Failure};
+use crate::{keys, views};
+
+/// Returns true for a value that no versioning has touched.
+pub fn is_plain(facts: &VersionFacts) -> bool {
+    facts.is_null && facts.replaced_at.is_none() && facts.lock == ObjectLock::default()
+}
+
+/// Describes a lock; `None` if it is empty.
+pub fn lock_text(lock: ObjectLock) -> Option<String> {
+    let retention = lock.retention.map(|ObjectRetention { mode, until }| {
+        format!("{} until {}", mode.name().to_lowercase(), views::seconds(until))
+    });
+    let hold = lock.has_legal_hold.then(|| "legal hold".to_owned());
+    retention.into_iter().chain(hold).reduce(|first, second| format!("{first}, {second}"))
+}
+
+/// Returns name and text of each fact.
+pub fn version_lines(facts: &VersionFacts) -> Vec<(&'static str, String)> {
+    let state = match facts.replaced_at {
+        _ if facts.is_marker => ", a delete marker".into(),
+        Some(time) => format!(", replaced {}", views::seconds(time.into())),
+        None => String::new(),
+    };
+    let lock = lock_text(facts.lock).map(|text| ("lock", text));
+    [("version", facts.shown_id() + &state)].into_iter().chain(lock).collect()
+}
+
+/// Returns the facts under the names that the HTTP API has for them.
+pub fn version_json(facts: &VersionFacts) -> Value {
+    let retention =
+        facts.lock.retention.map(|it| json!({ "mode": it.mode.name().to_lowercase(), "until": it.until }));
+    json!({
+        "id": facts.shown_id(),
+        "delete_marker": facts.is_marker,
+        "retention": retention,
+        "legal_hold": facts.lock.has_legal_hold,
+    })
+}
+
+/// Returns the failure for a version that is missing, or has no value.
+pub fn no_such_version(key: &[u8], id: u64, is_marker: bool) -> Failure {
+    let why = if is_marker { "is a delete marker" } else { "does not exist" };
+    Failure::new(
+        Exit::NotFound,
+        format!("version {} of {} {why}: see `kvadmin history`", format_id(id), keys::format(key)),
+    )
+}
+
+/// Returns the attributes for a copy of the version `id`. They identify its content: by the digests of S3, or by the
+/// revision of its first write. Returns `None` if they cannot.
+pub fn attributes_of_copy(encoded: &[u8], id: u64) -> Option<Bytes> {
+    let named = ObjectLabels::with_etag_revision(encoded, id);
+    let attributes = Attributes::decode(named.as_deref().unwrap_or(encoded)).ok()?;
+    let labels = ObjectLabels { log_time: None, ..ObjectLabels::of(&attributes) };
+    (labels.etag_revision.is_some() || !labels.digests.is_empty())
+        .then(|| labels.store_in(attributes).encode())
+}

@@ -1,0 +1,124 @@
+//! Commands that set up, show and remove versions.
+
+use kv_tests::s3::S3Client;
+use kv_tests::{NO_NODE, files, kvadmin, noise, wait};
+use serde_json::json;
+
+use super::{LONG_BYTES, Shop};
+
+/// Catches: a second rule that makes a longer time void; `off` that gives a plain bucket delete markers.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_option_sets_how_long_versions_stay() {
+    let shop = Shop::without_versions();
+    assert!(shop.json("bucket set shop --keep-versions off")["versioning"].is_null());
+    shop.json("bucket set shop --keep-versions 7d --expire tmp/ --days 3");
+    shop.shows("bucket set shop --keep-versions 30d", &["versions   30 days", "objects expire after 3 days"]);
+    assert!(shop.run("bucket set shop --keep-versions 1d").stderr.contains("due now: 0 old versions"));
+    assert_eq!(
+        shop.json("bucket set shop --keep-versions forever")["lifecycle"].as_array().unwrap().len(),
+        1
+    );
+    assert_eq!(shop.json("bucket set shop --keep-versions off")["versioning"], "suspended");
+    shop.json("bucket set shop --keep-versions forever --object-lock");
+    shop.shows("bucket list", &["forever, object lock"]);
+    shop.run("bucket set shop --keep-versions off").fails_with_code(2, &["cannot be suspended"]);
+    let rule = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix>tmp/</Prefix><NoncurrentVersionExpiration>\
+                <NoncurrentDays>2</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
+    S3Client::new(&shop.node.listen).send("PUT /shop?lifecycle", &[], rule).await.ok();
+    shop.run("bucket set shop --keep-versions 3d").fails_with_code(5, &["sooner"]);
+
+    shop.json("user add ann --role write --s3 --bypass-governance");
+    shop.shows("user list", &["write, bypasses governance"]);
+    shop.json("flush");
+    shop.shows(r"find \x00kv/user/ann {dir}/data", &["S3 user ann: role write, bypasses governance"]);
+}
+
+/// Catches: bytes that count as an old version and as a past revision; a prune that takes a locked or current version.
+#[tokio::test(flavor = "multi_thread")]
+async fn old_versions_are_shown_counted_once_and_pruned() {
+    let shop = Shop::filled().await;
+    shop.shows(
+        "history shop/a -l",
+        &["current, legal hold", "compliance until 2100-01-01", "null", "text/plain"],
+    );
+    assert_eq!(shop.json("history shop/a --limit 2")["more_versions"], true);
+    shop.shows("get shop/a --version null --offset 1", &["irst"]);
+    shop.shows("stat shop/a", &[&shop.id_of("shop/a", 0), "legal hold"]);
+    shop.shows(&format!("stat shop/a --version {}", shop.id_of("shop/a", 1)), &["by: ann", "compliance"]);
+    shop.run("stat shop/gone").fails_with_code(4, &["kvadmin history"]);
+    shop.run(&format!("get shop/gone --version {}", shop.id_of("shop/gone", 0)))
+        .fails_with_code(4, &["delete marker"]);
+
+    let bytes = LONG_BYTES as u64 + 100_007;
+    let usage = shop.json("du shop/ --limit 1");
+    assert_eq!(json!([usage["total"]["old_version_bytes"], usage["total"]["past_bytes"]]), json!([bytes, 0]));
+    assert_eq!(
+        json!([usage["groups"][0]["old_version_bytes"], usage["groups"][0]["keys"]]),
+        json!([LONG_BYTES, 1])
+    );
+    shop.shows("du shop/", &["OLD VERSIONS", "shop/gone"]);
+    let has_parts = |expected: [u64; 3]| {
+        shop.json("flush");
+        let parts = || {
+            let stats = shop.json("stats");
+            ["live", "versions", "past"].map(|part| stats["disk_use"]["parts"][part].as_u64().unwrap_or(0))
+        };
+        // Records have headers.
+        wait().block_until(parts, |parts| {
+            parts.iter().zip(expected).all(|(found, bytes)| found.abs_diff(bytes) < 9_000)
+        });
+    };
+    has_parts([0, bytes, 0]);
+    shop.shows("stats", &["old versions", "bucket prune"]);
+
+    shop.run("bucket prune shop").fails_with_code(5, &["4 old versions", "locks keep 1", "--yes"]);
+    assert_eq!(shop.json("bucket prune shop --older-than 1h --yes")["versions"], 0);
+    assert_eq!(
+        shop.json("bucket prune shop --yes"),
+        json!({ "versions": 4, "bytes": LONG_BYTES + 7, "locked": 1 })
+    );
+    shop.shows("get shop/a", &["third"]);
+    has_parts([0, 100_000, LONG_BYTES as u64]);
+}
+
+/// Catches: a record that is sought under its hidden key; a report that only has the bytes of that key.
+#[tokio::test(flavor = "multi_thread")]
+async fn offline_tools_follow_an_old_version_to_its_bytes() {
+    let shop = Shop::filled().await;
+    let [locked, long] = ["shop/a", "shop/long"].map(|key| shop.id_of(key, 1));
+    shop.shows("vlog inspect --key shop/long {dir}/data", &["part 1 of shop/long"]);
+    for _ in ["in the log", "in a table"] {
+        for (key, id, content) in [
+            ("a", "null", b"first".to_vec()),
+            ("a", &locked, noise(1, 100_000)),
+            ("long", &long, noise(2, LONG_BYTES)),
+        ] {
+            let find = format!("find shop/{key} --version {id} {{dir}}/data");
+            assert!(shop.run(&format!("{find} --dump-value")).stdout == content, "{find}");
+            let at = shop.json(&find);
+            assert_eq!(at["etag"], shop.json(&format!("stat shop/{key} --version {id}"))["etag"]);
+            let dump = format!("vlog inspect {} {{dir}}/data --dump-value {}", at["segment"], at["offset"]);
+            assert!(id == "null" || shop.run(&dump).stdout == content, "{dump}");
+        }
+        shop.shows("manifest inspect {dir}/data", &["keeps versions of 'shop/'"]);
+        shop.json("flush");
+    }
+    shop.run("find shop/gone {dir}/data").fails_with_code(4, &[&shop.id_of("shop/gone", 1)]);
+    // Damage in the open segment would end the check before it reads any key.
+    shop.json("checkpoint {dir}/copy");
+    let at = shop.json(&format!("find shop/a --version {locked} {{dir}}/copy"));
+    let name = format!("shop/a (version {locked})");
+    shop.shows(
+        &format!("sst inspect {} {{dir}}/copy --keys", at["table"]),
+        &[&name, "lock compliance", "delete marker"],
+    );
+
+    shop.node.terminate().expect_code(0);
+    let data = shop.dir.path().join("copy");
+    files::flip_bit(&data.join(at["file"].as_str().unwrap()), at["offset"].as_u64().unwrap() + 50_000);
+    for line in ["check DATA", "repair DATA --into DATA2"] {
+        let ended = kvadmin(NO_NODE, line.replace("DATA", data.to_str().unwrap()).split(' '));
+        let report = ended.expect_code(6);
+        assert!(report.contains(&name), "{report}");
+    }
+}
