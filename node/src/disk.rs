@@ -480,6 +480,17 @@ mod tests {
         );
     }
 
+    /// Catches: the advice to delete keys alone, which frees nothing under a keep rule.
+    #[test]
+    fn full_disk_names_old_versions_if_a_bucket_keeps_them() {
+        let guard = guard(&MemVfs::new());
+        guard.update(DiskSpace { available_bytes: 50 * MIB, reserve_bytes: 90 * MIB });
+        for keeps_versions in [false, true] {
+            guard.0.keeps_versions.store(keeps_versions, Ordering::Relaxed);
+            assert_eq!(guard.problems(1)[0].message.contains("bucket prune"), keeps_versions);
+        }
+    }
+
     /// Catches: a disk without inodes that counts as free, until the log cannot begin a new file.
     #[tokio::test]
     async fn a_disk_without_inodes_is_full() {

@@ -123,6 +123,10 @@ const NODE: &[&str] = &[
     "bucket resume photos",
     "bucket show photos",
     "bucket show missing",
+    "bucket prune missing",
+    "undo photos/2024/ --to 2023-11-14",
+    "bucket set photos --keep-versions forever --object-lock",
+    "bucket set photos --keep-versions 30d",
     "completions bash",
 ];
 

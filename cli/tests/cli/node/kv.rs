@@ -4,8 +4,10 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket};
 use kv_api::kv::{KvRequest, KvResponse, ScanRequest, WriteReply, WriteRequest};
+use kv_api::listing::ListedKey;
 use kv_api::once::{KeyChange, OnceReply};
 use kv_api::ranges::MapReply;
+use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionFacts};
 use kv_api::watch::{Change, ChangedValue, WatchPage, WatchRequest};
 
 use super::{Meddler, State};
@@ -21,6 +23,9 @@ impl State {
         let refusal = match &call {
             KvRequest::List { .. } | KvRequest::Map { .. } | KvRequest::Buckets { .. } if self.is_old => {
                 return None;
+            }
+            KvRequest::Versions { request } if request.list.prefix == "photos/" => {
+                return Some(KvResponse::Versions(Ok(two_versions_of_1970())));
             }
             KvRequest::OwnUser {} => return Some(KvResponse::OwnUser(Ok(None))),
             KvRequest::Buckets { name } => {
@@ -162,4 +167,21 @@ fn two_changes(request: &WatchRequest) -> WatchPage {
     let change = |(revision, put)| Change { key: "fruit/apple".into(), revision, put };
     let changes = (after + 1..).zip(puts).map(change).collect();
     WatchPage { changes, through: after + 2, newest: after + 2, ..WatchPage::default() }
+}
+
+fn two_versions_of_1970() -> ObjectVersionsPage {
+    let version = |id| ObjectVersion {
+        stored: ListedKey {
+            key: "photos/cat".into(),
+            is_folder: false,
+            revision: id,
+            value_bytes: 2048,
+            expires_at: None,
+            written_at: Some(id),
+            attributes: Bytes::new(),
+        },
+        facts: VersionFacts { id, ..VersionFacts::default() },
+        is_latest: id == 2,
+    };
+    ObjectVersionsPage { entries: vec![version(2), version(1)], next: None }
 }

@@ -104,17 +104,15 @@ async fn offline_tools_follow_an_old_version_to_its_bytes() {
         shop.json("flush");
     }
     shop.run("find shop/gone {dir}/data").fails_with_code(4, &[&shop.id_of("shop/gone", 1)]);
-    // Damage in the open segment would end the check before it reads any key.
-    shop.json("checkpoint {dir}/copy");
-    let at = shop.json(&format!("find shop/a --version {locked} {{dir}}/copy"));
+    let at = shop.json(&format!("find shop/a --version {locked} {{dir}}/data"));
     let name = format!("shop/a (version {locked})");
     shop.shows(
-        &format!("sst inspect {} {{dir}}/copy --keys", at["table"]),
+        &format!("sst inspect {} {{dir}}/data --keys", at["table"]),
         &[&name, "lock compliance", "delete marker"],
     );
 
     shop.node.terminate().expect_code(0);
-    let data = shop.dir.path().join("copy");
+    let data = shop.dir.path().join("data");
     files::flip_bit(&data.join(at["file"].as_str().unwrap()), at["offset"].as_u64().unwrap() + 50_000);
     for line in ["check DATA", "repair DATA --into DATA2"] {
         let ended = kvadmin(NO_NODE, line.replace("DATA", data.to_str().unwrap()).split(' '));

@@ -27,7 +27,12 @@ struct Shop {
 impl Shop {
     fn without_versions() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let node = Launch::new(&dir.path().join("data")).setting("engine.keep_versions", 1000).start();
+        // With short segments, old versions are in sealed ones.
+        let node = Launch::new(&dir.path().join("data"))
+            .setting("engine.keep_versions", 1000)
+            .setting("engine.segment_bytes_min", "1MiB")
+            .setting("engine.segment_bytes_max", "1MiB")
+            .start();
         node.kvadmin(["put", "shop/", ""]).expect_code(0);
         Self { node, dir }
     }
