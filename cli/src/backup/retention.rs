@@ -15,7 +15,7 @@ pub const CLOCK_ERROR_SECONDS: u64 = 3_600;
 
 /// Numbers of backups to keep of each cluster. A backup is kept if one of the rules selects it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeepRules {
+pub struct BackupRetention {
     /// Newest backups.
     pub last: usize,
     /// Days, in UTC, of which the newest backup is kept. Days without a backup do not count.
@@ -31,7 +31,7 @@ pub struct KeepRules {
 ///
 /// If a lost cluster was built again from nothing, the old and the new one count as two clusters, even if they have the
 /// same id. Backups with and without the number of a bootstrap count as those of two clusters, too.
-pub fn rules(catalogues: &[Catalogue], retention: KeepRules) -> BTreeMap<String, Vec<&'static str>> {
+pub fn rules(catalogues: &[Catalogue], retention: BackupRetention) -> BTreeMap<String, Vec<&'static str>> {
     let mut by_id: BTreeMap<&str, BTreeMap<&str, &Catalogue>> = BTreeMap::new();
     for catalogue in catalogues {
         by_id.entry(&catalogue.cluster_id).or_default().insert(&catalogue.backup, catalogue);
@@ -57,7 +57,7 @@ pub fn rules(catalogues: &[Catalogue], retention: KeepRules) -> BTreeMap<String,
 ///
 /// If a backup has a later date than a newer one, either date may be the wrong one. Such backups count their days, weeks
 /// and months separately. So after a clock has gone back, a prune keeps more backups, not fewer.
-fn of_cluster(backups: &[&Catalogue], keep: KeepRules) -> BTreeMap<String, Vec<&'static str>> {
+fn of_cluster(backups: &[&Catalogue], keep: BackupRetention) -> BTreeMap<String, Vec<&'static str>> {
     let mut rest: Vec<&Catalogue> = backups.iter().rev().copied().collect();
     let last = |(newer, found): (usize, &&Catalogue)| {
         (found.backup.clone(), Vec::from_iter((newer < keep.last.max(1)).then_some("last")))
@@ -90,7 +90,7 @@ struct Periods {
 
 impl Periods {
     /// Adds the next older backup, which has this date. Returns the rules that keep it.
-    fn add(&mut self, time: u64, keep: KeepRules) -> impl Iterator<Item = &'static str> {
+    fn add(&mut self, time: u64, keep: BackupRetention) -> impl Iterator<Item = &'static str> {
         let date = views::seconds(time);
         let day = date.get(..10).unwrap_or_default().to_owned();
         let month = date.get(..7).unwrap_or_default().to_owned();

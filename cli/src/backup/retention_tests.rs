@@ -8,7 +8,7 @@ fn catalogue(backup: &str, cluster_id: &str, files: Vec<StoredFile>) -> Catalogu
 
 /// Returns the backups that are not among the last ones.
 fn obsolete(catalogues: &[Catalogue], last: usize) -> BTreeSet<String> {
-    let rules = rules(catalogues, KeepRules { last, ..KeepRules::default() });
+    let rules = rules(catalogues, BackupRetention { last, ..BackupRetention::default() });
     rules.into_iter().filter(|(_, rules)| rules.is_empty()).map(|(backup, _)| backup).collect()
 }
 
@@ -16,7 +16,7 @@ fn obsolete(catalogues: &[Catalogue], last: usize) -> BTreeSet<String> {
 /// the newest backup; weeks that begin on another day.
 #[test]
 fn nightly_prunes_keep_days_weeks_and_months() {
-    let keep = KeepRules { daily: 7, weekly: 4, monthly: 3, ..KeepRules::default() };
+    let keep = BackupRetention { daily: 7, weekly: 4, monthly: 3, ..BackupRetention::default() };
     let mut all = Vec::new();
     // One year of nights, and a second backup on each day. 2026-01-01 is a Thursday.
     for time in (0..2 * 365).map(|half_day| 1_767_225_600 + half_day * DAY_SECONDS / 2) {
@@ -38,7 +38,7 @@ fn nightly_prunes_keep_days_weeks_and_months() {
 /// Makes a backup and a prune in each of 90 nights. `error` returns the days by which the clock is wrong in a night.
 /// Calls `check` with the night, the nights whose backups are left, and the warnings.
 fn nights(error: impl Fn(i64) -> i64, mut check: impl FnMut(i64, &BTreeSet<i64>, Vec<String>)) {
-    let keep = KeepRules { daily: 7, weekly: 4, ..KeepRules::default() };
+    let keep = BackupRetention { daily: 7, weekly: 4, ..BackupRetention::default() };
     let mut all: Vec<Catalogue> = Vec::new();
     for night in 0..90 {
         let created = 1_767_225_600_u64.saturating_add_signed((night + error(night)) * 86_400);
@@ -93,7 +93,7 @@ fn days_without_a_backup_do_not_count() {
     let all =
         ["20260101T000000Z-3f9c", "20260301T000000Z-3f9c", "20260301T120000Z-3f9c", "20261224T000000Z-3f9c"]
             .map(|name| catalogue(name, "a-1", vec![]));
-    let kept = rules(&all, KeepRules { daily: 2, ..KeepRules::default() });
+    let kept = rules(&all, BackupRetention { daily: 2, ..BackupRetention::default() });
     assert_eq!(
         kept.values().cloned().collect::<Vec<_>>(),
         [vec![], vec![], vec!["daily"], vec!["last", "daily"]]

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 use crate::args::{Backup, Keep};
 use crate::backup::contents::{ContentChecks, PartDownloads};
 use crate::backup::lease::Lease;
-use crate::backup::retention::{self, KeepRules, clock_warnings, is_ahead, new_name, start_time};
+use crate::backup::retention::{self, BackupRetention, clock_warnings, is_ahead, new_name, start_time};
 use crate::backup::sources::BackupSource;
 use crate::backup::target::Target;
 use crate::backup::{
@@ -155,10 +155,10 @@ fn damaged_json(backup: &str, failure: &Failure) -> Value {
     })
 }
 
-fn retention(keep: &Keep) -> KeepRules {
+fn retention(keep: &Keep) -> BackupRetention {
     let [last, daily, weekly, monthly] = [keep.keep, keep.keep_daily, keep.keep_weekly, keep.keep_monthly]
         .map(|number| number.unwrap_or_default() as usize);
-    KeepRules { last, daily, weekly, monthly }
+    BackupRetention { last, daily, weekly, monthly }
 }
 
 /// Backups and parts that a prune deletes, and what it keeps.
@@ -171,7 +171,7 @@ struct Pruned {
 
 async fn prune(
     target: &Target,
-    retention: KeepRules,
+    retention: BackupRetention,
     dry_run: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
@@ -208,7 +208,11 @@ async fn prune(
 }
 
 /// Chooses the backups and parts to delete. `in_use`: folders that running backups may use.
-async fn plan(target: &Target, retention: KeepRules, in_use: &BTreeSet<String>) -> Result<Pruned, Failure> {
+async fn plan(
+    target: &Target,
+    retention: BackupRetention,
+    in_use: &BTreeSet<String>,
+) -> Result<Pruned, Failure> {
     let mut catalogues = Vec::new();
     for backup in target.backups().await? {
         let found = target.catalogue(&backup).await;
@@ -229,7 +233,7 @@ async fn plan(target: &Target, retention: KeepRules, in_use: &BTreeSet<String>) 
 }
 
 /// Deletes old backups, and parts that no other backup needs.
-async fn delete_old(target: &Target, retention: KeepRules, lease: &Lease) -> Result<Pruned, Failure> {
+async fn delete_old(target: &Target, retention: BackupRetention, lease: &Lease) -> Result<Pruned, Failure> {
     // Read the leases before the catalogues: a running backup writes its catalogue before it ends its lease. So
     // its files are in `in_use`, or in its catalogue.
     let in_use = lease.folders_in_use().await?;

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::overview::short_size;
 use kv_api::versions::ObjectVersion;
-use kv_client::{Attributes, Cause, Client, Error, VersionCalls, VersionList};
+use kv_client::{Attributes, BrowseVersions, Cause, Client, Error, VersionCalls};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ struct VersionRow {
 impl NewestVersions {
     /// Returns `None` if the key has no more than a plain value.
     pub(super) async fn read(client: &Client, key: &[u8], limit: u32) -> Result<Option<Self>, Error> {
-        let listed = VersionCalls::new(client).list(VersionList::key(key).page_entries(limit + 1));
+        let listed = VersionCalls::new(client).list(BrowseVersions::key(key).page_entries(limit + 1));
         let mut versions: Vec<_> = match listed.take(limit as usize + 1).try_collect().await {
             // An older node keeps no versions, and a lost range lists none. Both still have revisions.
             Err(Error::Protocol { .. }) => return Ok(None),

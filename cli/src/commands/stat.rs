@@ -50,9 +50,8 @@ async fn of_current(client: &Client, key: Bytes) -> Result<(KeyDetails, Option<V
             if latest.is_some() { "; it is deleted, and `kvadmin history` lists its versions" } else { "" };
         return Err(no_such_key(&key).and(hint));
     };
-    let same = latest.filter(|(facts, stored)| {
-        !is_plain(facts) && stored.revision == details.stored.revision
-    });
+    let same =
+        latest.filter(|(facts, stored)| !is_plain(facts) && stored.revision == details.stored.revision);
     Ok((details, same.map(|(facts, _)| facts)))
 }
 

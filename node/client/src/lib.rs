@@ -126,7 +126,7 @@ pub use values::{
     Borrowed, CasOutcome, IntoBytes, IntoEndpoints, KeyInfo, OneText, Owned, ScanBounds, Ttl, Value,
 };
 #[doc(hidden)]
-pub use versions::{VersionCalls, VersionList};
+pub use versions::{BrowseVersions, VersionCalls};
 pub use watch::Watch;
 pub use watch::mirror::Mirrored;
 pub use watch::position::StorePosition;

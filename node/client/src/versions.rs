@@ -28,12 +28,12 @@ use crate::{
 /// Range and settings of [`VersionCalls::list`].
 #[derive(Clone, Debug, Default)]
 #[must_use]
-pub struct VersionList {
+pub struct BrowseVersions {
     request: VersionsRequest,
     after: Option<(Bytes, Option<u64>)>,
 }
 
-impl VersionList {
+impl BrowseVersions {
     /// Versions of the keys that begin with `prefix`. The value of a key without versioning is its null version.
     pub fn prefix<F>(prefix: impl IntoBytes<F>) -> Self {
         let list = ListRequest { prefix: prefix.into_bytes(), ..ListRequest::default() };
@@ -99,7 +99,7 @@ impl<'a> VersionCalls<'a> {
 
     /// Lists versions in the order of their keys, the newest first. Each page has a snapshot of its own.
     #[must_use]
-    pub fn list(self, list: VersionList) -> BoxStream<'static, Result<ObjectVersion, Error>> {
+    pub fn list(self, list: BrowseVersions) -> BoxStream<'static, Result<ObjectVersion, Error>> {
         let pages =
             stream::try_unfold((self.client.clone(), list.first_request()), |(client, request)| async move {
                 let Some(mut request) = request else { return Ok::<_, Error>(None) };

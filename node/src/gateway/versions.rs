@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::listing::ListedKey;
 use kv_api::versions::{ObjectVersion, format_id};
-use kv_client::{Attributes, Client, Error, Ttl, VersionCalls, VersionList};
+use kv_client::{Attributes, BrowseVersions, Client, Error, Ttl, VersionCalls};
 use percent_encoding::percent_encode;
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ pub(super) async fn list(
     memory: &AnswerMemory,
 ) -> Result<Response, HttpError> {
     let mut list =
-        if query.is_of_key { VersionList::key(key.clone()) } else { VersionList::prefix(key.clone()) };
+        if query.is_of_key { BrowseVersions::key(key.clone()) } else { BrowseVersions::prefix(key.clone()) };
     if let Some(after) = query.after.clone() {
         list = list.after(after, query.below);
     }

@@ -7,7 +7,7 @@ use futures::{Stream, TryStreamExt as _};
 use kv_api::buckets::{DAY_SECONDS, LifecycleRule, LifecycleTime, VersionAges, prefix_of};
 use kv_api::overview::short_size;
 use kv_api::versions::{ObjectVersion, VersionChoice, VersionEdit};
-use kv_client::{Batch, Cause, Client, Error, Expect, VersionCalls, VersionList};
+use kv_client::{Batch, BrowseVersions, Cause, Client, Error, Expect, VersionCalls};
 use serde::Serialize;
 
 use crate::args::PruneBucket;
@@ -56,7 +56,7 @@ pub(super) async fn show_due(
     now: u64,
 ) -> Result<u64, Failure> {
     let now = LifecycleTime { wall: now, log: now, day_seconds: DAY_SECONDS };
-    let mut listed = VersionCalls::new(client).list(VersionList::prefix(prefix_of(bucket)));
+    let mut listed = VersionCalls::new(client).list(BrowseVersions::prefix(prefix_of(bucket)));
     let mut ages = VersionAges::default();
     let mut due = VersionSum::default();
     while let Some(version) = listed.try_next().await? {
@@ -107,7 +107,7 @@ fn replaced_until(
     time: u64,
 ) -> impl Stream<Item = Result<ObjectVersion, Error>> + use<> {
     let mut last_written_at = None;
-    VersionCalls::new(client).list(VersionList::prefix(prefix.to_owned())).try_filter(move |version| {
+    VersionCalls::new(client).list(BrowseVersions::prefix(prefix.to_owned())).try_filter(move |version| {
         let replaced_at = std::mem::replace(&mut last_written_at, version.stored.written_at);
         ready(!version.is_latest && !version.facts.is_marker && replaced_at <= Some(time))
     })

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::buckets::{BucketSettings, ObjectLabels, split_key};
 use kv_api::ranges::KeySpan;
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, VersionFacts, VersionTerms};
-use kv_client::{Batch, BucketCalls, Cause, Ttl, UserRole, VersionCalls, VersionList, own_user};
+use kv_client::{Batch, BrowseVersions, BucketCalls, Cause, Ttl, UserRole, VersionCalls, own_user};
 use kv_lsm::ScanRange;
 use kv_lsm::keeping::{VersionScan, VersionStep, history_of, kept_key};
 use kv_vlog::BUCKET_PREFIX;
@@ -188,7 +188,7 @@ impl<'a> VersionCopy<'a> {
     }
 
     async fn in_cluster(&self, backup: &[ComparedVersion]) -> Result<Vec<ComparedVersion>, Failure> {
-        let listed = self.calls().list(VersionList::key(self.key.clone())).take(VERSIONS_MAX + 1);
+        let listed = self.calls().list(BrowseVersions::key(self.key.clone())).take(VERSIONS_MAX + 1);
         let listed =
             listed.map_ok(|it| ComparedVersion::new(it.facts, it.stored.written_at, &it.stored.attributes));
         match listed.try_collect().await {

@@ -13,7 +13,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::overview::short_size;
 use kv_api::versions::VersionChoice;
-use kv_client::{Batch, BucketCalls, Client, Error, Expect, PutOptions, VersionCalls, VersionList};
+use kv_client::{Batch, BrowseVersions, BucketCalls, Client, Error, Expect, PutOptions, VersionCalls};
 use serde::Serialize;
 
 use self::plan::{UndoPlanner, UndoStep, gaps};
@@ -191,7 +191,7 @@ impl Undoer {
 
     fn steps(&self) -> impl Stream<Item = Result<UndoStep, Error>> {
         let mut planner = UndoPlanner::new(self.to, self.begun);
-        let versions = VersionCalls::new(&self.client).list(VersionList::prefix(self.prefix.clone()));
+        let versions = VersionCalls::new(&self.client).list(BrowseVersions::prefix(self.prefix.clone()));
         // After an error, the end of the list must not decide that the last key had no older version.
         versions.map_ok(Some).chain(stream::iter([Ok(None)])).filter_map(move |listed| {
             if listed.is_err() {

@@ -12,8 +12,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::BucketChange;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::{
-    Batch, Browse, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, VersionCalls,
-    VersionList, prefix_end,
+    Batch, Browse, BrowseVersions, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole,
+    VersionCalls, prefix_end,
 };
 
 use super::call::{S3Call, empty_response};
@@ -203,7 +203,7 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
         _ => return Err(not_empty()),
     };
     let has_versioning = settings.as_ref().is_some_and(|it| it.versioning.is_some());
-    let versions = VersionList::prefix(marker.clone()).after(marker.clone(), None).page_entries(1);
+    let versions = BrowseVersions::prefix(marker.clone()).after(marker.clone(), None).page_entries(1);
     if has_versioning && VersionCalls::new(&call.client).list(versions).try_next().await?.is_some() {
         return Err(S3Code::BucketNotEmpty
             .because("the bucket has old versions or delete markers: delete each by its id first"));

@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use axum::response::Response;
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_client::{Browse, Multipart, Scan, VersionCalls, VersionList};
+use kv_client::{Browse, BrowseVersions, Multipart, Scan, VersionCalls};
 
 use super::buckets::require_bucket;
 use super::call::S3Call;
@@ -79,7 +79,7 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
     let [prefix, after] = [list.prefix, &after].map(|name| request.key_of(name));
     let page_entries = limit as u32 + 1;
     let mut entries = if let Some(time) = request.view.time() {
-        let past = VersionList::prefix(prefix).delimiter(list.delimiter).after(after, None).at(time);
+        let past = BrowseVersions::prefix(prefix).delimiter(list.delimiter).after(after, None).at(time);
         VersionCalls::new(&call.client).list(past.page_entries(page_entries)).map_ok(|it| it.stored).boxed()
     } else {
         let browse = Browse::prefix(prefix).delimiter(list.delimiter).after(after);

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use futures::TryStreamExt as _;
 use kv_api::versions::{NULL_ID, ObjectVersion, VersionChoice, format_id};
-use kv_client::{VersionCalls, VersionList};
+use kv_client::{BrowseVersions, VersionCalls};
 
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
@@ -24,7 +24,7 @@ pub(super) async fn list_object_versions(call: &S3Call) -> Result<Response, S3Er
     let [key_marker, id_marker] =
         ["key-marker", "version-id-marker"].map(|name| request.parameter(name).unwrap_or_default());
     // `after` also skips the marker of the bucket. One more entry shows whether there is another page.
-    let versions = VersionList::prefix(request.key_of(list.prefix))
+    let versions = BrowseVersions::prefix(request.key_of(list.prefix))
         .delimiter(list.delimiter)
         .after(request.key_of(key_marker), last_id(call, key_marker, id_marker).await?)
         .page_entries(limit as u32 + 1);

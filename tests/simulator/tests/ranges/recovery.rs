@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand, STILL_LOST, SpanSet};
 use kv_api::versions::VersionChoice;
-use kv_client::{Batch, Cause, Error, Expect, Scan, User, UserRole, VersionCalls, VersionList};
+use kv_client::{Batch, BrowseVersions, Cause, Error, Expect, Scan, User, UserRole, VersionCalls};
 use kv_simulator::{Backup, World, simulate};
 use kv_tests::ranges::is_idle;
 use kv_tests::wait;
@@ -132,7 +132,7 @@ impl ModelledStore {
                     cause(client.admin().key_history(key.as_bytes(), 1).await),
                     cause(versions.info(key.into(), VersionChoice::Latest).await),
                     cause(versions.info(key.into(), VersionChoice::Id(1)).await),
-                    cause(versions.list(VersionList::key(key).at(u64::MAX)).try_next().await),
+                    cause(versions.list(BrowseVersions::key(key).at(u64::MAX)).try_next().await),
                     cause(versions.usage(key.into()).try_next().await),
                     cause(client.commit(Batch::new().check(key, Expect::Absent).put(key, "")).await),
                     cause(client.commit(Batch::new().check(key, Expect::Revision(1))).await),

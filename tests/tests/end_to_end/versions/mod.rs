@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::buckets::{ObjectLabels, etag_of};
 use kv_api::versions::{ObjectVersion, VersionChoice, VersionFacts};
-use kv_client::{Attributes, VersionCalls, VersionList};
+use kv_client::{Attributes, BrowseVersions, VersionCalls};
 use kv_tests::s3::S3Client;
 use kv_tests::{Launch, Node, ProcessResult, noise, wait};
 use serde_json::Value;
@@ -101,7 +101,7 @@ pub(crate) async fn all_versions(node: &Node, bucket: &str) -> Vec<(u64, String)
     let client = node.client();
     let calls = VersionCalls::new(&client);
     let mut listed =
-        calls.list(VersionList::prefix(format!("{bucket}/")).after(format!("{bucket}/").into(), None));
+        calls.list(BrowseVersions::prefix(format!("{bucket}/")).after(format!("{bucket}/").into(), None));
     let mut all = Vec::new();
     while let Some(ObjectVersion { stored, facts, is_latest }) = listed.try_next().await.unwrap() {
         let (_, value) =

@@ -21,13 +21,13 @@ fn lists_and_sums_span_the_groups() {
             client.delete(key).await.unwrap();
             client.put(key, "4").await.unwrap();
         }
-        let objects = || VersionList::prefix("shop/").after("shop/".into(), None);
+        let objects = || BrowseVersions::prefix("shop/").after("shop/".into(), None);
         let all = listed(&client, objects()).await;
         assert_eq!(all.len(), 12);
         assert_eq!(listed(&client, objects().page_entries(1)).await, all);
         let latest = Vec::from_iter(all.into_iter().filter(|version| version.is_latest));
         assert_eq!(listed(&client, objects().at(u64::MAX).page_entries(1)).await, latest);
-        assert_eq!(listed(&client, VersionList::prefix("").delimiter("/")).await.len(), 1);
+        assert_eq!(listed(&client, BrowseVersions::prefix("").delimiter("/")).await.len(), 1);
         let sums: Vec<_> = VersionCalls::new(&client).usage("".into()).try_collect().await.unwrap();
         assert_eq!(sums, [KeptUsage { name: "shop/".into(), versions: 4, bytes: 12, markers: 4 }]);
     });

@@ -11,7 +11,7 @@ mod s3;
 use futures::TryStreamExt as _;
 use kv_api::buckets::BucketChange;
 use kv_api::versions::{ObjectVersion, VersionChoice};
-use kv_client::{Bytes, Client, VersionCalls, VersionList};
+use kv_client::{BrowseVersions, Bytes, Client, VersionCalls};
 use kv_simulator::SimulatedCluster;
 use kv_tests::http::HttpAnswer;
 use kv_tests::s3::S3Client;
@@ -45,14 +45,14 @@ async fn put(s3: &S3Client, name: &str, value: impl Into<Bytes>) -> String {
     id_in(s3.send(&format!("PUT /shop/{name}"), &[], value).await)
 }
 
-async fn listed(client: &Client, list: VersionList) -> Vec<ObjectVersion> {
+async fn listed(client: &Client, list: BrowseVersions) -> Vec<ObjectVersion> {
     VersionCalls::new(client).list(list).try_collect().await.unwrap()
 }
 
 /// Returns the values of all versions of a key, the newest first. A delete marker is `-`.
 async fn history(client: &Client, key: &str) -> Vec<Bytes> {
     let mut values = Vec::new();
-    for ObjectVersion { stored, facts, .. } in listed(client, VersionList::key(key)).await {
+    for ObjectVersion { stored, facts, .. } in listed(client, BrowseVersions::key(key)).await {
         let opening = VersionCalls::new(client).open(stored.key, VersionChoice::Id(facts.id), 0..u64::MAX);
         let pieces: Vec<_> = opening.await.unwrap().unwrap().1.try_collect().await.unwrap();
         values.push(if facts.is_marker { "-".into() } else { pieces.concat().into() });

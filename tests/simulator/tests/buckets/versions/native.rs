@@ -80,7 +80,7 @@ fn administrator_restores_versions_with_their_ids_and_times() {
         client.put("shop/a", "2").await.unwrap();
         let shown = s3.ask("GET /shop?versions").await.ok().body;
         let values = history(&client, "shop/a").await;
-        let versions = listed(&client, VersionList::key("shop/a")).await;
+        let versions = listed(&client, BrowseVersions::key("shop/a")).await;
         let removals = versions
             .iter()
             .fold(Batch::new(), |batch, it| batch.edit_version("shop/a".into(), it.facts.id, REMOVE));
