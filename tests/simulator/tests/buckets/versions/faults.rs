@@ -97,8 +97,10 @@ impl VersionWriter {
     async fn check(&self, client: &Client) {
         for (name, versions) in &self.expected {
             let key = format!("shop/{name}");
-            let found =
-                listed(client, VersionList::key(key.as_str())).await.into_iter().map(|version| version.facts);
+            let found = listed(client, BrowseVersions::key(key.as_str()))
+                .await
+                .into_iter()
+                .map(|version| version.facts);
             let found = found.map(|it| (it.shown_id(), it.lock.retention.is_some(), it.lock.has_legal_hold));
             let expected = versions.iter().rev().map(|it| (it.id.clone(), it.is_retained, it.is_held));
             assert_eq!(Vec::from_iter(found), Vec::from_iter(expected), "{name}");
