@@ -514,7 +514,7 @@ mod tests {
     fn header_that_would_be_ignored_is_refused() {
         for header in [
             ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
-            ("x-amz-object-lock-mode", "COMPLIANCE"),
+            ("x-amz-mfa", "device 123456"),
             ("x-amz-grant-read", "id=ann"),
             ("x-goog-if-generation-match", "0"),
             ("x-amz-write-offset-bytes", "5"),
@@ -535,6 +535,6 @@ mod tests {
         assert_eq!((copy.name, copy.header(COPY_SOURCE)), ("CopyObject", Some("b/other")));
         assert!(parse("PUT", "/b/k?x-amz-meta-a=1", &[("x-amz-meta-a", "1")]).is_ok());
         assert!(parse("PUT", "/b/k?x-amz-meta-a=1", &[("x-amz-meta-a", "2")]).is_err());
-        assert!(parse("PUT", "/b/k?x-amz-object-lock-mode=COMPLIANCE", &[]).is_err());
+        assert!(parse("PUT", "/b/k?x-amz-grant-read=ann", &[]).is_err());
     }
 }

@@ -55,7 +55,13 @@ impl<'a> NamedObject<'a> {
             return Box::pin(self.open_version(call, first_read, choice)).await;
         }
         // Nodes of all versions know this call.
-        match first_read.open(&call.client, self.key.clone()).await? {
+        let found = first_read.open(&call.client, self.key.clone()).await?;
+        // A node that lags learns of versioning only at the barrier of this read.
+        if *self.view == BucketView::Whole && versioning::applied(call, self.bucket).await.is_some() {
+            let choice = self.version.map_or(VersionChoice::Latest, VersionChoice::Id);
+            return Box::pin(self.open_version(call, first_read, choice)).await;
+        }
+        match found {
             Some(download) => Ok(FoundObject { download, facts: None }),
             None => Err(missing_object(call, &self.key).await),
         }

@@ -23,9 +23,8 @@ use tokio::time::{Instant, sleep};
 
 use super::old_versions::VersionExpiry;
 use super::pages::{KeyPages, UploadPages, VersionPages};
-use super::{BucketTable, ROUND_INTERVAL};
+use super::{BucketTable, ROUND_INTERVAL, has_keep_rules};
 use crate::metrics::Metrics;
-use crate::raft::features::VERSIONS;
 use crate::service::call::ClientCall;
 use crate::service::uploads;
 
@@ -192,8 +191,7 @@ impl Lifecycle {
             ops.push(table.stored().unchanged());
             ops.extend(due.iter().map(|(object, _)| Op::Delete { key: object.key.clone() }));
             // The time of the delete markers.
-            let written_at =
-                u32::try_from(call.store.unix_ms() / 1000).ok().filter(|_| call.raft.has_feature(VERSIONS));
+            let written_at = u32::try_from(call.store.unix_ms() / 1000).ok().filter(|_| has_keep_rules(call));
             ops.extend(written_at.map(|seconds| Op::WriteTime { seconds }));
             call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
             let written = call.raft.write(ops).await.inspect_err(|error| {

@@ -22,6 +22,7 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::buckets::{DAY_SECONDS, Versioning};
+use kv_lsm::keeping::KeepRules;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -32,7 +33,7 @@ use super::access::is_settled;
 use super::call::ClientCall;
 use super::shared::Shared;
 use crate::metrics::Metrics;
-use crate::raft::features::{BUCKETS, VERSIONS};
+use crate::raft::features::BUCKETS;
 use crate::ranges::StoredBuckets;
 
 /// Time between two looks of the jobs at the settings.
@@ -71,6 +72,11 @@ pub(crate) struct Buckets {
     lifecycle: Lifecycle,
 }
 
+/// Returns true if any bucket has versioning. Unlike the list of features, this is current as soon as its entry is applied.
+pub(super) fn has_keep_rules(shared: &Shared) -> bool {
+    !KeepRules::of(&shared.store).by_prefix().is_empty()
+}
+
 impl Buckets {
     pub(super) fn new(options: BucketOptions) -> Self {
         Self { options, ..Self::default() }
@@ -95,7 +101,7 @@ impl Buckets {
 
     /// Returns the versioning of a bucket, as far as this node has applied it.
     pub(crate) async fn versioning(&self, shared: &Arc<Shared>, bucket: &str) -> Option<Versioning> {
-        if !shared.raft.has_feature(VERSIONS) {
+        if !has_keep_rules(shared) {
             return None;
         }
         self.current(shared).await.unwrap_or_else(|_| self.recent()).get(bucket)?.versioning

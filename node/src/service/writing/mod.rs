@@ -39,6 +39,7 @@ use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops
 use self::range_checks::check_cost;
 pub(super) use self::reservations::KeyReservations;
 pub(super) use self::versions::read_versions_ahead;
+use super::buckets::has_keep_rules;
 use super::call::ClientCall;
 use super::errors::to_wire;
 use super::hidden_keys::check_keys;
@@ -260,7 +261,7 @@ async fn propose(
     if write.changes.iter().any(KeyChange::concerns_versions) {
         orders = Box::pin(versions::orders_of(&call, &mut write)).await?;
     }
-    let has_versions = call.raft.has_feature(VERSIONS);
+    let has_versions = has_keep_rules(&call) || call.raft.has_feature(VERSIONS);
     if has_versions {
         let keys = versions::keys_under_rules(&call.store, &write);
         if !keys.is_empty() && call.raft.is_leader() {

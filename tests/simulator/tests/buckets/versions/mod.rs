@@ -62,6 +62,6 @@ async fn history(client: &Client, key: &str) -> Vec<Bytes> {
 
 /// Returns the name of `shop` at the time of the last write of an object.
 async fn moment_of(s3: &S3Client, name: &str) -> String {
-    let list = s3.ask(&format!("GET /shop?versions&prefix={name}")).await.ok();
+    let list = s3.ask(&format!("GET /shop?versions&prefix={}", kv_tests::s3::encoded(name))).await.ok();
     format!("shop--at-{}Z", list.fields("LastModified")[0][..19].replace(':', ""))
 }

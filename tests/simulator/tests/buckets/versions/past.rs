@@ -23,7 +23,7 @@ fn past_moment_is_a_bucket_that_can_only_be_read() {
         client.commit(Batch::new().put("shop/a", "22").put("shop/new/e", "2")).await.unwrap();
         let ann = writer(&node, 1, "ann", "shop/").await;
         for name in [past.clone(), past.to_lowercase()] {
-            let list = ann.ask(&format!("GET /{name}?list-type=2&delimiter=/")).await.ok();
+            let list = ann.ask(&format!("GET /{name}?list-type=2&delimiter=%2F")).await.ok();
             assert_eq!(
                 ["Name", "Key", "Size", "Prefix"].map(|field| list.fields(field).concat()),
                 [&name, "a", "1", "b/"]

@@ -16,8 +16,8 @@ fn marker_hides_an_object_until_it_is_removed() {
         let marker = id_in(s3.ask("DELETE /shop/d/a").await);
         let missing = cluster.s3(2).ask("GET /shop/d/a").await.fails(404, "NoSuchKey");
         assert_eq!(missing.header("x-amz-delete-marker"), Some("true"));
-        assert_eq!(s3.ask("GET /shop?list-type=2&delimiter=/").await.fields("KeyCount"), ["0"]);
-        assert_eq!(s3.ask("GET /shop?versions&delimiter=/").await.fields("Prefix"), ["d/", ""]);
+        assert_eq!(s3.ask("GET /shop?list-type=2&delimiter=%2F").await.fields("KeyCount"), ["0"]);
+        assert_eq!(s3.ask("GET /shop?versions&delimiter=%2F").await.fields("Prefix"), ["d/", ""]);
         let ask = async |method: &str, id: &str| {
             cluster.s3(3).ask(&format!("{method} /shop/d/a?versionId={id}")).await
         };
