@@ -42,12 +42,12 @@ const URL_SECONDS_MAX: u64 = LIFETIME_MAX.as_secs();
 const PARAMETERS: &str = "X-Amz-Algorithm X-Amz-Content-Sha256 X-Amz-Credential X-Amz-Date X-Amz-Expires \
     X-Amz-Security-Token X-Amz-Signature X-Amz-SignedHeaders AWSAccessKeyId Expires Signature content-md5 \
     content-type";
-/// Parameters that version 2 signs.
+/// Parameters that version 2 signs. botocore leaves out the last two, but a link for a put must not change a lock.
 const SUBRESOURCES: &str = "accelerate acl analytics cors defaultObjectAcl delete inventory lifecycle \
     location logging metrics notification object-lock partNumber policy replication requestPayment \
     response-cache-control response-content-disposition response-content-encoding \
     response-content-language response-content-type response-expires restore select select-type \
-    storageClass tagging torrent uploadId uploads versionId versioning versions website";
+    storageClass tagging torrent uploadId uploads versionId versioning versions website legal-hold retention";
 
 /// Reason why a signature is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -202,9 +202,15 @@ fn additions_are_refused() {
     }
     assert_eq!(refusal(&URL_4.replace('?', "?acl&"), NOW), Some("SignatureDoesNotMatch"));
     assert_eq!(refusal(&get.replace("=host;", "="), NOW), Some("AccessDenied"));
-    for addition in
-        ["&acl", "&%75ploadId=1", "&X-Amz-Meta-A=1", "\nx-amz-copy-source:a/b", "\ncontent-type:a"]
-    {
+    for addition in [
+        "&acl",
+        "&retention",
+        "&legal-hold",
+        "&%75ploadId=1",
+        "&X-Amz-Meta-A=1",
+        "\nx-amz-copy-source:a/b",
+        "\ncontent-type:a",
+    ] {
         assert_eq!(
             refusal(&format!("{URL_2}{addition}"), URL_2_END - 1),
             Some("SignatureDoesNotMatch"),
