@@ -96,6 +96,12 @@ pub struct VersionFacts {
 }
 
 impl VersionFacts {
+    /// Returns true for the value of its key. After a repair that has lost this value, the latest version is an old one.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        !self.is_marker && self.replaced_at.is_none()
+    }
+
     /// Returns the id as users see it.
     #[must_use]
     pub fn shown_id(&self) -> String {

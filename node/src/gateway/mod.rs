@@ -230,7 +230,7 @@ impl Caller {
                 Err(HttpError::invalid("a restore has no body"))
             }
             Action::RestoreVersion(id) => {
-                Box::pin(versions::restore(&client, key, id, headers, &self.gateway.resources)).await
+                Box::pin(versions::restore(&client, key, id, headers, &self.gateway)).await
             }
             Action::ListVersions(query) => {
                 let memory = AnswerMemory::new(self.replies.clone());

@@ -2,24 +2,25 @@
 
 use std::fmt::Write as _;
 
-use axum::http::HeaderMap;
 use axum::http::header::ETAG;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use kv_api::buckets::split_key;
 use kv_api::listing::ListedKey;
 use kv_api::versions::{ObjectVersion, format_id};
 use kv_client::{Attributes, BrowseVersions, Client, Error, Ttl, VersionCalls};
 use percent_encoding::percent_encode;
 use serde_json::{Value, json};
 
+use super::Gateway;
 use super::answer_memory::AnswerMemory;
 use super::body::{BodyError, RequestBody};
 use super::get::{FirstRead, as_body};
 use super::lists::LIST_BYTES;
 use super::reply::{HttpError, etag, json_body, named, set, written};
 use super::request::{ENCODED, VersionsQuery, condition};
-use super::resources::GatewayResources;
 use super::upload::StoreBodyError;
 
 pub(super) async fn list(
@@ -68,6 +69,7 @@ fn fields_of(ObjectVersion { stored, facts, is_latest }: &ObjectVersion) -> Valu
         let mut add = |name: &str, value: Value| fields.insert(name.into(), value);
         add("id", facts.shown_id().into());
         add("latest", (*is_latest).into());
+        add("current", facts.is_current().into());
         add("delete_marker", facts.is_marker.into());
         add("value_bytes", stored.value_bytes.into());
         add("written_at", stored.written_at.into());
@@ -93,10 +95,24 @@ pub(super) async fn restore(
     key: Bytes,
     id: u64,
     headers: &HeaderMap,
-    resources: &GatewayResources,
+    Gateway { resources, s3, .. }: &Gateway,
 ) -> Result<Response, HttpError> {
     let expect = condition(headers)?;
     let download = FirstRead::Asked(None).open_by_id(client, key.clone(), id).await?;
+    let settings = s3
+        .settings_after_barrier()
+        .await
+        .map_err(|error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
+    if split_key(&key)
+        .and_then(|(bucket, _)| settings.get(bucket)?.versioning)
+        .is_some_and(|it| it.is_suspended)
+    {
+        return Err(HttpError::new(
+            StatusCode::CONFLICT,
+            "the versioning of the bucket is suspended, so a restore could destroy a value: download this version, or \
+             enable versioning",
+        ));
+    }
     let ListedKey { value_bytes, attributes, .. } = download.stored_info().clone();
     let content = as_body(download.read(0..value_bytes, &resources.downloads).await?);
     let mut body = RequestBody::new(&HeaderMap::new(), content, resources.bodies.clone());

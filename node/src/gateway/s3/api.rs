@@ -173,10 +173,15 @@ impl S3Api {
 
     /// Returns the settings of all buckets, after each change that was acknowledged before this call.
     pub(super) async fn newest_settings(&self) -> Result<Arc<BucketTable>, S3Error> {
-        let newest = self.shared.buckets.newest(&self.shared, SETTINGS_WAIT_MAX).await;
-        newest.map_err(|error| {
+        self.settings_after_barrier().await.map_err(|error| {
             S3Code::SlowDown.because(format!("cannot read the settings of buckets: {error}"))
         })
+    }
+
+    pub(in crate::gateway) async fn settings_after_barrier(
+        &self,
+    ) -> Result<Arc<BucketTable>, kv_api::KvError> {
+        self.shared.buckets.newest(&self.shared, SETTINGS_WAIT_MAX).await
     }
 
     /// Looks for a setting. If there is none, looks again after a read barrier: it may be too new for this node.
