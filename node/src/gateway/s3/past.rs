@@ -2,7 +2,6 @@
 
 use kv_client::UserRole;
 
-use super::buckets::find_bucket;
 use super::call::S3Call;
 use super::conditions::parse_time;
 use super::error::{S3Code, S3Error};
@@ -23,21 +22,24 @@ fn split(name: &str) -> Option<(&str, u64)> {
     Some((bucket, parse_time(&format!("{date}T{}:{}:{seconds}Z", clock.get(..2)?, clock.get(2..4)?))?))
 }
 
-/// Returns the bucket that a name stands for, and the view of it. A real bucket with this name goes first.
+/// Returns the bucket that a name stands for, and the view of it. A bucket that was created with this name goes first.
 pub(super) async fn resolve(call: &S3Call, name: &str) -> Result<(String, BucketView), S3Error> {
     if let Some((bucket, time)) = split(name)
         && versioning::is_set(call, bucket).await?
-        && !(has_rights_in(call, name) && find_bucket(call, name).await?)
+        && !is_created(call, name).await?
     {
         return Ok((bucket.into(), BucketView::Past { time, name: name.into() }));
     }
     Ok((name.into(), BucketView::Whole))
 }
 
-fn has_rights_in(call: &S3Call, bucket: &str) -> bool {
+/// Keys alone do not count: one stray put over another API would hide the past moment.
+async fn is_created(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     let marker = kv_api::buckets::prefix_of(bucket);
-    call.may(UserRole::Read, &marker)
-        || call.user.iter().flat_map(|user| &user.prefixes).any(|own| own.starts_with(&marker))
+    if call.may(UserRole::Read, &marker) {
+        return Ok(call.client.exists(marker).await?);
+    }
+    Ok(call.user.iter().flat_map(|user| &user.prefixes).any(|own| own.starts_with(&marker)))
 }
 
 /// Gives the request the bucket and the view that it names. Refuses all that a past moment cannot answer.
