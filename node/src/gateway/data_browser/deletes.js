@@ -7,11 +7,14 @@ import { folderOf, keyOf, listLink, parentOf, shown } from "./keys.js";
 /** Number of keys that are deleted at the same time. A batch would be refused if they are in different units. */
 const PARALLEL = 6;
 
-/** Deletes only the version that the person has seen. @param {string} key @param {string} revision @param {boolean} isKept */
-export function askToDeleteKey(key, revision, isKept) {
+/** @param {string | null} versioning */
+const finality = versioning => (versioning === "unknown" ? "cannot be undone, unless the bucket keeps versions" : "cannot be undone");
+
+/** Deletes only the version that the person has seen. @param {string} key @param {string} revision @param {string | null} versioning */
+export function askToDeleteKey(key, revision, versioning) {
   openDialog({
     title: `Delete ${shown(key)}?`,
-    content: [element("p", {}, isKept ? "The bucket keeps it as an old version." : "This cannot be undone.")],
+    content: [element("p", {}, versioning === "enabled" ? "The bucket keeps it as an old version." : `This ${finality(versioning)}.`)],
     submit: "Delete",
     isDanger: true,
     async action(signal) {
@@ -23,9 +26,9 @@ export function askToDeleteKey(key, revision, isKept) {
   });
 }
 
-/** @param {string} folder @param {boolean} isKept True if the bucket keeps versions. */
-export function askToDeleteFolder(folder, isKept) {
-  const outlook = isKept ? "but the bucket keeps their versions" : "and cannot be undone";
+/** @param {string} folder @param {string | null} versioning */
+export function askToDeleteFolder(folder, versioning) {
+  const outlook = versioning === "enabled" ? "but the bucket keeps their versions" : `and ${finality(versioning)}`;
   const status = element("p", { role: "status" }, `This deletes all keys in it, ${outlook}.`);
   let deleted = 0;
   const closed = openDialog({
@@ -47,6 +50,8 @@ export function askToDeleteFolder(folder, isKept) {
         }
         path = next;
       }
+      // Without any key, the bucket would leave the list, and with it the way to its deleted files.
+      if (!parentOf(folder) && (versioning === "enabled" || versioning === "suspended")) await request(pathOf(folder), { method: "PUT", signal });
       location.hash = listLink(parentOf(folder));
     },
   });

@@ -100,4 +100,7 @@ export function size(bytes) {
 }
 
 /** Returns a local time such as 2026-12-31 23:59. @param {number} seconds */
-export const date = seconds => new Date(1000 * seconds).toLocaleString("sv").slice(0, -3);
+export const date = seconds => dateToSecond(seconds).slice(0, -3);
+
+/** @param {number} seconds */
+export const dateToSecond = seconds => new Date(1000 * seconds).toLocaleString("sv");

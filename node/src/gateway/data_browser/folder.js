@@ -108,7 +108,7 @@ export async function showFolder(view, prefix) {
   view.signal.throwIfAborted();
   const name = shown(folder.slice(parentOf(folder).length));
   const top = folder ? headingIn(parentOf(folder), name) : [element("nav"), heading("Buckets")];
-  const tools = mayWrite(view.user, folder) ? toolsOf(view, folder, versioning === "enabled") : [];
+  const tools = mayWrite(view.user, folder) ? toolsOf(view, folder, versioning) : [];
   const deleted = versioning && button("Deleted files", () => (location.hash = deletedLink(folder)));
   fill(view.area, ...top, bar(searchField(view, prefix, listing), ...tools, deleted), ...listing.elements);
   if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
@@ -133,8 +133,8 @@ function searchField({ signal }, prefix, listing) {
   return field;
 }
 
-/** @param {View} view @param {string} folder @param {boolean} keepsVersions */
-function toolsOf({ uploads }, folder, keepsVersions) {
+/** @param {View} view @param {string} folder @param {string | null} versioning */
+function toolsOf({ uploads }, folder, versioning) {
   /** @param {string} text @param {boolean} webkitdirectory */
   const picker = (text, webkitdirectory) => {
     const input = element("input", { type: "file", multiple: true, webkitdirectory, hidden: true });
@@ -148,7 +148,7 @@ function toolsOf({ uploads }, folder, keepsVersions) {
     ...picker("Upload files", false),
     ...picker("Upload folder", true),
     button(folder ? "New folder" : "New bucket", () => askForName(folder), folder ? "" : "primary"),
-    folder && button(parentOf(folder) ? "Delete folder" : "Delete all keys", () => askToDeleteFolder(folder, keepsVersions), "danger"),
+    folder && button(parentOf(folder) ? "Delete folder" : "Delete all keys", () => askToDeleteFolder(folder, versioning), "danger"),
   ];
 }
 

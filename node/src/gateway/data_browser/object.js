@@ -37,8 +37,7 @@ export async function showObject(view, key) {
   const status = element("div", { role: "status" });
   const preview = element("div", { className: "preview" });
   const download = button("Download", () => save(value, name, download, status), "primary");
-  const isKept = versioning === "enabled";
-  const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision, isKept), "danger");
+  const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision, versioning), "danger");
   const tools = bar(download, button("Share", () => share(key, user)), remove);
   fill(area, ...headingIn(key, name), tools, status, element("div", { className: "object" }, preview, factList(facts)), versions);
   showPreview(preview, value, facts.content_type);

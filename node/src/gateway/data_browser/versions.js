@@ -1,15 +1,15 @@
 // Versions of a key, with download and restore, and the deleted files of a folder.
 
 import { getJson, hasStatus, pathOf, request } from "./api.js";
-import { bar, button, date, element, errorBox, fill, headingIn, openDialog, refresh, size } from "./dom.js";
+import { bar, button, date, dateToSecond, element, errorBox, fill, headingIn, openDialog, refresh, size } from "./dom.js";
 import { mayWrite } from "./folder.js";
 import { deletedLink, keyLink, keyOf, shown } from "./keys.js";
 import { StoredValue, save } from "./value.js";
 
 /**
  * @typedef {import("./main.js").View} View
- * @typedef {import("./keys.js").Named & { id: string, latest: boolean, delete_marker: boolean, value_bytes: number,
- *   written_at: number | null, legal_hold: boolean, retention: { mode: string, until: number } | null }} Version
+ * @typedef {import("./keys.js").Named & { id: string, latest: boolean, current: boolean, delete_marker: boolean,
+ *   value_bytes: number, written_at: number | null, legal_hold: boolean, retention: { mode: string, until: number } | null }} Version
  * @typedef {{ versions: Version[], folders: import("./keys.js").Named[], next: string | null }} VersionsPage
  */
 
@@ -22,7 +22,7 @@ const PAGES_MAX = 10;
 const row = (...cells) => element("tr", {}, ...cells.map(content => element("td", {}, ...content)));
 
 /** @param {Version} version */
-const written = ({ written_at }) => (written_at === null ? "an unknown time" : date(written_at));
+const written = ({ written_at }) => (written_at === null ? "an unknown time" : dateToSecond(written_at));
 
 /**
  * Returns a table with the first rows, and a button for more; null if the list has none.
@@ -60,7 +60,7 @@ export async function versionsOf({ user, signal }, key, name) {
   const status = element("div", { role: "status" });
   /** @param {Version} version */
   const rowOf = version => {
-    const { id, latest, delete_marker, value_bytes } = version;
+    const { id, current, delete_marker, value_bytes } = version;
     const value = new StoredValue(key, value_bytes, user, signal, id);
     const download = button("Download", () => save(value, name, download, status));
     const restore = mayWrite(user, key) && button("Restore", () => askToRestore(key, version));
@@ -68,7 +68,7 @@ export async function versionsOf({ user, signal }, key, name) {
       [written(version), element("small", {}, stateOf(version))],
       [delete_marker ? "deleted" : size(value_bytes)],
       [element("code", {}, id)],
-      [!delete_marker && !latest && bar(download, restore)],
+      [!delete_marker && !current && bar(download, restore)],
     );
   };
   /** @param {Version} version */
@@ -80,8 +80,8 @@ export async function versionsOf({ user, signal }, key, name) {
 }
 
 /** @param {Version} version */
-const stateOf = ({ latest, delete_marker, legal_hold, retention }) =>
-  [latest && !delete_marker && "current", legal_hold && "legal hold", retention && `${retention.mode} until ${date(retention.until)}`]
+const stateOf = ({ current, legal_hold, retention }) =>
+  [current && "current", legal_hold && "legal hold", retention && `${retention.mode} until ${date(retention.until)}`]
     .filter(Boolean)
     .join(" · ");
 
@@ -108,7 +108,7 @@ export async function showDeleted({ area, signal }, folder) {
   const rowsOf = ({ folders, versions }) => [
     ...folders.map(keyOf).map(name => row([link(name, deletedLink(name), "folder")], [])),
     ...versions
-      .filter(version => version.latest && version.delete_marker)
+      .filter(version => version.latest && !version.current)
       .map(marker => row([link(keyOf(marker), keyLink(keyOf(marker)))], [written(marker)])),
   ];
   const table = await pagedTable(["Name", "Deleted"], pathOf(folder, `versions&delimiter=/&limit=${FOLDER_PAGE_ENTRIES}`), rowsOf, signal);
