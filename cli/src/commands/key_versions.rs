@@ -23,8 +23,10 @@ struct VersionRow {
     #[serde(flatten)]
     facts: Value,
     latest: bool,
+    current: bool,
     value_bytes: u64,
     written_at: Option<u64>,
+    expires_at: Option<u64>,
     content_type: Option<String>,
 }
 
@@ -48,8 +50,10 @@ impl NewestVersions {
         let row = |version: &ObjectVersion| VersionRow {
             facts: version_json(&version.facts),
             latest: version.is_latest,
+            current: version.facts.is_current(),
             value_bytes: version.stored.value_bytes,
             written_at: version.stored.written_at,
+            expires_at: version.stored.expires_at,
             content_type: content_type(version),
         };
         json!({ "versions": Vec::from_iter(self.versions.iter().map(row)), "more_versions": self.has_more })
@@ -64,13 +68,14 @@ impl NewestVersions {
         ];
         columns.extend(with_types.then_some(("TYPE", Align::Left)));
         let mut table = TextTable::new(&columns);
-        for version @ ObjectVersion { stored, facts, is_latest } in &self.versions {
-            let current = (*is_latest && !facts.is_marker).then(|| "current".to_owned());
+        for version @ ObjectVersion { stored, facts, .. } in &self.versions {
+            let current = facts.is_current().then(|| "current".to_owned());
+            let expiry = stored.expires_at.map(|time| format!("expires {}", views::seconds(time)));
             let mut cells = vec![
                 facts.shown_id(),
                 stored.written_at.map_or("-".into(), views::seconds),
                 if facts.is_marker { "deleted".into() } else { short_size(stored.value_bytes) },
-                Vec::from_iter(current.into_iter().chain(lock_text(facts.lock))).join(", "),
+                Vec::from_iter(current.into_iter().chain(lock_text(facts.lock)).chain(expiry)).join(", "),
             ];
             if with_types {
                 cells.push(keys::format(content_type(version).as_deref().unwrap_or("-").as_bytes()));

@@ -352,7 +352,17 @@ impl Build<'_> {
                     (self.progress)(CheckProgress { done_bytes, total_bytes });
                 }
                 Err(error) => {
-                    self.report.lost_keys.add(&key, seq, error.to_string());
+                    let why = match found
+                        .metadata
+                        .stamp()
+                        .filter(|stamp| stamp.replaced_at.is_none() && !stamp.is_null)
+                    {
+                        Some(stamp) => {
+                            format!("{error}; it is the current value, with the id {:016x}", stamp.id)
+                        }
+                        None => error.to_string(),
+                    };
+                    self.report.lost_keys.add(&key, seq, why);
                     if let Some((file, offset)) = error.place {
                         self.report.add_problem(file, Some(offset), error.why);
                     }

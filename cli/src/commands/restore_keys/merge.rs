@@ -52,7 +52,7 @@ pub(super) fn merge(
     let ends_deleted = backup.first().is_some_and(|latest| latest.facts.is_marker);
     let may_displace = cluster.first().is_none_or(|latest| {
         match twins.iter().find(|(_, twin)| **twin == latest.facts.id) {
-            _ if latest.facts.is_marker => true,
+            _ if !latest.facts.is_current() => true,
             // Only an interrupted restore leaves an older version with a new id in front.
             Some((own, twin)) if own != twin => true,
             _ => overwrite && !ends_deleted,

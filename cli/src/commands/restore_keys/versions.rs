@@ -107,7 +107,7 @@ impl<'a> VersionCopy<'a> {
         let mut backup = self.in_backup().await?;
         // A repair may have lost the latest version, and left the older ones.
         let has_latest = backup.first().is_some_and(|first| {
-            !self.is_withheld(&first.facts) && (first.facts.is_marker || first.facts.replaced_at.is_none())
+            !self.is_withheld(&first.facts) && (first.facts.is_marker || first.facts.is_current())
         });
         backup.retain(|version| !self.is_withheld(&version.facts));
         let cluster = self.in_cluster(&backup).await?;
@@ -130,7 +130,7 @@ impl<'a> VersionCopy<'a> {
             ));
         }
         self.insert_in_front(in_front).await?;
-        let done = if cluster.first().is_none_or(|latest| latest.facts.is_marker) {
+        let done = if cluster.first().is_none_or(|latest| !latest.facts.is_current()) {
             Done::Written
         } else {
             Done::Replaced

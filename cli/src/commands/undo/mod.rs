@@ -5,7 +5,6 @@
 
 mod plan;
 
-use std::future::ready;
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -157,7 +156,15 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
 }
 
 async fn settings_with_versions(client: &Client, bucket: &str) -> Result<BucketSettings, Failure> {
-    let listed = BucketCalls::new(client).list(Some(bucket)).await.map_err(failure_of_new_call)?.pop();
+    let listed = match BucketCalls::new(client).list(Some(bucket)).await.map_err(failure_of_new_call) {
+        Err(failure) if failure.exit == Exit::Refused => {
+            return Err(failure.and(
+                ". An undo checks the settings of the bucket, so it needs a user of the whole bucket; the data browser \
+                 restores single files without that",
+            ));
+        }
+        listed => listed?.pop(),
+    };
     let settings = listed.map(|status| status.settings).unwrap_or_default();
     let set_up = format!("`kvadmin bucket set {bucket} --keep-versions 30d`");
     match settings.versioning {
@@ -193,12 +200,16 @@ impl Undoer {
         let mut planner = UndoPlanner::new(self.to, self.begun);
         let versions = VersionCalls::new(&self.client).list(BrowseVersions::prefix(self.prefix.clone()));
         // After an error, the end of the list must not decide that the last key had no older version.
-        versions.map_ok(Some).chain(stream::iter([Ok(None)])).filter_map(move |listed| {
-            if listed.is_err() {
-                planner.add(None);
-            }
-            ready(listed.map(|version| planner.add(version)).transpose())
-        })
+        versions
+            .map_ok(Some)
+            .chain(stream::iter([Ok(None)]))
+            .map(move |listed| {
+                if listed.is_err() {
+                    planner.add(None);
+                }
+                listed.map(|version| stream::iter(planner.add(version)).map(Ok))
+            })
+            .try_flatten()
     }
 
     async fn preview(&self, named_max: u64, out: &mut Output) -> Result<Tally, Failure> {

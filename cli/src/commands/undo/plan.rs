@@ -34,30 +34,34 @@ impl UndoPlanner {
         Self { to, begun, latest: None }
     }
 
-    /// Takes the next version, or the end of the list.
-    pub(super) fn add(&mut self, version: Option<ObjectVersion>) -> Option<UndoStep> {
-        let Some(version) = version else { return self.decide(None) };
+    /// Takes the next version, or the end of the list. Returns the steps for the key before it, and for its own.
+    pub(super) fn add(&mut self, version: Option<ObjectVersion>) -> Vec<UndoStep> {
+        let Some(version) = version else { return Vec::from_iter(self.decide(None)) };
         let is_newer = version.stored.written_at > Some(self.to);
-        if self.latest.as_ref().is_some_and(|latest| latest.stored.key == version.stored.key) {
-            return if is_newer { None } else { self.decide(Some(version)) };
+        let mut steps = Vec::new();
+        if self.latest.as_ref().is_none_or(|latest| latest.stored.key != version.stored.key) {
+            steps.extend(self.decide(None));
+            let may_differ = is_newer || !version.facts.is_current();
+            if version.is_latest && may_differ && has_versions(&version.stored.key) {
+                self.latest = Some(version.clone());
+            }
         }
-        let of_last_key = self.decide(None);
-        if version.is_latest && is_newer && has_versions(&version.stored.key) {
-            self.latest = Some(version);
+        if !is_newer {
+            steps.extend(self.decide(Some(version)));
         }
-        of_last_key
+        steps
     }
 
     fn decide(&mut self, then: Option<ObjectVersion>) -> Option<UndoStep> {
         let latest = self.latest.take()?;
         let wanted = then.filter(|version| !version.facts.is_marker);
-        let is_done = wanted.as_ref().map_or(latest.facts.is_marker, |wanted| is_copy(&latest, wanted));
+        let is_done = wanted.as_ref().map_or(!latest.facts.is_current(), |wanted| is_copy(&latest, wanted));
         (!is_done).then_some(UndoStep {
             key: latest.stored.key,
-            expect: if latest.facts.is_marker {
-                Expect::Absent
-            } else {
+            expect: if latest.facts.is_current() {
                 Expect::Revision(latest.stored.revision)
+            } else {
+                Expect::Absent
             },
             wanted,
             is_overtaken: latest.stored.written_at > Some(self.begun),
@@ -72,7 +76,7 @@ fn has_versions(key: &[u8]) -> bool {
 
 fn is_copy(latest: &ObjectVersion, wanted: &ObjectVersion) -> bool {
     let [ours, theirs] = [latest, wanted].map(|it| attributes_of_copy(&it.stored.attributes, it.facts.id));
-    !latest.facts.is_marker
+    latest.facts.is_current()
         && latest.stored.value_bytes == wanted.stored.value_bytes
         && ours.is_some()
         && ours == theirs
@@ -120,7 +124,7 @@ mod tests {
             Some(ObjectVersion { stored, facts, is_latest: *time == times[0] })
         });
         let mut planner = UndoPlanner::new(10, 20);
-        let steps = versions.chain([None]).filter_map(|version| planner.add(version));
+        let steps = versions.chain([None]).flat_map(|version| planner.add(version));
         steps.map(|step| (step.wanted.map(|wanted| wanted.facts.id), step.is_overtaken)).collect()
     }
 
