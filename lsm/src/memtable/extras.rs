@@ -8,6 +8,8 @@ use super::versions::Version;
 use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, Seq};
 
+type KeyAndExtras = (Box<[u8]>, VersionExtras);
+
 /// Extras by sequence number.
 #[derive(Debug, Default)]
 pub(super) struct ExtrasBySeq {
@@ -18,7 +20,7 @@ pub(super) struct ExtrasBySeq {
     /// All extras of single versions. They take precedence over `runs`.
     of_versions: BTreeMap<Seq, VersionExtras>,
     /// Extras of the hidden keys of kept versions. An object, its old version and its delete marker share a sequence number.
-    of_hidden: BTreeMap<Seq, Vec<(Box<[u8]>, VersionExtras)>>,
+    of_hidden: BTreeMap<Seq, Vec<KeyAndExtras>>,
 }
 
 /// Consecutive log entries with the same write time.

@@ -84,8 +84,7 @@ impl Surveyor {
         let slices = last.iter().flat_map(|last| &last.slices).filter(|slice| span.covers(&slice.span));
         let counted: u64 = slices.map(|slice| slice.bytes).sum();
         let objects = state.owned().without(&KeySpan::prefix(RESERVED_PREFIX).into());
-        let spans: Vec<KeySpan> =
-            objects.within(&span).into_iter().flat_map(|span| [kept_span(&span), span]).collect();
+        let spans: Vec<KeySpan> = objects.within(&span).flat_map(|span| [kept_span(&span), span]).collect();
         let read = move |store: &Arc<Store>| {
             let mut bytes = 0;
             let mut versions = 0;

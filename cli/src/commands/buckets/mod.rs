@@ -41,8 +41,11 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             before.name
         }
         args::Bucket::Prune(args) => {
-            find(&client, &args.bucket.name).await?;
-            return old_versions::prune(&args, context).await;
+            return match find(&client, &args.bucket.name).await {
+                // The user of a folder may not read the settings, but may remove its versions.
+                Err(failure) if failure.exit != Exit::Refused => Err(failure),
+                _ => old_versions::prune(&args, context).await,
+            };
         }
         args::Bucket::Pause(bucket) => {
             let is_confirmed = false;
@@ -131,7 +134,15 @@ async fn change(
     BucketCalls::new(client).change(name, &edit).await.map_err(|error| match error {
         Error::Protocol { .. } => failure_of_new_call(error),
         _ => failure_with_advice(error, &format!("`kvadmin bucket show {name}` shows which settings hold")),
-    })
+    })?;
+    let is_suspended = |settings: &BucketSettings| settings.versioning.is_some_and(|it| it.is_suspended);
+    if is_suspended(&after) && !is_suspended(settings) {
+        message(
+            "warning: from now on, a put or a delete destroys the version null of its key, which may be the value from \
+             before versioning",
+        );
+    }
+    Ok(())
 }
 
 /// Prints how much these rules delete now. Returns the number of such objects.

@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::pin::pin;
 
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{DAY_SECONDS, LifecycleRule, LifecycleTime, VersionAges, prefix_of};
 use kv_api::overview::short_size;
 use kv_api::versions::{ObjectVersion, VersionChoice, VersionEdit};
@@ -21,6 +21,9 @@ use crate::views::count;
 
 /// Maximum number of versions that are removed at the same time.
 const PARALLEL: usize = 32;
+/// Maximum number of delete markers of one key that one prune removes.
+const MARKERS_MAX: usize = 10_000;
+const REMOVAL: VersionEdit = VersionEdit::Remove { bypasses_governance: false };
 
 /// Old versions with a value. The document of `bucket prune -o json`.
 #[derive(Default, Serialize)]
@@ -75,9 +78,8 @@ pub(super) async fn prune(args: &PruneBucket, context: &mut Context) -> Result<E
     let client = context.patient_client()?;
     let now = store_clock::finish_second(&client).await?;
     let prefix = format!("{}/{}", args.bucket.name, args.prefix.as_deref().unwrap_or_default());
-    let selected = || {
-        replaced_until(&client, &prefix, now.saturating_sub(args.older_than.unwrap_or_default().as_secs()))
-    };
+    let until = now.saturating_sub(args.older_than.unwrap_or_default().as_secs());
+    let selected = || replaced_until(&client, &prefix, until);
     if !args.yes {
         let mut planned = VersionSum::default();
         let mut versions = pin!(selected());
@@ -97,10 +99,14 @@ pub(super) async fn prune(args: &PruneBucket, context: &mut Context) -> Result<E
             removed.add(&version, is_locked);
         }
     }
+    let remove_marker = |marker: ObjectVersion| {
+        client.commit(Batch::new().edit_version(marker.stored.key, marker.facts.id, REMOVAL)).map_ok(drop)
+    };
+    idle_markers(&client, &prefix, until).try_for_each_concurrent(PARALLEL, remove_marker).await?;
     context.out.result(&removed, &format!("removed {}", removed.text())).map(|()| Exit::Ok)
 }
 
-/// Lists the old values whose successors were written up to this second. Markers stay: they may hide a locked version.
+/// Lists the old values whose successors were written up to this second.
 fn replaced_until(
     client: &Client,
     prefix: &str,
@@ -113,6 +119,29 @@ fn replaced_until(
     })
 }
 
+/// Lists the delete markers up to this second that have no value behind them. Its reader must stop at the first error.
+fn idle_markers(
+    client: &Client,
+    prefix: &str,
+    time: u64,
+) -> impl Stream<Item = Result<ObjectVersion, Error>> + use<> {
+    let mut markers: Vec<ObjectVersion> = Vec::new();
+    let finished = move |next: Option<ObjectVersion>| {
+        let ends_key = next.as_ref().map(|it| &it.stored.key) != markers.first().map(|it| &it.stored.key);
+        let idle = if ends_key { std::mem::take(&mut markers) } else { Vec::new() };
+        match next {
+            Some(value) if !value.facts.is_marker => markers.clear(),
+            Some(marker) if marker.stored.written_at <= Some(time) && markers.len() < MARKERS_MAX => {
+                markers.push(marker)
+            }
+            _ => {}
+        }
+        stream::iter(idle).map(Ok)
+    };
+    let listed = VersionCalls::new(client).list(BrowseVersions::prefix(prefix.to_owned()));
+    listed.map_ok(Some).chain(stream::iter([Ok(None)])).map_ok(finished).try_flatten()
+}
+
 /// Returns the version, and true if a lock has kept it; `None` if another client is changing its key.
 async fn remove(client: &Client, version: ObjectVersion) -> Result<Option<(ObjectVersion, bool)>, Error> {
     let key = &version.stored.key;
@@ -122,12 +151,11 @@ async fn remove(client: &Client, version: ObjectVersion) -> Result<Option<(Objec
         Some((latest, stored)) if latest.id != version.facts.id => Expect::Revision(stored.revision),
         _ => return Ok(None),
     };
-    let removal = VersionEdit::Remove { bypasses_governance: false };
     match client
         .commit(Batch::new().check(key.clone(), unchanged).edit_version(
             key.clone(),
             version.facts.id,
-            removal,
+            REMOVAL,
         ))
         .await
     {

@@ -40,10 +40,12 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
     let directory = directory.with_cold_files(cold_storage::open(args.cold.url.as_ref())?)?;
     let tables = Tables::open(&directory)?;
     let replayed = directory.replay().map_err(failure)?;
+    let not_served = GroupAndSessions::decode(&replayed.sessions()).why_not_served(key);
     let stored_key = match args.version {
-        Some(id) => versions::stored_key(&replayed, key, id)
-            .map_err(failure)?
-            .ok_or_else(|| no_such_version(key, id, false))?,
+        Some(id) => versions::stored_key(&replayed, key, id).map_err(failure)?.ok_or_else(|| {
+            let why = not_served.as_ref().map(|reason| format!(" ({reason})"));
+            no_such_version(key, id, false).and(&why.unwrap_or_default())
+        })?,
         None => {
             if let Some(note) = versions::note_on(&replayed, key) {
                 message(&note);
@@ -52,7 +54,6 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
         }
     };
     let unflushed = replayed.unflushed(&stored_key).map_err(failure)?;
-    let not_served = GroupAndSessions::decode(&replayed.sessions()).why_not_served(key);
     if directory.state().transfer.is_some() {
         message(
             "note: ignores the staged tables of an unfinished transfer, which may have a later write to this key",

@@ -162,8 +162,9 @@ impl fmt::Display for LifecycleRule {
         tags.iter().try_for_each(|(key, value)| write!(f, ", tag {key}={value}"))?;
         bytes_above.iter().try_for_each(|bytes| write!(f, ", above {bytes} bytes"))?;
         bytes_below.iter().try_for_each(|bytes| write!(f, ", below {bytes} bytes"))?;
+        let after = |days| format!("after {days} {}", if days == 1 { "day" } else { "days" });
         match self.expiration {
-            Some(Expiration::Days(days)) => write!(f, ": objects expire after {days} days")?,
+            Some(Expiration::Days(days)) => write!(f, ": objects expire {}", after(days))?,
             Some(Expiration::Date(date)) => {
                 let midnight = std::time::UNIX_EPOCH + std::time::Duration::from_secs(date);
                 write!(f, ": objects expire from {}", humantime::format_rfc3339_seconds(midnight))?;
@@ -171,12 +172,12 @@ impl fmt::Display for LifecycleRule {
             Some(Expiration::DeleteMarkers(_)) | None => f.write_str(": objects stay")?,
         }
         if let Some(days) = self.noncurrent_days {
-            write!(f, ", old versions expire after {days} days")?;
+            write!(f, ", old versions expire {}", after(days))?;
             if let Some(count) = self.noncurrent_versions {
                 write!(f, " except the newest {count}")?;
             }
         }
-        self.upload_days.iter().try_for_each(|days| write!(f, ", uploads end after {days} days"))?;
+        self.upload_days.iter().try_for_each(|days| write!(f, ", uploads end {}", after(*days)))?;
         if self.is_enabled { Ok(()) } else { f.write_str(" (disabled)") }
     }
 }

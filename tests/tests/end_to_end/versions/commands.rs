@@ -1,10 +1,11 @@
 //! Commands that set up, show and remove versions.
 
+use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
-use kv_tests::{NO_NODE, files, kvadmin, noise, wait};
+use kv_tests::{Launch, NO_NODE, files, kvadmin, noise, wait};
 use serde_json::json;
 
-use super::{LONG_BYTES, Shop};
+use super::{LONG_BYTES, Shop, all_versions, finished_second};
 
 /// Catches: a second rule that makes a longer time void; `off` that gives a plain bucket delete markers.
 #[tokio::test(flavor = "multi_thread")]
@@ -18,7 +19,8 @@ async fn one_option_sets_how_long_versions_stay() {
         shop.json("bucket set shop --keep-versions forever")["lifecycle"].as_array().unwrap().len(),
         1
     );
-    assert_eq!(shop.json("bucket set shop --keep-versions off")["versioning"], "suspended");
+    assert!(shop.run("bucket set shop --keep-versions off").stderr.contains("destroys the version null"));
+    assert_eq!(shop.json("bucket show shop")["versioning"], "suspended");
     shop.json("bucket set shop --keep-versions forever --object-lock");
     shop.shows("bucket list", &["forever, object lock"]);
     shop.run("bucket set shop --keep-versions off").fails_with_code(2, &["cannot be suspended"]);
@@ -79,6 +81,59 @@ async fn old_versions_are_shown_counted_once_and_pruned() {
     );
     shop.shows("get shop/a", &["third"]);
     has_parts([0, 100_000, LONG_BYTES as u64]);
+
+    // Only the marker in front of the locked versions stays.
+    shop.json("delete shop/a");
+    shop.json("bucket prune shop --yes");
+    let left = all_versions(&shop.node, "shop").await;
+    let markers = Vec::from_iter(left.iter().filter(|(_, text)| text.contains("is_marker: true")));
+    assert!(matches!(markers[..], [(_, text)] if text.contains("shop/a")), "{markers:?}");
+}
+
+/// Catches: an old version that counts as the current value, because a repair has left no newer one.
+#[tokio::test(flavor = "multi_thread")]
+async fn value_that_a_repair_has_lost_returns_by_restore_or_undo() {
+    let shop = Shop::without_versions();
+    for line in ["bucket set shop --keep-versions 1d", "put shop/a old", "put shop/b old"] {
+        shop.json(line);
+    }
+    let before = finished_second();
+    for request in ["PUT /shop/a", "PUT /shop/b"] {
+        S3Client::new(&shop.node.listen).send(request, &[], noise(1, 50_000)).await.ok();
+    }
+    for line in ["put shop/z z", "flush", "backup create {dir}/backup --init"] {
+        shop.json(line);
+    }
+    let id = shop.id_of("shop/a", 0);
+    let places = ["a", "b"].map(|name| shop.json(&format!("find shop/{name} {{dir}}/data")));
+    let Shop { node, dir } = shop;
+    node.terminate().expect_code(0);
+    let [data, repaired] = ["data", "repaired"].map(|name| dir.path().join(name));
+    for at in places {
+        files::flip_bit(&data.join(at["file"].as_str().unwrap()), at["offset"].as_u64().unwrap() + 1_000);
+    }
+    let repair = kvadmin(NO_NODE, ["repair", data.to_str().unwrap(), "--into", repaired.to_str().unwrap()]);
+    assert!(repair.expect_code(6).contains(&id));
+
+    let shop = Shop { node: Launch::new(&repaired).start(), dir };
+    assert_eq!(shop.json("history shop/a")["versions"][0]["current"], false);
+    shop.json("restore {dir}/backup --prefix shop/a");
+    assert_eq!(shop.id_of("shop/a", 0), id);
+    shop.json(&format!("undo shop/b --to {before} --yes"));
+    shop.shows("get shop/b", &["old"]);
+}
+
+/// Catches: a version that vanishes without a warning; a stray key that hides a past moment.
+#[tokio::test(flavor = "multi_thread")]
+async fn native_writes_leave_the_past_readable() {
+    let shop = Shop::without_versions();
+    shop.json("put shop/a first --ttl 1h");
+    shop.json("bucket set shop --keep-versions 1d");
+    let past = format!("shop--at-{}", finished_second().replace(':', ""));
+    shop.json("delete shop/a");
+    shop.shows("history shop/a", &["expires 20"]);
+    shop.json(&format!("put {past}/stray x"));
+    S3Client::new(&shop.node.listen).send(&format!("GET /{past}/a"), &[], "").await.ok();
 }
 
 /// Catches: a record that is sought under its hidden key; a report that only has the bytes of that key.
@@ -119,4 +174,25 @@ async fn offline_tools_follow_an_old_version_to_its_bytes() {
         let report = ended.expect_code(6);
         assert!(report.contains(&name), "{report}");
     }
+}
+
+/// Catches: a restore that takes the place of the current value, which is the null version.
+#[tokio::test(flavor = "multi_thread")]
+async fn http_restores_a_version_only_while_the_current_one_is_kept() {
+    let shop = Shop::without_versions();
+    for line in [
+        "bucket set shop --keep-versions 1d",
+        "put shop/a old",
+        "bucket set shop --keep-versions off",
+        "put shop/a new",
+    ] {
+        shop.json(line);
+    }
+    let http = HttpClient::new(&shop.node.listen);
+    let restore = format!("PUT /shop/a?restore&versionId={}", shop.id_of("shop/a", 1));
+    assert_eq!(http.ask(&restore).await.status, 409);
+    shop.json("bucket set shop --keep-versions 1d");
+    http.ask(&restore).await.ok();
+    shop.shows("get shop/a", &["old"]);
+    shop.shows("get shop/a --version null", &["new"]);
 }
