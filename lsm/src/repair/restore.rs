@@ -17,7 +17,7 @@ use super::{RepairOptions, RepairReport, copy_intact};
 use crate::error::StoreError;
 use crate::fork::Fork;
 use crate::gc::GcOptions;
-use crate::keeping::kept_range;
+use crate::keeping::{KeepRules, kept_range};
 use crate::options::{Options, options_for_replacement};
 use crate::read::scan::ScanOrder;
 use crate::read::values::ScanRange;
@@ -87,7 +87,9 @@ fn replay_in_memory(
     let store = open_read_only(environment, dir)?;
     let checked = require_applied(&store, options.last_entry).and_then(|()| {
         let Some(keys) = options.listed_keys.clone() else { return Ok(()) };
-        [kept_range(&keys), keys].into_iter().try_for_each(|keys| {
+        // Even the scan of an empty range reads a block.
+        let versions = (!KeepRules::of(&store).by_prefix().is_empty()).then(|| kept_range(&keys));
+        versions.into_iter().chain([keys]).try_for_each(|keys| {
             store.snapshot().scan_in(keys, ScanOrder::Ascending)?.try_for_each(|item| item.map(drop))
         })
     });

@@ -308,12 +308,12 @@ fn foreign_misplaced_and_newer_tables_are_refused_with_the_reason() {
     let mut newer = dir.bytes(1);
     let footer = newer.len() - FOOTER_BYTES;
     let version_at = footer + FOOTER_CRC_AT - 4;
-    newer[version_at] = 6;
+    newer[version_at] = 7;
     let crc = crc32fast::hash(&newer[footer..footer + FOOTER_CRC_AT]);
     newer[footer + FOOTER_CRC_AT..][..4].copy_from_slice(&crc.to_le_bytes());
     dir.put(1, &newer);
     let error = open(own).unwrap_err();
-    assert!(matches!(error, TableError::Newer { version: 6, known: 5, .. }), "{error}");
+    assert!(matches!(error, TableError::Newer { version: 7, known: 6, .. }), "{error}");
 
     assert!(matches!(dir.try_open(9, 1), Err(TableError::Io(_))));
     let any = TableReader::open_without_manifest(&dir.vfs, &dir.path().join("00000002.sst")).unwrap();

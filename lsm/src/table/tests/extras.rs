@@ -92,7 +92,7 @@ fn no_changed_byte_in_a_block_with_extras_causes_a_panic() {
         let mut changed = good.clone();
         changed[at] = byte;
         // The first kind byte: flags that no format defines, or a tombstone with metadata.
-        let must_fail = at == 3 && (byte >= 32 || byte >= 8 && byte % 8 == 0);
+        let must_fail = at == 3 && (byte >= 128 || byte >= 8 && byte % 8 == 0);
         assert!(read(changed).is_none() || !must_fail, "{byte}");
     }
 }

@@ -41,6 +41,7 @@ fn past_moment_is_a_bucket_that_can_only_be_read() {
         }
         ann.send("PUT /shop/a", &[("x-amz-copy-source", &format!("{past}/a"))], "").await.ok();
         assert_eq!(history(&client, "shop/a").await, ["1", "22", "1"]);
+        client.put(format!("{past}/"), "").await.unwrap();
         client.put(format!("{past}/a"), "real").await.unwrap();
         assert_eq!(s3.ask(&format!("GET /{past}/a")).await.text(), "real");
     });
