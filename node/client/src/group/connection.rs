@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use serde::{Serialize, Serializer, de::DeserializeOwned, ser};
 use tarpc::{RequestName, client::RpcError};
 use tokio::{
-    task::JoinHandle,
+    sync::watch,
     time::{Instant, timeout, timeout_at},
 };
 
@@ -197,8 +197,8 @@ impl KnownCluster {
 enum Link<R: Rpc> {
     Network {
         channel: tarpc::client::Channel<TrackedRequest<R::Request>, R::Response>,
-        /// Task that sends the requests and receives the responses. It ends when the connection is lost.
-        dispatch: JoinHandle<()>,
+        /// Closed when the task ends that sends requests and receives responses: with the connection, or its runtime.
+        dispatch: watch::Sender<()>,
         /// Messages of the node about the end of the connection.
         end: ConnectionEnd,
     },
@@ -226,10 +226,12 @@ impl<R: Rpc> Link<R> {
         let end = transport.end();
         let client = tarpc::client::new(config, transport);
         let endpoint = options.endpoint.clone();
-        let dispatch = tokio::spawn(async move {
+        let (dispatch, running) = watch::channel(());
+        tokio::spawn(async move {
             if let Err(error) = client.dispatch.await {
                 tracing::debug!(endpoint, error = error_chain(&error), "connection lost");
             }
+            drop(running);
         });
         Ok((Self::Network { channel: client.client, dispatch, end }, welcome))
     }
@@ -237,7 +239,7 @@ impl<R: Rpc> Link<R> {
     /// Returns true if the link is open, and will stay open.
     fn is_open(&self) -> bool {
         match self {
-            Self::Network { dispatch, end, .. } => !dispatch.is_finished() && !end.is_announced(),
+            Self::Network { dispatch, end, .. } => !dispatch.is_closed() && !end.is_announced(),
             Self::OwnNode { .. } => true,
         }
     }
@@ -276,8 +278,8 @@ impl<R: Rpc> NodeConnection<R> {
         until: Instant,
     ) -> Result<R::Response, AttemptFailure> {
         let context = context(until.saturating_duration_since(Instant::now()));
-        let (channel, end) = match &self.link {
-            Link::Network { channel, end, .. } => (channel, end),
+        let (channel, dispatch, end) = match &self.link {
+            Link::Network { channel, dispatch, end } => (channel, dispatch, end),
             Link::OwnNode { handler, progress } => {
                 let answering = AssertUnwindSafe(handler(context, request)).catch_unwind();
                 let answer =
@@ -289,7 +291,15 @@ impl<R: Rpc> NodeConnection<R> {
         };
         let state = Arc::new(SendState::default());
         let tracked = TrackedRequest { request, state: Arc::clone(&state) };
-        let error = match timeout_at(until, channel.call(context, tracked)).await {
+        let answering = async {
+            tokio::select! {
+                biased;
+                answer = channel.call(context, tracked) => answer,
+                // A request that enters the queue while another thread drops the task would stay there until its deadline.
+                true = async { dispatch.closed().await; state.cancel() } => Err(RpcError::Shutdown),
+            }
+        };
+        let error = match timeout_at(until, answering).await {
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => error,
             Err(_) => RpcError::DeadlineExceeded,
@@ -548,6 +558,26 @@ fn connect_failure(error: PreambleError, options: &DialOptions) -> ConnectFailur
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Catches: a call that waits until its deadline, because the runtime of its connection ended at the same moment.
+    #[tokio::test(start_paused = true)]
+    async fn request_that_stays_in_the_queue_of_an_ended_connection_is_not_sent() {
+        let (transport, _node) = tarpc::transport::channel::unbounded();
+        // Nothing reads the queue, and nothing closes it.
+        let client = tarpc::client::new(tarpc::client::Config::default(), transport);
+        let (dispatch, _) = watch::channel(());
+        let connection = NodeConnection::<KvRpc> {
+            link: Link::Network { channel: client.client, dispatch, end: ConnectionEnd::default() },
+            cluster: KnownCluster::default(),
+            endpoint: "node".into(),
+            node_id: 1,
+            limits: Limits::default(),
+            sessions: None,
+            refusal_of_downloads: OnceLock::new(),
+        };
+        let answer = connection.call(KvRequest::Nodes {}, Instant::now() + Duration::from_secs(10)).await;
+        assert!(matches!(answer, Err(AttemptFailure::NotSent(_))), "{answer:?}");
+    }
 
     #[test]
     fn a_cancelled_request_is_never_sent_and_a_sent_one_is_never_cancelled() {
