@@ -44,9 +44,7 @@ async fn restore_of_a_prefix_puts_versions_back_in_their_places() {
     let before = all_versions(&shop.node, "shop").await;
     shop.json("backup create {dir}/backups");
     shop.json("bucket prune shop --yes");
-    for key in ["shop/gone", "shop/gone", "shop/long"] {
-        remove(&shop.node, key, &shop.id_of(key, 0)).await.unwrap();
-    }
+    remove(&shop.node, "shop/long", &shop.id_of("shop/long", 0)).await.unwrap();
     let restore = |options: &str| {
         let done = shop.json(&format!("restore {{dir}}/backups {options}"));
         json!([done["written"], done["replaced"], done["versions"]["written"]])
