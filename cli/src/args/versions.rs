@@ -29,7 +29,7 @@ pub struct Undo {
 pub enum PastTime {
     /// Seconds since 1970.
     At(u64),
-    /// So long before the present.
+    /// Time before the present.
     Ago(Duration),
 }
 

@@ -200,7 +200,7 @@ pub struct KeptUsagePage {
 /// Change of an existing version. A wish to bypass governance counts only for a user who may.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VersionEdit {
-    /// Removes it for good. A missing version is no error.
+    /// Removes it permanently. A missing version is no error.
     Remove {
         /// True to ignore a retention of the mode governance.
         bypasses_governance: bool,

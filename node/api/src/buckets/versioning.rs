@@ -39,9 +39,9 @@ pub struct DefaultRetention {
 /// Length of a retention, in the unit in which it was set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RetentionPeriod {
-    /// So many days.
+    /// Number of days.
     Days(u32),
-    /// So many years, with as many leap days as they can have.
+    /// Number of years, counted with the maximum number of leap days.
     Years(u32),
 }
 

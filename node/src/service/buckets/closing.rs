@@ -1,4 +1,4 @@
-//! Deletes the settings of a bucket that keeps versions. Without its rule, a version would lose its lock, and stay for good.
+//! Deletes the settings of a bucket that keeps versions. Without its rule, a version would lose its lock, and stay permanently.
 //!
 //! ```text
 //! check    no group has a version. So a bucket that is in use is never closed
