@@ -531,7 +531,7 @@ fn a_scan_seeks_only_forward_and_skips_the_blocks_between() {
     assert!(matches!(descending.seek(b"1"), Err(StoreError::Invalid(_))));
 }
 
-/// The example of `docs/format/sst.md`.
+/// The example of `docs/dev/format/sst.md`.
 #[test]
 fn the_encoding_of_metadata_is_fixed() {
     let decode = |bytes: &[u8]| VersionMetadata::decode(&Bytes::copy_from_slice(bytes));

@@ -1,4 +1,4 @@
-//! Objects of cold files: segment files whose contents are in an object store. See `docs/format/cold.md`.
+//! Objects of cold files: segment files whose contents are in an object store. See `docs/dev/format/cold.md`.
 
 use std::collections::BTreeMap;
 

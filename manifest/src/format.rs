@@ -1,4 +1,4 @@
-//! Constants and file header of the manifest's format. `docs/format/manifest.md` describes the format byte by
+//! Constants and file header of the manifest's format. `docs/dev/format/manifest.md` describes the format byte by
 //! byte.
 
 use std::path::Path;

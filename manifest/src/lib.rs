@@ -5,7 +5,7 @@
 //! not name is not part of the data; a file that the state names must exist.
 //!
 //! The crate stores plain ids, bounds and counts. It opens no table and no segment, and does not depend on
-//! `kv-lsm` or `kv-vlog`. `docs/format/manifest.md` describes the format byte by byte.
+//! `kv-lsm` or `kv-vlog`. `docs/dev/format/manifest.md` describes the format byte by byte.
 //!
 //! Reading order: [`Edit`], [`ManifestState`], [`Manifest`]; then [`dump_manifest`], which tools use, and
 //! [`cross_check`], which compares the directory with the state on open.

@@ -27,7 +27,7 @@
 //! 3. The manifest refuses to drop a segment to which a table points.
 //! 4. If all this failed, the checks of each read would return an error instead of another value.
 //!
-//! The file format is described byte by byte in `docs/format/segment.md`.
+//! The file format is described byte by byte in `docs/dev/format/segment.md`.
 
 mod entry;
 mod error;

@@ -4,7 +4,7 @@
 //! upload   each part is an ordinary put of a reserved key, which expires
 //! join     a put of the key itself, with the codec `Parts`. Its stored bytes name the parts, in order
 //! ```
-//! A list has names, never pointers, because pointers differ between replicas. `docs/format/objects.md` has the bytes.
+//! A list has names, never pointers, because pointers differ between replicas. `docs/dev/format/objects.md` has the bytes.
 
 use kv_vfs::varint;
 
@@ -218,7 +218,7 @@ mod tests {
         }
     }
 
-    /// The example of `docs/format/objects.md`.
+    /// The example of `docs/dev/format/objects.md`.
     #[test]
     fn the_encoding_is_fixed() {
         let parts = [(0, 100, 8 << 20), (1, 101, 1 << 20)].map(|(number, index, bytes)| PartName {

@@ -1,4 +1,4 @@
-//! Hidden keys, stamps, orders and keep rules. `docs/format/versions.md` has the bytes.
+//! Hidden keys, stamps, orders and keep rules. `docs/dev/format/versions.md` has the bytes.
 
 use bytes::Bytes;
 use kv_api::versions::{LockMode, ObjectLock, ObjectRetention, VersionFacts, format_id};

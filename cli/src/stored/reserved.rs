@@ -1,4 +1,4 @@
-//! Keys that are reserved for the system, and their values. `docs/format/objects.md` has the bytes.
+//! Keys that are reserved for the system, and their values. `docs/dev/format/objects.md` has the bytes.
 
 use bytes::Bytes;
 use kv_api::buckets::BucketSettings;

@@ -1,7 +1,7 @@
 //! A tree of files as keys and values, for `import` and `export`: which keys are valid paths, and how much is transferred
 //! at the same time.
 //!
-//! `docs/format/objects.md` describes the layout for users.
+//! `docs/dev/format/objects.md` describes the layout for users.
 
 mod content_type;
 pub mod download;

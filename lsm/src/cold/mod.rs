@@ -1,5 +1,5 @@
 //! Cold files: complete segment files that have moved to an object store, byte for byte. The directory keeps a stub
-//! of each. Pointers, tables and the log do not change. `docs/format/cold.md` describes the formats.
+//! of each. Pointers, tables and the log do not change. `docs/dev/format/cold.md` describes the formats.
 //!
 //! ```text
 //! decide -> verify -> reserved -> upload -> read back -> stub -> in use -> unlink the local file

@@ -1,4 +1,4 @@
-//! Format of stubs, and names of objects. `docs/format/cold.md` describes both byte by byte.
+//! Format of stubs, and names of objects. `docs/dev/format/cold.md` describes both byte by byte.
 //!
 //! ```text
 //! header block | first block of the file | the file from `tail` on | CRC of each chunk of the file

@@ -41,7 +41,7 @@ impl KeepOrder {
         Op::Keeping { op, order: self.encode() }
     }
 
-    /// Encodes the order, as `docs/format/versions.md` describes.
+    /// Encodes the order, as `docs/dev/format/versions.md` describes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();

@@ -354,10 +354,10 @@ proptest! {
 const OFFSETS: ClockOffsets =
     ClockOffsets { boot_id: Some(0xab), boot_offset_ms: 1_700_000_000_123, wall_offset_ms: -5 };
 
-/// The example of docs/format/manifest.md.
+/// The example of docs/dev/format/manifest.md.
 #[test]
 fn contents_are_those_of_the_format_description() {
-    // This file is a link to the page in `docs/format`.
+    // This file is a link to the page in `docs/dev/format`.
     let format = include_str!("manifest.md");
     let example = format.split("```clock\n").nth(1).unwrap().split("```").next().unwrap();
     assert_eq!(OFFSETS.to_string(), example);

@@ -114,7 +114,7 @@ impl ChangeList {
         }
     }
 
-    /// Returns the contents of the file, as `docs/format/manifest.md` describes them.
+    /// Returns the contents of the file, as `docs/dev/format/manifest.md` describes them.
     pub(super) fn encode(&self, head: &[u8]) -> Vec<u8> {
         let mut out = head.to_vec();
         out.put_u64_le(self.oldest);

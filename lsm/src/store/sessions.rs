@@ -7,7 +7,7 @@
 //! else:             evaluate the entry, and record its answer, also if it is refused
 //! ```
 //! All replicas must decide alike, so these rules and numbers are part of the format. It must not matter whether an
-//! expired session is still in memory. `docs/design.md` has the loss that each rule prevents.
+//! expired session is still in memory. `docs/dev/design.md` has the loss that each rule prevents.
 
 use std::collections::BTreeMap;
 
@@ -213,7 +213,7 @@ impl Sessions {
         std::mem::take(&mut self.is_changed).then(|| self.encode(time))
     }
 
-    /// Encodes the sessions that are known at `time`, as `docs/format/manifest.md` describes. The bytes are equal on
+    /// Encodes the sessions that are known at `time`, as `docs/dev/format/manifest.md` describes. The bytes are equal on
     /// all replicas, and empty if there never was a session.
     pub(crate) fn encode(&self, time: LogTime) -> Vec<u8> {
         if !self.is_used {

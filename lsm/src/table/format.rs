@@ -1,4 +1,4 @@
-//! Constants of the table format, its footer, and the decoder of its fields. `docs/format/sst.md` describes
+//! Constants of the table format, its footer, and the decoder of its fields. `docs/dev/format/sst.md` describes
 //! the format byte by byte.
 
 use std::fmt;

@@ -7,7 +7,7 @@
 //! Large tables have the second form: each filter and index covers a part of the data blocks, and is loaded
 //! only when a read needs it.
 //!
-//! `docs/format/sst.md` describes the format byte by byte. Reading order: `format`, `block`, the sections, then
+//! `docs/dev/format/sst.md` describes the format byte by byte. Reading order: `format`, `block`, the sections, then
 //! [`TableWriter`] and [`TableReader`].
 
 mod block;

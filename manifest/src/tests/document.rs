@@ -1,4 +1,4 @@
-//! Checks `docs/format/manifest.md` against the code: decodes its example, and writes the same bytes again.
+//! Checks `docs/dev/format/manifest.md` against the code: decodes its example, and writes the same bytes again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::make::*;
 use crate::format::EditKind;
 use crate::{Edit, Manifest, dump_manifest};
 
-/// The file in this folder is a link to the page in `docs/format`.
+/// The file in this folder is a link to the page in `docs/dev/format`.
 const PAGE: &str = include_str!("manifest.md");
 
 /// Returns the contents of the code block with this label.

@@ -72,7 +72,7 @@ fn no_failed_call_loses_acknowledged_change_sets() {
     assert!(failures > 500, "{failures}");
 }
 
-/// Scenario 10 in `docs/testing.md`: a failed sync is not repeated, and no later change-set is acknowledged.
+/// Scenario 10 in `docs/dev/testing.md`: a failed sync is not repeated, and no later change-set is acknowledged.
 #[test]
 fn a_failed_sync_poisons_the_manifest() {
     let disk = empty();
@@ -91,7 +91,7 @@ fn a_failed_sync_poisons_the_manifest() {
     assert_eq!(manifest.state(), &before);
 }
 
-/// Scenario 9 in `docs/testing.md`: the disk becomes full in the middle of a change-set, and later has free
+/// Scenario 9 in `docs/dev/testing.md`: the disk becomes full in the middle of a change-set, and later has free
 /// space again.
 #[test]
 fn nothing_is_written_after_half_a_change_set() {
@@ -110,7 +110,7 @@ fn nothing_is_written_after_half_a_change_set() {
     assert_eq!(open(&disk.crash_clone(&Survival::Synced)).unwrap().state().epoch, 1);
 }
 
-/// Scenario 11 in `docs/testing.md`: after a failed sync, a change-set exists in the page cache, but no later
+/// Scenario 11 in `docs/dev/testing.md`: after a failed sync, a change-set exists in the page cache, but no later
 /// sync writes it to the disk. The next process may use the change-set, but must write it to a new file.
 #[test]
 fn a_change_set_that_only_the_page_cache_holds_is_written_again() {

@@ -28,7 +28,7 @@ pub(crate) fn empty() -> MemVfs {
 
 pub(crate) fn identity() -> Identity {
     Identity {
-        // 16 characters, as in the example in `docs/format/manifest.md`.
+        // 16 characters, as in the example in `docs/dev/format/manifest.md`.
         cluster_id: *b"a cluster's id..",
         node_id: 1,
         incarnation: 7,

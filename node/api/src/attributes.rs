@@ -1,6 +1,6 @@
 //! Attributes of a version: its content type, the other standard headers of HTTP, and metadata of the user.
 //!
-//! Nodes store them as opaque bytes with the key, so that a list reads no value. `docs/format/objects.md` has the bytes.
+//! Nodes store them as opaque bytes with the key, so that a list reads no value. `docs/dev/format/objects.md` has the bytes.
 
 use std::collections::BTreeMap;
 
@@ -182,7 +182,7 @@ impl Attributes {
 mod tests {
     use super::*;
 
-    /// The example of `docs/format/objects.md`.
+    /// The example of `docs/dev/format/objects.md`.
     #[test]
     fn encoding_is_fixed() {
         let attributes =

@@ -2,7 +2,7 @@
 //!
 //! A node number does not show that a disk was replaced or emptied. So the membership records the directory
 //! number of each member, and a message counts only if it comes from that directory. [`MembershipView::admit`]
-//! makes this decision. `docs/design.md` lists the rules, and the loss that each of them prevents.
+//! makes this decision. `docs/dev/design.md` lists the rules, and the loss that each of them prevents.
 //!
 //! A cluster begins as a list of members. Before the first client write, a log entry records the directories
 //! of the members that answer. This entry is the bootstrap. A random number in it distinguishes two bootstraps

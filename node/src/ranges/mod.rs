@@ -1,4 +1,4 @@
-//! Ranges: several groups, each a cluster of its own, share the keys of one store. `docs/design.md` has the protocol.
+//! Ranges: several groups, each a cluster of its own, share the keys of one store. `docs/dev/design.md` has the protocol.
 
 mod ages;
 mod attach;

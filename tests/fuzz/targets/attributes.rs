@@ -18,7 +18,7 @@ libfuzzer_sys::fuzz_target!(init: write_seeds(seeds()), |input: &[u8]| {
 });
 
 fn seeds() -> Vec<Vec<u8>> {
-    // The example of `docs/format/objects.md`.
+    // The example of `docs/dev/format/objects.md`.
     let parts = [1, 9, 3, 1, 2, 2, 5, 1, 3, 12, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 3];
     let digests = [&[0][..], &[7; 16], &[1, 1, 4, 8, 8, 8, 8], &parts].concat();
     let all =

@@ -102,7 +102,7 @@ fn check(input: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Returns the file of `docs/format/manifest.md`. Its header calls the first frame durable.
+/// Returns the file of `docs/dev/format/manifest.md`. Its header calls the first frame durable.
 fn encode(identity: &Identity, payloads: &[&[u8]]) -> Vec<u8> {
     let frames = Vec::from_iter(payloads.iter().map(|payload| {
         let mut frame = b"KVCS".to_vec();

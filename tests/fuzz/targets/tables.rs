@@ -108,7 +108,7 @@ fn to_input(file: &[u8]) -> Vec<u8> {
     [&NO_DAMAGE[..], &joined(&pieces)].concat()
 }
 
-/// Returns the file of `docs/format/sst.md`. The last piece has the number of data blocks, then levels, flags and version.
+/// Returns the file of `docs/dev/format/sst.md`. The last piece has the number of data blocks, then levels, flags and version.
 fn encode(pieces: &[&[u8]]) -> Option<Vec<u8>> {
     let (last, blocks) = pieces.split_last()?;
     let (mut file, mut starts, last) = (Vec::new(), Vec::new(), last.first_chunk::<13>()?);

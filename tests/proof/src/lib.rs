@@ -12,7 +12,7 @@
 //! database. Add each new engine operation to the `script.rs` of one of them, and to
 //! [`crash::Subject::REQUIRED`].
 //!
-//! `docs/testing.md` lists the guarantees, the faults and the commands.
+//! `docs/dev/testing.md` lists the guarantees, the faults and the commands.
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! Runs the tests of this crate in full, which takes hours. See `docs/testing.md`.
+//! Runs the tests of this crate in full, which takes hours. See `docs/dev/testing.md`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

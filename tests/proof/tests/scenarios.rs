@@ -15,7 +15,7 @@ macro_rules! tests {
     };
 }
 
-// The numbers are those in docs/testing.md; 21 to 25 and 27 are not used.
+// The numbers are those in docs/dev/testing.md; 21 to 25 and 27 are not used.
 tests! {
     scenario_01 a_deleted_key_is_written_back_by_a_collection
     scenario_02 a_collected_file_is_removed_under_its_readers

@@ -1,4 +1,4 @@
-//! Tests the links in the documents, and the code in `docs/tour.md`.
+//! Tests the links in the documents, and the code in `docs/dev/tour.md`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -55,13 +55,13 @@ fn links_lead_to_pages_and_headings_that_exist() {
     assert!(links > 100, "only {links} links found");
 }
 
-/// Catches: a change of code that `docs/tour.md` shows.
+/// Catches: a change of code that `docs/dev/tour.md` shows.
 #[test]
 fn the_tour_shows_the_code_of_the_source_files() {
     let text = |name: &str| String::from_utf8(files::read(&root().join(name))).unwrap();
     // The tour indents the code less.
     let lines = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    let tour = text("docs/tour.md");
+    let tour = text("docs/dev/tour.md");
     let parts: Vec<_> = tour.split("`:\n\n```rust\n").collect();
     assert_eq!(
         parts.len(),
@@ -73,7 +73,7 @@ fn the_tour_shows_the_code_of_the_source_files() {
         let code = pair[1].split("\n```").next().unwrap();
         assert!(
             lines(&text(file)).contains(&lines(code)),
-            "this code in docs/tour.md is not in {file}:\n{code}"
+            "this code in docs/dev/tour.md is not in {file}:\n{code}"
         );
     }
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 /// Returns the names in the table "Files" of the format description.
 fn documented_names() -> BTreeSet<&'static str> {
-    let (_, section) = include_str!("../../../docs/format/manifest.md").split_once("## Files").unwrap();
+    let (_, section) = include_str!("../../../docs/dev/format/manifest.md").split_once("## Files").unwrap();
     let rows = section.trim_start().lines().take_while(|line| !line.is_empty());
     rows.flat_map(|row| row.split('|').nth(1).unwrap().split('`').skip(1).step_by(2)).collect()
 }
@@ -30,7 +30,7 @@ fn assert_is_known(name: &str) {
     assert!(names::is_own(name), "`names` does not know {name}");
     let kind = without_digits(name.strip_suffix(names::TEMPORARY_SUFFIX).unwrap_or(name));
     let is_documented = documented_names().into_iter().any(|known| without_digits(known) == kind);
-    assert!(is_documented, "docs/format/manifest.md lacks {name}");
+    assert!(is_documented, "docs/dev/format/manifest.md lacks {name}");
 }
 
 /// Catches: a name that the engine uses, even for a moment, and that `names` or the format description lacks.

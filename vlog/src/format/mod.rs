@@ -1,7 +1,7 @@
 //! Constants of the segment format: magic numbers, version, lengths and kinds. Also reads and writes fields at fixed
 //! offsets, without panics on short input.
 //!
-//! All integers are little-endian. `docs/format/segment.md` describes the format byte by byte.
+//! All integers are little-endian. `docs/dev/format/segment.md` describes the format byte by byte.
 
 pub(crate) mod footer;
 pub(crate) mod header;
@@ -141,7 +141,7 @@ impl<'a> Fields<'a> {
 }
 
 /// Builds a structure field by field, in order. [`FieldsMut::at`] asserts the offset of each field, so that
-/// the code can be compared with the table in `docs/format`.
+/// the code can be compared with the table in `docs/dev/format`.
 #[derive(Default)]
 pub(crate) struct FieldsMut(pub Vec<u8>);
 

@@ -1,4 +1,4 @@
-//! Compares the worked examples of `docs/format/segment.md` with what the code writes and reads.
+//! Compares the worked examples of `docs/dev/format/segment.md` with what the code writes and reads.
 
 use std::path::Path;
 

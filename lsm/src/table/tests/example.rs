@@ -1,11 +1,11 @@
-//! Checks the examples of `docs/format/sst.md`: this program writes and reads the same bytes.
+//! Checks the examples of `docs/dev/format/sst.md`: this program writes and reads the same bytes.
 
 use crate::cursor::Cursor;
 use crate::key::InternalValue;
 use crate::table::testing::{TestDir, Versions, collect, identity, inline, version};
 use crate::table::{TableIdentity, TableOptions, TableReader, TableWriter};
 
-/// Text of `docs/format/sst.md`, to which the file beside this one is a link.
+/// Text of `docs/dev/format/sst.md`, to which the file beside this one is a link.
 const PAGE: &str = include_str!("sst.md");
 
 /// Returns the bytes of a hex dump of the page: the code block `hex` with this number, counted from 0.
@@ -75,7 +75,7 @@ fn the_writer_produces_the_examples() {
         }
         writer.finish().unwrap();
         let written = dir.bytes(identity.table_id);
-        assert!(dump(number) == written, "docs/format/sst.md should show\n{}", print(&written));
+        assert!(dump(number) == written, "docs/dev/format/sst.md should show\n{}", print(&written));
         assert!(PAGE.contains(&print(&written)), "the text beside the bytes differs\n{}", print(&written));
     }
 }

@@ -56,7 +56,7 @@ fn only_metadata_and_numbered_parts_need_format_4() {
     }
 }
 
-/// The example of `docs/format/sst.md`.
+/// The example of `docs/dev/format/sst.md`.
 #[test]
 fn the_encoding_of_an_entry_with_metadata_is_fixed() {
     let mut block = BlockBuilder::default();

@@ -119,7 +119,7 @@ pub fn check_tags(tags: &Tags, count_max: usize) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    /// The example of `docs/format/objects.md`. Catches: a layer around each object, which older nodes cannot read.
+    /// The example of `docs/dev/format/objects.md`. Catches: a layer around each object, which older nodes cannot read.
     #[test]
     fn only_an_object_with_labels_has_the_layer() {
         let plain = ObjectLabels { digests: vec![0, 7].into(), ..ObjectLabels::default() };

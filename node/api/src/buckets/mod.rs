@@ -1,4 +1,4 @@
-//! Settings of S3 buckets, and what they mean. `docs/format/objects.md` describes their bytes.
+//! Settings of S3 buckets, and what they mean. `docs/dev/format/objects.md` describes their bytes.
 
 mod cors;
 mod etag;
@@ -312,7 +312,7 @@ impl fmt::Display for BucketChange {
 mod tests {
     use super::*;
 
-    /// The example of `docs/format/objects.md`.
+    /// The example of `docs/dev/format/objects.md`.
     #[test]
     fn record_has_the_documented_bytes() {
         let rule = LifecycleRule { id: "r".into(), created_at: 9, ..LifecycleRule::expiring("p", 30) };

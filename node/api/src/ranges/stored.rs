@@ -1,4 +1,4 @@
-//! The stored record of a group, as offline tools read it. Nodes own the format: see `docs/format/ranges.md`.
+//! The stored record of a group, as offline tools read it. Nodes own the format: see `docs/dev/format/ranges.md`.
 
 use serde::Deserialize;
 

@@ -1,4 +1,4 @@
-//! Body of a frame: a request, a cancellation or a reply. Layout: `docs/format/wire.md`.
+//! Body of a frame: a request, a cancellation or a reply. Layout: `docs/dev/format/wire.md`.
 
 use std::{io, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Transport of messages over any byte stream: a [`preamble`], then frames until one side closes.
 //!
 //! tarpc manages the calls: numbers, deadlines and cancellation. The format of the bytes is our own;
-//! `docs/format/wire.md` specifies it. tarpc's serde format is not used, because it contains the deadline as
+//! `docs/dev/format/wire.md` specifies it. tarpc's serde format is not used, because it contains the deadline as
 //! a duration. A client could send one that overflows `Instant`, which panics.
 //!
 //! Modules in reading order:

@@ -1,4 +1,4 @@
-//! Preamble of a connection: the first bytes of both sides, before any frame. Layout: `docs/format/wire.md`.
+//! Preamble of a connection: the first bytes of both sides, before any frame. Layout: `docs/dev/format/wire.md`.
 
 use std::{fmt, io, time::Duration};
 

@@ -64,7 +64,7 @@ pub struct Connection {
 #[derive(Clone, Debug)]
 pub struct ServeOptions {
     /// Maximum number of requests in progress per connection. Further ones are refused with status 1 of
-    /// `docs/format/wire.md`. Default 512.
+    /// `docs/dev/format/wire.md`. Default 512.
     pub in_flight_max: usize,
     /// Maximum size of a request frame.
     pub frame_bytes_max: u32,

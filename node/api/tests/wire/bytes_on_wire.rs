@@ -1,4 +1,4 @@
-//! Checks the layouts in `docs/format/wire.md` byte by byte. An intended change of a layout needs a new
+//! Checks the layouts in `docs/dev/format/wire.md` byte by byte. An intended change of a layout needs a new
 //! protocol version.
 
 use std::{sync::Arc, time::Duration};

@@ -409,7 +409,7 @@ mod tests {
         assert!(stored.parts.unwrap().iter(None).is_err());
     }
 
-    /// The example of `docs/format/objects.md`.
+    /// The example of `docs/dev/format/objects.md`.
     #[test]
     fn encoding_of_digests_is_fixed() {
         let checksum = |byte| Checksum { algorithm: ChecksumAlgorithm::Crc32c, digest: vec![byte; 4] };

@@ -1,7 +1,7 @@
 //! Users and their rights. [`Guard`] checks each client request; requests between nodes are checked in
 //! `raft::admission` instead.
 //!
-//! Each user is a key below [`USER_PREFIX`], so users are replicated like all data. `docs/format/objects.md`
+//! Each user is a key below [`USER_PREFIX`], so users are replicated like all data. `docs/dev/format/objects.md`
 //! describes the bytes.
 
 mod guard;

@@ -138,13 +138,13 @@ fn administrators_with_prefixes_cannot_reach_other_keys() {
 /// Catches: a method whose rights the documentation does not show, or shows wrongly.
 #[test]
 fn documentation_shows_the_rights_for_each_method() {
-    let page = include_str!("../../../../docs/security.md");
+    let page = include_str!("../../../../docs/dev/format/wire.md");
     let rows = [("Kv", KvRequest::TABLE), ("Admin", AdminRequest::TABLE)];
     for (service, (method, role, keys)) in
         rows.iter().flat_map(|(service, table)| table.iter().map(move |row| (service, row)))
     {
         let row = format!("| `{service}.{}` | {role} | {keys} |\n", snake_case(method));
-        assert!(page.contains(&row), "docs/security.md lacks this row:\n{row}");
+        assert!(page.contains(&row), "docs/dev/format/wire.md lacks this row:\n{row}");
     }
 }
 

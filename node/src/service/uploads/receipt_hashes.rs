@@ -53,7 +53,7 @@ impl ReceiptHashes {
     }
 }
 
-/// Returns the MD5 at the start of the digests of S3: see `docs/format/objects.md`.
+/// Returns the MD5 at the start of the digests of S3: see `docs/dev/format/objects.md`.
 fn md5_in(receipt: &ScanItem) -> Option<[u8; 16]> {
     Attributes::decode(&receipt.attributes()).ok()?.digests().strip_prefix(&[0])?.first_chunk().copied()
 }

@@ -1,4 +1,4 @@
-//! Completes the pieces of an input to the file of `docs/format/segment.md`: computes lengths, padding and checksums.
+//! Completes the pieces of an input to the file of `docs/dev/format/segment.md`: computes lengths, padding and checksums.
 
 use kv_fuzz::{crc, put, u32_at};
 use kv_vfs::BLOCK;

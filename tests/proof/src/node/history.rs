@@ -1,4 +1,4 @@
-//! Model of the versions of one object, written from `docs/format/versions.md`: a list, and the keys under which it is stored.
+//! Model of the versions of one object, written from `docs/dev/format/versions.md`: a list, and the keys under which it is stored.
 
 use bytes::Bytes;
 use kv_lsm::VersionMetadata;

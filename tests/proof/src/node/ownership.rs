@@ -1,4 +1,4 @@
-//! Model of the ownership of a store that is one of several groups, written from `docs/format`.
+//! Model of the ownership of a store that is one of several groups, written from `docs/dev/format`.
 
 use bytes::Bytes;
 use kv_vfs::varint;

@@ -1,4 +1,4 @@
-//! Model of the effect of entries, written from `docs/format`: keys, sums, and the answers that sessions remember.
+//! Model of the effect of entries, written from `docs/dev/format`: keys, sums, and the answers that sessions remember.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Scenarios that broke other systems. The name of each function describes the bug of the other system.
 //!
-//! `tests/scenarios.rs` runs them, under the numbers that they have in `docs/testing.md`.
+//! `tests/scenarios.rs` runs them, under the numbers that they have in `docs/dev/testing.md`.
 
 mod cold;
 mod collect;

@@ -324,7 +324,7 @@ fn a_repair_after_a_recall_needs_no_object_store() {
     assert!(!report.by_manifest && report.keys == 12, "{report:?}");
 }
 
-/// Reads a stub by the table in `docs/format/cold.md`.
+/// Reads a stub by the table in `docs/dev/format/cold.md`.
 #[test]
 fn a_stub_has_the_documented_layout() {
     let (disk, node) = cold_node();

@@ -15,7 +15,7 @@ const ECHO: Host = 23;
 const DELAY_MS_MAX: u64 = 6_000;
 /// Time for which the connection of a copy stays open. Its end would cancel the call.
 const OPEN_TIME: Duration = Duration::from_millis(500);
-// From docs/format/wire.md and docs/format/ranges.md.
+// From docs/dev/format/wire.md and docs/dev/format/ranges.md.
 const PREAMBLE_BYTES: usize = 16;
 const SERVICE_AT: usize = 10;
 const GROUP_SERVICE: u8 = 8;

@@ -1,4 +1,4 @@
-//! Model checker for the rules of `docs/design.md`, by which the members of a cluster recognise each other.
+//! Model checker for the rules of `docs/dev/design.md`, by which the members of a cluster recognise each other.
 //! Visits all states of a small cluster, and looks for one in which an acknowledged write is lost.
 //!
 //! - `identity_model [SECONDS]` searches each configuration for at most this time (10 s by default) and prints

@@ -1,6 +1,6 @@
 //! Parameters of a search: a rule of the protocol that is disabled, and limits for the number of events.
 
-/// The rules of `docs/design.md`.
+/// The rules of `docs/dev/design.md`.
 ///
 /// A directory is *recorded* if the membership names its number. The *bootstrap* is the log entry that records
 /// the directories of the first members.

@@ -89,7 +89,7 @@ fn block(sample: &Sample) -> String {
         long => vec![format!("{:02x}*{long}", run[0])],
     });
     let words: Vec<String> = words.collect();
-    // The head is on a line of its own; `docs/format/wire.md` gives its length.
+    // The head is on a line of its own; `docs/dev/format/wire.md` gives its length.
     let head_bytes = if sample.name.starts_with("reply") { 18 } else { 21 };
     let (head, message) = words.split_at(words.len().min(head_bytes));
     for line in [head].into_iter().chain(message.chunks(32)) {
