@@ -1,5 +1,10 @@
 # Three nodes of kvnode. Needs Kubernetes 1.28 or later, and the image of deploy/Dockerfile.
-# Without TLS and tokens, as here, every pod that can reach the ports has full access: see docs/security.md.
+# Clients use http://kvnode-client:7400. For an S3 key and buckets, create this Secret before the pods start:
+#
+#     kubectl create secret generic kvnode-s3 \
+#         --from-literal=access-key=app --from-literal=secret-key="$SECRET" --from-literal=buckets=shop
+#
+# Without TLS, as here, every pod that can reach port 7400 can act as a node, even if a key is set: see docs/security.md.
 # With TLS, the probes below need `scheme: HTTPS`.
 apiVersion: v1
 kind: Service
@@ -14,6 +19,17 @@ spec:
   ports:
     - {name: kvnode, port: 7400}
     - {name: http, port: 7480}
+---
+# The Service for clients: it has only the pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvnode-client
+  labels: {app: kvnode}
+spec:
+  selector: {app: kvnode}
+  ports:
+    - {name: kvnode, port: 7400}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -43,6 +59,8 @@ spec:
     spec:
       # At least the time that a node needs to stop; see TimeoutStopSec in deploy/debian/kvnode.service.
       terminationGracePeriodSeconds: 90
+      # Kubernetes would set variables such as KVNODE_CLIENT_PORT, which look like settings.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         fsGroup: 740
@@ -54,6 +72,27 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: kvnode}
+      initContainers:
+        # A volume may have its data at the root, as with the defaults of the image. The link keeps that data in use.
+        # Segments count, too: a node that has lost CURRENT must report the damage, and not start empty.
+        - name: link-data
+          image: kvnode:0.1.0
+          command:
+            - sh
+            - -ec
+            - |
+              cd /var/lib/kvnode
+              for file in CURRENT *.seg; do
+                if [ -e "$file" ] && [ ! -e data ]; then ln -s . data; fi
+              done
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          resources:
+            requests: {cpu: 10m, memory: 16Mi}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/kvnode}
       containers:
         - name: kvnode
           image: kvnode:0.1.0
@@ -64,6 +103,20 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Below the root of the volume: kind and k3s give the root mode 0777, which a node refuses.
+            - name: KVNODE_DATA_DIR
+              value: /var/lib/kvnode/data
+            # Names that requests without a signature or a token may use. Add the name of your Ingress.
+            - name: KVNODE_WEB_HOSTS
+              value: "kvnode-client,kvnode-client.$(NAMESPACE),kvnode-client.$(NAMESPACE).svc,\
+                kvnode-client.$(NAMESPACE).svc.cluster.local,\
+                kvnode,kvnode.$(NAMESPACE),kvnode.$(NAMESPACE).svc,kvnode.$(NAMESPACE).svc.cluster.local"
+            - name: KVNODE_S3_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: kvnode-s3, key: access-key, optional: true}}
+            - name: KVNODE_S3_SECRET_KEY
+              valueFrom: {secretKeyRef: {name: kvnode-s3, key: secret-key, optional: true}}
+            - name: KVNODE_S3_BUCKETS
+              valueFrom: {secretKeyRef: {name: kvnode-s3, key: buckets, optional: true}}
           args:
             - --listen=0.0.0.0:7400
             - --http=0.0.0.0:7480
