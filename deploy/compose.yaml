@@ -1,0 +1,33 @@
+# One node with an S3 key and a bucket. In this folder:
+#
+#     (umask 077; echo "KVNODE_S3_SECRET_KEY=$(openssl rand -hex 16)" >.env)
+#     docker compose up --detach --wait
+#     docker compose exec kvnode kvadmin cluster health
+#
+# Other services use http://kvnode:7400, and programs on this machine http://127.0.0.1:7400.
+name: kvnode
+services:
+  kvnode:
+    # Compose builds the image unless you have loaded that of a release.
+    image: kvnode:0.1.0
+    build: {context: .., dockerfile: deploy/Dockerfile}
+    environment:
+      KVNODE_LISTEN: 0.0.0.0:7400
+      KVNODE_INSECURE_PLAINTEXT: "true"
+      KVNODE_S3_ACCESS_KEY: ${KVNODE_S3_ACCESS_KEY:-app}
+      KVNODE_S3_SECRET_KEY: ${KVNODE_S3_SECRET_KEY:?set it to a password of 8 characters or more}
+      KVNODE_S3_BUCKETS: ${KVNODE_S3_BUCKETS:-shop}
+      # Names that requests without a signature may use, such as reads of a public bucket.
+      KVNODE_WEB_HOSTS: kvnode
+    ports:
+      # Nothing is encrypted. Turn on TLS before you open the port to other machines: see docs/security.md.
+      - 127.0.0.1:7400:7400
+    volumes:
+      - data:/var/lib/kvnode
+    restart: unless-stopped
+    # At least the time that a node needs to stop; see TimeoutStopSec in deploy/debian/kvnode.service.
+    stop_grace_period: 90s
+    read_only: true
+    cap_drop: [ALL]
+volumes:
+  data:
