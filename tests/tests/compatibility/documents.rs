@@ -15,7 +15,8 @@ fn documents() -> BTreeMap<PathBuf, String> {
     let pages = files::tree(&root.join("docs")).into_keys().map(|name| root.join("docs").join(name));
     let pages = pages.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let others =
-        ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "lsm/README.md"].map(|name| root.join(name));
+        ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "lsm/README.md"]
+            .map(|name| root.join(name));
     let prose = |path: PathBuf| {
         let text = String::from_utf8(files::read(&path)).unwrap();
         (path, text.split("```").step_by(2).collect())
@@ -53,6 +54,21 @@ fn links_lead_to_pages_and_headings_that_exist() {
         }
     }
     assert!(links > 100, "only {links} links found");
+}
+
+/// Catches: a new page that a reader cannot find.
+#[test]
+fn each_page_is_in_the_index_of_its_folder() {
+    let documents = documents();
+    for folder in ["docs", "docs/dev"] {
+        let folder = root().join(folder);
+        let index = &documents[&folder.join("README.md")];
+        for name in files::names(&folder) {
+            if name.ends_with(".md") && name != "README.md" {
+                assert!(index.contains(&format!("]({name}")), "{}/README.md lacks {name}", folder.display());
+            }
+        }
+    }
 }
 
 /// Catches: a change of code that `docs/dev/tour.md` shows.

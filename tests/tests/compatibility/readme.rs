@@ -83,20 +83,47 @@ fn words_without_numbers(text: &str) -> Vec<String> {
     result.split_whitespace().map(str::to_owned).collect()
 }
 
+/// Returns true if a word is the shown one, in which a placeholder such as `<revision>` stands for any text.
+fn word_matches(printed: &str, shown: &str) -> bool {
+    let (Some((before, _)), Some((_, after))) = (shown.split_once('<'), shown.split_once('>')) else {
+        return printed == shown;
+    };
+    printed.len() > before.len() + after.len() && printed.starts_with(before) && printed.ends_with(after)
+}
+
+/// Returns true if an output is the shown one, except for placeholders and white space.
+fn output_matches(printed: &str, shown: &str) -> bool {
+    let printed = Vec::from_iter(printed.split_whitespace());
+    let shown = Vec::from_iter(shown.split_whitespace());
+    printed.len() == shown.len()
+        && printed.iter().zip(&shown).all(|(printed, shown)| word_matches(printed, shown))
+}
+
+#[test]
+fn only_placeholders_may_differ_from_the_output() {
+    assert!(output_matches("at  (262144)", "at (<revision>)"));
+    assert!(!output_matches("at ()", "at (<revision>)"));
+    assert!(!output_matches("262144", "196608"));
+    assert!(!output_matches("262144 more", "<revision>"));
+}
+
 /// Catches: a command in README.md that fails, needs a missing step, or prints something else than README.md shows.
 #[test]
 fn the_commands_print_what_the_readme_shows() {
-    run_console_blocks("README.md");
+    run_console_blocks("README.md", output_matches);
 }
 
 /// Catches: a column or a line of the offline tools that their manual does not follow.
 #[test]
 fn the_way_from_a_key_to_its_bytes_is_the_one_that_the_manual_shows() {
-    run_console_blocks("docs/key-to-bytes.md");
+    // The page says that its numbers are examples.
+    run_console_blocks("docs/key-to-bytes.md", |printed, shown| {
+        words_without_numbers(printed) == words_without_numbers(shown)
+    });
 }
 
 /// Runs the commands of a page beside a new node, and compares their output.
-fn run_console_blocks(page: &str) {
+fn run_console_blocks(page: &str, matches: fn(&str, &str) -> bool) {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&dir.path().join("kvnode-data"));
     let session = format!("\n{}", blocks(&text_of(page), "console").concat());
@@ -108,7 +135,7 @@ fn run_console_blocks(page: &str) {
             shell(&command.replace("127.0.0.1:7400", &node.listen).replace("/tmp/", ""), dir.path());
         let ended: ProcessResult = bash.env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap().into();
         let printed = ended.expect_code(0);
-        assert_eq!(words_without_numbers(&printed), words_without_numbers(shown), "{command}\n{printed}");
+        assert!(matches(&printed, shown), "{command} prints\n{printed}\nbut {page} shows\n{shown}");
     }
     node.terminate().expect_code(0);
 }
@@ -130,7 +157,8 @@ fn the_commands_for_three_nodes_work_in_their_order() {
 }
 
 /// No client may use the settings of this machine, or ask for credentials anywhere.
-const ALONE: &str = "unset ${!AWS_*} ${!RCLONE_*} ${!RESTIC_*}; export XDG_CACHE_HOME=$PWD XDG_CONFIG_HOME=$PWD \
+const ALONE: &str = "unset ${!AWS_*} ${!RCLONE_*} ${!RESTIC_*} ${!MC_*} ${!MINIO_*}; \
+                     export XDG_CACHE_HOME=$PWD XDG_CONFIG_HOME=$PWD \
                      AWS_EC2_METADATA_DISABLED=true AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null";
 
 /// Catches: a step of the set-up of a web site that fails, or is missing.
@@ -159,6 +187,7 @@ fn the_commands_for_deleted_data_bring_it_back() {
     let mut command = shell(&blocks(&text_of("docs/versions.md"), "sh").concat(), dir.path());
     ProcessResult::from(command.env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap()).expect_code(0);
     assert_eq!(node.kvadmin(["get", "shop/notes.txt"]).expect_code(0), "first draft");
+    assert_eq!(node.kvadmin(["get", "shop/drafts/plan.txt"]).expect_code(0), "the plan");
 }
 
 /// Catches: an example for a client of S3 that fails, or needs a missing step.
@@ -188,4 +217,141 @@ fn the_examples_of_s3_clients_work() {
         }
     }
     node.terminate().expect_code(0);
+}
+
+/// Returns true if a program is installed. Otherwise reports that its test is skipped.
+fn is_installed(probe: &str, dir: &Path) -> bool {
+    let works = shell(&format!("{ALONE}\n{probe}"), dir).output().unwrap().status.success();
+    if !works {
+        kv_tests::report_skipped(&format!("`{probe}` fails"));
+    }
+    works
+}
+
+/// Start of a script with servers. It stops them at its end, and gives each loop that sleeps a deadline.
+const WITH_SERVERS: &str = r#"
+trap 'kill $(jobs -p) 2> /dev/null || true; wait' EXIT
+sleep() { [ $SECONDS -lt 120 ] || exit 1; command sleep "$1"; }
+export KVNODE_HTTP=127.0.0.1:0
+"#;
+
+/// Runs a script that starts its own servers, on free ports instead of 7400 and 9000. Returns its output.
+fn run_with_servers(script: &str, dir: &Path) -> String {
+    let port = first_free_port();
+    let script = script.replace(":7400", &format!(":{port}")).replace(":9000", &format!(":{}", port + 1));
+    let mut command = shell(&format!("{ALONE}{WITH_SERVERS}{script}"), dir);
+    ProcessResult::from(command.output().unwrap()).expect_code(0)
+}
+
+/// Catches: a first S3 step that needs a bucket or a key which a new node lacks.
+#[test]
+fn the_s3_step_of_the_readme_works_on_a_new_node() {
+    let dir = tempfile::tempdir().unwrap();
+    if !is_installed("aws --version", dir.path()) {
+        return;
+    }
+    let node = Node::start(&dir.path().join("kvnode-data"));
+    files::write(&dir.path().join("cat.mp4"), b"a film");
+    let page = text_of("README.md");
+    let step = blocks(&page, "sh").into_iter().find(|block| block.contains("aws ")).unwrap();
+    let script = format!("{ALONE}\n{step}").replace("127.0.0.1:7400", &node.listen).replace("/tmp/", "");
+    ProcessResult::from(shell(&script, dir.path()).output().unwrap()).expect_code(0);
+    assert_eq!(node.kvadmin(["get", "shop/cat.mp4"]).expect_code(0), "a film");
+}
+
+/// Catches: a line or a count that the tour shows, and the programs no longer print.
+#[test]
+fn the_commands_print_what_the_tour_shows() {
+    let dir = tempfile::tempdir().unwrap();
+    let page = text_of("docs/dev/tour.md");
+    let (steps, _) = page.split_once("\n## Files of a node").unwrap();
+    let addresses = "export KVNODE_LISTEN=127.0.0.1:7400 KVADMIN_ENDPOINTS=127.0.0.1:7400";
+    let script = blocks(steps, "sh").concat().replace("unset KVADMIN_ENDPOINTS", addresses);
+    assert!(script.starts_with(addresses), "{script}");
+    let printed = run_with_servers(&script, dir.path());
+    assert!(output_matches(&printed, &blocks(steps, "text").concat()), "{printed}");
+}
+
+/// Returns commands that start three nodes from the settings that a page shows for the first one. They take the
+/// place of the step with systemd.
+fn three_nodes(page: &str, name: &str) -> String {
+    let settings = blocks(page, "toml")[0]
+        .replace("node_id = 1", "node_id = $n")
+        .replace(".1:7400\"", ".$n:7400\"")
+        .replace("node1.", "node$n.")
+        .replace("/etc/kvnode", "$PWD/certs")
+        .replace("/var/lib/kvnode/data", &format!("{name}$n"));
+    format!(
+        "for n in 1 2 3; do\ncat > {name}$n.toml <<END\n{settings}END\n\
+         kvnode --config {name}$n.toml > {name}$n.out &\n\
+         until grep -qs ^ready {name}$n.out; do sleep 0.1; done\ndone\n"
+    )
+}
+
+/// Catches: a step of the first week that is missing, or that works only without TLS and tokens.
+#[test]
+fn the_secure_cluster_serves_a_photo_undoes_a_delete_and_grows() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = text_of("docs/secure-cluster.md");
+    let ranges = text_of("docs/ranges.md");
+    let [certificates, _systemd, administrator, application] = blocks(&cluster, "sh")[..] else {
+        panic!("{cluster}")
+    };
+
+    let mut script = format!("{certificates}{}{administrator}", three_nodes(&cluster, "first"));
+    if is_installed("aws --version", dir.path()) {
+        script += application;
+    }
+    script += "echo cat > cat.jpg; export CURL_CA_BUNDLE=certs/ca.crt\n";
+    script += &blocks(&text_of("docs/buckets.md"), "sh")[0].replace("http://", "https://");
+    script += &blocks(&text_of("docs/versions.md"), "sh").concat();
+    script += blocks(&ranges, "bash")[0];
+    script += &three_nodes(&ranges, "second");
+    script += blocks(&ranges, "sh")[0];
+    script += "until kvadmin --endpoints 10.0.2.2:7400 get shop/drafts/plan.txt; do sleep 1; done\n";
+    script += "curl -s -o /dev/null -w ' %{http_code}' https://10.0.2.3:7400/shop/drafts/plan.txt\n";
+
+    let printed = run_with_servers(&script.replace("10.0.", "127.0."), dir.path());
+    assert!(printed.ends_with("the plan 401"), "{printed}");
+    assert_eq!(files::read(&dir.path().join("copy.jpg")), b"cat\n");
+}
+
+/// Starts both servers of `docs/minio.md`, and gives MinIO a bucket with an object and a lifecycle rule.
+const BEFORE_THE_MOVE: &str = r#"
+export HOME=$PWD MC_CONFIG_DIR=$PWD/mc MINIO_UPDATE=off MINIO_BROWSER=off
+minio server minio-data --address 127.0.0.1:9000 >&2 &
+kvnode >&2 &
+until mc alias set old http://127.0.0.1:9000 $MINIO_ROOT_USER $MINIO_ROOT_PASSWORD && mc mb old/shop; do sleep 1; done
+echo cat | mc pipe --tags kind=pet old/shop/img/cat.jpg
+mc ilm rule add --expire-days 30 --prefix logs/ old/shop
+until KVNODE_DATA_DIR=kvnode-data kvadmin --endpoints 127.0.0.1:7400 get shop/; do sleep 1; done
+"#;
+
+const AFTER_THE_MOVE: &str = r#"
+mc diff old/shop new/shop > differences
+mc tag list new/shop/img/cat.jpg | grep pet
+curl --fail -o copy.jpg http://127.0.0.1:7400/shop/img/cat.jpg
+"#;
+
+/// Catches: a variable of the Compose file that a node does not take, or a step of the move that fails.
+#[test]
+fn the_move_from_minio_leaves_no_difference() {
+    let dir = tempfile::tempdir().unwrap();
+    // Midnight Commander is called `mc`, too.
+    if !is_installed("minio --version && mc --version | grep -i minio", dir.path()) {
+        return;
+    }
+    let page = text_of("docs/minio.md");
+    let mut script = String::new();
+    for line in blocks(&page, "yaml").concat().lines().map(str::trim) {
+        if line.starts_with("KVNODE_") || line.starts_with("MINIO_") {
+            script += &format!("export {}\n", line.replace(": ", "=").replace("0.0.0.0", "127.0.0.1"));
+        }
+    }
+    script += BEFORE_THE_MOVE;
+    script += &blocks(&page, "sh").concat();
+    script += AFTER_THE_MOVE;
+    run_with_servers(&script, dir.path());
+    assert_eq!(files::read(&dir.path().join("differences")), b"");
+    assert_eq!(files::read(&dir.path().join("copy.jpg")), b"cat\n");
 }
