@@ -207,7 +207,7 @@ fn distance(index: u64, seed: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// Catches: fewer full distances than `docs/backup.md` states, and revisions that JSON rounds.
+    /// Catches: fewer full distances than `docs/dev/design.md` states, and revisions that JSON rounds.
     #[test]
     fn many_forks_in_a_row_stay_below_2_to_the_53() {
         for chain in 0..200 {

@@ -69,8 +69,7 @@ impl ExtrasBySeq {
     }
 
     fn of_hidden(&self, key: &[u8], seq: Seq) -> Option<&VersionExtras> {
-        let of_seq = self.of_hidden.get(&seq).filter(|_| key.starts_with(KEPT_PREFIX))?;
-        of_seq.iter().rfind(|(hidden, _)| **hidden == *key).map(|(_, extras)| extras)
+        self.of_hidden.get(&seq)?.iter().rfind(|(hidden, _)| **hidden == *key).map(|(_, extras)| extras)
     }
 
     /// Returns the extras of a version.
@@ -81,6 +80,7 @@ impl ExtrasBySeq {
             return VersionExtras::default();
         }
         if !self.of_hidden.is_empty()
+            && key.starts_with(KEPT_PREFIX)
             && let Some(extras) = self.of_hidden(key, *seq)
         {
             return extras.clone();

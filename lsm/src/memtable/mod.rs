@@ -1,11 +1,10 @@
 //! The memtable: a sorted map of versions in memory, until a flush writes them to a table.
 
+mod cursor;
 mod extras;
 mod versions;
 
 use std::collections::BTreeSet;
-use std::collections::btree_map::Range;
-use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{self, AtomicBool, AtomicU64, AtomicUsize};
 
@@ -14,11 +13,10 @@ use kv_vfs::WorkerHandle;
 use kv_vlog::{Expiry, KEPT_PREFIX, LogTime};
 use parking_lot::{Mutex, RwLock};
 
-use crate::cursor::{BidirectionalCursor, Cursor};
-use crate::error::TableError;
 use crate::extras::{NO_EXTRAS, StoredVersion, VersionExtras};
 use crate::key::{InternalValue, Seq};
-use versions::{Key, SHORT_KEY_BYTES, Tree, Version, Versions, versions_before, versions_from};
+pub use cursor::MemtableCursor;
+use versions::{Key, SHORT_KEY_BYTES, Tree, Version, Versions, find_version};
 
 /// Length in bytes of a chunk of memory into which keys and values of many entries are copied. So most
 /// entries need no allocation of their own. A scan is faster, too: it increments one reference count for many
@@ -27,8 +25,6 @@ use versions::{Key, SHORT_KEY_BYTES, Tree, Version, Versions, versions_before, v
 const CHUNK_BYTES: usize = 16 << 10;
 /// Longest key or value that is copied into a shared chunk, in bytes. Longer ones are allocated separately.
 const SHARED_BYTES_MAX: usize = 1 << 10;
-/// Maximum number of versions that a cursor copies at once.
-const BATCH_MAX: usize = 64;
 
 /// A sorted map of versions. One thread inserts, and any number of threads read at the same time.
 #[derive(Debug)]
@@ -203,13 +199,8 @@ impl Memtable {
     #[inline]
     pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Option<StoredVersion> {
         let map = self.map.read();
-        let (found, value) = versions_from(&map.tree, key, seq).next()?;
-        let seq = found.seq;
-        (*found.key == *key).then(|| StoredVersion {
-            seq,
-            value: value.clone(),
-            extras: map.extras.of(found, value),
-        })
+        let (found, value) = find_version(&map.tree, key, seq)?;
+        Some(StoredVersion { seq: found.seq, value: value.clone(), extras: map.extras.of(found, value) })
     }
 
     /// Returns the approximate memory that the entries use, in bytes.
@@ -261,7 +252,7 @@ impl Memtable {
     /// must ignore versions that are newer than their read point.
     #[must_use]
     pub fn cursor(self: &Arc<Self>) -> MemtableCursor {
-        MemtableCursor { memtable: self.clone(), batch: Vec::new(), at: 0, fetch: 1, backward: false }
+        MemtableCursor::new(self.clone(), None)
     }
 }
 
@@ -273,133 +264,6 @@ fn entry_bytes(key_len: usize, value: &InternalValue) -> usize {
     let long_key = if key_len > SHORT_KEY_BYTES { key_len } else { 0 };
     // With random keys, about two thirds of the memory of the tree's nodes is in use.
     size_of::<(Version, InternalValue)>() * 3 / 2 + long_key + inline
-}
-
-/// Directions of a [`MemtableCursor`]: values of its field `backward`.
-const FORWARD: bool = false;
-const BACKWARD: bool = true;
-
-/// A version that a cursor has copied.
-type Copied = (Version, InternalValue, VersionExtras);
-
-fn copied(map: &Versions, (version, value): (&Version, &InternalValue)) -> Copied {
-    (version.clone(), value.clone(), map.extras.of(version, value))
-}
-
-/// Cursor over the versions of a [`Memtable`], which it keeps in memory.
-///
-/// The cursor copies a batch of entries at a time under the lock. While it moves in one direction, each batch
-/// is twice as long as the previous one, up to `BATCH_MAX`.
-#[derive(Debug)]
-pub struct MemtableCursor {
-    memtable: Arc<Memtable>,
-    /// Copied versions, in the direction in which the cursor moves.
-    batch: Vec<Copied>,
-    /// Position of the cursor in the batch.
-    at: usize,
-    /// Length of the next batch.
-    fetch: usize,
-    /// True if the batch is in backward order.
-    backward: bool,
-}
-
-impl MemtableCursor {
-    /// Copies the first versions of the range that `range_in` returns.
-    fn fill(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
-        self.begin(FORWARD);
-        let map = self.memtable.map.read();
-        self.batch.extend(range_in(&map.tree).take(self.fetch).map(|entry| copied(&map, entry)));
-    }
-
-    /// Copies the last versions of the range that `range_in` returns, in backward order.
-    fn fill_back(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
-        self.begin(BACKWARD);
-        let map = self.memtable.map.read();
-        self.batch.extend(range_in(&map.tree).rev().take(self.fetch).map(|entry| copied(&map, entry)));
-    }
-
-    fn begin(&mut self, backward: bool) {
-        self.batch.clear();
-        self.at = 0;
-        self.backward = backward;
-    }
-
-    fn current(&self) -> Option<&Copied> {
-        self.batch.get(self.at)
-    }
-
-    fn step(&mut self, backward: bool) {
-        if self.backward == backward && self.at + 1 < self.batch.len() {
-            self.at += 1;
-            return;
-        }
-        let Some((current, ..)) = self.current() else { return };
-        let current = Bound::Excluded(current.clone());
-        self.fetch = if self.backward == backward { (self.fetch * 2).min(BATCH_MAX) } else { 1 };
-        if backward {
-            self.fill_back(|tree| tree.range((Bound::Unbounded, current)));
-        } else {
-            self.fill(|tree| tree.range((current, Bound::Unbounded)));
-        }
-    }
-}
-
-impl Cursor for MemtableCursor {
-    fn seek_first(&mut self) -> Result<(), TableError> {
-        self.fetch = 1;
-        self.fill(|tree| tree.range::<Version, _>(..));
-        Ok(())
-    }
-
-    fn seek(&mut self, key: &[u8], seq: Seq) -> Result<(), TableError> {
-        self.fetch = 1;
-        self.fill(|tree| versions_from(tree, key, seq));
-        Ok(())
-    }
-
-    fn next(&mut self) -> Result<(), TableError> {
-        self.step(FORWARD);
-        Ok(())
-    }
-
-    fn valid(&self) -> bool {
-        self.current().is_some()
-    }
-
-    fn key(&self) -> &[u8] {
-        self.current().map_or(&[], |(key, ..)| &key.key)
-    }
-
-    fn seq(&self) -> Seq {
-        self.current().map_or(0, |(key, ..)| key.seq)
-    }
-
-    fn slot(&self) -> InternalValue {
-        self.current().map_or(InternalValue::Tombstone, |(_, value, _)| value.clone())
-    }
-
-    fn extras(&self) -> &VersionExtras {
-        self.current().map_or(&NO_EXTRAS, |(.., extras)| extras)
-    }
-}
-
-impl BidirectionalCursor for MemtableCursor {
-    fn seek_last(&mut self) -> Result<(), TableError> {
-        self.fetch = 1;
-        self.fill_back(|tree| tree.range::<Version, _>(..));
-        Ok(())
-    }
-
-    fn seek_before(&mut self, key: &[u8], seq: Seq) -> Result<(), TableError> {
-        self.fetch = 1;
-        self.fill_back(|tree| versions_before(tree, key, seq));
-        Ok(())
-    }
-
-    fn prev(&mut self) -> Result<(), TableError> {
-        self.step(BACKWARD);
-        Ok(())
-    }
 }
 
 /// Maximum number of different times in the set. If there are more, neighbouring times are merged.

@@ -4,11 +4,27 @@ use kv_vfs::{Executor, ManualClock, Step, SteppedExecutor, Worker};
 use proptest::prelude::*;
 
 use super::*;
+use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::key::compare;
 use crate::table::testing::{any_versions, collect, collect_back, example_versions, inline, lookup, version};
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..Default::default() })]
+
+    /// Catches: a list that takes longer with each overwrite; a skipped version that the scan must see.
+    #[test]
+    fn cursor_of_a_scan_leaves_out_exactly_the_overwritten_versions(versions in any_versions(1..100)) {
+        let memtable = Arc::new(Memtable::default());
+        for (at, value) in &versions {
+            memtable.insert(&at.key, at.seq, value.clone());
+        }
+        for as_of in versions.keys().map(|at| at.seq) {
+            let mut cursor = MemtableCursor::new(memtable.clone(), Some(as_of));
+            cursor.seek_first().unwrap();
+            let needed = versions.keys().filter(|at| lookup(&versions, &at.key, as_of).is_none_or(|(seq, _)| seq <= at.seq));
+            prop_assert!(collect(&mut cursor).unwrap().iter().map(|(at, _)| at).eq(needed));
+        }
+    }
 
     #[test]
     fn finds_and_walks_as_a_sorted_map(versions in any_versions(0..300)) {

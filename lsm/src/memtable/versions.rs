@@ -16,8 +16,8 @@ pub(super) const SHORT_KEY_BYTES: usize = 23;
 
 pub(super) type Tree = BTreeMap<Version, InternalValue>;
 
-/// User key of a version.
-#[derive(Clone, Debug)]
+/// User key of a version. Its length decides the variant, so equal keys have the same one.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Key {
     /// Key stored directly in the tree, so that a search follows no pointer to it. Format: the bytes of the
     /// key, then zeros, then the length in the last byte. The order of these 24 bytes is the order of the
@@ -110,6 +110,22 @@ impl PartialEq for Version {
 }
 
 impl Eq for Version {}
+
+/// Returns the newest version of `key` that is not newer than `seq`.
+#[inline]
+pub(super) fn find_version<'a>(
+    tree: &'a Tree,
+    key: &[u8],
+    seq: Seq,
+) -> Option<(&'a Version, &'a InternalValue)> {
+    match Key::short(key) {
+        Some(key) => {
+            let first = Version { key, seq };
+            tree.range::<Version, _>(&first..).next().filter(|(found, _)| found.key == first.key)
+        }
+        None => versions_from(tree, key, seq).next().filter(|(found, _)| *found.key == *key),
+    }
+}
 
 /// Returns the versions from `(key, seq)` on.
 pub(super) fn versions_from<'a>(tree: &'a Tree, key: &[u8], seq: Seq) -> Range<'a, Version, InternalValue> {

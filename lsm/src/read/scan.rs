@@ -9,6 +9,7 @@ use crate::error::StoreError;
 use crate::extras::StoredVersion;
 use crate::key::{ReadPoint, Seq};
 use crate::key_space::{HEAD_BYTES, KeyScope};
+use crate::memtable::MemtableCursor;
 use crate::store::view::{Pin, PinOwner, TreeView};
 use crate::table::{CacheUse, LevelCursor};
 
@@ -95,7 +96,8 @@ impl std::fmt::Debug for Scan {
     }
 }
 
-/// Number of overwritten versions of a key after which a forward scan seeks the next key. A memtable may have thousands.
+/// Number of overwritten versions of a key after which a forward scan seeks the next key. With past revisions, a table may
+/// have thousands.
 const STEPPED_VERSIONS_MAX: u32 = 4;
 /// Length in bytes of a chunk of memory for copies of keys. Short, because a reference to one key keeps the
 /// whole chunk in memory.
@@ -121,11 +123,16 @@ impl KeyCopies {
     }
 }
 
-/// Returns cursors over all memtables and tables.
-pub(super) fn cursors(view: &TreeView, cache: CacheUse) -> Vec<Box<dyn BidirectionalCursor + Send>> {
-    let mut cursors: Vec<Box<dyn BidirectionalCursor + Send>> = vec![Box::new(view.active.cursor())];
+/// Returns cursors over all memtables and tables. They may leave out versions that were overwritten by `as_of`.
+pub(super) fn cursors(
+    view: &TreeView,
+    cache: CacheUse,
+    as_of: Option<Seq>,
+) -> Vec<Box<dyn BidirectionalCursor + Send>> {
+    let mut cursors: Vec<Box<dyn BidirectionalCursor + Send>> =
+        vec![Box::new(MemtableCursor::new(view.active.clone(), as_of))];
     for frozen in view.frozen.iter().rev() {
-        cursors.push(Box::new(frozen.memtable.cursor()));
+        cursors.push(Box::new(MemtableCursor::new(frozen.memtable.clone(), as_of)));
     }
     let [level0, deeper @ ..] = &view.tables.levels;
     for table in level0 {
@@ -168,7 +175,7 @@ impl UserKeyCursor {
     ) -> Self {
         Self {
             pin: view.pin.registered_for(PinOwner::Iterator),
-            merge: BidirectionalMergeCursor::new(cursors(view, cache)),
+            merge: BidirectionalMergeCursor::new(cursors(view, cache, Some(read_point.seq))),
             read_point,
             range: scope.keys.stored_range(range),
             last_key: Vec::new(),

@@ -80,7 +80,7 @@ impl PassState {
         each: &mut impl FnMut(&KeptVersion<'_>) -> bool,
     ) -> Result<Option<Bytes>, StoreError> {
         let flushed = self.view.tables.iter().map(|table| table.meta.seq_max).max().unwrap_or_default();
-        let mut merge = BidirectionalMergeCursor::new(cursors(&self.view, CacheUse::Peek));
+        let mut merge = BidirectionalMergeCursor::new(cursors(&self.view, CacheUse::Peek, None));
         merge.seek(&range.from, Seq::MAX)?;
         let (mut last_key, mut replaced_by, mut versions) = (Vec::new(), None, 0);
         while merge.valid() && range.to.as_ref().is_none_or(|to| merge.key() < &**to) {

@@ -415,9 +415,13 @@ impl BlockCursor {
     #[inline]
     fn decode_extras(&mut self) -> Result<(), MalformedBlock> {
         let (bytes, MetadataPlace { flags, at }) = (&self.block.bytes, self.metadata);
-        // `Entry::read` has checked the fields.
-        let fields = Input::new(bytes.get(at as usize..).unwrap_or_default()).metadata(flags);
-        self.extras = fields.map(|fields| fields.within(bytes)).unwrap_or_default().into();
+        if flags == 0 {
+            self.extras = VersionExtras::default();
+        } else {
+            // `Entry::read` has checked the fields.
+            let fields = Input::new(bytes.get(at as usize..).unwrap_or_default()).metadata(flags);
+            self.extras = fields.map(|fields| fields.within(bytes)).unwrap_or_default().into();
+        }
         match self.value {
             Value::Joined(list, _, parts_bytes) if self.valid => {
                 self.decode_parts(list.value_bytes, parts_bytes)

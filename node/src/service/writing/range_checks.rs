@@ -73,10 +73,8 @@ mod tests {
         let payload = Payload::Ops(additions);
         store.apply(&Entry { at: Position { term: 1, index: 1 }, time: 0, payload }).unwrap();
         let checks = |end| vec![Op::CheckRange(RangeCheck::new(b"k", Some(end), u64::MAX, 1).unwrap()); 20];
-        check_versions(&store, &checks(b"k\0"), 60).unwrap();
-        // A longer range reads a few older versions before it seeks.
-        assert!(check_versions(&store, &checks(b"k\x01"), 60).is_err());
-        check_versions(&store, &checks(b"k\x01"), 100).unwrap();
+        check_versions(&store, &checks(b"k\0"), 20).unwrap();
+        check_versions(&store, &checks(b"k\x01"), 20).unwrap();
         store.stop();
     }
 }
