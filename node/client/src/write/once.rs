@@ -13,7 +13,7 @@
 use std::{pin::pin, sync::Arc};
 
 use kv_api::{
-    KvError, Limit,
+    Cause, KvError, Limit,
     cause::texts,
     kv::{KvRequest, KvResponse, Revision, WriteReply, WriteRequest},
     limits::BATCH_OPS_MAX,
@@ -64,7 +64,12 @@ enum Ending {
     NoSession(String),
     /// The group lacks the keys, and no attempt can take effect in it.
     Moved,
+    /// A keep rule has refused an earlier attempt in the log. All other attempts have the same outcome.
+    Forbidden(Error),
 }
+
+/// Answer that holds for all attempts of a write. The error is the refusal by a keep rule.
+type Verdict = Result<OnceReply, Error>;
 
 /// A write and its attempts in one group. Several may run at a time.
 struct OnceCall<'a> {
@@ -217,6 +222,7 @@ impl OnceCall<'_> {
         };
         let answered = match ending {
             Ending::Answered(answered) => answered,
+            Ending::Forbidden(error) => return Err(error),
             Ending::Moved => {
                 self.state.lock().session = None;
                 return Err(Error::moved());
@@ -263,7 +269,9 @@ impl OnceCall<'_> {
         let id = self.id_if(|_, _| true);
         let reply = match self.ask(&endpoint, &connection).await {
             Err(failure) if failure.is_moved() => return self.leave_unless_open(),
-            reply => reply?,
+            Err(failure) => return Err(failure),
+            Ok(Err(refusal)) => return Ok(Ending::Forbidden(refusal)),
+            Ok(Ok(reply)) => reply,
         };
         match reply {
             OnceReply::Refused { op: NOT_OWNED, .. } => Ok(Ending::Moved),
@@ -299,7 +307,7 @@ impl OnceCall<'_> {
         &self,
         endpoint: &Endpoint,
         connection: &NodeConnection<KvRpc>,
-    ) -> Result<OnceReply, AttemptFailure> {
+    ) -> Result<Verdict, AttemptFailure> {
         // A long value should not be sent in vain. A write whose answer is lost could not leave a dead session.
         let is_long = self.size == Size::Bulk;
         if let Some(id) = self.id_if(|open, session| if open > 0 { is_long } else { session.is_stale })
@@ -314,7 +322,7 @@ impl OnceCall<'_> {
         {
             return Ok(reply);
         }
-        sent
+        sent.map(Ok)
     }
 
     /// Returns the id of the write if `holds` for the number of open attempts and the session.
@@ -327,9 +335,10 @@ impl OnceCall<'_> {
         &self,
         connection: &NodeConnection<KvRpc>,
         id: WriteId,
-    ) -> Result<Option<OnceReply>, AttemptFailure> {
+    ) -> Result<Option<Verdict>, AttemptFailure> {
         match connection.call(KvRequest::FindWrite { id }, self.until).await? {
-            KvResponse::FindWrite(reply) => Ok(reply?),
+            KvResponse::FindWrite(Ok(reply)) => Ok(reply.map(Ok)),
+            KvResponse::FindWrite(Err(error)) => keep_refusal(error).map(|refusal| Some(Err(refusal))),
             _ => Err(mismatch(&connection.endpoint)),
         }
     }
@@ -371,6 +380,20 @@ impl OnceCall<'_> {
         );
         self.state.lock().open -= u32::from(!stays_open);
         answer
+    }
+}
+
+/// Tells the recorded outcome of a write from a failure of the search for it. Only the log gives a search these causes.
+fn keep_refusal(error: KvError) -> Result<Error, AttemptFailure> {
+    match (error.cause(), &error) {
+        (Some(Cause::VersionLocked), _) => {
+            Ok(Error::Denied(error.denied_reason().unwrap_or_default().into()))
+        }
+        (Some(Cause::BucketClosed), KvError::Failed(why)) => Ok(Error::Failed(why.clone())),
+        (Some(Cause::NoSuchVersion | Cause::DeleteMarker | Cause::BucketState), KvError::Invalid(why)) => {
+            Ok(Error::Invalid(why.clone()))
+        }
+        _ => Err(error.into()),
     }
 }
 

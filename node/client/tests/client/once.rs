@@ -3,6 +3,7 @@
 use futures::future::join_all;
 use kv_api::{
     KvError,
+    cause::texts,
     once::{OnceReply, SessionGrant, WriteId},
 };
 use kv_client::{Batch, Error};
@@ -53,6 +54,19 @@ async fn write_without_an_answer_is_repeated_with_the_same_number() {
     client.put("k", "w").await.unwrap();
     let (first, second) = (id(GRANT, 1), id(GRANT, 2));
     assert_eq!(attempts(&node), [(first, false), (first, false), (first, true), (second, false)]);
+}
+
+/// Catches: "outcome unknown" for the removal of a locked version; a final refusal while the lost attempt may still arrive.
+#[tokio::test]
+async fn refusal_by_a_keep_rule_is_final_only_if_the_log_has_it() {
+    for refusal in [texts::version_locked(), texts::no_such_version(), texts::bucket_closed()] {
+        let refused = || Err(refusal.clone());
+        let node = node([lost(), refused(), refused(), lost(), refused(), Ok(None)]).await;
+        let client = node.client();
+        let error = client.delete("k").await.unwrap_err();
+        assert_eq!((error.cause(), error.may_have_happened()), (refusal.cause(), false));
+        assert!(client.delete("k").await.unwrap_err().may_have_happened());
+    }
 }
 
 /// Catches: a write that takes a new session although its first attempt may have taken effect.
