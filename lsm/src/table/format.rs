@@ -322,6 +322,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a varint.
+    #[inline(always)]
     pub(super) fn number(&mut self) -> Option<u64> {
         let (number, rest) = varint::get(self.rest)?;
         self.rest = rest;
@@ -329,11 +330,13 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a varint that must fit in a u32.
+    #[inline(always)]
     pub(super) fn u32(&mut self) -> Option<u32> {
         self.number()?.try_into().ok()
     }
 
     /// Reads a varint that is an index or a length in memory.
+    #[inline(always)]
     pub(super) fn size(&mut self) -> Option<usize> {
         self.number()?.try_into().ok()
     }

@@ -27,6 +27,20 @@ const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
 /// Parts of the answers to a read that begins after the end of its object: from a server, and from a directory.
 const AFTER_END: [&str; 2] = ["416 Range Not Satisfiable", "but object was only"];
 
+/// Parts of the errors about the certificate of a server, each with its remedy.
+const OF_CERTIFICATES: [(&str, &str); 3] = [
+    (
+        "CaUsedAsEndEntity",
+        "the server's self-signed certificate is marked as a CA: create it again with `openssl req -x509 -addext \
+         basicConstraints=CA:FALSE ...`, and name the new one in SSL_CERT_FILE",
+    ),
+    ("UnknownIssuer", "name the server's CA, or its self-signed certificate, in SSL_CERT_FILE"),
+    (
+        "certificate not valid for",
+        "the host of the endpoint must be among the subject alternative names of the certificate",
+    ),
+];
+
 /// Kind and cause of a failed request.
 #[derive(Debug)]
 pub(crate) struct Failed {
@@ -66,6 +80,10 @@ impl From<Error> for Failed {
                 return Self::unreachable(format!("{cause}; {advice}"));
             }
             _ => ObjectErrorKind::Unreachable,
+        };
+        let cause = match OF_CERTIFICATES.iter().find(|(part, _)| cause.contains(part)) {
+            Some((_, advice)) => format!("{cause}; {advice}"),
+            None => cause,
         };
         Self { kind, cause }
     }
@@ -112,6 +130,13 @@ pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refused_certificate_comes_with_a_remedy() {
+        let cause = |text| Failed::from(io::Error::other(format!("invalid peer certificate: {text}"))).cause;
+        assert!(cause("Other(OtherError(CaUsedAsEndEntity))").contains("CA:FALSE"));
+        assert!(cause("UnknownIssuer").contains("SSL_CERT_FILE"));
+    }
 
     /// Catches: "builder error" instead of the reason; a reason that is printed twice.
     #[test]

@@ -89,7 +89,6 @@ pub fn get(bytes: &[u8]) -> Option<(u64, &[u8])> {
     }
 }
 
-#[inline]
 fn get_long(bytes: &[u8]) -> Option<(u64, &[u8])> {
     match bytes.first_chunk().map(|word| u64::from_le_bytes(*word)) {
         // The last byte of the integer is the first one without the high bit.
@@ -113,7 +112,6 @@ const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
 
 /// Joins the low seven bits of each of eight bytes to one number. First joins pairs of bytes, then pairs of
 /// the results, then the two halves.
-#[inline]
 fn joined(word: u64) -> u64 {
     let pairs = word & 0x007f_007f_007f_007f | (word & 0x7f00_7f00_7f00_7f00) >> 1;
     let fours = pairs & 0x0000_3fff_0000_3fff | (pairs & 0x3fff_0000_3fff_0000) >> 2;
