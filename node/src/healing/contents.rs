@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kv_api::KvError;
 use kv_api::admin::{ContentsReport, DifferingRange, Problem};
+use kv_lsm::keeping::{VersionStamp, history_of};
 use kv_lsm::{DamagedValue, RangeHash, ScanRange, StateExport, Store};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -336,8 +337,7 @@ impl Contents {
     /// Checks what can be known in advance: this node can read its data, and the member has space for it.
     async fn check_transfer(&self, id: u64) -> Result<(), String> {
         let inspect = |store: Arc<Store>| {
-            let is_current = |lost: &DamagedValue| matches!(store.find(&lost.key), Ok(Some(found)) if found.revision == lost.revision);
-            (store.lost_values().into_iter().find(is_current), store.export().bytes())
+            (store.lost_values().into_iter().find(|lost| is_needed(&store, lost)), store.export().bytes())
         };
         let mut rounds = 0;
         let (lost, bytes) = loop {
@@ -353,7 +353,8 @@ impl Contents {
         };
         if let Some(lost) = lost {
             return Err(format!(
-                "the leader has lost a value that no other node has sent: write or delete the key \"{}\"",
+                "the leader has lost a value that no other node has sent: write or delete the key \"{}\", \
+                 and remove that version if its bucket keeps it",
                 lost.key.escape_ascii()
             ));
         }
@@ -412,6 +413,14 @@ impl Contents {
         }
         Ok(sources)
     }
+}
+
+/// Returns true if a lost value is that of the current version of its key, or of an old one that a bucket keeps.
+fn is_needed(store: &Arc<Store>, lost: &DamagedValue) -> bool {
+    let current = store.find(&lost.key).ok().flatten();
+    let old = store.scan(history_of(&lost.key)).into_iter().flatten().map_while(Result::ok);
+    let mut versions = current.into_iter().chain(old);
+    versions.any(|version| VersionStamp::of(&version).origin.unwrap_or(version.revision) == lost.revision)
 }
 
 fn not_rebuilt(id: u64, why: impl std::fmt::Display) -> KvError {

@@ -114,6 +114,17 @@ impl Disk {
         rng.pick(&used).is_some_and(|offset| self.disk.corrupt(path, offset, 1 << rng.range(0..8)).is_ok())
     }
 
+    /// Flips a bit in the file that has this incompressible value.
+    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
+    pub fn damage_value(&self, value: &[u8]) {
+        let flip = |path: &PathBuf| {
+            let offset =
+                self.disk.read_file(path).ok()?.windows(value.len()).position(|bytes| bytes == value)?;
+            self.disk.corrupt(path, offset as u64, 1).ok()
+        };
+        self.disk.files().iter().find_map(flip).expect("a file has the value");
+    }
+
     /// Flips a bit in the first block of the newest table.
     #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
     pub fn damage_newest_table(&self) {

@@ -210,3 +210,28 @@ fn follower_keeps_versions_whose_table_is_damaged() {
         cluster.stop().await;
     });
 }
+
+/// Catches: a member that gets no writes any more, because its rebuild waits for an old version that no node has.
+#[test]
+fn rebuild_is_refused_while_an_old_version_is_lost() {
+    simulate(async |world| {
+        let nodes =
+            world.nodes(3).setting("engine.tail_cache_bytes", 0).setting("engine.value_cache_bytes", 0);
+        let (mut cluster, s3) = versioned_shop(nodes).await;
+        let value = noise(1, 3_000);
+        let old = id_in(s3.send("PUT /shop/a", &[], value.clone()).await);
+        s3.send("PUT /shop/a", &[], "new").await.ok();
+        for id in cluster.ids() {
+            cluster.client_of(id).get("shop/a").await.unwrap();
+            cluster.client().admin().on(&cluster.address(id)).flush().await.unwrap();
+            cluster.disk(id).damage_value(&value);
+        }
+        let leader = cluster.leader().await;
+        assert_eq!(cluster.s3(leader).ask(&format!("GET /shop/a?versionId={old}")).await.status, 500);
+        let admin = cluster.client().with_deadline(Duration::from_secs(120)).admin();
+        let refused = admin.rebuild_node(next_node(leader)).await.unwrap_err().to_string();
+        assert!(refused.contains("has lost a value") && refused.contains("nothing was changed"), "{refused}");
+        s3.ask(&format!("DELETE /shop/a?versionId={old}")).await.ok();
+        admin.rebuild_node(next_node(leader)).await.unwrap();
+    });
+}
