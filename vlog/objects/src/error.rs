@@ -28,11 +28,16 @@ const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
 const AFTER_END: [&str; 2] = ["416 Range Not Satisfiable", "but object was only"];
 
 /// Parts of the errors about the certificate of a server, each with its remedy.
-const OF_CERTIFICATES: [(&str, &str); 3] = [
+const OF_CERTIFICATES: [(&str, &str); 4] = [
+    (
+        "No CA certificates were loaded",
+        "install ca-certificates, or name a file in PEM format in SSL_CERT_FILE",
+    ),
     (
         "CaUsedAsEndEntity",
         "the server's self-signed certificate is marked as a CA: create it again with `openssl req -x509 -addext \
-         basicConstraints=CA:FALSE ...`, and name the new one in SSL_CERT_FILE",
+         basicConstraints=CA:FALSE -addext subjectAltName=DNS:HOST ...` (for an address, IP:ADDRESS), and \
+         name the new one in SSL_CERT_FILE",
     ),
     ("UnknownIssuer", "name the server's CA, or its self-signed certificate, in SSL_CERT_FILE"),
     (
@@ -81,10 +86,6 @@ impl From<Error> for Failed {
             }
             _ => ObjectErrorKind::Unreachable,
         };
-        let cause = match OF_CERTIFICATES.iter().find(|(part, _)| cause.contains(part)) {
-            Some((_, advice)) => format!("{cause}; {advice}"),
-            None => cause,
-        };
         Self { kind, cause }
     }
 }
@@ -118,13 +119,17 @@ fn is_refused_by_directory(error: &Error) -> bool {
     })
 }
 
-/// Returns the text of an error with the causes that it does not contain yet.
+/// Returns the text of an error with the causes that it does not contain yet, and the remedy for a certificate.
 pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |text, cause| match cause.to_string() {
+    let text = causes.fold(error.to_string(), |text, cause| match cause.to_string() {
         cause if text.contains(&cause) => text,
         cause => format!("{text}: {cause}"),
-    })
+    });
+    match OF_CERTIFICATES.iter().find(|(part, _)| text.contains(part)) {
+        Some((_, advice)) => format!("{text}; {advice}"),
+        None => text,
+    }
 }
 
 #[cfg(test)]

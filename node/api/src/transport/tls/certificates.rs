@@ -132,7 +132,18 @@ impl Pem {
 
     /// Returns the text, without the byte order marks that some editors put at the start of each file.
     fn read(&self) -> Result<Vec<u8>, String> {
-        Ok(String::from_utf8_lossy(&self.read_bytes()?).replace('\u{feff}', "").into_bytes())
+        let bytes = self.read_bytes()?;
+        let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+        match bytes[..] {
+            _ if text.contains("-----BEGIN") => Ok(text.into_bytes()),
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(format!("{self} is in UTF-16: save it as UTF-8")),
+            // The tag of a sequence.
+            [0x30, ..] if !bytes.is_ascii() => Err(format!(
+                "{self} is binary (DER or PKCS #12), not PEM: convert it with `openssl x509 -inform der`, `openssl pkey \
+                 -inform der` or `openssl pkcs12 -nodes`"
+            )),
+            _ => Ok(text.into_bytes()),
+        }
     }
 
     fn read_bytes(&self) -> Result<Vec<u8>, String> {
@@ -247,6 +258,14 @@ mod tests {
         for tls in [tls.clone(), tls] {
             assert_eq!(tls.ca.read().unwrap(), b"text");
             assert!(tls.files().is_empty(), "it never changes");
+        }
+    }
+
+    #[test]
+    fn other_encodings_are_named() {
+        for (bytes, name) in [(&b"\x30\x82\x01\x0a"[..], "DER"), (b"\xff\xfe-\0-\0", "UTF-16")] {
+            assert!(Pem::memory(bytes).certificates().unwrap_err().contains(name));
+            assert!(Pem::memory(bytes).private_key().unwrap_err().contains(name));
         }
     }
 

@@ -30,6 +30,8 @@ pub const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 const USABLE_KEYS: &str = "use RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519";
 
+const REVERSED: &str = "has its chain in reverse order: put the own certificate first, and then its issuers";
+
 /// Certificates in use. Clones share them. Connections that are open keep the certificates with which they
 /// began.
 #[derive(Clone)]
@@ -251,7 +253,12 @@ fn check_own(
     }
     if let Err(error) = verifier.verify_client_cert(own, intermediates, UnixTime::now()) {
         return Err(match TlsError::from(&error) {
-            TlsError::UnknownCa => "was not issued by the CA in --tls-ca".into(),
+            _ if is_reversed(chain) => REVERSED.into(),
+            TlsError::UnknownCa => format!(
+                "was not issued by the CA in --tls-ca, but by {:?}: if that is an intermediate CA, append its \
+                 certificate to this file",
+                last_issuer(chain).unwrap_or_default()
+            ),
             TlsError::Expired => "has expired or is not valid yet: replace it, or correct the clock".into(),
             _ if matches!(
                 error,
@@ -276,6 +283,18 @@ fn check_own(
         ));
     }
     Ok(())
+}
+
+/// Returns true if a chain begins with a CA, and has the own certificate later.
+fn is_reversed(chain: &[CertificateDer<'static>]) -> bool {
+    let is_ca = |der: &CertificateDer<'_>| {
+        x509_parser::parse_x509_certificate(der).is_ok_and(|(_, parsed)| parsed.is_ca())
+    };
+    chain.first().is_some_and(is_ca) && !chain.iter().all(is_ca)
+}
+
+fn last_issuer(chain: &[CertificateDer<'static>]) -> Option<String> {
+    Some(x509_parser::parse_x509_certificate(chain.last()?).ok()?.1.issuer().to_string())
 }
 
 /// Returns the last time at which others accept this chain: the earliest expiry of a certificate in it.
@@ -331,6 +350,7 @@ fn server_config(
     let config = versions.map_err(|error| error.to_string())?.with_client_cert_verifier(verifier);
     let config = config.with_single_cert(chain.clone(), key.clone_key());
     let mut config = config.map_err(|error| match error {
+        Error::InconsistentKeys(_) if is_reversed(chain) => REVERSED.into(),
         Error::InconsistentKeys(_) => "does not belong to the private key".into(),
         error => error.to_string(),
     })?;
