@@ -24,6 +24,8 @@ services:
       - 127.0.0.1:7400:7400
     volumes:
       - data:/var/lib/kvnode
+      # `kvadmin restore --prefix` keeps the tables of a backup here.
+      - /tmp
     restart: unless-stopped
     # At least the time that a node needs to stop; see TimeoutStopSec in deploy/debian/kvnode.service.
     stop_grace_period: 90s

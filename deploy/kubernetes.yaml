@@ -149,6 +149,10 @@ spec:
             requests: {cpu: "1", memory: 1Gi}
           volumeMounts:
             - {name: data, mountPath: /var/lib/kvnode}
+            - {name: scratch, mountPath: /tmp}
+      volumes:
+        # `kvadmin restore --prefix` keeps the tables of a backup here.
+        - {name: scratch, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data
