@@ -192,7 +192,7 @@ check_refusals() {
 # Prints what a restart of the container $1 must not change.
 access_state() {
     inside "$1" kvadmin user list -o json
-    find "$1.volume" -name admin.token -exec sha256sum {} +
+    find "$1.volume" -name node-admin.token -exec sha256sum {} +
     s3 ls
     s3 ls --recursive s3://shop
 }
@@ -288,7 +288,7 @@ test_compose() {
     eventually is_healthy node
     sync_photos
     check_refusals
-    expect "mode of the token" 600 "$(stat -c %a node.volume/admin.token)"
+    expect "mode of the token" 600 "$(stat -c %a node.volume/node-admin.token)"
     expect "value for kvadmin" small "$(inside node kvadmin get 'shop/photos/a cat.jpg')"
     access_state node >before
     stop node

@@ -1,7 +1,7 @@
 //! Context of a command: the options, the output, and clients of the cluster.
 
 use std::io::IsTerminal as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -9,10 +9,13 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_api::ranges::GroupId;
 use kv_client::{Admin, Builder, Client, Error, Tls, Token};
+use kv_manifest::names::ADMIN_TOKEN;
+use kv_vfs::{RealVfs, Vfs as _};
 
 use crate::args::Global;
 use crate::exit::{Exit, Failure};
 use crate::local;
+use crate::offline::directory_of_node;
 use crate::output::Output;
 use crate::progress::{Style, message};
 
@@ -244,9 +247,15 @@ fn token_text(global: &Global) -> Result<Option<String>, Failure> {
     // Read only once: the file may be a pipe.
     static TOKEN: OnceLock<Result<String, String>> = OnceLock::new();
     // An empty variable `KVADMIN_TOKEN_FILE` means that there is no file.
-    let file = global.token_file.as_ref().filter(|file| !file.as_os_str().is_empty());
-    let token = file.map(|file| TOKEN.get_or_init(|| read_token(file)).clone());
+    let file =
+        global.token_file.clone().or_else(token_file_of_node).filter(|file| !file.as_os_str().is_empty());
+    let token = file.map(|file| TOKEN.get_or_init(|| read_token(&file)).clone());
     token.transpose().map_err(|why| Failure::new(Exit::Usage, why))
+}
+
+/// Returns the file that a node with an S3 key has written, if this program runs in its container.
+fn token_file_of_node() -> Option<PathBuf> {
+    Some(directory_of_node()?.join(ADMIN_TOKEN)).filter(|file| RealVfs.exists(file).unwrap_or(false))
 }
 
 /// Creates the client. Sends no request, so every error comes from the command line.
@@ -272,7 +281,11 @@ fn read_token(file: &Path) -> Result<String, String> {
     if bytes.as_ref().is_some_and(|bytes| bytes.trim_ascii().is_empty()) {
         return Err(cannot("the file is empty".into()));
     }
+    if let Some([0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'k', 0, ..] | [0, b'k', ..]) = bytes.as_deref() {
+        return Err(cannot("it is in UTF-16, as PowerShell writes it: save it as UTF-8".into()));
+    }
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
+    let text = text.trim_start_matches('\u{feff}').to_owned();
     text.parse::<Token>().map_err(|error| cannot(error.to_string()))?;
     if local::others_can_read(file) && local::can_change_mode(file) {
         message(&format!("other users can read the token in {name}: run chmod 600 {name}"));

@@ -1,19 +1,21 @@
 //! Data directories of nodes: reads their manifest without a lock, while a node may run; locks them for commands that
 //! need a stopped node; and checks the paths at which commands create directories.
 
+use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::table::TableError;
-use kv_lsm::{Environment, StoreError};
+use kv_lsm::{Environment, ScanRange, StoreError, VersionUse};
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{ManifestDump, ManifestState};
 use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
     resolved,
 };
+use kv_vlog::USER_PREFIX;
 
 use crate::args::{NumberOrFile, OptionalDataDir};
 use crate::exit::{Exit, Failure};
@@ -70,6 +72,22 @@ impl OfflineDirectory {
     /// Damage; a failed read.
     pub fn replay(&self) -> Result<ReplayedDirectory<'_>, StoreError> {
         ReplayedDirectory::open(&self.vfs, &self.path, self.state())
+    }
+
+    /// Returns the variable with which a node on this data stays closed to strangers, and a blank; nothing without users.
+    pub fn token_setting(&self) -> &'static str {
+        let mut has_users = false;
+        let visited = self.replay().and_then(|replayed| {
+            replayed.visit(&ScanRange::prefix(USER_PREFIX), |version| {
+                has_users |= version.key != USER_PREFIX && version.usage == VersionUse::Live;
+            })
+        });
+        if let Err(error) = visited {
+            message(&format!(
+                "cannot read the users ({error}): if there are any, start each node with require_tokens"
+            ));
+        }
+        if has_users { "KVNODE_REQUIRE_TOKENS=true " } else { "" }
     }
 
     /// State of the manifest.
@@ -229,7 +247,8 @@ pub fn directory_of<'a>(named: &'a NumberOrFile, at: &'a OptionalDataDir) -> Res
     }
 }
 
-/// Returns the directory that the user has named, or else [`DEFAULT_DIRECTORY`]. Only for commands that change nothing.
+/// Returns the directory that the user has named, or else [`DEFAULT_DIRECTORY`] or [`directory_of_node`].
+/// Only for commands that change nothing.
 ///
 /// # Errors
 /// There is neither.
@@ -238,8 +257,15 @@ pub fn given_or_default(at: &OptionalDataDir) -> Result<&Path, Failure> {
     match at.path() {
         Some(given) => Ok(given),
         None if matches!(local::is_directory(default), Ok(true)) => Ok(default),
-        None => Err(Failure::new(Exit::Usage, "the data directory is missing: add --data-dir DIR")),
+        None => directory_of_node()
+            .ok_or_else(|| Failure::new(Exit::Usage, "the data directory is missing: add --data-dir DIR")),
     }
+}
+
+/// Returns the data directory of the node in whose container this program runs.
+pub fn directory_of_node() -> Option<&'static Path> {
+    static VARIABLE: LazyLock<Option<OsString>> = LazyLock::new(|| std::env::var_os("KVNODE_DATA_DIR"));
+    VARIABLE.as_ref().filter(|dir| !dir.is_empty()).map(Path::new)
 }
 
 /// Returns the failure for a segment or table that the manifest does not name.

@@ -21,6 +21,9 @@ pub const CHANGES: &str = "CHANGES";
 /// The file that marks a copy whose revisions must skip ahead at its first start. It has no [`FileName`].
 #[doc(hidden)]
 pub const FORK: &str = "FORK";
+/// The file with the token of a node's administrator. It has no [`FileName`].
+#[doc(hidden)]
+pub const ADMIN_TOKEN: &str = "node-admin.token";
 /// The file that reserves disk space for writes on a full disk.
 pub const RESERVE: &str = "RESERVE";
 /// Number of empty files that keep inodes for a full file system: see [`spare_name`].
@@ -165,7 +168,14 @@ pub fn former_spare_name(number: u64) -> String {
 #[doc(hidden)]
 #[must_use]
 pub fn is_own(name: &str) -> bool {
-    name == FORK || parse(name).is_some()
+    name == FORK || is_admin_token(name) || parse(name).is_some()
+}
+
+/// Returns true for [`ADMIN_TOKEN`], also while it is written.
+#[doc(hidden)]
+#[must_use]
+pub fn is_admin_token(name: &str) -> bool {
+    name.strip_suffix(TEMPORARY_SUFFIX).unwrap_or(name) == ADMIN_TOKEN
 }
 
 /// Returns true if this entry of a data directory belongs to another program. A store has no subdirectories.
@@ -175,7 +185,7 @@ pub fn is_foreign(entry: &DirEntry) -> bool {
     entry.is_dir || !is_own(&entry.name)
 }
 
-/// Returns the meaning of a name, or `None` for `FORK` and for names that this program never uses. Other spellings of a
+/// Returns the meaning of a name, or `None` for `FORK`, `node-admin.token`, and names that this program never uses. Other spellings of a
 /// number, such as `12.sst`, also give `None`: otherwise two names could mean the same file.
 #[must_use]
 pub fn parse(name: &str) -> Option<FileName> {

@@ -256,6 +256,10 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
             }
             continue;
         }
+        // Operators use this name in other directories, too, so it proves nothing.
+        if names::is_admin_token(&entry.name) {
+            continue;
+        }
         listing.has_ours |= entry.name != names::LOCK;
         match names::parse(&entry.name) {
             Some(

@@ -32,6 +32,7 @@ mod systemd;
 mod tasks;
 pub mod tls;
 mod upload_record;
+mod users;
 
 #[doc(hidden)]
 pub use fixed_limits::FixedLimits;

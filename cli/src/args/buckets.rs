@@ -16,7 +16,7 @@ pub enum Bucket {
     Show(NamedBucket),
     /// Keep versions, make a prefix public, allow a web site, expire a prefix, or set a quota. Other settings stay as they are.
     Set(SetBucket),
-    /// Remove old versions now, for good. Current values and locked versions stay. Shows how much, and asks.
+    /// Remove old versions now and permanently. Current values and locked versions stay. Shows how much, and asks.
     Prune(PruneBucket),
     /// Stop the lifecycle of a bucket, so that nothing expires. Its rules stay.
     Pause(NamedBucket),

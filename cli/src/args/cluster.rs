@@ -207,6 +207,17 @@ pub enum User {
     },
     /// List the users with their roles and prefixes.
     List,
+    /// Replace the token of a user, and print the new one. Exit 4 if there is no such user.
+    ///
+    /// Name and rights stay. For an S3 user, the new token is the secret key. The old token or password stops working at once,
+    /// and so do the presigned URLs that were made with it.
+    Rotate {
+        /// Name of the user.
+        name: String,
+        /// Write the token to a new file that only you can read, instead of printing it.
+        #[arg(long, value_name = "FILE")]
+        out: Option<PathBuf>,
+    },
     /// Remove a user. Open connections of the user lose their rights. Exit 4 if there is no such user.
     Remove {
         /// Name of the user.

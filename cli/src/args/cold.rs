@@ -36,7 +36,7 @@ pub enum Cold {
     },
     /// List the holds: each keeps the objects of a checkpoint from being deleted.
     Holds(ColdUrl),
-    /// Remove a hold after you have deleted its checkpoint, or the claim of a clone that is stopped for good.
+    /// Remove a hold after you have deleted its checkpoint, or the claim of a clone that will never run again.
     Release {
         /// The hold, as `cold holds` shows it, or the claim, as `cluster health` shows it.
         hold: String,

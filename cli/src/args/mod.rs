@@ -47,7 +47,7 @@ pub use versions::{KeepVersions, Undo};
 /// `cluster health`; 4 key, segment, table, user or group not found; 5 needs --yes, or a right that the user lacks;
 /// 6 damaged or lost data; 7 no answer in time, or no leader.
 #[derive(Debug, Parser)]
-#[command(name = "kvadmin", version, max_term_width = help::WIDTH, arg_required_else_help = true)]
+#[command(name = "kvadmin", version = env!("KV_VERSION"), max_term_width = help::WIDTH, arg_required_else_help = true)]
 pub struct Cli {
     /// Options of every command.
     #[command(flatten)]
@@ -105,7 +105,8 @@ pub struct Global {
     )]
     pub timeout: Option<Duration>,
 
-    /// File with the token of a user. `kvadmin user add` prints a token.
+    /// File with the token of a user. `kvadmin user add` prints a token. [default: node-admin.token in $KVNODE_DATA_DIR, if it
+    /// is there]
     #[arg(
         long,
         global = true,

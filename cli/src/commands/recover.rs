@@ -288,11 +288,12 @@ fn plan(mut surveys: Vec<Survey>, context: &mut Context) -> Result<Exit, Failure
         0 => ("N".to_owned(), " --node-id N"),
         node => (node.to_string(), ""),
     };
+    let tokens = OfflineDirectory::open(&best.data_dir).map_or("", |directory| directory.token_setting());
     let steps = [
         format!("kvadmin recover apply --data-dir {} --into {new}{option}", best.data_dir.display()),
-        format!("kvnode --data-dir {new} --node-id {node} --listen HOST:PORT"),
+        format!("{tokens}kvnode --data-dir {new} --node-id {node} --listen HOST:PORT"),
         format!(
-            "kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{}",
+            "{tokens}kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{}",
             best.node
         ),
     ];

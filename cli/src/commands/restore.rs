@@ -21,7 +21,7 @@ use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
-use crate::offline::{environment, failure, new_directory};
+use crate::offline::{OfflineDirectory, environment, failure, new_directory};
 use crate::progress::{ProgressLine, Unit, message};
 
 /// Number of files that are copied at the same time. Each needs memory for one part.
@@ -86,11 +86,13 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     }
     drop(lock);
     RealVfs.sync_dir(dir.parent().unwrap_or(&dir))?;
+    let tokens = OfflineDirectory::open(&dir)?.token_setting();
     let dir = dir.display();
     let url = args.cold.as_ref().filter(|_| cold_files > 0);
     let setting = url.map(|url| format!("KVNODE_COLD_URL={url} ")).unwrap_or_default();
-    let next =
-        format!("{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT");
+    let next = format!(
+        "{tokens}{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT"
+    );
     let Catalogue { backup, revision, .. } = catalogue;
     let mut json = json!({
         "backup": backup, "data_dir": dir.to_string(), "node_id": node, "revision": revision, "next": next,
@@ -100,7 +102,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         format!("restored backup {backup}, up to revision {revision}, to {dir}"),
         format!("Start it without --initial-cluster and --join: {next}"),
         format!(
-            "To add nodes: kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{node}"
+            "To add nodes: {tokens}kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{node}"
         ),
         "Users and tokens are those of the backup, also if they were removed since: check `kvadmin user list`"
             .into(),

@@ -1,9 +1,10 @@
-//! `user add`, `user list`, `user remove`.
+//! `user add`, `user list`, `user rotate`, `user remove`.
 
 use std::io::ErrorKind;
 use std::path::Path;
 
-use kv_client::{Client, Error, User, UserRole};
+use kv_client::{Client, Error, Token, User, UserRole};
+use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
 use serde_json::json;
 
@@ -14,6 +15,8 @@ use crate::local::SecretFile;
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
 use crate::{args, keys};
+
+const SHOWN_ONCE: &str = "store this token in a file that only its user can read: it is not shown again";
 
 /// The document of `-o json`: a user, and the token of a new one.
 #[derive(Serialize)]
@@ -80,6 +83,9 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
                 None => add(&client, &user, extras, context).await,
             }
         }
+        args::User::Rotate { name, out } => {
+            rotate(&client, &name, out.as_deref().filter(|path| path.as_os_str() != "-"), context).await
+        }
         args::User::List => list(&client, context).await,
         args::User::Remove { name, yes } => remove(&client, &name, yes, context).await,
     }
@@ -103,6 +109,13 @@ async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<St
     if s3 {
         message(&format!("for S3 clients, the access key is {}, and the secret key is the token", user.name));
         message("the cluster and its backups store this token: protect their files");
+        for prefix in user.prefixes.iter().filter(|prefix| !prefix.contains(&b'/')) {
+            let prefix = keys::format(prefix);
+            message(&format!(
+                "warning: the prefix {prefix} also opens buckets such as {prefix}-private; for one bucket, remove the user, \
+                 and add it with --prefix {prefix}/"
+            ));
+        }
     }
     Ok(token.reveal())
 }
@@ -118,7 +131,7 @@ async fn add(
     if context.out.is_json() {
         context.out.json(&UserJson { token: Some(token), ..UserJson::added(user, extras) })?;
     } else {
-        message("store this token in a file that only its user can read: it is not shown again");
+        message(SHOWN_ONCE);
         context.out.line(&token)?;
     }
     Ok(Exit::Ok)
@@ -133,13 +146,7 @@ async fn add_with_file(
     context: &mut Context,
 ) -> Result<Exit, Failure> {
     // Create the file before the user: a user whose token cannot be stored is of no use.
-    let file = SecretFile::create(path).map_err(|error| {
-        let hint = match error.kind() {
-            ErrorKind::AlreadyExists => "; it may contain a token, so choose another name",
-            _ => "",
-        };
-        Failure::from(error).of(path.display()).and(hint)
-    })?;
+    let file = create_token_file(path)?;
     let token = add_user(client, user, extras).await?;
     if let Err(error) = file.write(&format!("{token}\n")) {
         let removed = client.admin().remove_user(&user.name).await;
@@ -153,6 +160,64 @@ async fn add_with_file(
     let text = format!("added user {}; the token is in {file}", user.name);
     context.out.result(&UserJson { token_file: Some(file), ..UserJson::added(user, extras) }, &text)?;
     Ok(Exit::Ok)
+}
+
+fn create_token_file(path: &Path) -> Result<SecretFile, Failure> {
+    SecretFile::create(path).map_err(|error| {
+        let hint = match error.kind() {
+            ErrorKind::AlreadyExists => "; it may contain a token, so choose another name",
+            _ => "",
+        };
+        Failure::from(error).of(path.display()).and(hint)
+    })
+}
+
+/// Replaces a token. The new one is never lost: the old one may be that of the last administrator.
+async fn rotate(
+    client: &Client,
+    name: &str,
+    out: Option<&Path>,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let token = Token::new(rand::random());
+    if let Some(path) = out {
+        let written = create_token_file(path)?.write(&format!("{}\n", token.reveal()));
+        written.map_err(|error| Failure::from(error).of(path.display()).and("; the old token stays"))?;
+    }
+    let rotated = match client.admin().rotate_user(name, &token).await {
+        Ok(Some(rotated)) => rotated,
+        Err(error) if error.may_have_happened() => {
+            if out.is_none() {
+                context.out.result(&json!({ "name": name, "token": token.reveal() }), &token.reveal())?;
+            }
+            return Err(Failure::from(error).and("; keep the old and the new token, and try which one works"));
+        }
+        unchanged => {
+            if let Some(path) = out {
+                RealVfs.remove(path)?;
+            }
+            return Err(unchanged.map_or_else(failure_of_new_call, |_| no_such_user(name)));
+        }
+    };
+    if rotated.has_secret_key {
+        message(&format!(
+            "for S3 clients, the access key is still {name}, and the secret key is the new token"
+        ));
+    }
+    let user =
+        UserJson { access_key: rotated.has_secret_key.then_some(name), ..UserJson::new(&rotated.user) };
+    if let Some(file) = out.map(|path| path.display().to_string()) {
+        let text = format!("replaced the token of {name}; the new one is in {file}");
+        context.out.result(&UserJson { token_file: Some(file), ..user }, &text)?;
+    } else {
+        message(SHOWN_ONCE);
+        context.out.result(&UserJson { token: Some(token.reveal()), ..user }, &token.reveal())?;
+    }
+    Ok(Exit::Ok)
+}
+
+fn no_such_user(name: &str) -> Failure {
+    Failure::new(Exit::NotFound, format!("there is no user {name}: see `kvadmin user list`"))
 }
 
 async fn list(client: &Client, context: &mut Context) -> Result<Exit, Failure> {
@@ -192,10 +257,7 @@ async fn remove(client: &Client, name: &str, yes: bool, context: &mut Context) -
     }
     let removed = client.admin().remove_user(name).await;
     if !removed.map_err(|error| failure_with_advice(error, "see `kvadmin user list`"))? {
-        return Err(Failure::new(
-            Exit::NotFound,
-            format!("there is no user {name}: see `kvadmin user list`"),
-        ));
+        return Err(no_such_user(name));
     }
     context.out.result(&json!({ "removed": name }), &format!("removed user {name}"))?;
     Ok(Exit::Ok)

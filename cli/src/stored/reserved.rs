@@ -103,11 +103,15 @@ fn key_space(rest: &[u8], _: Option<&[u8]>) -> Option<String> {
 }
 
 fn user(name: &[u8], value: Option<&[u8]>) -> Option<String> {
+    if name.is_empty() {
+        return Some("history of the settings s3.access_key and s3.buckets".into());
+    }
     let name = keys::format(name);
     let Some(value) = value else { return Some(format!("user {name}")) };
     let (kind, rest) = match (value.first()?, value.get(1 + SECRET_BYTES..)?) {
         (0, rest) | (2, [0, rest @ ..]) => ("user", rest),
         (1, rest) => ("S3 user", rest),
+        (3, rest) => ("S3 user with a password,", rest),
         (2, [1, rest @ ..]) => ("S3 user", rest.get(SECRET_BYTES..)?),
         _ => return None,
     };

@@ -9,7 +9,7 @@ use crate::{
     overview::{KeyHistory, PrefixUsage},
     ranges::SpanSet,
     stats::Stats,
-    users::{SecretKey, TokenHash, User},
+    users::{OwnUser, SecretKey, TokenHash, User},
 };
 
 pub use crate::stats::GcTotals;
@@ -408,7 +408,7 @@ pub trait Admin {
     /// commit 7dcde7b8 do not support it.
     async fn attach_groups(command: crate::ranges::RangeCommand) -> Result<SpanSet, KvError>;
     /// Adds a user who may bypass a retention of the mode governance; with a secret key, an S3 user. Nodes of commit
-    /// 7dcde7b8 do not support it, nor the following call.
+    /// 7dcde7b8 do not support it, nor the following calls.
     async fn add_bypassing_user(
         user: User,
         token: TokenHash,
@@ -416,6 +416,8 @@ pub trait Admin {
     ) -> Result<(), KvError>;
     /// Returns the names of these users.
     async fn bypassing_users() -> Result<Vec<String>, KvError>;
+    /// Replaces the token of a user, and returns the user; `None`: there is none with this name.
+    async fn rotate_user(name: String, token: SecretKey) -> Result<Option<OwnUser>, KvError>;
 }
 
 /// Result of a comparison of the contents of all members.

@@ -54,7 +54,7 @@ pub struct User {
     pub prefixes: Vec<Bytes>,
 }
 
-/// The user of a connection.
+/// The user of a token.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnUser {

@@ -16,7 +16,7 @@ use kv_api::{
     overview::{KeyHistory, PrefixUsage},
     ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
     stats::Stats,
-    users::{SecretKey, Token, User},
+    users::{OwnUser, SecretKey, Token, User},
 };
 use tokio::time::Instant;
 
@@ -349,6 +349,17 @@ impl Admin {
     #[doc(hidden)]
     pub async fn bypassing_users(&self) -> Result<Vec<String>, Error> {
         self.call(|| AdminRequest::BypassingUsers {}, reply!(BypassingUsers)).await
+    }
+
+    /// Replaces the token of a user, and returns the user; `None`: there is none with this name. The caller makes the
+    /// token, so that it is not lost with an answer.
+    ///
+    /// # Errors
+    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    #[doc(hidden)]
+    pub async fn rotate_user(&self, name: &str, token: &Token) -> Result<Option<OwnUser>, Error> {
+        let request = || AdminRequest::RotateUser { name: name.into(), token: SecretKey::new(token) };
+        self.ask_first_group(Repeat::WriteOnce, request, reply!(RotateUser)).await
     }
 
     /// Returns all users, in the order of their names. Nodes of the oldest supported version do not support

@@ -59,7 +59,7 @@ impl fmt::Display for Address {
 /// Reason why a text is not an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// No colon, or nothing before it.
+    /// No colon.
     #[error("expected HOST:PORT, found {0:?}")]
     Form(String),
     /// The port is not a number up to 65535.
@@ -89,9 +89,6 @@ impl FromStr for Address {
         let form = || AddressError::Form(text.into());
         let text = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
         let (host, port) = text.rsplit_once(':').ok_or_else(form)?;
-        if host.is_empty() {
-            return Err(form());
-        }
         let port =
             parse_port(port).ok_or_else(|| AddressError::Port { text: text.into(), port: port.into() })?;
         let wrong = |hint| AddressError::Host { text: text.into(), host: host.into(), hint };
@@ -99,6 +96,11 @@ impl FromStr for Address {
         let host = match bracketed {
             Some(inner) if inner.parse::<std::net::Ipv6Addr>().is_ok() => inner,
             Some(_) => return Err(wrong("")),
+            None if host.is_empty() => {
+                return Err(wrong(
+                    "; the host is missing: write 127.0.0.1 for this machine only, or 0.0.0.0 for all addresses",
+                ));
+            }
             None if host.contains(':') => return Err(wrong("; write an IPv6 address as [ADDRESS]:PORT")),
             None if is_ipv4_or_name(host) => host,
             None => return Err(wrong("")),
@@ -124,7 +126,7 @@ fn is_ipv4_or_name(text: &str) -> bool {
 
 /// Returns the items of a list. Commas, semicolons and blanks separate them, and may also follow the last
 /// item.
-fn list_items(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn list_items(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c == ',' || c == ';' || c.is_whitespace()).filter(|part| !part.is_empty())
 }
 
@@ -328,7 +330,7 @@ mod tests {
     #[test]
     fn error_names_the_wrong_part_of_an_address() {
         assert_eq!(error("7400"), r#"expected HOST:PORT, found "7400""#);
-        assert_eq!(error(":7400"), r#"expected HOST:PORT, found ":7400""#);
+        assert!(error(":7400").contains("the host is missing: write 127.0.0.1"));
         assert_eq!(error(""), r#"expected HOST:PORT, found """#);
         assert_eq!(error("h:70000"), r#""70000" in "h:70000" is not a port (0 to 65535)"#);
         assert_eq!(error("h:+1"), r#""+1" in "h:+1" is not a port (0 to 65535)"#);

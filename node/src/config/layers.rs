@@ -106,7 +106,7 @@ impl ConfigFile {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the configuration file is no data directory")]
-fn read_text(path: &Path) -> Result<String, String> {
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path);
     let read = file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -185,8 +185,9 @@ fn from_variable(
     };
     let origin = Origin::Environment(name);
     match value.into_string() {
-        // `user_text::directory` removes quotes around a directory later: they may be part of its name.
-        Ok(text) if spec.kind == SettingKind::Directory => {
+        // `user_text::directory` removes quotes around a directory later: they may be part of its name. In a
+        // password, they always are.
+        Ok(text) if matches!(spec.kind, SettingKind::Directory | SettingKind::Secret) => {
             Ok(Assignment { spec, raw: Raw::Word(text), origin })
         }
         Ok(text) => Ok(Assignment { spec, raw: Raw::Word(unquoted(&text).into()), origin }),
@@ -289,7 +290,7 @@ fn command() -> Command {
         .help("Settings file (TOML); the environment (KVNODE_*) and flags override it")
         .value_parser(value_parser!(PathBuf));
     Command::new("kvnode")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(env!("KV_VERSION"))
         .max_term_width(80)
         .about("A node of the replicated key-value store for large values")
         .after_help(

@@ -9,6 +9,7 @@
 
 mod address;
 mod layers;
+mod s3_key;
 mod settings;
 mod source;
 mod user_text;
@@ -19,11 +20,16 @@ use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use kv_manifest::names::ADMIN_TOKEN;
+use kv_vfs::{RealVfs, Vfs as _};
+
 pub use address::{
     Address, AddressError, Addresses, Cluster, ClusterError, ConfiguredMember, WebHosts, WebOrigins,
 };
 pub use kv_api::units::{parse_size, show_size};
 pub use layers::{Args, ConfigFile, Task, manual};
+pub use s3_key::{AccessKey, BucketNames, Password};
+pub(crate) use s3_key::{BUCKET_NAME_RULE, NODE_ADMIN_PREFIX, is_bucket_name};
 pub use settings::{
     ColdSettings, EngineSettings, LimitSettings, RaftSettings, S3Settings, Settings, Spec, TlsSettings,
     WebSettings, all,
@@ -39,7 +45,7 @@ pub struct Loaded {
     pub settings: Settings,
     /// Source of each setting.
     pub origins: Origins,
-    /// Warning if `data_dir` is used exactly as typed, although it has quotes, blanks or `~`.
+    /// Warning if `data_dir` is used exactly as typed, although it has quotes, blanks, `~` or a pattern.
     pub warning: Option<String>,
 }
 
@@ -54,7 +60,7 @@ impl Loaded {
     }
 
     /// Returns the settings as a TOML file, with the effect and the source of each in comments. Loading this file
-    /// gives the same settings.
+    /// gives the same settings, except for `s3.secret_key`.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut out = String::from("# Effective settings, and the source of each.\n");
@@ -69,6 +75,9 @@ impl Loaded {
             let _ = writeln!(out, "\n# {}", spec.effect());
             let _ = match spec.show(&self.settings) {
                 Some(value) => writeln!(out, "{name} = {value}  # {origin}"),
+                None if spec.kind == SettingKind::Secret && self.settings.s3.secret_key.is_some() => {
+                    writeln!(out, "# {name} is set, and never shown  # {origin}")
+                }
                 None => writeln!(out, "# {name} is not set  # {origin}"),
             };
         }
@@ -108,8 +117,31 @@ fn merge_layers(
         at: origins.of("data_dir").clone(),
         why,
     })?;
+    let warning = warning.or_else(|| user_text::several_disks(&data_dir));
     settings.data_dir = data_dir;
+    let key = "s3.secret_key_file";
+    read_secret_key(&mut settings.s3).map_err(|why| ConfigError::Value {
+        key,
+        at: origins.of(key).clone(),
+        why,
+    })?;
+    if *origins.of("require_tokens") == Origin::Default {
+        // Operators remove a password from the settings after the first start. That must not open the node.
+        let had_key = RealVfs.exists(&settings.data_dir.join(ADMIN_TOKEN)).unwrap_or(false);
+        settings.require_tokens = had_key || settings.s3.access_key.is_some();
+    }
     Ok(Loaded { settings, origins, warning })
+}
+
+fn read_secret_key(s3: &mut S3Settings) -> Result<(), String> {
+    let Some(file) = &s3.secret_key_file else { return Ok(()) };
+    if s3.secret_key.is_some() {
+        return Err("s3.secret_key is set, too: remove one of them".into());
+    }
+    // The error leaves out the path, which may be the password in the wrong setting.
+    let text = layers::read_text(file).map_err(|why| format!("cannot read this file: {why}"))?;
+    s3.secret_key = Some(text.parse()?);
+    Ok(())
 }
 
 /// Replaces control characters. A file name may contain a line feed, which would end the TOML comment.

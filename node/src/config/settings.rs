@@ -6,6 +6,7 @@ use kv_api::limits::REPLY_BYTES_MAX;
 use kv_objects::StorageUrl;
 
 use super::address::{Address, Addresses, Cluster, WebHosts, WebOrigins};
+use super::s3_key::{AccessKey, BucketNames, Password};
 use super::value::{LogLevel, SettingKind, SettingValue};
 
 const KIB: u64 = 1 << 10;
@@ -135,8 +136,11 @@ section! {
     learner: bool = false, SettingKind::Switch, flag "learner";
     /// Allow unencrypted connections without authentication on addresses that other machines can reach.
     insecure_plaintext: bool = false, SettingKind::Switch, flag "insecure-plaintext";
-    /// Refuse clients without a token. Create users and give their tokens to the programs first: see
-    /// `docs/security.md`.
+    /// Accept the calls of other nodes on a single node with `s3.access_key` and without TLS. Any caller can then act as a
+    /// node, and needs no key.
+    insecure_peers: bool = false, SettingKind::Switch;
+    /// Refuse clients without a token: see `docs/security.md`. The default is true with `s3.access_key`, and
+    /// while the data directory has `node-admin.token`.
     require_tokens: bool = false, SettingKind::Switch;
     /// Serve the status page although `require_tokens` is set and other machines can reach `http`. The page needs no
     /// token. It shows addresses, sizes and problems, but no keys and no values.
@@ -231,6 +235,15 @@ section! {
 
     /// Answer HTTP requests with an AWS signature as S3 does. Needs `web.enabled`.
     enabled: bool = true, SettingKind::Switch;
+    /// Name of an S3 user to create, who may write all keys. The node also writes the token of an administrator to
+    /// `node-admin.token` in its data directory.
+    access_key: Option<AccessKey> = None, SettingKind::Name;
+    /// Password of that user, with 8 to 1,024 characters. It is applied only when it or `s3.access_key` has changed.
+    secret_key: Option<Password> = None, SettingKind::Secret;
+    /// File with that password, in place of `s3.secret_key`. It is read at the start.
+    secret_key_file: Option<PathBuf> = None, SettingKind::File;
+    /// Buckets to create, at most 100. Each is created only once, so a deleted one stays deleted.
+    buckets: Option<BucketNames> = None, SettingKind::Names;
     /// Host names whose subdomains name buckets: with `s3.example`, the host `photos.s3.example` is the bucket `photos`.
     domains: Option<WebHosts> = None, SettingKind::Hosts;
     /// Let users with the role `write` for a whole bucket make it public. If false, existing policies have no effect either.

@@ -87,13 +87,15 @@ fn every_setting_can_be_set_by_its_variable_and_in_the_file() {
                 SettingKind::Count { .. } => "7",
                 SettingKind::Bytes { .. } => "300KiB",
                 SettingKind::Millis { .. } => "1777",
+                SettingKind::Name | SettingKind::Names | SettingKind::Secret => "some-name",
             };
             // 300 KiB is more than the maximum of this setting.
             (spec.key, if spec.key == "limits.key_bytes_max" { "3 KB" } else { value })
         })
         .collect();
     let defaults = Settings::default();
-    for spec in all() {
+    // The secret key is never shown, and its file must exist.
+    for spec in all().filter(|spec| !spec.key.starts_with("s3.secret_key")) {
         let value = values[spec.key];
         let by_env = loaded("", &[(&spec.variable(), value)], &[]);
         assert_ne!(spec.show(&by_env.settings), spec.show(&defaults), "{}", spec.key);
@@ -103,6 +105,56 @@ fn every_setting_can_be_set_by_its_variable_and_in_the_file() {
         assert_eq!(by_file.settings, by_env.settings, "{}", spec.key);
         assert_eq!(by_file.origins.of(spec.key).to_string(), "kvnode.toml:1");
     }
+}
+
+const KEY: [(&str, &str); 2] = [("KVNODE_S3_ACCESS_KEY", "app"), ("KVNODE_S3_SECRET_KEY", "12345678")];
+
+#[test]
+fn key_requires_tokens_unless_the_operator_says_otherwise() {
+    assert!(loaded("", &KEY, &[]).settings.require_tokens);
+    assert!(!loaded("require_tokens = false", &KEY, &[]).settings.require_tokens);
+    assert!(!loaded("s3.buckets = ['shop']", &[], &[]).settings.require_tokens);
+}
+
+/// Catches: a password in the output of `--print-config`, or in the message about a typing error.
+#[test]
+fn secret_key_is_never_shown() {
+    let loaded = loaded("", &KEY, &[]);
+    assert!(loaded.to_toml().contains("# secret_key is set, and never shown"));
+    let mistakes = [
+        "= 12345678",
+        "= 1234567x",
+        "= '1234567'",
+        "= '12345678",
+        ": 12345678",
+        "_file = '12345678'",
+        "x = '12345678'",
+    ];
+    let errors = mistakes.map(|rest| file_error(&format!("[s3]\nsecret_key{rest}")));
+    let shown = format!("{} {loaded:?} {errors:?}", loaded.to_toml());
+    assert!(!shown.contains("1234567"), "{shown}");
+}
+
+#[test]
+fn incomplete_key_and_invalid_names_are_refused() {
+    assert!(error_of("", &KEY[..1], &[]).starts_with("s3.secret_key (default): is not set"));
+    assert!(error_of("", &KEY[1..], &[]).starts_with("s3.access_key (default): is not set"));
+    assert!(error_of("s3.secret_key_file = 'f'", &KEY, &[]).contains("remove one of them"));
+    assert!(file_error("s3.access_key = 'anonymous'").contains("choose another name"));
+    assert!(file_error("s3.access_key = 'admin@node-1'").contains("choose another one"));
+    assert!(file_error("s3.buckets = 'shop,Logs'").contains("\"Logs\": the name of a bucket"));
+    assert_eq!(
+        [7, 8, 1024, 1025].map(|count| "ä".repeat(count).parse::<Password>().is_ok()),
+        [false, true, true, false]
+    );
+    assert_eq!([100, 101].map(|count| "shop,".repeat(count).parse::<BucketNames>().is_ok()), [true, false]);
+}
+
+#[test]
+fn long_time_and_pattern_of_disks_are_explained() {
+    assert!(file_error("engine.keep_age_ms = '30d'").ends_with("milliseconds, so at most 7days"));
+    assert!(loaded("data_dir = 'disk{1...2}'", &[], &[]).warning.unwrap().contains("is one folder"));
+    assert_eq!(loaded("data_dir = '{data}'", &[], &[]).warning, None);
 }
 
 #[test]
@@ -276,7 +328,7 @@ fn a_wrong_type_in_the_file_is_an_error_that_names_line_and_key() {
 fn a_value_out_of_range_is_refused_with_the_range() {
     assert_eq!(
         file_error("raft.heartbeat_ms = 5"),
-        "kvnode.toml:1: raft.heartbeat_ms: 5 is out of range: 10 to 60000"
+        "kvnode.toml:1: raft.heartbeat_ms: 5 is out of range: 10 to 60000 milliseconds"
     );
     assert_eq!(
         file_error("limits.key_bytes_max = '65KiB'"),

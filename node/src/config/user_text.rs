@@ -68,6 +68,17 @@ pub(super) fn directory(
     Ok((meant, None))
 }
 
+/// Returns a warning for a path such as `disk{1...4}`, with which MinIO names several disks.
+pub(super) fn several_disks(dir: &Path) -> Option<String> {
+    let (inside, _) = dir.to_str()?.split_once('{')?.1.split_once('}')?;
+    (inside.contains("..") || inside.contains(',')).then(|| {
+        format!(
+            "the data directory is one folder with the name {dir:?}: a node uses a single directory, so combine several \
+             disks with RAID or LVM (docs/sizing.md)"
+        )
+    })
+}
+
 /// Returns true if a store was created in this directory.
 pub(super) fn holds_store(dir: &Path) -> bool {
     RealVfs.exists(&dir.join(names::CURRENT)).unwrap_or(false)
@@ -125,6 +136,8 @@ pub(super) fn advice(line: &str) -> Option<String> {
         && !["true", "false"].contains(&text)
         && text.parse::<i64>().is_err()
     {
+        let is_secret = ["secret", "password"].iter().any(|word| name.to_lowercase().contains(word));
+        let text = if is_secret { "..." } else { text };
         return Some(format!("put the text in quotes: {name} = \"{text}\""));
     }
     let is_yaml = !line.contains('=') && line.contains(':');

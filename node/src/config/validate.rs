@@ -33,7 +33,19 @@ impl Settings {
         self.check_engine()?;
         self.check_raft()?;
         self.check_cold()?;
+        self.check_s3_key()?;
         self.check_join()
+    }
+
+    fn check_s3_key(&self) -> Check {
+        let has_name = self.s3.access_key.is_some();
+        let has_secret = self.s3.secret_key.is_some();
+        require(has_secret || !has_name, "s3.secret_key", || {
+            "is not set: s3.access_key needs it, or s3.secret_key_file".into()
+        })?;
+        require(has_name || !has_secret, "s3.access_key", || {
+            "is not set: the secret key needs the name of its user".into()
+        })
     }
 
     fn check_cold(&self) -> Check {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 
 use kv_api::units::{parse_size, show_size};
 use kv_objects::StorageUrl;
@@ -53,6 +54,12 @@ pub enum SettingKind {
         /// Maximum.
         max: u64,
     },
+    /// A name.
+    Name,
+    /// `NAME,...`.
+    Names,
+    /// A text that is never shown.
+    Secret,
 }
 
 impl SettingKind {
@@ -98,6 +105,9 @@ impl SettingKind {
             SettingKind::Count { .. } => "N",
             SettingKind::Bytes { .. } => "BYTES",
             SettingKind::Millis { .. } => "MS",
+            SettingKind::Name => "NAME",
+            SettingKind::Names => "NAME,...",
+            SettingKind::Secret => "PASSWORD",
         }
     }
 
@@ -112,7 +122,7 @@ impl SettingKind {
 
     /// Returns true if the value is a list: then a TOML array of its items is accepted, too.
     fn is_list(self) -> bool {
-        matches!(self, Self::Addresses | Self::Members | Self::Hosts | Self::Origins)
+        matches!(self, Self::Addresses | Self::Members | Self::Hosts | Self::Origins | Self::Names)
     }
 
     /// Formats a number of this kind for messages.
@@ -219,8 +229,18 @@ impl SettingValue for u64 {
         if (min..=max).contains(self) {
             return Ok(());
         }
-        let [value, min, max] = [*self, min, max].map(|number| kind.show_number(number));
-        Err(format!("{value} is out of range: {min} to {max}"))
+        let [value, least, most] = [*self, min, max].map(|number| kind.show_number(number));
+        let unit = match kind {
+            SettingKind::Millis { .. } if *self > max => {
+                format!(
+                    " milliseconds, so at most {}",
+                    humantime::format_duration(Duration::from_millis(max))
+                )
+            }
+            SettingKind::Millis { .. } => " milliseconds".into(),
+            _ => String::new(),
+        };
+        Err(format!("{value} is out of range: {least} to {most}{unit}"))
     }
 }
 

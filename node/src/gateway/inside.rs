@@ -16,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 use super::reply::HttpError;
 use super::request::malformed_token;
 use crate::config::Settings;
-use crate::service::{InsideService, Shared, USERS_MAX};
+use crate::service::{InsideService, Shared};
+use crate::users::USERS_MAX;
 
 /// Number of clients that are kept beside those of the users: without a token, and with tokens that no user has.
 const SPARE_CLIENTS: usize = 64;

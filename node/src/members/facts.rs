@@ -29,7 +29,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
-use crate::raft::features::{BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, ON_DEMAND, PREFIX, TRANSFER};
+use crate::raft::features::{
+    BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, ON_DEMAND, PREFIX, PROVISIONING, TRANSFER,
+};
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::transfer::progress::TransferFigures;
 use crate::raft::{Bootstrap, Core, DIFFERS, problem_of};
@@ -369,8 +371,10 @@ impl MemberFacts {
         let key = feature.key();
         let disk = &self.core.peers().disk;
         match feature {
-            // The first rule of expiry may be what makes space, and a full group must be attached, too.
-            BUCKETS | LOST_KEYS => disk.admit_write(self.core.store(), key.len() as u64).await?,
+            // A rule of expiry, or an administrator, may be what makes space, and a full group must be attached, too.
+            BUCKETS | LOST_KEYS | PROVISIONING => {
+                disk.admit_write(self.core.store(), key.len() as u64).await?
+            }
             _ => disk.check_put()?,
         }
         let value = OpValue::Full(StoredValue::new(&key, Bytes::new(), &Compression::default()));

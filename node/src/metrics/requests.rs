@@ -108,11 +108,12 @@ replies!(AdminResponse, kind_of_error:
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
     CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User
-    ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup AttachGroups AddBypassingUser BypassingUsers;
-    Self::RemoveUser(Ok(false)) => "no such user");
+    ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup AttachGroups AddBypassingUser BypassingUsers
+    RotateUser;
+    Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall
-    DirectoryEntry PrepareVersions EmptyParts);
+    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare

@@ -33,11 +33,12 @@ pub const FEATURES: &[Feature] = &[
     BUCKETS,
     LOST_KEYS,
     VERSIONS,
+    PROVISIONING,
 ];
 
 /// Features that only their first use switches on.
 #[doc(hidden)]
-pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS, VERSIONS];
+pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -71,6 +72,10 @@ pub const LOST_KEYS: Feature = Feature { name: "lost-keys", title: "the marking 
 
 /// Keep rules, and the ids and locks of versions. Only their first use switches it on, in all groups.
 pub const VERSIONS: Feature = Feature { name: "versions", title: "the keeping of versions" };
+
+/// Users with a password, and the history of the settings that have created users and buckets.
+pub const PROVISIONING: Feature =
+    Feature { name: "provisioning", title: "the creation of users and buckets by settings" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

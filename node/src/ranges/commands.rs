@@ -273,7 +273,7 @@ pub(super) fn check_empty(new: &ClusterDescription, store: u64) -> Result<(), Kv
         new.member_of.is_none_or(|(own, _)| own == store),
         "this cluster belongs to another store: {ADVICE}"
     );
-    require!(!new.has_keys, "this cluster has data: {ADVICE}");
+    require!(!new.has_keys, "this cluster has data: {ADVICE}, and without s3.buckets");
     Ok(())
 }
 

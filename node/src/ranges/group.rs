@@ -44,7 +44,7 @@ pub(super) struct OwnGroup {
     progress: Mutex<(Instant, u64)>,
 }
 
-pub(super) fn put(key: Bytes, value: Bytes) -> Op {
+pub(crate) fn put(key: Bytes, value: Bytes) -> Op {
     Op::Put { value: OpValue::Full(StoredValue::new(&key, value, &Compression::default())), key }
 }
 

@@ -164,7 +164,8 @@ impl GroupLinks {
         let connected = timeout(CONNECT_TIME, connect(&*self.dialer, address, GROUPS)).await;
         let (io, welcome) = connected.map_err(|_| "no connection in time")?.map_err(|error| match error {
             PreambleError::Refused(ConnectionRefusal::UnknownService) => {
-                "it runs a version without ranges".into()
+                "it runs a version without ranges, or it has s3.access_key and needs TLS or insecure_peers"
+                    .into()
             }
             error => AttemptFailure::Silence(crate::tls::explain(&error)),
         })?;

@@ -20,6 +20,7 @@ mod keep_rules;
 mod links;
 mod mover;
 mod planner;
+mod provisioner;
 mod receiver;
 mod record;
 mod responder;
@@ -46,9 +47,11 @@ use self::directory::GroupDirectory;
 use self::fence::GroupFence;
 pub(crate) use self::gate::{RANGES_CHANGED, RangeGate, WriteScope};
 use self::group::OwnGroup;
+pub(crate) use self::group::put;
 pub(crate) use self::keep_rules::engine_mode;
 use self::links::GroupLinks;
 use self::mover::RangeMover;
+use self::provisioner::Provisioner;
 use self::receiver::RangeReceiver;
 use self::responder::GroupResponder;
 use self::space::GroupSpace;
@@ -70,6 +73,7 @@ pub struct Ranges {
     watch: Arc<StoreWatch>,
     directory: GroupDirectory,
     fence: GroupFence,
+    provisioner: Provisioner,
     responder: GroupResponder,
 }
 
@@ -88,6 +92,7 @@ impl Ranges {
         let directory = GroupDirectory::new(group.clone(), links.clone());
         let fence = GroupFence::new(group.clone(), links.clone());
         let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
+        let provisioner = Provisioner::new(group.clone(), links.clone());
         let coordinator =
             Coordinator::new(group.clone(), links, buckets.clone(), terms.clone(), watch.clone());
         let responder = GroupResponder::new(
@@ -96,9 +101,21 @@ impl Ranges {
             RangeReceiver::new(group, space),
             surveyor.clone(),
             buckets.clone(),
+            provisioner.clone(),
             terms,
         );
-        Arc::new(Self { gate, mover, surveyor, buckets, coordinator, watch, directory, fence, responder })
+        Arc::new(Self {
+            gate,
+            mover,
+            surveyor,
+            buckets,
+            coordinator,
+            watch,
+            directory,
+            fence,
+            provisioner,
+            responder,
+        })
     }
 
     pub(crate) fn gate(&self) -> &RangeGate {
@@ -111,6 +128,10 @@ impl Ranges {
 
     pub(crate) fn coordinator(&self) -> &Coordinator {
         &self.coordinator
+    }
+
+    pub(crate) fn provisioner(&self) -> &Provisioner {
+        &self.provisioner
     }
 
     pub(crate) fn responder(&self) -> GroupResponder {

@@ -17,6 +17,7 @@ use super::commands::{check_bounds, check_empty, require};
 use super::emptied;
 use super::group::{OwnGroup, no_ranges};
 use super::mover::RangeMover;
+use super::provisioner::Provisioner;
 use super::receiver::RangeReceiver;
 use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
 use super::state::GroupState;
@@ -25,6 +26,7 @@ use super::wire::{
     BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupFacts, GroupPeer, GroupReport,
     GroupTerms, MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
 };
+use crate::users::Provision;
 
 /// Implementation of [`GroupPeer`].
 #[derive(Clone)]
@@ -34,6 +36,7 @@ pub(crate) struct GroupResponder {
     receiver: RangeReceiver,
     surveyor: Arc<Surveyor>,
     buckets: Arc<BucketSharing>,
+    provisioner: Provisioner,
     terms: GroupTerms,
 }
 
@@ -44,9 +47,10 @@ impl GroupResponder {
         receiver: RangeReceiver,
         surveyor: Arc<Surveyor>,
         buckets: Arc<BucketSharing>,
+        provisioner: Provisioner,
         terms: GroupTerms,
     ) -> Self {
-        Self { group, mover, receiver, surveyor, buckets, terms }
+        Self { group, mover, receiver, surveyor, buckets, provisioner, terms }
     }
 }
 
@@ -252,6 +256,20 @@ impl GroupPeer for GroupResponder {
 
     async fn empty_parts(self, _: Context, span: KeySpan) -> Result<SpanSet, KvError> {
         self.buckets.empty_parts(span).await
+    }
+
+    async fn provision(
+        self,
+        _: Context,
+        group: GroupId,
+        node: u64,
+        provision: Provision,
+    ) -> Result<Option<String>, KvError> {
+        Box::pin(self.provisioner.apply(group, node, &provision)).await
+    }
+
+    async fn create_bucket(self, _: Context, name: String) -> Result<(), KvError> {
+        self.provisioner.create_bucket(name).await
     }
 
     async fn share_buckets(self, _: Context, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {

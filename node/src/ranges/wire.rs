@@ -11,6 +11,7 @@ use kv_lsm::LogTime;
 use serde::{Deserialize, Serialize};
 
 use super::record::{MoveTicket, RangeRelease, Reception};
+use crate::users::Provision;
 
 #[cfg(test)]
 mod golden;
@@ -86,6 +87,10 @@ pub(crate) trait GroupPeer {
     async fn prepare_versions() -> Result<(), KvError>;
     /// Returns the parts of an interval that the group serves. Fails if they have a value, a version or a delete marker.
     async fn empty_parts(span: KeySpan) -> Result<SpanSet, KvError>;
+    /// Makes the first group, or a cluster without ranges, apply the settings of a node. Returns why its key is left out.
+    async fn provision(group: GroupId, node: u64, provision: Provision) -> Result<Option<String>, KvError>;
+    /// Creates a bucket whose marker this group serves.
+    async fn create_bucket(name: String) -> Result<(), KvError>;
 }
 
 /// Facts about a group for people.

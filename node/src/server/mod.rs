@@ -1,5 +1,7 @@
 //! Starts and stops a node: data directory, engine, Raft and listeners.
 
+mod admin_token;
+mod first_start;
 mod node;
 
 use std::io;
@@ -27,9 +29,10 @@ use crate::members::certificates::check_certificates;
 use crate::metrics::Metrics;
 use crate::process::{ExitError, Shutdown};
 use crate::raft::RaftNode;
-use crate::service::{Shared, warn_without_users};
+use crate::service::{Shared, warn_about_tokens};
 use crate::systemd::Systemd;
 use crate::tls;
+use first_start::FirstStart;
 use node::{warn_if_failed, with_reserve};
 
 /// Runs a node until the shutdown is requested.
@@ -80,7 +83,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let ((listener, address), (http_listener, http_address)) = bound?;
     let on_fatal = world.on_fatal.clone();
     let systemd = Systemd::from_env();
-    tracing::info!("kvnode {} starts as node {}", env!("CARGO_PKG_VERSION"), settings.node_id);
+    tracing::info!("kvnode {} starts as node {}", env!("KV_VERSION"), settings.node_id);
     systemd.status("reading the log").await;
     let acceptor = TlsAcceptor::new(listener, tls.clone());
     let node = RunningNode::start(world, dir, &settings, &address.to_string(), acceptor).await?;
@@ -96,6 +99,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
         node.shared.clone().sample_load(clock.clone(), page, settings.web.enabled && settings.web.browser);
     let health = NodeHealth {
         shared: node.shared.clone(),
+        first_start: node.first_start.clone(),
         connections: node.connections.clone(),
         http: http_slots.clone(),
         has_page,
@@ -117,11 +121,15 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
         }
         // A node that joins a cluster is ready once the cluster has accepted it.
         if node.shared.raft.joined().await.is_ok() {
+            // A member of a cluster must not wait for the others, which may be started only after it.
+            if settings.initial_cluster.is_none() && node.shared.raft.members().len() <= 1 {
+                node.first_start.wait().await;
+            }
             announce(&ready_line);
             let raft = &node.shared.raft;
             let status = || raft.ready().map_or_else(|why| format!("not ready: {why}"), |_| "ready".into());
             let reporting = systemd.report_while_running(status, || node.shared.silence());
-            tokio::join!(reporting, warn_without_users(&node.shared));
+            tokio::join!(reporting, warn_about_tokens(&node.shared));
         }
         std::future::pending().await
     };
@@ -249,6 +257,7 @@ pub fn announce(line: &str) {
 #[derive(Debug)]
 struct NodeHealth {
     shared: Arc<Shared>,
+    first_start: FirstStart,
     /// Slots for connections of clients, operators and other nodes.
     connections: ListenerSlots,
     /// Slots for connections to the HTTP server.
@@ -274,7 +283,11 @@ impl HealthSource for NodeHealth {
         }
         // A load balancer must pass the node over, and a rolling restart must wait for it.
         self.shared.raft.core().check_has_data()?;
-        self.shared.raft.ready().map(drop)
+        self.shared.raft.ready()?;
+        if self.first_start.is_pending() {
+            return Err("the node creates the user and the buckets of its settings".into());
+        }
+        Ok(())
     }
 
     fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {

@@ -13,13 +13,14 @@ use kv_api::transport::{
 };
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::gc::GcOptions;
-use kv_lsm::{Environment, Options, Store, StoreError, StoreIdentity};
+use kv_lsm::{Environment, Options, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
 use kv_vfs::{Objects, Reserve, ReserveVfs, SystemClock, ThreadExecutor, Vfs};
 use kv_vlog::{Compression, OnFatal, VlogError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
+use super::first_start::FirstStart;
 use crate::config::{Cluster, ColdSettings, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
@@ -28,7 +29,7 @@ use crate::gateway::{Gateway, Inside};
 use crate::process::{self, ExitError};
 use crate::raft::features::{FEATURES, Feature, SESSIONS};
 use crate::raft::{Join, NodeConfig, RaftNode, peer};
-use crate::service::{self, Serving, Shared};
+use crate::service::{self, AccessRules, Serving, Shared};
 use crate::tasks;
 
 /// Environment of a node: files, time, threads and network. A simulation replaces it.
@@ -81,10 +82,11 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 pub struct RunningNode {
     pub(super) shared: Arc<Shared>,
     pub(super) connections: ListenerSlots,
+    pub(super) first_start: FirstStart,
     stop: CancellationToken,
     serving: JoinHandle<()>,
-    /// Housekeeping, the verification of files, and the jobs for watchers, uploads and ranges.
-    background: [JoinHandle<()>; 6],
+    /// Housekeeping, the verification of files, and the jobs for watchers, uploads, ranges and the first start.
+    background: [JoinHandle<()>; 7],
     /// File system whose writes use the reserve when the disk is full.
     files: Arc<dyn Vfs>,
     dir: Arc<DataDir>,
@@ -125,9 +127,12 @@ impl RunningNode {
         // store first: a damaged directory must stay as it is.
         let early = if world.objects.is_some() { Some(identify(&files, &dir).await?) } else { None };
         let store = open_store(&world, &dir, settings, early.map_or(0, |(number, _)| number)).await?;
-        let identified = if let Some(early) = early { Ok(early) } else { identify(&files, &dir).await };
-        let (directory_number, is_moved) = match identified {
-            Ok(identified) => identified,
+        let preparing = async {
+            let identified = if let Some(early) = early { early } else { identify(&files, &dir).await? };
+            Ok((identified, FirstStart::prepare(settings, files.clone()).await?))
+        };
+        let ((directory_number, is_moved), first_start) = match preparing.await {
+            Ok(prepared) => prepared,
             Err(error) => {
                 stop_store(store).await;
                 return Err(error);
@@ -169,6 +174,12 @@ impl RunningNode {
                 });
             }
         };
+        let rules = AccessRules::new(settings, raft.members().len(), first_start.has_admin_token());
+        if let (Err(why), Some(_)) = (rules.check_accepts_peers(), Ownership::of(&store)) {
+            raft.shutdown().await;
+            stop_store(store).await;
+            return Err(ExitError::config(format!("this store has ranges: {why}")));
+        }
         let uploads = service::UploadLimits {
             ttl: std::time::Duration::from_millis(settings.limits.upload_ttl_ms),
             bytes_max: Some(settings.limits.upload_bytes_max).filter(|bytes| *bytes > 0),
@@ -179,8 +190,7 @@ impl RunningNode {
             day_seconds: settings.s3.lifecycle_day_ms / 1000,
         };
         let limits = settings.limits.wire();
-        let shared =
-            Shared::with_options(raft, store, limits, disk, settings.require_tokens, uploads, buckets);
+        let shared = Shared::with_options(raft, store, limits, disk, rules, uploads, buckets);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
         let serving = tokio::spawn(serve(
@@ -197,6 +207,7 @@ impl RunningNode {
         let background = [
             tokio::spawn(shared.clone().housekeeping()),
             tokio::spawn(scrubbing),
+            tokio::spawn(first_start.clone().run(shared.clone())),
             tokio::spawn(shared.clone().wake_watchers()),
             tokio::spawn(service::maintain_uploads(shared.clone())),
             tasks::spawn_vital(
@@ -206,7 +217,7 @@ impl RunningNode {
             ),
             tasks::spawn_vital("the moves of ranges", &world.on_fatal, shared.ranges.clone().run()),
         ];
-        Ok(Self { shared, connections, stop, serving, background, files, dir: Arc::new(dir) })
+        Ok(Self { shared, connections, first_start, stop, serving, background, files, dir: Arc::new(dir) })
     }
 
     /// Returns the Raft member and its engine.
@@ -321,7 +332,7 @@ fn serve<A: Acceptor>(
     address: String,
     dialer: Arc<dyn Dialer>,
 ) -> impl Future<Output = ()> + Send + use<A> {
-    let mut listening = ListenOptions::new(shared.welcome(), service::services());
+    let mut listening = ListenOptions::new(shared.welcome(), service::offered_services(&shared));
     listening.services.extend(settings.web.enabled.then_some(Service::HTTP));
     listening.slots = Some(connections);
     let budget = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);

@@ -13,7 +13,7 @@ use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage, ROWS_MAX};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::stats::Stats;
-use kv_api::users::{SecretKey, TokenHash, User};
+use kv_api::users::{OwnUser, SecretKey, TokenHash, User};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::waiting;
 use kv_vfs::Patience;
@@ -176,9 +176,15 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         self.0.into().raft.trust_clock().await
     }
 
-    async fn replace_node(self, _: Context, old: u64, new: u64, address: String) -> Result<(), KvError> {
+    async fn replace_node(
+        self,
+        context: Context,
+        old: u64,
+        new: u64,
+        address: String,
+    ) -> Result<(), KvError> {
         let (change, dry_run) = (MemberChange::Replace { old, new, addr: address }, false);
-        self.0.into().raft.change_members(change, dry_run).await.map(drop)
+        self.change_members(context, change, dry_run).await.map(drop)
     }
 
     async fn members(self, _: Context) -> Result<Vec<Member>, KvError> {
@@ -191,7 +197,11 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         change: MemberChange,
         dry_run: bool,
     ) -> Result<MembersChange, KvError> {
-        self.0.into().raft.change_members(change, dry_run).await
+        let call = self.0.into();
+        if matches!(change, MemberChange::Add { .. } | MemberChange::Replace { .. }) {
+            call.access.rules().check_accepts_peers()?;
+        }
+        call.raft.change_members(change, dry_run).await
     }
 
     async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
@@ -208,6 +218,15 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         Box::pin(access::add_bypassing_user(self.0.into(), user, token, secret)).await
     }
 
+    async fn rotate_user(
+        self,
+        _: Context,
+        name: String,
+        token: SecretKey,
+    ) -> Result<Option<OwnUser>, KvError> {
+        Box::pin(access::rotate_user(self.0.into(), &name, token)).await
+    }
+
     async fn bypassing_users(self, _: Context) -> Result<Vec<String>, KvError> {
         access::bypassing_users(&self.0.into()).await
     }
@@ -217,7 +236,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<(), KvError> {
-        Box::pin(self.0.into().ranges.coordinator().command(command)).await
+        let call = self.0.into();
+        call.access.rules().check_accepts_peers()?;
+        Box::pin(call.ranges.coordinator().command(command)).await
     }
 
     async fn attach_groups(self, _: Context, command: RangeCommand) -> Result<SpanSet, KvError> {

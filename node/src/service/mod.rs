@@ -38,7 +38,7 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use access::{USERS_MAX, s3_user, warn_without_users};
+pub(crate) use access::{AccessRules, S3User, s3_user, warn_about_tokens};
 pub use admin::AdminService;
 pub(crate) use buckets::{BucketOptions, BucketTable, Buckets};
 pub(crate) use downloads::download_metrics;
@@ -59,6 +59,12 @@ use crate::ranges::{GROUPS, GroupPeer as _};
 #[must_use]
 pub fn services() -> Vec<Service> {
     vec![Service::KV, Service::ADMIN, peer::CONTROL, peer::ENTRIES, peer::SNAPSHOTS, GROUPS]
+}
+
+/// Returns those of them that this node's rules of access allow.
+pub(crate) fn offered_services(shared: &Shared) -> Vec<Service> {
+    let accepts_peers = shared.access.rules().check_accepts_peers().is_ok();
+    services().into_iter().filter(|service| accepts_peers || *service < Service::PEER_FIRST).collect()
 }
 
 /// Settings for serving connections.

@@ -13,7 +13,7 @@ use kv_api::transport::Welcome;
 use kv_lsm::Store;
 use kv_vfs::{Clock, planted_bug};
 
-use super::access::Access;
+use super::access::{Access, AccessRules};
 use super::backups::OpenBackups;
 use super::buckets::{BucketOptions, Buckets};
 use super::call::{ColdReads, LongWork, PageTurns};
@@ -94,7 +94,15 @@ impl Shared {
         require_tokens: bool,
         uploads: UploadLimits,
     ) -> Arc<Self> {
-        Self::with_options(raft, store, limits, disk, require_tokens, uploads, BucketOptions::default())
+        Self::with_options(
+            raft,
+            store,
+            limits,
+            disk,
+            AccessRules::of_tokens(require_tokens),
+            uploads,
+            BucketOptions::default(),
+        )
     }
 
     pub(crate) fn with_options(
@@ -102,11 +110,11 @@ impl Shared {
         store: Arc<Store>,
         limits: Limits,
         disk: DiskGuard,
-        require_tokens: bool,
+        rules: AccessRules,
         uploads: UploadLimits,
         buckets: BucketOptions,
     ) -> Arc<Self> {
-        let ranges = Ranges::new(raft.clone(), &limits, require_tokens);
+        let ranges = Ranges::new(raft.clone(), &limits, rules.requires_tokens());
         let overviews = Overviews::new(raft.clone(), store.clone(), ranges.clone());
         Arc::new(Self {
             raft,
@@ -116,7 +124,7 @@ impl Shared {
             requests: Requests::default(),
             ranges,
             buckets: Buckets::new(buckets),
-            access: Access::new(require_tokens),
+            access: Access::new(rules),
             scans: OpenScans::default(),
             downloads: OpenDownloads::default(),
             backups: OpenBackups::default(),
@@ -209,7 +217,7 @@ impl Shared {
     /// Returns true if this node refuses clients without a token.
     #[must_use]
     pub fn requires_tokens(&self) -> bool {
-        self.access.requires_tokens()
+        self.access.rules().requires_tokens()
     }
 
     /// Returns statistics that are at most some seconds old. Does not ask the store, so that no caller waits

@@ -12,6 +12,7 @@ mod buckets;
 mod combined;
 mod downloads;
 mod expiry;
+mod first_start;
 mod http;
 mod members;
 mod multipart;

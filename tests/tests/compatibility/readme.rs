@@ -323,6 +323,9 @@ minio server minio-data --address 127.0.0.1:9000 >&2 &
 kvnode >&2 &
 until mc alias set old http://127.0.0.1:9000 $MINIO_ROOT_USER $MINIO_ROOT_PASSWORD && mc mb old/shop; do sleep 1; done
 echo cat | mc pipe --tags kind=pet old/shop/img/cat.jpg
+# `mc diff` takes a copy from the same second for older than its original.
+written=$(date +%s)
+until [ "$(date +%s)" -gt "$written" ]; do sleep 0.1; done
 mc ilm rule add --expire-days 30 --prefix logs/ old/shop
 until KVNODE_DATA_DIR=kvnode-data kvadmin --endpoints 127.0.0.1:7400 get shop/; do sleep 1; done
 "#;

@@ -22,6 +22,7 @@ mod downloads;
 mod expiry;
 mod features;
 mod few_files;
+mod first_start;
 mod health;
 mod http;
 mod http_requests;

@@ -442,3 +442,38 @@ fn each_group_gets_certificates_of_the_same_authority() {
     assert_ne!(certificates.text("group2-node1.crt"), before[1]);
     assert_eq!(["ca.crt", "node1.crt"].map(|name| certificates.text(name)), before);
 }
+
+/// Catches: a refusal of a chain that does not name its cause; advice for the first user that does not work.
+#[test]
+fn node_with_an_intermediate_ca_explains_its_chain_and_the_first_user() {
+    let dir = tempfile::tempdir().unwrap();
+    let certs = Certificates::create(dir.path().join("certs"), &[format!("1={HOST}")]);
+    let root =
+        Issuer::from_ca_cert_pem(&certs.text("ca.crt"), KeyPair::from_pem(&certs.text("ca.key")).unwrap())
+            .unwrap();
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(rcgen::DnType::CommonName, "middle");
+    let middle = params.signed_by(&key, &root).unwrap().pem();
+    let issuer = Certificates(dir.path().join("middle"));
+    files::write(&issuer.0.join("ca.crt"), middle.as_bytes());
+    files::write(&issuer.0.join("ca.key"), key.serialize_pem().as_bytes());
+    issuer.issue("own", Duration::from_secs(3600));
+    let own = issuer.text("own.crt");
+    files::write(&certs.0.join("own.key"), issuer.text("own.key").as_bytes());
+    let with_chain = |chain: &[&str]| {
+        files::write(&certs.0.join("own.crt"), chain.concat().as_bytes());
+        certs.configure(Launch::new(&dir.path().join("data")), "own").setting("require_tokens", true)
+    };
+    with_chain(&[&own]).run().fails_with_code(2, &["CN=middle", "intermediate"]);
+    with_chain(&[&middle, &own]).run().fails_with_code(2, &["reverse order"]);
+
+    let node = with_chain(&[&own, &middle]).start();
+    node.process.wait_for_log("root.token`");
+    let log = node.process.stderr();
+    let command =
+        log.split('`').find_map(|part| part.strip_prefix("kvadmin --endpoints HOST:PORT ")).unwrap();
+    let output = kvadmin_command(&node.listen).args(command.split(' ')).current_dir(dir.path()).output();
+    ProcessResult::from(output.unwrap()).expect_code(0);
+}

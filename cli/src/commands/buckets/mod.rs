@@ -128,7 +128,7 @@ async fn change(
     {
         return Err(Failure::new(
             Exit::Refused,
-            "nothing was changed: add --yes to remove these versions for good",
+            "nothing was changed: add --yes to remove these versions permanently",
         ));
     }
     BucketCalls::new(client).change(name, &edit).await.map_err(|error| match error {

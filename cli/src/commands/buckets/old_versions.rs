@@ -87,7 +87,7 @@ pub(super) async fn prune(args: &PruneBucket, context: &mut Context) -> Result<E
             planned.add(&version, version.facts.lock.holds_at(now));
         }
         if planned.versions > 0 {
-            message(&format!("to remove for good: {}", planned.text()));
+            message(&format!("to remove permanently: {}", planned.text()));
             confirm("remove them").await?;
         }
     }

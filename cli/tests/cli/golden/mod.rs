@@ -82,6 +82,8 @@ const NODE: &[&str] = &[
     "user add app --role write --prefix app/ --prefix tmp/",
     "user add root --role admin --out NEW",
     "user list",
+    "user rotate ann",
+    "user rotate ann --out NEW",
     "user remove ann",
     "user remove root",
     "user remove root --yes",

@@ -124,6 +124,12 @@ impl State {
             Request::AddS3User { user, .. } => Response::AddS3User(self.add_user(user)),
             Request::Users {} => Response::Users(Ok(self.users.clone())),
             // The user stays, so that tests can run the same command in both output formats.
+            Request::RotateUser { name, .. } => {
+                let user = self.users.iter().find(|user| user.name == name).cloned();
+                Response::RotateUser(Ok(
+                    user.map(|user| kv_api::users::OwnUser { user, has_secret_key: true })
+                ))
+            }
             Request::RemoveUser { name } => {
                 Response::RemoveUser(Ok(self.users.iter().any(|user| user.name == name)))
             }

@@ -21,7 +21,7 @@ use crate::gateway::browser::subdomain;
 use crate::gateway::request::{check_host, header};
 use crate::gateway::resources::GatewayResources;
 use crate::gateway::signature::{ChunkSigner, RememberedKey, Signature};
-use crate::service::{BucketTable, Shared, s3_user};
+use crate::service::{BucketTable, S3User, Shared, s3_user};
 
 /// Time for which a node remembers that a bucket exists.
 const KNOWN_TIME: Duration = Duration::from_secs(3);
@@ -89,18 +89,18 @@ impl S3Api {
         format!("{:04X}{:012X}", self.shared.raft.id(), self.requests.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Returns the user of an access key, and the secret key.
-    pub(super) async fn find_user(&self, access_key: &str) -> Result<(Option<Arc<User>>, String), S3Error> {
+    /// Returns the user of an access key; `None` for `anonymous`.
+    pub(super) async fn find_user(&self, access_key: &str) -> Result<Option<Arc<S3User>>, S3Error> {
         const ADVICE: &str = "an administrator creates one with `kvadmin user add NAME --s3`";
         if access_key == SecretKey::ANONYMOUS {
             return match self.shared.requires_tokens() {
                 true => Err(S3Code::AccessDenied
                     .because(format!("this node requires the access key of a user: {ADVICE}"))),
-                false => Ok((None, access_key.into())),
+                false => Ok(None),
             };
         }
         match s3_user(&self.shared, access_key).await {
-            Ok(Some((user, secret))) => Ok((Some(user), secret.token().reveal())),
+            Ok(Some(user)) => Ok(Some(user)),
             Ok(None) => Err(S3Code::InvalidAccessKeyId.because(format!(
                 "no S3 user has this access key: {ADVICE}; without tokens, access key and secret key are `anonymous`"
             ))),
@@ -148,18 +148,22 @@ impl S3Api {
         last_key: &RememberedKey,
         is_invited: bool,
     ) -> Result<S3Identity, S3Error> {
-        let (user, secret) = self.find_user(signature.access_key()).await?;
-        let signer =
-            signature.verify(head, &secret, self.now(), self.host_bucket(head).as_deref(), last_key)?;
-        Ok(S3Identity { signer, ..self.identity(head, user, &secret, is_invited)? })
+        let user = self.find_user(signature.access_key()).await?;
+        let signer = signature.verify(
+            head,
+            secret_key_of(user.as_deref()),
+            self.now(),
+            self.host_bucket(head).as_deref(),
+            last_key,
+        )?;
+        Ok(S3Identity { signer, ..self.identity(head, user.as_deref(), is_invited)? })
     }
 
     /// Returns the identity of a sender whose signature is verified.
     pub(super) fn identity(
         &self,
         head: &Parts,
-        user: Option<Arc<User>>,
-        secret: &str,
+        user: Option<&S3User>,
         is_invited: bool,
     ) -> Result<S3Identity, S3Error> {
         let GatewayResources { rules, clients, .. } = &*self.resources;
@@ -167,8 +171,8 @@ impl S3Api {
         if !is_invited || user.is_none() {
             rules.check(&head.headers, user.is_some(), || clients.member_addresses())?;
         }
-        let client = clients.with_token(user.is_some().then_some(secret))?;
-        Ok(S3Identity { user, client, signer: None })
+        let client = clients.with_token(user.map(|signer| &*signer.token))?;
+        Ok(S3Identity { user: user.map(|signer| signer.user.clone()), client, signer: None })
     }
 
     /// Returns the settings of all buckets, after each change that was acknowledged before this call.
@@ -197,6 +201,11 @@ impl S3Api {
     pub(in crate::gateway) fn now(&self) -> u64 {
         self.shared.store.unix_ms() / 1000
     }
+}
+
+/// Returns the secret key for a result of [`S3Api::find_user`].
+pub(super) fn secret_key_of(user: Option<&S3User>) -> &str {
+    user.map_or(SecretKey::ANONYMOUS, |user| &user.secret_key)
 }
 
 /// Buckets that have existed lately, so that a steady writer pays no read for its bucket.

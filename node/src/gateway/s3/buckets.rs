@@ -1,6 +1,5 @@
 //! Buckets. A bucket exists while it has settings, or any key begins with its name and `/`. Its *marker* is the key that has nothing more.
 
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use axum::http::header::LOCATION;
@@ -22,6 +21,7 @@ use super::error::{S3Code, S3Error};
 use super::request::url_encoded;
 use super::xml_reader::{XmlRecord, read_records, unknown_element};
 use super::{locks, public, settings};
+use crate::config::{BUCKET_NAME_RULE, is_bucket_name};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
@@ -31,16 +31,6 @@ use crate::service::UploadSpace;
 const ENDS_AT_ONCE: usize = 32;
 /// Time without an answer about a marker after which all groups are asked for a key of its bucket.
 const MARKER_PATIENCE: Duration = Duration::from_millis(200);
-
-/// Returns true if AWS allows this name for a new bucket.
-fn is_valid_name(name: &str) -> bool {
-    let is_label = |label: &str| {
-        !label.is_empty()
-            && label.trim_matches('-') == label
-            && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-    };
-    (3..=63).contains(&name.len()) && name.split('.').all(is_label) && name.parse::<Ipv4Addr>().is_err()
-}
 
 fn no_such_bucket(bucket: &str) -> S3Error {
     S3Code::NoSuchBucket
@@ -144,11 +134,8 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
     let exists = find_bucket(call, bucket).await?;
-    if !exists && !is_valid_name(bucket) {
-        return Err(S3Code::InvalidBucketName.because(
-            "the name of a bucket has 3 to 63 lower-case letters, digits, hyphens and dots, with a letter or digit at \
-             each end and beside each dot, and is no IP address",
-        ));
+    if !exists && !is_bucket_name(bucket) {
+        return Err(S3Code::InvalidBucketName.because(BUCKET_NAME_RULE));
     }
     if is_public && !exists {
         // An older node must not leave a private bucket, which the next attempt would find.
@@ -272,9 +259,9 @@ mod tests {
 
     #[test]
     fn names_follow_the_rules_of_aws() {
-        assert!(["abc", "0a-b.c9", "1.2.3", &"a".repeat(63)].iter().all(|name| is_valid_name(name)));
+        assert!(["abc", "0a-b.c9", "1.2.3", &"a".repeat(63)].iter().all(|name| is_bucket_name(name)));
         for name in ["ab", "Abc", "a_b", "-ab", "ab-", "a..b", "a.-b", "a-.b", "10.0.0.1", &"a".repeat(64)] {
-            assert!(!is_valid_name(name), "{name}");
+            assert!(!is_bucket_name(name), "{name}");
         }
     }
 }

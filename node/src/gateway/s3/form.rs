@@ -12,7 +12,7 @@ use kv_api::buckets::OBJECT_TAGS_MAX;
 use kv_client::ContentHeader;
 use ring::hmac;
 
-use super::api::{S3Api, S3Identity};
+use super::api::{S3Api, S3Identity, secret_key_of};
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::form_policy::FormPolicy;
@@ -71,11 +71,11 @@ pub(super) async fn receive(
     }
     let (access_key, signature) = FormSignature::parse(&fields)?;
     let policy = required(&fields, "policy")?;
-    let (user, secret) = api.find_user(access_key).await?;
-    signature.verify(policy, &secret)?;
+    let user = api.find_user(access_key).await?;
+    signature.verify(policy, secret_key_of(user.as_deref()))?;
     // A browser sends a form to another site without asking, so it needs no CORS rule.
     let is_invited = true;
-    let identity = api.identity(head, user, &secret, is_invited)?;
+    let identity = api.identity(head, user.as_deref(), is_invited)?;
     let lengths = FormPolicy::parse(policy)?.check(&fields, api.now())?;
     let request = request.with_headers(headers_of(&fields)?)?;
     body.decode_as_file(&request.headers, file, lengths)?;

@@ -11,6 +11,7 @@ use kv_api::ranges::{GroupClaim, MovePhase, MoveStatus, StoreSettings, UnitRule,
 
 use super::{GroupPeerRequest as Request, GroupPeerResponse as Response, *};
 use crate::golden_frames::{Sample, compare, reply_of, request_of};
+use crate::users::{ConfiguredKey, Provision};
 
 fn span() -> KeySpan {
     KeySpan::prefix(b"a/b/")
@@ -182,11 +183,23 @@ fn moves() -> Vec<Sample> {
     ]
 }
 
+fn settings() -> Vec<Sample> {
+    let admin_token = kv_api::users::Token::new([7; 32]).hash();
+    let key = ConfiguredKey { access_key: "app".into(), password: "password".parse().unwrap(), admin_token };
+    let provision = Provision { key: Some(key), buckets: vec!["shop".into()] };
+    vec![
+        request_of("provision", &Request::Provision { group: 2, node: 3, provision }),
+        reply_of("provision", &Response::Provision(Ok(Some("conflict".into())))),
+        request_of("create a bucket", &Request::CreateBucket { name: "shop".into() }),
+        reply_of("create a bucket", &Response::CreateBucket(Ok(()))),
+    ]
+}
+
 /// Catches: a field, variant or method of the service that is added anywhere but at the end, removed, or of another
 /// type; another hash of a moved value; another number of the service.
 #[test]
 fn groups_understand_groups_of_earlier_versions() {
-    let samples: Vec<Sample> = memberships().into_iter().chain(moves()).collect();
+    let samples: Vec<Sample> = memberships().into_iter().chain(moves()).chain(settings()).collect();
     compare("ranges/wire/golden.txt", include_str!("golden.txt"), &samples);
     assert_eq!(GROUPS.0, 8);
 }

@@ -17,7 +17,7 @@ use tarpc::ServerError;
 use tokio_util::sync::CancellationToken;
 
 use super::rights::{Method, check};
-use super::{FIRST_USER, Users, current_users, has_no_users, is_public, is_settled, public, stopping};
+use super::{Users, current_users, has_no_users, is_public, is_settled, public, stopping};
 use crate::metrics::requests::Reply as _;
 use crate::service::call::ClientCall;
 use crate::service::downloads::DownloadName;
@@ -208,8 +208,10 @@ impl Guard {
                 return Ok(self.node.clone());
             }
             access.requests_without_token.fetch_add(1, Ordering::Relaxed);
-            return match access.require_tokens {
-                true if has_no_users(&self.shared).await => Err(texts::no_users(FIRST_USER)),
+            return match access.rules.requires_tokens() {
+                true if has_no_users(&self.shared).await => {
+                    Err(texts::no_users(&access.rules.first_user_advice()))
+                }
                 true => Err(texts::no_token()),
                 false => Ok(None),
             };

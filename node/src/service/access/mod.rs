@@ -1,12 +1,11 @@
 //! Users and their rights. [`Guard`] checks each client request; requests between nodes are checked in
 //! `raft::admission` instead.
-//!
-//! Each user is a key below [`USER_PREFIX`], so users are replicated like all data. `docs/dev/format/objects.md`
-//! describes the bytes.
 
+mod changes;
 mod guard;
 mod public;
 mod rights;
+mod rules;
 mod stopping;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,34 +13,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::cause::texts;
-use kv_api::kv::{Check, Expect, WriteOp, WriteReply, WriteRequest};
-use kv_api::ranges::KeySpan;
-use kv_api::users::{SecretKey, TokenHash, User, UserRole};
-use kv_lsm::{ScanRange, Store, StoreError};
-use kv_vlog::USER_PREFIX;
+use kv_api::users::{TokenHash, User};
+use kv_lsm::{Store, StoreError};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
+pub(super) use changes::{add_bypassing_user, add_s3_user, add_user, remove_user, rotate_user};
 pub(super) use guard::Guard;
 pub(super) use public::is_public;
+pub(crate) use rules::AccessRules;
 
 use super::call::ClientCall;
 use super::shared::Shared;
-use super::writing::write;
-use crate::raft::features::ATTRIBUTES;
-
-/// Maximum number of users.
-pub(crate) const USERS_MAX: usize = 1000;
-
-/// How to add the first user to a cluster whose nodes require tokens. All nodes are restarted, because the
-/// client sends the new user to the leader, which may be any of them.
-const FIRST_USER: &str = "restart all nodes without `require_tokens`, create an administrator \
-     with `kvadmin user add`, and restart them with the setting again; with TLS, `kvadmin` can use the \
-     certificate of a node instead (docs/security.md)";
+use crate::users::{StoredUsers, UserRecord};
 
 /// Time between two attempts to learn whether there are users.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,35 +36,35 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time between two attempts to reach the leader for such a look-up.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// User as the store contains it, without the name, which is in the key. Each variant is a version of the
-/// format.
-#[derive(Debug, Serialize, Deserialize)]
-enum UserRecord {
-    V1 {
-        token: TokenHash,
-        role: UserRole,
-        prefixes: Vec<Bytes>,
-    },
-    V2 {
-        secret: SecretKey,
-        role: UserRole,
-        prefixes: Vec<Bytes>,
-    },
-    /// A user who may bypass governance.
-    V3 {
-        token: TokenHash,
-        secret: Option<SecretKey>,
-        role: UserRole,
-        prefixes: Vec<Bytes>,
-    },
+/// A user who may sign S3 requests. `Debug` prints no secret.
+pub(crate) struct S3User {
+    pub user: Arc<User>,
+    /// Secret key of the signatures: the password, or else the token.
+    pub secret_key: String,
+    /// Token with which a gateway makes the calls.
+    pub token: String,
+}
+
+impl S3User {
+    fn of(user: &Arc<User>, record: &UserRecord) -> Option<Self> {
+        let token = record.stored_token()?.token().reveal();
+        let secret_key = record.password().map_or(&*token, |password| password.reveal()).into();
+        Some(Self { user: user.clone(), secret_key, token })
+    }
+}
+
+impl std::fmt::Debug for S3User {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.user.fmt(f)
+    }
 }
 
 /// All users as of one time.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Users {
     users: Vec<(TokenHash, Arc<User>)>,
     /// Those of them who may sign S3 requests, by name.
-    with_secret: BTreeMap<String, (Arc<User>, SecretKey)>,
+    with_secret: BTreeMap<String, Arc<S3User>>,
     /// Names of those who may bypass governance.
     bypassing: BTreeSet<String>,
     /// [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before the users were read.
@@ -88,34 +73,22 @@ struct Users {
 
 impl Users {
     fn read(store: &Arc<Store>, changes: u64) -> Result<Self, StoreError> {
-        let (mut users, mut with_secret) = (Vec::new(), BTreeMap::new());
-        let mut bypassing = BTreeSet::new();
-        for item in store.snapshot().scan(ScanRange::prefix(USER_PREFIX))? {
-            let item = item?;
-            let value = store.read(&item, None)?.value;
-            let name = item.key.strip_prefix(USER_PREFIX).unwrap_or_default();
-            match (postcard::from_bytes::<UserRecord>(&value), std::str::from_utf8(name)) {
-                (Ok(UserRecord::V1 { token, role, prefixes }), Ok(name)) => {
-                    users.push((token, Arc::new(User { name: name.into(), role, prefixes })));
-                }
-                (Ok(UserRecord::V2 { secret, role, prefixes }), Ok(name)) => {
-                    let user = Arc::new(User { name: name.into(), role, prefixes });
-                    users.push((secret.token().hash(), user.clone()));
-                    with_secret.insert(name.into(), (user, secret));
-                }
-                (Ok(UserRecord::V3 { token, secret, role, prefixes }), Ok(name)) => {
-                    let user = Arc::new(User { name: name.into(), role, prefixes });
-                    users.push((token, user.clone()));
-                    with_secret.extend(secret.map(|secret| (name.into(), (user, secret))));
-                    bypassing.insert(name.into());
-                }
-                _ => tracing::warn!(
+        let stored = StoredUsers::read(store)?;
+        let mut known = Self { changes, ..Self::default() };
+        for name in stored.names() {
+            let Some(record) = stored.record(name) else {
+                tracing::warn!(
                     "a user was ignored, because a newer version of kvnode has written it: {}",
-                    name.escape_ascii()
-                ),
-            }
+                    name.escape_default()
+                );
+                continue;
+            };
+            let user = Arc::new(record.user(name));
+            known.with_secret.extend(S3User::of(&user, &record).map(|signer| (name.into(), signer.into())));
+            known.bypassing.extend(record.bypasses_governance().then(|| name.into()));
+            known.users.push((record.token_hash(), user));
         }
-        Ok(Self { users, with_secret, bypassing, changes })
+        Ok(known)
     }
 
     /// Returns the user with this token. Compares all tokens, so that the duration reveals nothing about
@@ -127,11 +100,10 @@ impl Users {
     }
 }
 
-/// Users that this node has read most recently, and the setting `require_tokens`.
+/// Users that this node has read most recently, and its rules.
 #[derive(Debug, Default)]
 pub(super) struct Access {
-    /// True if requests without a token are refused.
-    require_tokens: bool,
+    rules: AccessRules,
     /// Number of requests without a token.
     requests_without_token: AtomicU64,
     /// `None` before the first read.
@@ -141,12 +113,12 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn new(require_tokens: bool) -> Self {
-        Self { require_tokens, ..Self::default() }
+    pub(super) fn new(rules: AccessRules) -> Self {
+        Self { rules, ..Self::default() }
     }
 
-    pub(super) fn requires_tokens(&self) -> bool {
-        self.require_tokens
+    pub(super) fn rules(&self) -> &AccessRules {
+        &self.rules
     }
 
     pub(super) fn requests_without_token(&self) -> u64 {
@@ -154,18 +126,21 @@ impl Access {
     }
 }
 
-/// Logs a warning if this node requires tokens, and the cluster has no users.
-pub(crate) async fn warn_without_users(shared: &Arc<Shared>) {
-    if !shared.requires_tokens() {
-        return;
-    }
+/// Logs a warning if the setting `require_tokens` does not suit the users of the cluster.
+pub(crate) async fn warn_about_tokens(shared: &Arc<Shared>) {
     // Until a read barrier succeeds, this node may not have received the users yet.
     while shared.raft.read_barrier().await.is_err() {
         sleep(RETRY_INTERVAL).await;
     }
-    if has_no_users(shared).await {
+    let Ok(known) = current_users(shared).await else { return };
+    let rules = shared.access.rules();
+    let has_users = rules.has_key() || !known.users.is_empty();
+    if rules.requires_tokens() && !has_users {
+        let advice = rules.first_user_advice();
+        tracing::warn!("this node requires tokens, but there are no users, so nobody can use it: {advice}");
+    } else if has_users && !rules.requires_tokens() {
         tracing::warn!(
-            "this node requires tokens, but there are no users, so nobody can use it: {FIRST_USER}"
+            "the cluster has users, but this node gives all rights to clients without a token: set require_tokens = true"
         );
     }
 }
@@ -201,15 +176,8 @@ async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, KvError> {
     Ok(users)
 }
 
-fn key_of(name: &str) -> Bytes {
-    [USER_PREFIX, name.as_bytes()].concat().into()
-}
-
-/// Returns the user with this access key of S3, and the secret key.
-pub(crate) async fn s3_user(
-    shared: &Arc<Shared>,
-    name: &str,
-) -> Result<Option<(Arc<User>, SecretKey)>, KvError> {
+/// Returns the user with this access key of S3.
+pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<Arc<S3User>>, KvError> {
     let mut last_error = None;
     let lookup = async {
         if let Some(found) = current_users(shared).await?.with_secret.get(name) {
@@ -246,132 +214,21 @@ pub(super) async fn bypassing_users(shared: &Arc<Shared>) -> Result<Vec<String>,
     Ok(current_users(shared).await?.bypassing.iter().cloned().collect())
 }
 
-/// Adds a user who may bypass governance.
-pub(super) async fn add_bypassing_user(
-    call: ClientCall,
-    user: User,
-    token: TokenHash,
-    secret: Option<SecretKey>,
-) -> Result<(), KvError> {
-    user.validate()?;
-    if secret.is_some() {
-        check_s3_user(&user)?;
-    }
-    call.raft.log_time().await?;
-    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
-    // Older nodes would ignore the user.
-    call.ranges.buckets().prepare_versions().await?;
-    let token = secret.as_ref().map_or(token, |secret| secret.token().hash());
-    let record = UserRecord::V3 { token, secret, role: user.role, prefixes: user.prefixes.clone() };
-    store_user(call, user, token, record).await
-}
-
-fn check_s3_user(user: &User) -> Result<(), KvError> {
-    if user.role == UserRole::Admin {
-        return Err(KvError::Invalid(
-            "an S3 user cannot have the role admin, because data directories and backups contain its token: give it \
-             the role write"
-                .into(),
-        ));
-    }
-    if user.name == SecretKey::ANONYMOUS {
-        return Err(KvError::Invalid(format!(
-            "the access key {} means \"no user\": choose another name",
-            user.name
-        )));
-    }
-    Ok(())
-}
-
-/// Adds a user whose token is stored, so that nodes can verify its signatures.
-pub(super) async fn add_s3_user(call: ClientCall, user: User, secret: SecretKey) -> Result<(), KvError> {
-    check_s3_user(&user)?;
-    // Older members would ignore the user.
-    call.raft.facts().require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
-    let token = secret.token().hash();
-    let record = UserRecord::V2 { secret, role: user.role, prefixes: user.prefixes.clone() };
-    store_user(call, user, token, record).await
-}
-
-/// Adds a user.
-pub(super) async fn add_user(call: ClientCall, user: User, token: TokenHash) -> Result<(), KvError> {
-    let record = UserRecord::V1 { token, role: user.role, prefixes: user.prefixes.clone() };
-    store_user(call, user, token, record).await
-}
-
-async fn store_user(
-    call: ClientCall,
-    user: User,
-    token: TokenHash,
-    record: UserRecord,
-) -> Result<(), KvError> {
-    user.validate()?;
-    if current_users(&call).await?.users.len() >= USERS_MAX {
-        return Err(KvError::Invalid(format!(
-            "there are {USERS_MAX} users, which is the maximum: remove some"
-        )));
-    }
-    let name = user.name.clone();
-    let value = postcard::to_stdvec(&record).map_err(|error| KvError::Failed(error.to_string()))?.into();
-    let request = WriteRequest {
-        checks: vec![Check { key: key_of(&name), expect: Expect::Absent }],
-        ops: vec![WriteOp::Put { key: key_of(&name), value, ttl_ms: None }],
-    };
-    if let WriteReply::Done { .. } = write(call.clone(), request).await? {
-        // An error would lose the token.
-        if let Err(why) = call.ranges.coordinator().share_users().await {
-            tracing::warn!("{why}: such a group refuses the new user until it answers again");
-        }
-        return Ok(());
-    }
-    // An earlier attempt of this call may have added the user, and its answer was lost.
-    match current_users(&call).await?.with_token(&token) {
-        Some(found) if *found == user => Ok(()),
-        _ => Err(KvError::Invalid(format!(
-            "there is already a user {name}: remove it, or choose another name"
-        ))),
-    }
-}
-
 /// Returns all users.
 pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<User>, KvError> {
     shared.raft.read_barrier().await?;
     Ok(current_users(shared).await?.users.iter().map(|(_, user)| (**user).clone()).collect())
 }
 
-/// Removes a user. Returns false if there is none with this name.
-pub(super) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
-    call.admit(|| vec![KeySpan::of_key(&key_of(name))]).await?;
-    if !list_users(&call).await?.iter().any(|user| user.name == name) {
-        return Ok(false);
-    }
-    let ops = vec![WriteOp::Delete { key: key_of(name) }];
-    let _ = write(call.clone(), WriteRequest { checks: vec![], ops }).await?;
-    call.ranges.coordinator().share_users().await.map(|()| true).map_err(|why| {
-        KvError::Unknown(format!(
-            "the user is removed, but {why}: such a group accepts the token until it answers again"
-        ))
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use kv_api::users::UserRole;
+
     use super::*;
 
     fn user(name: &str, role: UserRole, prefixes: Vec<Bytes>) -> User {
         User { name: name.into(), role, prefixes }
-    }
-
-    /// Catches: another layout, after which no user can connect.
-    #[test]
-    fn record_has_the_documented_bytes() {
-        let token = kv_api::users::Token::new([0; 32]).hash();
-        let record = UserRecord::V1 { token, role: UserRole::Write, prefixes: vec!["a/".into()] };
-        let bytes = postcard::to_stdvec(&record).unwrap();
-        // Variant 0, and the start of the 32 bytes of the token hash.
-        assert_eq!(bytes[..3], [0, 0x66, 0x68]);
-        // Role, number of prefixes, length of the first prefix, and the prefix.
-        assert_eq!(bytes[33..], [1, 1, 2, b'a', b'/']);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The right that each request needs. `docs/security.md` shows the same table.
+//! The right that each request needs. `docs/dev/format/wire.md` shows the same table.
 
 use bytes::Bytes;
 use kv_api::KvError;
@@ -226,6 +226,7 @@ methods! {
         RangeUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
         AddBypassingUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
         BypassingUsers { } needs Admin, Keys::None, "";
+        RotateUser { } needs Admin, Keys::All, "all keys";
     }
 }
 

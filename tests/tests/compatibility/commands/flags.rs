@@ -125,6 +125,7 @@ const KVADMIN: &[&str] = &[
     "put KEY VALUE --content-type image/png",
     "ls PREFIX -l --folders",
     "history KEY -l",
+    "user rotate NAME --out FILE",
     "get KEY --version null",
     "stat KEY --version 00000000000000ff",
     "find KEY --version null",

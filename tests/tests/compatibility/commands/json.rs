@@ -11,7 +11,7 @@ use super::metrics::assert_routes_and_metrics_stay;
 use super::nothing_is_missing;
 
 /// Commands that run in this order on one node, with `-o json`. `{data}` stands for the data directory of the
-/// node, `{dir}` for its parent directory, `{segment}` and `{table}` for the first segment and table, `{mock}` for
+/// node, `{dir}` for its parent directory, `{segment}` and `{table}` for the first live segment and table, `{mock}` for
 /// an address that accepts connections and never answers, `{before_count}` for the revision before that of `count`.
 const SCRIPT: &[&str] = &[
     "put key value",
@@ -69,6 +69,7 @@ const SCRIPT: &[&str] = &[
     "cluster transfer-leader 1 --dry-run",
     "user add ann --role read --prefix a",
     "user list",
+    "user rotate ann",
     "user remove ann",
     "checkpoint --copy {dir}/second",
     "find new --data-dir {dir}/second",
@@ -224,7 +225,10 @@ fn run_script(node: &Node, dir: &Path, script: &[&str]) -> BTreeSet<String> {
             args = args.replace("{before_count}", &(revision - 1).to_string());
         }
         if args.contains("{segment}") {
-            args = args.replace("{segment}", &part_of(node, "vlog list", "/segments/0/segment"));
+            // A segment without live values may be deleted before the next command.
+            let list = run(node, "vlog list");
+            let live = list["segments"].as_array().unwrap().iter().find(|segment| segment["live_bytes"] != 0);
+            args = args.replace("{segment}", &live.unwrap()["segment"].to_string());
         }
         if args.contains("{table}") {
             let table = part_of(node, &format!("sst list --data-dir {data}"), "/tables/0/id");

@@ -361,7 +361,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(58) {
+        match p.below(59) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 => Self::Verify {},
@@ -431,6 +431,10 @@ impl AnyCall for AdminRequest {
                 }
             }
             57 => Self::BypassingUsers {},
+            58 => Self::RotateUser {
+                name: p.pick(&["bypass", "", "none"]).into(),
+                token: SecretKey::new(&Token::new([9; 32])),
+            },
             39 => Self::StoreStatus {},
             40 if p.has_ranges => Self::AttachGroups { command: range_command(p) },
             41..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },

@@ -8,7 +8,7 @@ use kv_api::downloads::OpenRequest;
 use kv_api::kv::{Consistency, GetReply, GetRequest, KvRequest, KvResponse};
 use kv_api::listing::{ListRequest, ListedKey};
 use kv_api::once::{AtomicWrite, KeyChange, OnceRequest, WriteId};
-use kv_api::users::{SecretKey, Token, User, UserRole};
+use kv_api::users::{OwnUser, SecretKey, Token, User, UserRole};
 use kv_api::versions::*;
 
 use super::{Sample, reply_of, request_of};
@@ -105,12 +105,23 @@ fn changes() -> Vec<Sample> {
 pub fn of_admin() -> Vec<Sample> {
     let user = User { name: "ann".into(), role: UserRole::Write, prefixes: vec!["b/".into()] };
     let token = Token::new([7; 32]);
-    let add =
-        AdminRequest::AddBypassingUser { user, token: token.hash(), secret: Some(SecretKey::new(&token)) };
+    let add = AdminRequest::AddBypassingUser {
+        user: user.clone(),
+        token: token.hash(),
+        secret: Some(SecretKey::new(&token)),
+    };
     vec![
         request_of("add a bypassing user", &add),
         reply_of("add a bypassing user", &AdminResponse::AddBypassingUser(Ok(()))),
         request_of("bypassing users", &AdminRequest::BypassingUsers {}),
         reply_of("bypassing users", &AdminResponse::BypassingUsers(Ok(vec!["ann".into()]))),
+        request_of(
+            "rotate a token",
+            &AdminRequest::RotateUser { name: "ann".into(), token: SecretKey::new(&token) },
+        ),
+        reply_of(
+            "rotate a token",
+            &AdminResponse::RotateUser(Ok(Some(OwnUser { user, has_secret_key: true }))),
+        ),
     ]
 }

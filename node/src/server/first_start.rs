@@ -1,0 +1,123 @@
+//! Job that applies the settings `s3.access_key`, `s3.secret_key` and `s3.buckets`.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_api::KvError;
+use kv_manifest::names::ADMIN_TOKEN;
+use kv_vfs::Vfs;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::admin_token;
+use crate::config::Settings;
+use crate::process::ExitError;
+use crate::service::Shared;
+use crate::tasks::run_blocking;
+use crate::users::{ConfiguredKey, Provision};
+
+/// Maximum time for which the job delays readiness. In a rolling upgrade, it succeeds only after the last node.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Pause between two attempts within that time.
+const SHORT_PAUSE: Duration = Duration::from_millis(50);
+/// Pause between later attempts, and between two checks for a new group.
+const LONG_PAUSE: Duration = Duration::from_secs(2);
+
+/// Clones share the progress.
+#[derive(Clone, Debug)]
+pub(super) struct FirstStart {
+    /// `None`: the settings create nothing.
+    provision: Option<Provision>,
+    has_admin_token: bool,
+    /// Cancelled when the node need not wait any longer.
+    waiting: CancellationToken,
+}
+
+impl FirstStart {
+    /// With a key, writes the token of the administrator into the data directory, which must be locked.
+    pub(super) async fn prepare(settings: &Settings, vfs: Arc<dyn Vfs>) -> Result<Self, ExitError> {
+        let s3 = &settings.s3;
+        let file = settings.data_dir.join(ADMIN_TOKEN);
+        let had_key = vfs.exists(&file).unwrap_or(false);
+        let mut key = None;
+        if let (Some(access_key), Some(password)) = (&s3.access_key, s3.secret_key.clone()) {
+            let dir = settings.data_dir.clone();
+            let token = run_blocking(move || admin_token::read_or_create(&*vfs, &dir)).await;
+            let token = token.map_err(io::Error::other).flatten().map_err(|error| {
+                ExitError::refused(format!(
+                    "cannot use {}: {error}; without the file, the node makes a new one",
+                    file.display()
+                ))
+            })?;
+            tracing::info!(
+                "the token of an administrator is in {}: give it to kvadmin with --token-file",
+                file.display()
+            );
+            key = Some(ConfiguredKey {
+                access_key: access_key.to_string(),
+                password,
+                admin_token: token.hash(),
+            });
+        }
+        let buckets = s3.buckets.clone().map(|names| names.0).unwrap_or_default();
+        let has_admin_token = had_key || key.is_some();
+        let provision = (key.is_some() || !buckets.is_empty()).then_some(Provision { key, buckets });
+        Ok(Self { provision, has_admin_token, waiting: CancellationToken::new() })
+    }
+
+    /// Returns true if the node has a key, or had one at an earlier start.
+    pub(super) fn has_admin_token(&self) -> bool {
+        self.has_admin_token
+    }
+
+    /// Returns true while a client of this node might miss its key or its bucket.
+    pub(super) fn is_pending(&self) -> bool {
+        self.provision.is_some() && !self.waiting.is_cancelled()
+    }
+
+    /// Waits while the job is pending, for a limited time.
+    pub(super) async fn wait(&self) {
+        if self.is_pending() {
+            let _ = timeout(PATIENCE, self.waiting.cancelled()).await;
+        }
+    }
+
+    /// Runs until aborted.
+    pub(super) async fn run(self, shared: Arc<Shared>) {
+        let Some(provision) = &self.provision else { return };
+        while shared.raft.ready().is_err() {
+            sleep(SHORT_PAUSE).await;
+        }
+        let provisioner = shared.ranges.provisioner();
+        loop {
+            let admin = provisioner.admin_name();
+            self.apply(&shared, provision).await;
+            self.waiting.cancel();
+            // `group add` replaces the users of a cluster by those of the first group.
+            while provisioner.admin_name() == admin {
+                sleep(LONG_PAUSE).await;
+            }
+        }
+    }
+
+    async fn apply(&self, shared: &Shared, provision: &Provision) {
+        let since = Instant::now();
+        let mut last_logged: Option<KvError> = None;
+        loop {
+            match Box::pin(shared.ranges.provisioner().request(provision)).await {
+                Ok(None) => return,
+                Ok(Some(conflict)) => return tracing::error!("s3.secret_key is not applied: {conflict}"),
+                Err(_) if since.elapsed() < PATIENCE => sleep(SHORT_PAUSE).await,
+                Err(error) => {
+                    if last_logged.as_ref() != Some(&error) {
+                        tracing::warn!("s3.access_key and s3.buckets are not applied yet: {error}");
+                    }
+                    last_logged = Some(error);
+                    self.waiting.cancel();
+                    sleep(LONG_PAUSE).await;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! A node with an S3 key in its environment, and `kvadmin` beside it, as in a container.
+
+use std::path::Path;
+
+use kv_tests::{Launch, NO_NODE, Node, ProcessResult, files, kvadmin, kvadmin_command};
+use kv_vfs::{RealVfs, Vfs as _};
+
+const PASSWORD: &str = "correct horse";
+
+fn start(data: &Path) -> Node {
+    let secret = data.with_extension("secret");
+    files::write(&secret, format!("\u{feff}{PASSWORD}\r\n").as_bytes());
+    let launch = Launch::new(data).setting("s3.access_key", "app").setting("s3.buckets", "shop");
+    launch.setting("s3.secret_key_file", secret.display()).setting("log_level", "trace").start()
+}
+
+/// Runs `kvadmin` with the variable of the image, in the folder above the data directory.
+fn inside(node: &Node, line: &str) -> ProcessResult {
+    let mut command = kvadmin_command(&node.listen);
+    command.env("KVNODE_DATA_DIR", &node.dir).current_dir(node.dir.parent().unwrap());
+    command.args(line.split(' ')).output().unwrap().into()
+}
+
+/// Catches: the administrator's token in a copy of the data; the password in an output; a node that is open to all after
+/// a restore, or after its key was removed from the settings.
+#[test]
+fn secrets_stay_on_the_node_and_its_restored_copy_stays_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let node = start(&path("data"));
+    inside(&node, "get shop/").expect_code(0);
+    node.kvadmin(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
+    assert_eq!(RealVfs.permissions(&path("data/node-admin.token")).unwrap(), 0o600);
+    let token = String::from_utf8(files::read(&path("data/node-admin.token"))).unwrap();
+
+    let mut shown = node.http_get("/metrics").1 + &node.http_get("/status.json").1;
+    let checkpoint = format!("checkpoint {}", path("copy").display());
+    for line in ["cluster health", "user list", "backup create --init backups", &checkpoint, "manifest check"]
+    {
+        shown += &inside(&node, line).expect_code(0);
+    }
+    let restored = inside(&node, "restore backups --data-dir restored").expect_code(0);
+    assert_eq!(restored.matches("KVNODE_REQUIRE_TOKENS=true kvnode ").count(), 2, "{restored}");
+    for copy in ["copy", "restored"] {
+        shown.extend(files::names(&path(copy)));
+    }
+    assert!(!shown.contains("node-admin.token"), "{shown}");
+    shown += &node.terminate().stderr;
+    assert!(!shown.contains(PASSWORD) && !shown.contains(&token[7..70]));
+
+    let open = Node::start(&path("restored"));
+    open.process.wait_for_log("gives all rights to clients without a token");
+    open.terminate().expect_code(0);
+    inside(&start(&path("restored")), "get shop/").expect_code(0);
+    let node = start(&path("data"));
+    inside(&node, "get shop/").expect_code(0);
+    assert!(!node.terminate().stderr.contains("settings applied"));
+    Node::start(&path("data")).kvadmin(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
+}
+
+/// Catches: a token that is replaced although the new one cannot be stored; a file with a token of no user.
+#[test]
+fn rotation_replaces_a_token_only_if_the_new_one_is_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(&dir.path().join("data"));
+    let added = inside(&node, "user add ann --s3 --role read --prefix shop --prefix logs/ --out old");
+    assert!(added.stderr.contains("shop-private") && !added.stderr.contains("logs"), "{}", added.stderr);
+    inside(&node, "user rotate ann --out old").fails_with_code(1, &["choose another name"]);
+    inside(&node, "user rotate admin@node-1").fails_with_code(1, &["delete node-admin.token"]);
+    inside(&node, "user rotate ben --out new").fails_with_code(4, &["there is no user ben"]);
+    inside(&node, "get shop/ --token-file old").expect_code(0);
+    assert_eq!(inside(&node, "user rotate ann --out new -o json").json_with_code(0)["access_key"], "ann");
+    inside(&node, "get shop/ --token-file new").expect_code(0);
+    inside(&node, "get shop/ --token-file old").fails_with_code(5, &["no user has this token"]);
+
+    let printed = format!("\u{feff}{}", inside(&node, "user rotate ann").expect_code(0));
+    files::write(&dir.path().join("new"), printed.as_bytes());
+    inside(&node, "get shop/ --token-file new").expect_code(0);
+    files::write(&dir.path().join("new"), &Vec::from_iter(printed.encode_utf16().flat_map(u16::to_le_bytes)));
+    inside(&node, "get shop/ --token-file new").fails_with_code(2, &["UTF-16"]);
+}
+
+#[test]
+fn version_names_the_commit() {
+    let of_node = Launch::new(Path::new("unused")).arg("--version").run();
+    for shown in [of_node, kvadmin(NO_NODE, ["--version"])].map(|result| result.expect_code(0)) {
+        assert!(shown.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " (commit ")), "{shown}");
+    }
+}
