@@ -105,7 +105,7 @@ fn help_and_version_succeed() {
     assert!(stdout(&help).contains("--initial-cluster <ID=HOST:PORT,...>"), "{}", stdout(&help));
     let version = run(&dir, &["--version"]);
     assert_eq!(version.status.code(), Some(0));
-    assert_eq!(stdout(&version), concat!("kvnode ", env!("CARGO_PKG_VERSION"), "\n"));
+    assert_eq!(stdout(&version), concat!("kvnode ", env!("KV_VERSION"), "\n"));
     let page = run(&dir, &["--man-page"]);
     assert_eq!(page.status.code(), Some(0));
     assert!(stdout(&page).contains(".TH kvnode 1"), "{}", stdout(&page));
