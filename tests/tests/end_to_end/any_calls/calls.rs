@@ -389,7 +389,12 @@ impl AnyCall for AdminRequest {
             }
             37 | 38 => {
                 let (role, prefixes) = (p.pick(&[UserRole::Write, UserRole::Admin]), vec![p.key()]);
-                let user = User { name: p.pick(&["s3", "s3", "anonymous", "a/b"]).into(), role, prefixes };
+                // A name succeeds only once, and that call may get no answer.
+                let user = User {
+                    name: p.pick(&["s3", "s3b", "s3c", "s3d", "anonymous", "a/b"]).into(),
+                    role,
+                    prefixes,
+                };
                 Self::AddS3User { user, secret: SecretKey::new(&Token::new([8; 32])) }
             }
             18 => Self::Users {},
@@ -436,6 +441,12 @@ impl AnyCall for AdminRequest {
                 token: SecretKey::new(&Token::new([9; 32])),
             },
             39 => Self::StoreStatus {},
+            // Only one in forty random commands would succeed.
+            40 if p.has_ranges && p.one_in(2) => {
+                let command =
+                    RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false };
+                Self::AttachGroups { command }
+            }
             40 if p.has_ranges => Self::AttachGroups { command: range_command(p) },
             41..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },
             _ => Self::ChangeMembers { change: member_change(p), dry_run: p.one_in(3) },
