@@ -18,7 +18,7 @@ from rounds import run_folders
 from system import KIB, MIB, Folders, Requests, Row, System
 
 # Length of the values, and number of keys.
-OVERWRITES = {"4k": (4 * KIB, 4000), "64k": (64 * KIB, 2000), "1m": (MIB, 256), "16m": (16 * MIB, 32)}
+OVERWRITES = {"4k": (4 * KIB, 12000), "64k": (64 * KIB, 5000), "1m": (MIB, 256), "16m": (16 * MIB, 32)}
 HISTORY_KEYS = 200
 HISTORY_VERSIONS = 1000
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Default loads. At the speeds in docs/benchmarks.md, most runs take 5 to 15 s. With values of 64 KiB and
+/// Default loads. At the speeds in docs/dev/measurements.md, most runs take 5 to 15 s. With values of 64 KiB and
 /// more, kvnode needs about 4 s and etcd about 20 s for the same calls.
 pub const DEFAULT: &str = "256:64:85000,4096:64:64000,65536:64:16000,1048576:32:1200,256:1:60000,\
                            read:256:64:150000,read:4096:64:120000,read:65536:64:40000,read:256:1:30000";
