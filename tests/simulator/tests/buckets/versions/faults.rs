@@ -223,7 +223,7 @@ fn rebuild_is_refused_while_an_old_version_is_lost() {
         s3.send("PUT /shop/a", &[], "new").await.ok();
         for id in cluster.ids() {
             cluster.client_of(id).get("shop/a").await.unwrap();
-            cluster.client().admin().on(&cluster.address(id)).flush().await.unwrap();
+            cluster.client().admin().on(cluster.address(id)).flush().await.unwrap();
             cluster.disk(id).damage_value(&value);
         }
         let leader = cluster.leader().await;
