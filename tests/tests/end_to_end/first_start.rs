@@ -21,7 +21,7 @@ fn inside(node: &Node, line: &str) -> ProcessResult {
     command.args(line.split(' ')).output().unwrap().into()
 }
 
-/// Catches: the administrator's token in a copy of the data; the password in an output; a node that is open to all after
+/// Catches: the administrator's token in a copy of the data; the password in an output. Also a node that is open to all after
 /// a restore, or after its key was removed from the settings.
 #[test]
 fn secrets_stay_on_the_node_and_its_restored_copy_stays_closed() {
