@@ -1,6 +1,5 @@
 //! Keys, versions and their values.
 
-use std::borrow::Borrow;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
@@ -204,49 +203,6 @@ impl PartialOrd for InternalKey {
     }
 }
 
-/// A version that may borrow its key, so that a lookup in a map does not copy the key.
-pub(crate) trait AsVersion {
-    fn version(&self) -> (&[u8], Seq);
-}
-
-impl AsVersion for InternalKey {
-    fn version(&self) -> (&[u8], Seq) {
-        (&self.key, self.seq)
-    }
-}
-
-impl AsVersion for (&[u8], Seq) {
-    fn version(&self) -> (&[u8], Seq) {
-        *self
-    }
-}
-
-impl<'a> Borrow<dyn AsVersion + 'a> for InternalKey {
-    fn borrow(&self) -> &(dyn AsVersion + 'a) {
-        self
-    }
-}
-
-impl PartialEq for dyn AsVersion + '_ {
-    fn eq(&self, other: &Self) -> bool {
-        self.version() == other.version()
-    }
-}
-
-impl Eq for dyn AsVersion + '_ {}
-
-impl PartialOrd for dyn AsVersion + '_ {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for dyn AsVersion + '_ {
-    fn cmp(&self, other: &Self) -> Ordering {
-        compare(self.version(), other.version())
-    }
-}
-
 /// Converts a pointer of the log to a value of this uncompressed length.
 pub(crate) fn value_pointer(Pointer { segment, offset, length }: Pointer, value_bytes: u64) -> ValuePointer {
     ValuePointer { segment, offset, length, value_bytes }
@@ -276,12 +232,5 @@ mod tests {
         let key = |key: &'static str, seq| InternalKey { key: Bytes::from_static(key.as_bytes()), seq };
         let sorted = [key("", 9), key("", 1), key("a", 3), key("a", 2), key("a\0", 7), key("b", 0)];
         assert!(sorted.windows(2).all(|pair| pair[0] < pair[1]));
-        for a in &sorted {
-            for b in &sorted {
-                let (x, y): (&dyn AsVersion, &dyn AsVersion) = (a.borrow(), b.borrow());
-                assert_eq!(x.cmp(y), a.cmp(b));
-                assert_eq!(x == y, a == b);
-            }
-        }
     }
 }

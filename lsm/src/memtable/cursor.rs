@@ -1,11 +1,10 @@
 //! Cursor over a memtable.
 
-use std::collections::btree_map::Range;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use super::Memtable;
-use super::versions::{Key, Tree, Version, Versions, versions_before, versions_from};
+use super::history::{KeyHistory, Write};
+use super::versions::{Key, Versions};
 use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::error::TableError;
 use crate::extras::{NO_EXTRAS, VersionExtras};
@@ -19,10 +18,11 @@ const FORWARD: bool = false;
 const BACKWARD: bool = true;
 
 /// A version that a cursor has copied.
-type Copied = (Version, InternalValue, VersionExtras);
+type Copied = (Key, Write, VersionExtras);
 
-fn copied(map: &Versions, (version, value): (&Version, &InternalValue)) -> Copied {
-    (version.clone(), value.clone(), map.extras.of(version, value))
+#[inline]
+fn copied(map: &Versions, key: &Key, write: &Write) -> Copied {
+    (key.clone(), write.clone(), map.extras.of(key, write))
 }
 
 /// Cursor over the versions of a [`Memtable`], which it keeps in memory.
@@ -40,7 +40,7 @@ pub struct MemtableCursor {
     fetch: usize,
     /// True if the batch is in backward order.
     backward: bool,
-    /// Read point of a scan. Forward steps leave out the versions that were overwritten by then: a key may have thousands.
+    /// Read point of a scan. The cursor leaves out the versions that were overwritten by then: a key may have thousands.
     as_of: Option<Seq>,
 }
 
@@ -50,31 +50,52 @@ impl MemtableCursor {
         Self { memtable, batch: Vec::new(), at: 0, fetch: 1, backward: false, as_of }
     }
 
-    fn hides_older(&self, version: &Version) -> bool {
-        self.as_of.is_some_and(|as_of| version.seq <= as_of)
+    /// Returns how many of the newest versions of a key this cursor shows.
+    #[inline]
+    fn count_shown(&self, history: &KeyHistory) -> usize {
+        match self.as_of {
+            Some(as_of) if history.len() > 1 => history.len().min(history.count_newer(as_of) + 1),
+            _ => history.len(),
+        }
     }
 
-    /// Copies the first versions of the range that `range_in` returns.
-    fn fill(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
+    /// Copies the first versions from `first_key` on. Of that key, it skips those that are newer than `seq`; `None`: all.
+    fn fill(&mut self, first_key: &[u8], seq: Option<Seq>) {
         self.begin(FORWARD);
         let map = self.memtable.map.read();
-        let mut range = range_in(&map.tree);
-        while self.batch.len() < self.fetch
-            && let Some((version, value)) = range.next()
-        {
-            if self.batch.last().is_some_and(|(last, ..)| self.hides_older(last) && last.key == version.key) {
-                range = versions_after(&map.tree, &version.key, 0);
-            } else {
-                self.batch.push(copied(&map, (version, value)));
+        for (key, history) in map.keys_from(first_key) {
+            let is_first_key = self.batch.is_empty() && **key == *first_key;
+            let skipped =
+                if is_first_key { seq.map_or(history.len(), |seq| history.count_newer(seq)) } else { 0 };
+            for write in (skipped..self.count_shown(history)).filter_map(|at| history.get(at)) {
+                self.batch.push(copied(&map, key, write));
+                if self.batch.len() == self.fetch {
+                    return;
+                }
             }
         }
     }
 
-    /// Copies the last versions of the range that `range_in` returns, in backward order.
-    fn fill_back(&mut self, range_in: impl FnOnce(&Tree) -> Range<'_, Version, InternalValue>) {
+    /// Copies the last versions before `end`, or the last of all, in backward order.
+    fn fill_back(&mut self, end: Option<(&[u8], Seq)>) {
         self.begin(BACKWARD);
         let map = self.memtable.map.read();
-        self.batch.extend(range_in(&map.tree).rev().take(self.fetch).map(|entry| copied(&map, entry)));
+        let keys = end.map_or_else(|| map.tree.range::<Key, _>(..), |(last_key, _)| map.keys_until(last_key));
+        for (key, history) in keys.rev() {
+            let before_end = match end {
+                Some((last_key, seq)) if self.batch.is_empty() && **key == *last_key => {
+                    history.count_newer(seq)
+                }
+                _ => history.len(),
+            };
+            for write in (0..before_end.min(self.count_shown(history))).rev().filter_map(|at| history.get(at))
+            {
+                self.batch.push(copied(&map, key, write));
+                if self.batch.len() == self.fetch {
+                    return;
+                }
+            }
+        }
     }
 
     fn begin(&mut self, backward: bool) {
@@ -92,28 +113,24 @@ impl MemtableCursor {
             self.at += 1;
             return;
         }
-        let Some((current, ..)) = self.current() else { return };
-        let current = current.clone();
+        let Some((key, seq)) = self.current().map(|(key, (seq, _), _)| (key.clone(), *seq)) else { return };
         self.fetch = if self.backward == backward { (self.fetch * 2).min(BATCH_MAX) } else { 1 };
         if backward {
-            self.fill_back(|tree| tree.range(..current));
+            self.fill_back(Some((&key, seq)));
         } else {
-            let seq = if self.hides_older(&current) { 0 } else { current.seq };
-            self.fill(|tree| versions_after(tree, &current.key, seq));
+            self.fill(&key, seq.checked_sub(1));
         }
     }
 }
 
 impl Cursor for MemtableCursor {
     fn seek_first(&mut self) -> Result<(), TableError> {
-        self.fetch = 1;
-        self.fill(|tree| tree.range::<Version, _>(..));
-        Ok(())
+        self.seek(&[], Seq::MAX)
     }
 
     fn seek(&mut self, key: &[u8], seq: Seq) -> Result<(), TableError> {
         self.fetch = 1;
-        self.fill(|tree| versions_from(tree, key, seq));
+        self.fill(key, Some(seq));
         Ok(())
     }
 
@@ -127,15 +144,15 @@ impl Cursor for MemtableCursor {
     }
 
     fn key(&self) -> &[u8] {
-        self.current().map_or(&[], |(key, ..)| &key.key)
+        self.current().map_or(&[], |(key, ..)| key)
     }
 
     fn seq(&self) -> Seq {
-        self.current().map_or(0, |(key, ..)| key.seq)
+        self.current().map_or(0, |(_, (seq, _), _)| *seq)
     }
 
     fn slot(&self) -> InternalValue {
-        self.current().map_or(InternalValue::Tombstone, |(_, value, _)| value.clone())
+        self.current().map_or(InternalValue::Tombstone, |(_, (_, value), _)| value.clone())
     }
 
     fn extras(&self) -> &VersionExtras {
@@ -146,13 +163,13 @@ impl Cursor for MemtableCursor {
 impl BidirectionalCursor for MemtableCursor {
     fn seek_last(&mut self) -> Result<(), TableError> {
         self.fetch = 1;
-        self.fill_back(|tree| tree.range::<Version, _>(..));
+        self.fill_back(None);
         Ok(())
     }
 
     fn seek_before(&mut self, key: &[u8], seq: Seq) -> Result<(), TableError> {
         self.fetch = 1;
-        self.fill_back(|tree| versions_before(tree, key, seq));
+        self.fill_back(Some((key, seq)));
         Ok(())
     }
 
@@ -160,8 +177,4 @@ impl BidirectionalCursor for MemtableCursor {
         self.step(BACKWARD);
         Ok(())
     }
-}
-
-fn versions_after<'a>(tree: &'a Tree, key: &Key, seq: Seq) -> Range<'a, Version, InternalValue> {
-    tree.range((Bound::Excluded(Version { key: key.clone(), seq }), Bound::Unbounded))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kv_vlog::KEPT_PREFIX;
 
-use super::versions::Version;
+use super::history::Write;
 use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, Seq};
 
@@ -74,7 +74,7 @@ impl ExtrasBySeq {
 
     /// Returns the extras of a version.
     #[inline]
-    pub(super) fn of(&self, Version { key, seq }: &Version, value: &InternalValue) -> VersionExtras {
+    pub(super) fn of(&self, key: &[u8], (seq, value): &Write) -> VersionExtras {
         // The tombstones of joined parts have the sequence number of their join.
         if matches!(value, InternalValue::Tombstone) {
             return VersionExtras::default();

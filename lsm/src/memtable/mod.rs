@@ -2,6 +2,7 @@
 
 mod cursor;
 mod extras;
+mod history;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -16,7 +17,8 @@ use parking_lot::{Mutex, RwLock};
 use crate::extras::{NO_EXTRAS, StoredVersion, VersionExtras};
 use crate::key::{InternalValue, Seq};
 pub use cursor::MemtableCursor;
-use versions::{Key, SHORT_KEY_BYTES, Tree, Version, Versions, find_version};
+use history::KeyHistory;
+use versions::{Key, SHORT_KEY_BYTES, Tree, Versions};
 
 /// Length in bytes of a chunk of memory into which keys and values of many entries are copied. So most
 /// entries need no allocation of their own. A scan is faster, too: it increments one reference count for many
@@ -172,7 +174,7 @@ impl Memtable {
         } else if matches!(value, InternalValue::Tombstone) {
             self.tombstones.fetch_add(1, atomic::Ordering::Relaxed);
         }
-        let replaced = self.map.write().insert(Version { key, seq }, value);
+        let replaced = self.map.write().insert(key, seq, value);
         // Updated after the map, so that a reader that sees the new `seq_max` also finds the version.
         if seq < self.seq_min.load(atomic::Ordering::Relaxed) {
             self.seq_min.fetch_min(seq, atomic::Ordering::Release);
@@ -199,8 +201,8 @@ impl Memtable {
     #[inline]
     pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Option<StoredVersion> {
         let map = self.map.read();
-        let (found, value) = find_version(&map.tree, key, seq)?;
-        Some(StoredVersion { seq: found.seq, value: value.clone(), extras: map.extras.of(found, value) })
+        let found @ (seq, value) = map.find(key, seq)?;
+        Some(StoredVersion { seq: *seq, value: value.clone(), extras: map.extras.of(key, found) })
     }
 
     /// Returns the approximate memory that the entries use, in bytes.
@@ -262,8 +264,8 @@ fn entry_bytes(key_len: usize, value: &InternalValue) -> usize {
         InternalValue::Tombstone | InternalValue::Pointer(..) => 0,
     };
     let long_key = if key_len > SHORT_KEY_BYTES { key_len } else { 0 };
-    // With random keys, about two thirds of the memory of the tree's nodes is in use.
-    size_of::<(Version, InternalValue)>() * 3 / 2 + long_key + inline
+    // With random keys, about two thirds of the memory of the tree's nodes is in use. Further versions of a key take about as much.
+    size_of::<(Key, KeyHistory)>() * 3 / 2 + long_key + inline
 }
 
 /// Maximum number of different times in the set. If there are more, neighbouring times are merged.

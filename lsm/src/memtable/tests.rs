@@ -5,7 +5,6 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::cursor::{BidirectionalCursor, Cursor};
-use crate::key::compare;
 use crate::table::testing::{any_versions, collect, collect_back, example_versions, inline, lookup, version};
 
 proptest! {
@@ -22,7 +21,9 @@ proptest! {
             let mut cursor = MemtableCursor::new(memtable.clone(), Some(as_of));
             cursor.seek_first().unwrap();
             let needed = versions.keys().filter(|at| lookup(&versions, &at.key, as_of).is_none_or(|(seq, _)| seq <= at.seq));
-            prop_assert!(collect(&mut cursor).unwrap().iter().map(|(at, _)| at).eq(needed));
+            prop_assert!(collect(&mut cursor).unwrap().iter().map(|(at, _)| at).eq(needed.clone()));
+            cursor.seek_last().unwrap();
+            prop_assert!(collect_back(&mut cursor).unwrap().iter().map(|(at, _)| at).eq(needed.rev()));
         }
     }
 
@@ -59,7 +60,7 @@ fn a_version_inserted_again_counts_once() {
     let memtable = Memtable::default();
     example_versions().into_iter().for_each(|(at, value)| memtable.insert(&at.key, at.seq, value));
     let (bytes, entries) = (memtable.approximate_bytes(), memtable.entries());
-    assert!(bytes > entries * size_of::<(Version, InternalValue)>());
+    assert!(bytes > entries * size_of::<(Key, KeyHistory)>());
     example_versions().into_iter().for_each(|(at, value)| memtable.insert(&at.key, at.seq, value));
     assert_eq!((memtable.approximate_bytes(), memtable.entries()), (bytes, entries));
     memtable.insert(b"apple", 7, inline(b"redder"));
@@ -108,6 +109,24 @@ fn a_short_key_takes_no_more_room_than_a_long_one() {
 }
 
 #[test]
+fn a_history_of_one_version_takes_no_more_memory_than_the_version() {
+    assert_eq!(size_of::<KeyHistory>(), size_of::<(Seq, InternalValue)>());
+}
+
+#[test]
+fn versions_of_a_key_may_arrive_in_any_order() {
+    let memtable = Arc::new(Memtable::default());
+    for seq in (0..200).map(|number| number * 37 % 100) {
+        memtable.insert(b"key", seq, inline(&[seq as u8]));
+    }
+    let mut cursor = memtable.cursor();
+    cursor.seek_first().unwrap();
+    let expected: Vec<_> = (0..100).rev().map(|seq| (version(b"key", seq), inline(&[seq as u8]))).collect();
+    assert_eq!(collect(&mut cursor).unwrap(), expected);
+    assert_eq!(memtable.entries(), 100);
+}
+
+#[test]
 fn keys_around_the_longest_short_one_are_in_order() {
     let mut keys: Vec<Vec<u8>> = Vec::new();
     for len in [0, 1, 2, 21, 22, 23, 24, 25, 40] {
@@ -122,11 +141,8 @@ fn keys_around_the_longest_short_one_are_in_order() {
         assert_eq!(*of(a), **a);
         assert_eq!(matches!(of(a), Key::Short(_)), a.len() <= 23);
         for b in &keys {
-            for (x, y) in [(1, 1), (1, 2), (2, 1)] {
-                let (one, two) = (Version { key: of(a), seq: x }, Version { key: of(b), seq: y });
-                assert_eq!(one.cmp(&two), compare((a, x), (b, y)), "{a:?} {x}, {b:?} {y}");
-                assert_eq!(one == two, a == b && x == y);
-            }
+            assert_eq!(of(a).cmp(&of(b)), a.cmp(b), "{a:?}, {b:?}");
+            assert_eq!(of(a) == of(b), a == b);
         }
     }
 }

@@ -3,18 +3,20 @@
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Range;
+use std::collections::btree_map::{Entry, Range};
 use std::ops::{Bound, Deref};
 
 use bytes::Bytes;
 
 use super::extras::ExtrasBySeq;
-use crate::key::{AsVersion, InternalValue, Seq, compare};
+use super::history::{KeyHistory, Write};
+use crate::key::{InternalValue, Seq};
 
 /// Longest key that is stored directly in the tree, in bytes.
 pub(super) const SHORT_KEY_BYTES: usize = 23;
 
-pub(super) type Tree = BTreeMap<Version, InternalValue>;
+/// Each key is one entry, so overwrites make neither a search nor a scan longer.
+pub(super) type Tree = BTreeMap<Key, KeyHistory>;
 
 /// User key of a version. Its length decides the variant, so equal keys have the same one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,13 +27,6 @@ pub(super) enum Key {
     Short([u8; SHORT_KEY_BYTES + 1]),
     /// Longer key, stored elsewhere.
     Long(Bytes),
-}
-
-/// Key of the tree: user key and sequence number. Ordered by user key, then newest first.
-#[derive(Clone, Debug)]
-pub(super) struct Version {
-    pub key: Key,
-    pub seq: Seq,
 }
 
 impl Key {
@@ -63,24 +58,18 @@ impl Deref for Key {
     }
 }
 
-impl AsVersion for Version {
-    fn version(&self) -> (&[u8], Seq) {
-        (&self.key, self.seq)
-    }
-}
-
-impl<'a> Borrow<dyn AsVersion + 'a> for Version {
-    fn borrow(&self) -> &(dyn AsVersion + 'a) {
+impl Borrow<[u8]> for Key {
+    fn borrow(&self) -> &[u8] {
         self
     }
 }
 
-impl Ord for Version {
+impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        match (&self.key, &other.key) {
-            (Key::Short(a), Key::Short(b)) => compare_short(a, b).then_with(|| other.seq.cmp(&self.seq)),
-            _ => compare(self.version(), other.version()),
+        match (self, other) {
+            (Key::Short(a), Key::Short(b)) => compare_short(a, b),
+            _ => (**self).cmp(other),
         }
     }
 }
@@ -97,55 +86,9 @@ fn compare_short(a: &[u8; SHORT_KEY_BYTES + 1], b: &[u8; SHORT_KEY_BYTES + 1]) -
     Ordering::Equal
 }
 
-impl PartialOrd for Version {
+impl PartialOrd for Key {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Version {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for Version {}
-
-/// Returns the newest version of `key` that is not newer than `seq`.
-#[inline]
-pub(super) fn find_version<'a>(
-    tree: &'a Tree,
-    key: &[u8],
-    seq: Seq,
-) -> Option<(&'a Version, &'a InternalValue)> {
-    match Key::short(key) {
-        Some(key) => {
-            let first = Version { key, seq };
-            tree.range::<Version, _>(&first..).next().filter(|(found, _)| found.key == first.key)
-        }
-        None => versions_from(tree, key, seq).next().filter(|(found, _)| *found.key == *key),
-    }
-}
-
-/// Returns the versions from `(key, seq)` on.
-pub(super) fn versions_from<'a>(tree: &'a Tree, key: &[u8], seq: Seq) -> Range<'a, Version, InternalValue> {
-    match Key::short(key) {
-        Some(key) => tree.range(Version { key, seq }..),
-        None => {
-            let first: &dyn AsVersion = &(key, seq);
-            tree.range::<dyn AsVersion, _>((Bound::Included(first), Bound::Unbounded))
-        }
-    }
-}
-
-/// Returns the versions before `(key, seq)`.
-pub(super) fn versions_before<'a>(tree: &'a Tree, key: &[u8], seq: Seq) -> Range<'a, Version, InternalValue> {
-    match Key::short(key) {
-        Some(key) => tree.range(..Version { key, seq }),
-        None => {
-            let end: &dyn AsVersion = &(key, seq);
-            tree.range::<dyn AsVersion, _>((Bound::Unbounded, Bound::Excluded(end)))
-        }
     }
 }
 
@@ -156,24 +99,67 @@ pub(super) struct Versions {
     /// Extras are added before their versions.
     pub extras: ExtrasBySeq,
     /// Versions that are not in the tree yet, in the order of their arrival; `None`: new versions go into the tree.
-    pub unsorted: Option<Vec<(Version, InternalValue)>>,
+    pub unsorted: Option<Vec<(Key, Write)>>,
 }
 
 impl Versions {
     /// Adds a version. Returns the value that it replaces in the tree.
     #[inline]
-    pub(super) fn insert(&mut self, version: Version, value: InternalValue) -> Option<InternalValue> {
-        let Some(unsorted) = &mut self.unsorted else { return self.tree.insert(version, value) };
-        unsorted.push((version, value));
-        None
+    pub(super) fn insert(&mut self, key: Key, seq: Seq, value: InternalValue) -> Option<InternalValue> {
+        if let Some(unsorted) = &mut self.unsorted {
+            unsorted.push((key, (seq, value)));
+            return None;
+        }
+        match self.tree.entry(key) {
+            Entry::Occupied(mut history) => history.get_mut().insert(seq, value),
+            Entry::Vacant(place) => {
+                place.insert(KeyHistory::One((seq, value)));
+                None
+            }
+        }
     }
 
     /// Moves the unsorted versions into the tree, which is empty while there are any.
     pub(super) fn sort(&mut self) {
-        if let Some(mut versions) = self.unsorted.take() {
-            // `collect` sorts, too, but stably: that is slower, and needs more memory.
-            versions.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-            self.tree = versions.into_iter().collect();
+        let Some(mut versions) = self.unsorted.take() else { return };
+        // `collect` sorts, too, but stably: that is slower, and needs more memory.
+        versions.sort_unstable_by(|(a, (a_seq, _)), (b, (b_seq, _))| a.cmp(b).then_with(|| a_seq.cmp(b_seq)));
+        // Both steps reuse the memory of the list.
+        let mut keys: Vec<_> =
+            versions.into_iter().map(|(key, write)| (key, KeyHistory::One(write))).collect();
+        keys.dedup_by(|(key, newer), (previous_key, history)| {
+            let is_same_key = key == previous_key;
+            if is_same_key && let Some((seq, value)) = newer.get(0) {
+                history.insert(*seq, value.clone());
+            }
+            is_same_key
+        });
+        self.tree = keys.into_iter().collect();
+    }
+
+    /// Returns the newest version of `key` that is not newer than `seq`.
+    #[inline]
+    pub(super) fn find(&self, key: &[u8], seq: Seq) -> Option<&Write> {
+        let history = match Key::short(key) {
+            Some(key) => self.tree.get(&key)?,
+            None => self.tree.get(key)?,
+        };
+        history.get(history.count_newer(seq))
+    }
+
+    /// Returns the keys that are not before `first`.
+    pub(super) fn keys_from(&self, first: &[u8]) -> Range<'_, Key, KeyHistory> {
+        match Key::short(first) {
+            Some(first) => self.tree.range(first..),
+            None => self.tree.range::<[u8], _>((Bound::Included(first), Bound::Unbounded)),
+        }
+    }
+
+    /// Returns the keys that are not after `last`.
+    pub(super) fn keys_until(&self, last: &[u8]) -> Range<'_, Key, KeyHistory> {
+        match Key::short(last) {
+            Some(last) => self.tree.range(..=last),
+            None => self.tree.range::<[u8], _>((Bound::Unbounded, Bound::Included(last))),
         }
     }
 }
