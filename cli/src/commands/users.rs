@@ -181,10 +181,7 @@ async fn rotate(
 ) -> Result<Exit, Failure> {
     let token = Token::new(rand::random());
     if let Some(path) = out {
-        let file = create_token_file(path)?;
-        // Otherwise a power loss after the rotation could lose the name of the file.
-        RealVfs.sync_dir(std::path::absolute(path)?.parent().unwrap_or(path))?;
-        let written = file.write(&format!("{}\n", token.reveal()));
+        let written = create_token_file(path)?.write(&format!("{}\n", token.reveal()));
         written.map_err(|error| Failure::from(error).of(path.display()).and("; the old token stays"))?;
     }
     let rotated = match client.admin().rotate_user(name, &token).await {

@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
+use kv_vfs::{RealVfs, Vfs as _};
+
 /// A file that appears under its name only when it is complete. Dropping it before [`Self::commit`] deletes
 /// the temporary file.
 pub struct AtomicFile {
@@ -199,14 +201,17 @@ pub struct SecretFile {
 }
 
 impl SecretFile {
-    /// Creates an empty file.
+    /// Creates an empty file, and makes its name durable.
     ///
     /// # Errors
     /// The path exists, or cannot be written.
     pub fn create(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         unfinished().insert(path.to_owned());
-        Ok(Self { file, path: path.to_owned(), is_written: false })
+        let created = Self { file, path: path.to_owned(), is_written: false };
+        // Otherwise a power loss could take the only copy of a token that the cluster already requires.
+        RealVfs.sync_dir(std::path::absolute(path)?.parent().unwrap_or(path))?;
+        Ok(created)
     }
 
     /// Writes the content, and makes it durable.
