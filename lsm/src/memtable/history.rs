@@ -18,25 +18,24 @@ pub(super) enum KeyHistory {
 
 impl KeyHistory {
     /// Adds a version. Returns the value that had the same sequence number.
+    #[inline(always)]
     pub(super) fn insert(&mut self, seq: Seq, value: InternalValue) -> Option<InternalValue> {
         let at = self.count_newer(seq);
-        let mut writes = match mem::replace(self, Self::Many(VecDeque::new())) {
-            Self::One(only) => {
-                let mut writes = VecDeque::with_capacity(2);
-                writes.push_back(only);
-                writes
+        match self {
+            Self::One((found, old)) if *found == seq => return Some(mem::replace(old, value)),
+            Self::One((found, old)) => {
+                let mut both = vec![(seq, value), (*found, mem::replace(old, InternalValue::Tombstone))];
+                if at > 0 {
+                    both.reverse();
+                }
+                *self = Self::Many(both.into());
             }
-            Self::Many(writes) => writes,
-        };
-        let replaced = match writes.get_mut(at) {
-            Some((found, old)) if *found == seq => Some(mem::replace(old, value)),
-            _ => {
-                writes.insert(at, (seq, value));
-                None
-            }
-        };
-        *self = Self::Many(writes);
-        replaced
+            Self::Many(writes) => match writes.get_mut(at) {
+                Some((found, old)) if *found == seq => return Some(mem::replace(old, value)),
+                _ => writes.insert(at, (seq, value)),
+            },
+        }
+        None
     }
 
     #[inline]
