@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Memtable;
-use super::history::{KeyHistory, Write};
+use super::history::{KeyWrites, Write};
 use super::versions::{Key, Versions};
 use crate::cursor::{BidirectionalCursor, Cursor};
 use crate::error::TableError;
@@ -52,7 +52,7 @@ impl MemtableCursor {
 
     /// Returns how many of the newest versions of a key this cursor shows.
     #[inline]
-    fn count_shown(&self, history: &KeyHistory) -> usize {
+    fn count_shown(&self, history: &KeyWrites) -> usize {
         match self.as_of {
             Some(as_of) if history.len() > 1 => history.len().min(history.count_newer(as_of) + 1),
             _ => history.len(),

@@ -10,13 +10,13 @@ pub(super) type Write = (Seq, InternalValue);
 
 /// Versions of one key, newest first. Never empty.
 #[derive(Debug)]
-pub(super) enum KeyHistory {
+pub(super) enum KeyWrites {
     /// The usual case needs no allocation.
     One(Write),
     Many(VecDeque<Write>),
 }
 
-impl KeyHistory {
+impl KeyWrites {
     /// Adds a version. Returns the value that had the same sequence number.
     #[inline(always)]
     pub(super) fn insert(&mut self, seq: Seq, value: InternalValue) -> Option<InternalValue> {

@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::extras::{NO_EXTRAS, StoredVersion, VersionExtras};
 use crate::key::{InternalValue, Seq};
 pub use cursor::MemtableCursor;
-use history::KeyHistory;
+use history::KeyWrites;
 use versions::{Key, SHORT_KEY_BYTES, Tree, Versions};
 
 /// Length in bytes of a chunk of memory into which keys and values of many entries are copied. So most
@@ -265,7 +265,7 @@ fn entry_bytes(key_len: usize, value: &InternalValue) -> usize {
     };
     let long_key = if key_len > SHORT_KEY_BYTES { key_len } else { 0 };
     // With random keys, about two thirds of the memory of the tree's nodes is in use. Further versions of a key take about as much.
-    size_of::<(Key, KeyHistory)>() * 3 / 2 + long_key + inline
+    size_of::<(Key, KeyWrites)>() * 3 / 2 + long_key + inline
 }
 
 /// Maximum number of different times in the set. If there are more, neighbouring times are merged.

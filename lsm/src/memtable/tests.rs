@@ -60,7 +60,7 @@ fn a_version_inserted_again_counts_once() {
     let memtable = Memtable::default();
     example_versions().into_iter().for_each(|(at, value)| memtable.insert(&at.key, at.seq, value));
     let (bytes, entries) = (memtable.approximate_bytes(), memtable.entries());
-    assert!(bytes > entries * size_of::<(Key, KeyHistory)>());
+    assert!(bytes > entries * size_of::<(Key, KeyWrites)>());
     example_versions().into_iter().for_each(|(at, value)| memtable.insert(&at.key, at.seq, value));
     assert_eq!((memtable.approximate_bytes(), memtable.entries()), (bytes, entries));
     memtable.insert(b"apple", 7, inline(b"redder"));
@@ -110,7 +110,7 @@ fn a_short_key_takes_no_more_room_than_a_long_one() {
 
 #[test]
 fn a_history_of_one_version_takes_no_more_memory_than_the_version() {
-    assert_eq!(size_of::<KeyHistory>(), size_of::<(Seq, InternalValue)>());
+    assert_eq!(size_of::<KeyWrites>(), size_of::<(Seq, InternalValue)>());
 }
 
 #[test]

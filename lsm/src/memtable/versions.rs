@@ -9,14 +9,14 @@ use std::ops::{Bound, Deref};
 use bytes::Bytes;
 
 use super::extras::ExtrasBySeq;
-use super::history::{KeyHistory, Write};
+use super::history::{KeyWrites, Write};
 use crate::key::{InternalValue, Seq};
 
 /// Longest key that is stored directly in the tree, in bytes.
 pub(super) const SHORT_KEY_BYTES: usize = 23;
 
 /// Each key is one entry, so overwrites make neither a search nor a scan longer.
-pub(super) type Tree = BTreeMap<Key, KeyHistory>;
+pub(super) type Tree = BTreeMap<Key, KeyWrites>;
 
 /// User key of a version. Its length decides the variant, so equal keys have the same one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl Versions {
         match self.tree.entry(key) {
             Entry::Occupied(mut history) => history.get_mut().insert(seq, value),
             Entry::Vacant(place) => {
-                place.insert(KeyHistory::One((seq, value)));
+                place.insert(KeyWrites::One((seq, value)));
                 None
             }
         }
@@ -126,7 +126,7 @@ impl Versions {
         versions.sort_unstable_by(|(a, (a_seq, _)), (b, (b_seq, _))| a.cmp(b).then_with(|| a_seq.cmp(b_seq)));
         // Both steps reuse the memory of the list.
         let mut keys: Vec<_> =
-            versions.into_iter().map(|(key, write)| (key, KeyHistory::One(write))).collect();
+            versions.into_iter().map(|(key, write)| (key, KeyWrites::One(write))).collect();
         keys.dedup_by(|(key, newer), (previous_key, history)| {
             let is_same_key = key == previous_key;
             if is_same_key && let Some((seq, value)) = newer.get(0) {
@@ -148,7 +148,7 @@ impl Versions {
     }
 
     /// Returns the keys that are not before `first`.
-    pub(super) fn keys_from(&self, first: &[u8]) -> Range<'_, Key, KeyHistory> {
+    pub(super) fn keys_from(&self, first: &[u8]) -> Range<'_, Key, KeyWrites> {
         match Key::short(first) {
             Some(first) => self.tree.range(first..),
             None => self.tree.range::<[u8], _>((Bound::Included(first), Bound::Unbounded)),
@@ -156,7 +156,7 @@ impl Versions {
     }
 
     /// Returns the keys that are not after `last`.
-    pub(super) fn keys_until(&self, last: &[u8]) -> Range<'_, Key, KeyHistory> {
+    pub(super) fn keys_until(&self, last: &[u8]) -> Range<'_, Key, KeyWrites> {
         match Key::short(last) {
             Some(last) => self.tree.range(..=last),
             None => self.tree.range::<[u8], _>((Bound::Unbounded, Bound::Included(last))),
