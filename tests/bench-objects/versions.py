@@ -8,9 +8,10 @@ import statistics
 import sys
 from collections import defaultdict
 from pathlib import Path
+from typing import NamedTuple
 
 from kvnode import KvnodeS3
-from meter import measure
+from meter import measure, wait_until_idle
 from objects import DIST
 from peers import Minio
 from report import print_table, text
@@ -21,6 +22,7 @@ from system import KIB, MIB, Folders, Requests, Row, System
 OVERWRITES = {"4k": (4 * KIB, 12000), "64k": (64 * KIB, 5000), "1m": (MIB, 256), "16m": (16 * MIB, 32)}
 HISTORY_KEYS = 200
 HISTORY_VERSIONS = 1000
+READS_PER_ROUND = 5
 
 
 class KvnodeVersions(KvnodeS3):
@@ -63,21 +65,64 @@ def show_overwrites(folders: Folders, rounds: int) -> None:
     print_table("Overwrites over S3, 16 clients:", lines)
 
 
+class History(NamedTuple):
+    """Keys that were all written equally often. The names have one length, so the answers have one, too."""
+
+    bucket: str
+    folder: str
+    writes: int
+    versions: int
+
+
+# An overwritten key is in the memtable and in a table until the next compaction, also without versions.
+HISTORIES = (
+    History("bench", "once", writes=1, versions=1),
+    History("plain", "many", writes=HISTORY_VERSIONS, versions=1),
+    History("bench", "many", writes=HISTORY_VERSIONS, versions=HISTORY_VERSIONS),
+)
+
+
+class KvnodeHistories(KvnodeVersions):
+    """One node with the keys of all histories."""
+
+    def write_histories(self) -> None:
+        self.call(*self.kvadmin("put", "plain/", ""))
+        # All histories end together, so that their newest versions are in the same memtable.
+        for left in range(HISTORY_VERSIONS, 0, -1):
+            for history in HISTORIES:
+                if history.writes >= left:
+                    self.prefix = f"/{history.bucket}/"
+                    self.generate(Requests("put", history.folder, 2 * KIB, 16, ops_max=HISTORY_KEYS))
+
+    def read(self, op: str, history: History) -> Row:
+        self.prefix = f"/{history.bucket}/"
+        return self.generate(Requests(op, history.folder, 2 * KIB, seconds=0.2, keys=HISTORY_KEYS))
+
+    def list_request(self, name: str) -> tuple[str, str]:
+        _, query = super().list_request(name)
+        return self.prefix.rstrip("/"), query
+
+
+def read_lines(system: KvnodeHistories, rounds: int) -> list[list[str]]:
+    results: dict[tuple[str, History], list[Row]] = defaultdict(list)
+    for op in ("list", "get"):
+        for _ in range(READS_PER_ROUND * rounds):
+            for history in HISTORIES:
+                results[op, history].append(system.read(op, history))
+    lines = [[op, str(of.writes), str(of.versions), *rate_cells(rows)] for (op, of), rows in results.items()]
+    return [["request", "writes of each key", "versions", "requests/s", "range"], *lines]
+
+
 def show_reads(folders: Folders, rounds: int) -> None:
-    results: dict[tuple[str, int], list[Row]] = defaultdict(list)
-    with contextlib.closing(KvnodeVersions(1, folders)) as system:
+    with contextlib.closing(KvnodeHistories(1, folders)) as system:
         system.open()
-        for versions in (1, HISTORY_VERSIONS):
-            for _ in range(versions):
-                system.generate(Requests("put", str(versions), 2 * KIB, 16, ops_max=HISTORY_KEYS))
-        for _ in range(rounds):
-            for op in ("get", "list"):
-                for versions in (1, HISTORY_VERSIONS):
-                    reads = Requests(op, str(versions), 2 * KIB, seconds=1, keys=HISTORY_KEYS)
-                    results[op, versions].append(measure(system, reads))
-    lines = [[op, str(versions), *rate_cells(rows)] for (op, versions), rows in results.items()]
-    head = ["request", "versions of each key", "requests/s", "range"]
-    print_table(f"Reads of {HISTORY_KEYS} current objects right after the writes, one client:", [head, *lines])
+        system.write_histories()
+        title = f"Reads of {HISTORY_KEYS} current objects by one client"
+        print_table(f"{title}, right after the writes:", read_lines(system, rounds))
+        system.call(*system.kvadmin("flush"))
+        system.call(*system.kvadmin("compact"))
+        wait_until_idle(system.pids())
+        print_table(f"{title}, after a compaction:", read_lines(system, rounds))
 
 
 def main() -> None:
