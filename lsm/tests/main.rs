@@ -1,7 +1,6 @@
 //! Integration tests of the engine. They are one program, so that they are linked once and share the processors.
 
 mod compaction;
-mod dice;
 mod engine;
 mod gc;
 mod model;

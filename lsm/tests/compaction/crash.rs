@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::offline::check;
 use kv_lsm::{Db, Options, ScanRange, WriteBatch};
 use kv_manifest::cross_check;
@@ -12,7 +13,6 @@ use kv_vfs::{MemVfs, OpKind, PendingOperation, Survival, Vfs};
 use parking_lot::Mutex;
 
 use super::world::*;
-use crate::dice::Dice;
 
 /// Contents that can exist after a crash: all acknowledged writes, with or without the write in progress
 /// (`begun`).

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{Db, Expect, Options, ScanRange};
 use kv_vfs::OpKind;
 use kv_vfs::fault::{Fault, Rule, Times};
 
 use super::world::{Contents, World, check_shape, contents, key, small, write};
-use crate::dice::Dice;
 
 const KEYS: u64 = 2_000;
 /// Lengths of the values, in bytes. Only the longest ones are stored in segments.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use kv_fixture::dice::Dice;
 use kv_lsm::{Db, Options, ScanRange, WriteBatch};
 
 use super::world::*;
-use crate::dice::Dice;
 
 const VALUES: u64 = 200;
 const VALUE_BYTES: usize = 4_000;

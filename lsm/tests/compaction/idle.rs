@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_fixture::dice::Dice;
 use kv_lsm::{Db, Options, ScanRange};
 use kv_manifest::{Edit, Manifest};
 use kv_vfs::Vfs;
 
 use super::world::*;
-use crate::dice::Dice;
 
 /// Value of `idle_after` with which a store never counts as idle.
 const NEVER: Duration = Duration::from_secs(1 << 30);

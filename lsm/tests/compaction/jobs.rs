@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 use std::sync::Once;
 
+use kv_fixture::dice::Dice;
 use kv_lsm::{Options, ScanRange, WriteBatch};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 use super::world::*;
-use crate::dice::Dice;
 
 /// Collects the log lines about compaction jobs, separately for each thread that calls [`log_of`].
 struct Log;

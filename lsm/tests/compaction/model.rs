@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use kv_fixture::dice::Dice;
 use kv_lsm::{Options, ScanRange, Snapshot};
 
 use super::world::*;
-use crate::dice::Dice;
 
 const KEYS: u64 = 300;
 

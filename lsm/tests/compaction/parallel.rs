@@ -1,9 +1,9 @@
 //! Parallel compactions, and a large one that is split into parallel parts.
 
+use kv_fixture::dice::Dice;
 use kv_lsm::{CompactionStats, Options, ScanRange, WriteBatch};
 
 use super::world::*;
-use crate::dice::Dice;
 
 /// Overwrites random keys, so that many compactions run. Returns their statistics.
 fn churn(options: Options) -> CompactionStats {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{
     Db, Durability, Environment, Found, IterOptions, Options, ScanOrder, ScanRange, ScanStep, Snapshot,
@@ -14,8 +15,6 @@ use kv_lsm::{
 };
 use kv_vfs::{RealVfs, SystemClock, ThreadExecutor};
 use kv_vlog::{Expect, Vote};
-
-use crate::dice::Dice;
 
 fn small() -> Options {
     Options {

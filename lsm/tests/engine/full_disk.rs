@@ -7,10 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use kv_fixture::dice::noise;
 use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError};
 use kv_vfs::{MemVfs, Reserve, ReserveVfs, Survival, SystemClock, ThreadExecutor, Vfs};
-
-use crate::dice::noise;
 
 const DIR: &str = "/data";
 const KEYS: u32 = 120;

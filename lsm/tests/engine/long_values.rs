@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_fixture::dice::noise;
 use kv_lsm::gc::{Eligibility, GcOptions, file_usage};
 use kv_lsm::key::InternalValue;
 use kv_lsm::repair::{RepairOptions, repair};
@@ -14,7 +15,6 @@ use kv_vfs::{Survival, Vfs};
 use kv_vlog::{PART_PREFIX, PARTS_MAX};
 
 use super::world::{DIR, World, keys};
-use crate::dice::noise;
 
 const PART_BYTES: usize = 10_000;
 

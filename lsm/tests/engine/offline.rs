@@ -7,44 +7,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_fixture::dice::Dice;
+use kv_fixture::{small, stepped, write_rounds};
 use kv_lsm::offline::{CheckReport, Problem, check};
-use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError, WriteBatch};
+use kv_lsm::{Db, Options, ScanRange, StoreError};
 use kv_manifest::{Edit, Manifest, ManifestDump, names};
 use kv_testkit::damage::{flip, linked_copy, listing, replace, truncate};
-use kv_vfs::{ManualClock, RealVfs, SteppedExecutor, Vfs};
+use kv_vfs::{ManualClock, RealVfs, Vfs};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_128;
-
-use crate::dice::{Dice, noise};
-
-fn small() -> Options {
-    Options {
-        memtable_bytes_max: 32 << 10,
-        log_flush_bytes_max: 512 << 10,
-        segment_bytes: 64 << 10..=256 << 10,
-        table_bytes: 4 << 10,
-        ..Options::default()
-    }
-}
-
-/// Writes, overwrites and deletes keys. Some values are inline, some separated, some compressible.
-fn write_rounds(db: &Db, rounds: std::ops::Range<u32>) {
-    for round in rounds {
-        for n in 0..120u32 {
-            let key = format!("key{:03}", n * 7 % 120);
-            let seed = u64::from(round * 1000 + n) | 1;
-            let len = [3, 400, 1500, 6000][(n % 4) as usize];
-            let mut batch = WriteBatch::default();
-            match (n + round) % 9 {
-                0 => batch.delete(key.as_bytes()),
-                1 => batch.put(key.as_bytes(), vec![7; len]),
-                _ => batch.put(key.as_bytes(), noise(seed, len)),
-            };
-            batch.durability(if n % 20 == 19 { Durability::Sync } else { Durability::Batched });
-            db.write(batch).unwrap();
-        }
-    }
-}
 
 /// Creates a closed directory with several segments, and with tables in two levels. Its files are always the same,
 /// except for the identity of the directory.
@@ -52,9 +23,9 @@ fn closed_directory() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let (environment, _) = stepped();
     let db = Db::open_in(&environment, dir.path(), small()).unwrap();
-    write_rounds(&db, 0..6);
+    write_rounds(&db, 0..5);
     db.store().flush().unwrap();
-    write_rounds(&db, 6..8);
+    write_rounds(&db, 0..3);
     db.close().unwrap();
     dir
 }
@@ -91,13 +62,6 @@ fn hash_of(db: &Db) -> String {
         all.extend_from_slice(&value);
     }
     format!("{:032x}", xxh3_128(&all))
-}
-
-/// Returns an environment with the real disk and a manual clock.
-fn stepped() -> (Environment, SteppedExecutor) {
-    let clock = Arc::new(ManualClock::default());
-    let executor = SteppedExecutor::new(clock.clone());
-    (Environment { vfs: Arc::new(RealVfs), clock, executor: Arc::new(executor.clone()) }, executor)
 }
 
 #[test]

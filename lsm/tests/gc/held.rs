@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::gc::{GcOptions, Priority};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{Db, HeldValue, Options, ScanItem, ScanRange, Store};
@@ -11,7 +12,6 @@ use kv_manifest::names;
 
 use super::node::*;
 use super::support::*;
-use crate::dice::Dice;
 
 /// A held value, with the bytes that it must have, and the files in which they were.
 struct Download {

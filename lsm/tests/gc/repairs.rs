@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use kv_fixture::dice::Dice;
 use kv_lsm::{ScanRange, StoreError};
 use kv_manifest::names;
 use kv_vfs::Vfs as _;
@@ -9,7 +10,6 @@ use kv_vlog::Vote;
 
 use super::node::*;
 use super::support::*;
-use crate::dice::Dice;
 
 /// Catches: a damaged value that stays an error although another replica has it; a copy of another version, or a damaged
 /// one, that is accepted; a file that stays damaged.

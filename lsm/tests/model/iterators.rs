@@ -1,10 +1,10 @@
 //! Moves iterators forwards and backwards, and compares them with the sorted keys.
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::{Bookmark, Iter, IterOptions, ScanRange};
 
 use super::map::{Contents, in_range, is_equal};
-use crate::dice::Dice;
 
 /// Expected position of an iterator.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::{Db, HeldValue, Options};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
 use parking_lot::Mutex;
 
 use super::world::{open_with, small};
-use crate::dice::Dice;
 
 const CHUNK: u64 = 256 << 10;
 

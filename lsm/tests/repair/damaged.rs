@@ -165,7 +165,7 @@ fn damaged_headers_footers_and_remaps_cost_nothing() {
     let old = Fixture::make(COLLECTED, CLOSED);
     for kind in [SegmentKind::Log, SegmentKind::Values] {
         let segment = old.segment(kind);
-        assert!(!old.keys_in(&old.manifest().state, segment.file).is_empty());
+        assert!(!old.keys_in(segment.file).is_empty());
         let (file, end) = (names::segment_name(segment.file), segment.sealed.as_ref().unwrap().end);
         // Segment header, then the parts of the footer: group header, record header, body.
         for at in [20, end + 20, end + 100, end + 140] {
@@ -178,13 +178,12 @@ fn damaged_headers_footers_and_remaps_cost_nothing() {
 #[test]
 fn a_missing_or_foreign_segment_costs_only_its_own_values() {
     let (old, stranger) = (Fixture::make(COLLECTED, CLOSED), Fixture::make(!COLLECTED, CLOSED));
-    let state = old.manifest().state;
     let foreign_file = stranger.path().join(names::segment_name(stranger.segment(SegmentKind::Log).file));
     let foreign_bytes = fs::read(foreign_file).unwrap();
     for kind in [SegmentKind::Log, SegmentKind::Values] {
         let segment = old.segment(kind);
         let file = names::segment_name(segment.file);
-        let expected: BTreeSet<Bytes> = old.keys_in(&state, segment.file).into_iter().collect();
+        let expected = old.keys_in(segment.file);
         assert!(expected.len() > 5);
         let missing = damage_and_repair(&old, &file, |dir| fs::remove_file(dir.join(&file)).unwrap());
         let foreign = damage_and_repair(&old, &file, |dir| replace(&dir.join(&file), &foreign_bytes));
@@ -199,10 +198,9 @@ fn a_missing_or_foreign_segment_costs_only_its_own_values() {
 #[test]
 fn a_damaged_value_costs_no_other_value() {
     let old = Fixture::make(COLLECTED, CLOSED);
-    let state = old.manifest().state;
     for kind in [SegmentKind::Log, SegmentKind::Values] {
         let file = names::segment_name(old.segment(kind).file);
-        let keys_in = old.keys_in(&state, old.segment(kind).file);
+        let keys_in = old.keys_in(old.segment(kind).file);
         let with_version = |key: Bytes| (key.clone(), &old.contents[&key]);
         // Compressible values repeat one byte.
         let mut incompressible =

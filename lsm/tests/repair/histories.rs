@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::gc::{Eligibility, GcOptions, file_usage};
 use kv_lsm::{Batch, Db, Environment, Expect, Fork, ForkReaders, Options, ScanRange, Store, StoreIdentity};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue, Vote};
-
-use crate::dice::Dice;
 
 pub const DIR: &str = "/old";
 const KEYS: u64 = 24;

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::repair::{RepairOptions, RepairReport, RepairedKeys, repair};
 use kv_lsm::{Db, ScanRange};
 use kv_manifest::{Edit, LoggedChangeSet, dump_manifest, names};
 use kv_vfs::{MemVfs, Vfs};
 
 use super::histories::*;
-use crate::dice::Dice;
 
 /// One in this many pairs is tried by default.
 const PAIRS_STEP: usize = 11;

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::offline::{CheckReport, check};
 use kv_lsm::{
     Environment, ExportRecord, Options, ScanRange, StateExport, StateImport, Store, StoreError, StoreIdentity,
@@ -13,8 +14,6 @@ use kv_lsm::{
 use kv_manifest::cross_check;
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue};
-
-use crate::dice::Dice;
 
 pub type Contents = BTreeMap<Bytes, Bytes>;
 /// Change of a key: its new value, or `None` for a delete.

@@ -160,3 +160,24 @@ fn stream_outlasts_a_pause_of_its_reader() {
         node.stop().await;
     });
 }
+
+/// Catches: a node that sends a reply before it has verified the whole value. If it finds the damage later,
+/// it must close the connection, and other requests on the connection fail.
+#[test]
+fn damage_in_a_long_value_is_reported_before_any_of_it_is_sent() {
+    simulate(async |world| {
+        let mut node = world.nodes(1).start().await;
+        let client = node.client();
+        let long = noise(1, 8 << 20);
+        client.put("long", long.clone()).await.unwrap();
+        client.put("other", "value").await.unwrap();
+        // Damages the last part of the value. The first part can still be read.
+        node.disk(1).damage_value(&long[6 << 20..][..64]);
+        let error = client.get("long").await.unwrap_err();
+        assert!(matches!(&error, Error::Corrupt(why) if why.contains("checksum of the chunk")), "{error}");
+        let part = client.get_range("long", 0, 3 << 20).await.unwrap().unwrap();
+        assert!(part.bytes == long[..3 << 20]);
+        assert_eq!(client.get("other").await.unwrap().unwrap().bytes, "value");
+        node.terminate(1).await;
+    });
+}

@@ -1,4 +1,4 @@
-//! Unusual HTTP requests: wrong batches, times to live, and watches of browsers while the cluster is away.
+//! HTTP: pages and events, wrong batches, times to live, and watches of browsers while the cluster is away.
 
 use std::time::Duration;
 
@@ -209,5 +209,47 @@ fn client_that_has_closed_only_its_sending_side_gets_all_answers() {
             matches!(bodies[..], [first, "value", "value", last] if [first, last].iter().all(|body| body.ends_with("\"}\n"))),
             "{text}"
         );
+    });
+}
+
+#[test]
+fn lists_batches_and_events_continue_where_they_ended() {
+    simulate(async |world| {
+        let node = world.nodes(1).setting("engine.change_list_bytes", "1KiB").start().await;
+        let http = node.http(1);
+        let first = http.send("PUT /q", &[], "").await.json();
+        let ops = json!([
+            {"put": "p/a b", "value": "1", "ttl": "1h"},
+            {"put_base64": "cC//", "value_base64": "AA=="},
+            {"add": "p/..", "by": 2},
+        ]);
+        let only_once = json!({"checks": [{"key": "p/a b", "revision": null}], "ops": ops});
+        assert_eq!(batch(&http, only_once.clone()).await.json()["sums"], json!(["2"]));
+        assert_eq!(batch(&http, only_once).await.status, 412);
+        for (request, value) in [("GET /p/a%20b", "1"), ("GET /p/%ff", "\0"), ("GET /?key=p/..", "2")] {
+            assert_eq!(http.ask(request).await.body, value);
+        }
+        assert!(http.ask("GET /p/a%20b").await.header("kvnode-expires-at").unwrap().parse::<u64>().is_ok());
+        let listed = async |mut next: Value| {
+            let mut keys = Vec::new();
+            while let Some(path) = next.as_str() {
+                let page = http.ask(&format!("GET {path}")).await.json();
+                keys.push(page["items"][0]["key"].clone());
+                next = page["next"].clone();
+            }
+            Value::from(keys)
+        };
+        assert_eq!(listed(json!("/p/?list&limit=1")).await, json!(["p/..", "p/a b", null]));
+        assert_eq!(listed(json!("/p/?list&limit=1&reverse&after=z")).await, json!([null, "p/a b", "p/.."]));
+
+        let watch = format!("GET /p/?watch&after={}", first["revision"].as_str().unwrap());
+        let mut events = http.begin(&watch, &[]).await;
+        let _start = events.field("id: ").await.unwrap();
+        let first_change = events.field("id: ").await.unwrap();
+        let resume = [("last-event-id", &*first_change)];
+        let second_change = http.begin(&watch, &resume).await.field("data: ").await.unwrap();
+        assert!(second_change.contains(r#""key_base64":"cC//""#), "{second_change}");
+        batch(&http, json!({"ops": vec![json!({"delete": "q"}); 20]})).await.ok();
+        assert_eq!(http.send("GET /p/?watch", &resume, "").await.status, 410);
     });
 }

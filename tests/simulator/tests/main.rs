@@ -20,6 +20,7 @@ mod network;
 mod once;
 mod questions;
 mod ranges;
+mod raw_writes;
 mod s3;
 mod s3_programs;
 mod scans;

@@ -1,9 +1,16 @@
-//! Scans in descending order.
+//! Scans in descending order, and scans that their clients leave.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use kv_api::kv::{KvRequest, KvResponse, ScanRequest};
+use kv_api::transport::Service;
 use kv_client::{Client, Scan};
-use kv_simulator::simulate;
+use kv_simulator::{SimulatedCluster, World, simulate};
+use kv_tests::calls::{ask, open};
+use kv_tests::wait;
+use tarpc::client::Channel;
 
 async fn found(client: &Client, scan: Scan) -> Vec<(Bytes, Option<Bytes>)> {
     let items: Vec<_> = client.scan(scan).try_collect().await.unwrap();
@@ -40,6 +47,48 @@ fn descending_scan_is_the_reverse_of_an_ascending_one() {
             let newest = found(&client, range.clone().reverse().limit(1)).await;
             assert!(newest[..] == expected[..expected.len().min(1)], "{range:?}");
         }
+        node.stop().await;
+    });
+}
+
+/// Begins so many scans of two keys on one connection. Each reads one key, so the node keeps a snapshot for its next page.
+async fn begin_scans(world: &World, node: &SimulatedCluster, count: usize) -> Channel<KvRequest, KvResponse> {
+    for key in ["a", "b"] {
+        node.client().put(key, "value").await.unwrap();
+    }
+    let connection = open(&*world.dialer(), &node.address(1), Service::KV, None).await;
+    for _ in 0..count {
+        let request = ScanRequest { limit: 1, ..ScanRequest::default() };
+        ask(&connection, KvRequest::Scan { request }).await;
+    }
+    connection
+}
+
+/// Catches: snapshots of abandoned scans that use up the limit of open scans, so that all other scans are
+/// refused. Clients of the oldest supported version abandon scans in this way.
+#[test]
+fn abandoned_scans_do_not_block_others() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        // More than the limit of 1,024 open scans.
+        let _connection = begin_scans(&world, &node, 1_100).await;
+        assert_eq!(found(&node.client(), Scan::all().page_items(1)).await.len(), 2);
+        node.stop().await;
+    });
+}
+
+/// Catches: a snapshot that a killed client leaves open for a minute, and with it the values that are overwritten
+/// meanwhile.
+#[test]
+fn the_snapshot_of_a_killed_client_is_released_soon() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let connection = begin_scans(&world, &node, 1).await;
+        let snapshots = async || node.metric(1, "kvnode_snapshots");
+        wait().until(snapshots, |count| *count == 1.0).await;
+        drop(connection);
+        // 10 s, and up to 5 s until the metrics are updated.
+        wait().within(Duration::from_secs(16)).until(snapshots, |count| *count == 0.0).await;
         node.stop().await;
     });
 }

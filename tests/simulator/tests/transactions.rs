@@ -1,10 +1,10 @@
-//! Transactions, and reads of many keys.
+//! Transactions, counters, times to live that stay, and reads of many keys.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use kv_client::{Batch, Client, Error, Expect, Scan, Transaction};
+use kv_client::{Batch, CasOutcome, Client, Error, Expect, Scan, Transaction, Ttl};
 
 use crate::once::number;
 use kv_simulator::simulate;
@@ -178,5 +178,56 @@ fn many_keys_are_read_with_few_requests() {
         };
         assert!(requests("get") <= 2.0 && requests("get_many") < 50.0);
         assert_eq!(client.multi_get([""; 0]).await, Ok(vec![]));
+    });
+}
+
+/// Catches: a session of a web service that never expires, because it was updated.
+#[test]
+fn time_to_live_stays_unless_the_write_names_another() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let client = node.client();
+        let revision = client.put_with_ttl("s", "1", HOUR).await.unwrap();
+        let first = expiry(&client, "s").await.unwrap();
+        let is_done = |outcome| matches!(outcome, Ok(CasOutcome::Done { .. }));
+        assert!(is_done(client.compare_and_set("s", Expect::Revision(revision), vec![7; 100_000]).await));
+        client.update("s", |_| "2").await.unwrap();
+        assert!(is_done(client.compare_value_and_set("s", "2", "3").await));
+        client.add("s", 1).await.unwrap();
+        let keep = async |t: Transaction| {
+            t.put_with_ttl("s", "5", Ttl::Keep);
+            Ok(())
+        };
+        client.transaction(keep).await.unwrap();
+        assert!(expiry(&client, "s").await.unwrap().abs_diff(first) <= 1);
+        for outdated in [revision, u64::MAX - 1] {
+            assert!(!is_done(client.compare_and_set("s", Expect::Revision(outdated), "6").await));
+        }
+        assert!(matches!(client.commit(Batch::new().put_keep_ttl("s", "6")).await, Err(Error::Invalid(_))));
+
+        client.touch("s", 3 * HOUR).await.unwrap().unwrap();
+        assert!(expiry(&client, "s").await.unwrap() > first + 7_000);
+        client.update_with_ttl("s", Ttl::Never, |_| "7").await.unwrap();
+        assert_eq!(expiry(&client, "s").await, None);
+        assert!(is_done(client.compare_and_set_with_ttl("lock", Expect::Absent, "me", HOUR).await));
+        assert!(expiry(&client, "lock").await.is_some());
+    });
+}
+
+/// Catches: an addition that cannot read a number which an earlier version has stored in a segment.
+#[test]
+fn counter_from_before_the_sessions_can_be_in_a_segment() {
+    simulate(async |world| {
+        let mut node =
+            world.nodes(1).outdated(1).setting("engine.separate_values_from_bytes", 1).start().await;
+        let old = node.client();
+        old.put_with_ttl("n", "41", HOUR).await.unwrap();
+        assert!(matches!(old.add("n", 1).await, Err(Error::Failed(_))));
+        old.admin().flush().await.unwrap();
+        let levels = old.admin().stats().await.unwrap().levels;
+        assert_eq!(levels.iter().map(|level| level.values).sum::<u64>(), 1, "pointers to segments");
+        node.upgrade(1).await;
+        assert_eq!(node.client().add("n", 1).await, Ok(42));
+        assert!(expiry(&node.client(), "n").await.is_some());
     });
 }

@@ -342,3 +342,39 @@ fn first_long_value_waits_for_a_member_that_answers_late() {
         }
     });
 }
+
+/// Catches: an upload that can never be continued, because one of its parts is damaged; an idle time that depends on
+/// today's settings.
+#[test]
+fn upload_is_continued_after_damage_and_a_change_of_settings() {
+    simulate(async |world| {
+        let node = with_short_parts(world.nodes(1)).setting("engine.segment_bytes_max", "64KiB");
+        let mut node = node.setting("engine.segment_bytes_min", "64KiB").start().await;
+        let content = LongValue { seed: 1, bytes: 300_000 };
+        drop(node.client().upload("key", content.stream()).await.unwrap());
+        node.terminate(1).await;
+        node.disk(1).damage_value(&content.pieces(4_096..8_192).next().unwrap());
+        node.set(&[1], "limits.upload_ttl_ms", "30d");
+        node.launch(1).await;
+        let client = node.client();
+        assert!(client.uploads(Scan::all()).await.unwrap()[0].idle_seconds < 600);
+        client.put_stream("key", content.stream()).await.unwrap();
+        content.assert_is(&client, "key").await;
+        node.terminate(1).await;
+    });
+}
+
+/// Catches: a second upload of a key that takes a slow one for interrupted, and ends it.
+#[test]
+fn slow_upload_outlasts_a_faster_one() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let half = vec![1; 5 * MIB];
+        let mut slow = node.http(1).connect().await;
+        begin_put(&mut slow, "a", &[], 10 * MIB).await;
+        slow.send(&half).await;
+        wait_for_uploads(&node.client(), |uploads| uploads.iter().any(|upload| upload.parts == 1)).await;
+        node.http(1).send("PUT /a", &[], half.repeat(2)).await.ok();
+        slow.send(&half).await.answer().await.ok();
+    });
+}

@@ -1,15 +1,13 @@
-//! Clients that stop reading or writing, idle connections, abandoned scans, and log output that no process
+//! Clients that stop reading or writing, idle connections, and log output that no process
 //! reads. None of them may affect other clients.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use futures::TryStreamExt as _;
-use kv_api::kv::{Consistency, GetRequest, KvRequest, ScanRequest, WriteOp, WriteRequest};
+use kv_api::kv::{Consistency, GetRequest, KvRequest, WriteOp, WriteRequest};
 use kv_api::transport::client::connect;
 use kv_api::transport::{BoxIo, Service, TcpDialer, message};
-use kv_client::{Error, Scan};
-use kv_tests::{Cluster, Launch, Node, files, programs, wait};
+use kv_tests::{Cluster, Launch, Node, files, programs};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -105,56 +103,6 @@ async fn idle_connections_do_not_block_others() {
     drop(silent);
 }
 
-/// Catches: snapshots of abandoned scans that use up the limit of open scans, so that all other scans are
-/// refused. Clients of the oldest supported version abandon scans in this way.
-#[tokio::test(flavor = "multi_thread")]
-async fn abandoned_scans_do_not_block_others() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(&dir.path().join("data"));
-    let client = node.client();
-    client.put("a", "value").await.unwrap();
-    client.put("b", "value").await.unwrap();
-    // A page has only one of the two keys, so the node keeps the scan open for the next page.
-    let request = KvRequest::Scan { request: ScanRequest { limit: 1, ..ScanRequest::default() } };
-    let (mut io, _) = connect(&TcpDialer, &node.listen, Service::KV).await.unwrap();
-    let memory_budget = None;
-    // More than the limit of 1,024 open scans.
-    for id in 0..1100 {
-        let frame = message::request(id, Duration::from_secs(60), &request, FRAME_BYTES_MAX).unwrap();
-        io.write_all(&frame.head).await.unwrap();
-        kv_api::transport::frame::read_frame(&mut io, FRAME_BYTES_MAX, memory_budget).await.unwrap().unwrap();
-    }
-    let found: Vec<_> = client.scan(Scan::all().page_items(1)).try_collect().await.unwrap();
-    assert_eq!(found.len(), 2);
-    node.terminate().expect_code(0);
-}
-
-/// Catches: a snapshot that a killed client leaves open for a minute, and with it the values that are overwritten
-/// meanwhile.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_snapshot_of_a_killed_client_is_released_soon() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(&dir.path().join("data"));
-    for key in ["a", "b"] {
-        node.client().put(key, "value").await.unwrap();
-    }
-    // The page has one key, so the node keeps a snapshot for the next page.
-    let (request, whole_request) = (ScanRequest { limit: 1, ..ScanRequest::default() }, usize::MAX);
-    let connection = ask(&node.listen, &KvRequest::Scan { request }, whole_request).await;
-    let wait_for_snapshots = async |count: u64| {
-        let line = format!("\nkvnode_snapshots {count}\n");
-        wait()
-            .within(Duration::from_secs(30))
-            .until(async || node.http_get("/metrics").1, |metrics| metrics.contains(&line))
-            .await;
-    };
-    wait_for_snapshots(1).await;
-    drop(connection);
-    // 10 s, and up to 5 s until the metrics are updated.
-    wait_for_snapshots(0).await;
-    node.terminate().expect_code(0);
-}
-
 /// Catches: a thread that blocks or panics because no process reads its log output.
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_log_does_not_block_the_node() {
@@ -178,27 +126,4 @@ async fn unread_log_does_not_block_the_node() {
         node.terminate().expect_code(0);
         assert!(asked.elapsed() < Duration::from_secs(10), "{errors}: {:?}", asked.elapsed());
     }
-}
-
-/// Catches: a node that sends a reply before it has verified the whole value. If it finds the damage later,
-/// it must close the connection, and other requests on the connection fail.
-#[tokio::test(flavor = "multi_thread")]
-async fn damage_in_a_long_value_is_reported_before_any_of_it_is_sent() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(&dir.path().join("data"));
-    let client = node.client();
-    // 8 MiB that do not compress.
-    let long: Vec<u8> = (0..2u32 << 20).flat_map(|n| n.wrapping_mul(2_654_435_761).to_le_bytes()).collect();
-    client.put("long", long.clone()).await.unwrap();
-    client.put("other", "value").await.unwrap();
-    let segments = files::segments(&node.dir).into_iter();
-    let longest = segments.max_by_key(|segment| files::read(segment).len()).unwrap();
-    // Damages the last part of the value. The first part can still be read.
-    files::flip_bit(&longest, 6 << 20);
-    let error = client.get("long").await.unwrap_err();
-    assert!(matches!(&error, Error::Corrupt(why) if why.contains("checksum of the chunk")), "{error}");
-    let part = client.get_range("long", 0, 3 << 20).await.unwrap().unwrap();
-    assert!(part.bytes == long[..3 << 20]);
-    assert_eq!(client.get("other").await.unwrap().unwrap().bytes, "value");
-    node.terminate().expect_code(0);
 }

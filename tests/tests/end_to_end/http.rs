@@ -234,36 +234,6 @@ async fn leader_and_follower_serve_values_with_tls_and_tokens() {
 }
 
 #[test]
-fn lists_batches_and_events_continue_where_they_ended() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Launch::new(dir.path()).setting("engine.change_list_bytes", "1KiB").start();
-    let site = Site::of(&node.listen);
-    let ops = json!([{"put": "p/a b", "value": "1", "ttl": "1h"}, {"put_base64": "cC//", "value_base64": "AA=="}, {"add": "p/..", "by": 2}]);
-    let batch = json!({"checks": [{"key": "p/a b", "revision": null}], "ops": ops});
-    let first = site.put("/q", "", &[]).json()["revision"].as_str().unwrap().to_owned();
-    assert_eq!((site.batch(&batch).json()["sums"].clone(), site.batch(&batch).0), (json!(["2"]), 412));
-    assert_eq!(["/p/a%20b", "/p/%ff", "/?key=p/.."].map(|path| site.curl(path, &[]).2), [b"1", b"\0", b"2"]);
-    assert!(site.curl("/p/a%20b", &[]).header("kvnode-expires-at").parse::<u64>().is_ok());
-    let listed = |first: &str| {
-        let pages = std::iter::successors(Some(site.curl(first, &[]).json()), |page| {
-            Some(site.curl(page["next"].as_str()?, &[]).json())
-        });
-        pages.map(|page| page["items"][0]["key"].clone()).collect::<Value>()
-    };
-    assert_eq!(listed("/p/?list&limit=1"), json!(["p/..", "p/a b", null]));
-    assert_eq!(listed("/p/?list&limit=1&reverse&after=z"), json!([null, "p/a b", "p/.."]));
-
-    let event = |args: &[&str]| {
-        let events = Process::spawn(&mut site.command(&format!("/p/?watch&after={first}"), args));
-        std::iter::from_fn(|| events.line()).skip(2).take(3).collect::<Vec<_>>()
-    };
-    let resume = format!("-HLast-Event-ID:{}", &event(&[])[0][3..]);
-    assert!(event(&[&resume])[2].contains(r#""key_base64":"cC//""#));
-    site.batch(&json!({"ops": vec![json!({"delete": "q"}); 20]}));
-    assert_eq!(site.curl("/p/?watch", &[&resume]).0, 410);
-}
-
-#[test]
 fn wrong_requests_change_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = Launch::new(&dir.path().join("data")).setting("limits.key_bytes_max", 8).start();
@@ -480,24 +450,6 @@ fn request(node: &Node, head: &str) -> TcpStream {
     socket.set_read_timeout(Some(Duration::from_secs(50))).unwrap();
     write!(socket, "{head}\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
     socket
-}
-
-/// Catches: a second upload of a key that takes a slow one for interrupted, and ends it.
-#[test]
-fn slow_upload_outlasts_a_faster_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path());
-    let (head, half) = (format!("PUT /a HTTP/1.1\r\ncontent-length: {}", 10 * MIB), vec![1; 5 * MIB]);
-    let mut slow = request(&node, &head);
-    slow.write_all(&half).unwrap();
-    wait().block_until(
-        || node.kvadmin(["-o=json", "uploads"]).json_with_code(0),
-        |uploads| uploads[0]["parts"] == 1,
-    );
-    for (mut socket, halves) in [(request(&node, &head), 2), (slow, 1)] {
-        socket.write_all(&half.repeat(halves)).unwrap();
-        assert!(std::io::read_to_string(socket).unwrap().starts_with("HTTP/1.1 200"));
-    }
 }
 
 /// Catches: stalled clients that take unlimited memory, or keep it from others.

@@ -223,28 +223,6 @@ async fn upload_has_one_writer_and_leaves_nothing() {
     assert_eq!(live_values, 4, "a list with three parts");
 }
 
-/// Catches: an upload that can never be continued, because one of its parts is damaged; an idle time that depends on
-/// today's settings.
-#[tokio::test(flavor = "multi_thread")]
-async fn upload_is_continued_after_damage_and_a_change_of_settings() {
-    let dir = tempfile::tempdir().unwrap();
-    let launch = || {
-        start_with_short_parts(dir.path())
-            .setting("engine.segment_bytes_max", "64KiB")
-            .setting("engine.segment_bytes_min", "64KiB")
-    };
-    let (node, content) = (launch().start(), LongValue { seed: 1, bytes: 300_000 });
-    drop(node.client().upload("key", content.stream()).await.unwrap());
-    node.terminate().expect_code(0);
-    crate::bit_rot::damage_value(dir.path(), &content.pieces(4_096..8_192).next().unwrap());
-    let node = launch().setting("limits.upload_ttl_ms", "30d").start();
-    let client = node.client();
-    assert!(client.uploads(Scan::all()).await.unwrap()[0].idle_seconds < 600);
-    client.put_stream("key", content.stream()).await.unwrap();
-    content.assert_is(&client, "key").await;
-    node.terminate().expect_code(0);
-}
-
 /// Catches: blocking calls that cut a value, or return its end after an error.
 #[test]
 fn blocking_client_writes_and_reads_with_readers() {

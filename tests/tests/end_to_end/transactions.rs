@@ -1,10 +1,10 @@
-//! Counters, times to live that stay, transactions and reads of many keys, on one real node.
+//! Counters and transactions with `kvadmin`, the examples and the blocking client.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use kv_client::{Batch, CasOutcome, Client, Error, Expect, Scan, Transaction, Ttl};
-use kv_tests::{Launch, NO_NODE, Node, kvadmin};
+use kv_client::{Batch, Client, Error, Expect, Scan};
+use kv_tests::{NO_NODE, Node, kvadmin};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -41,6 +41,11 @@ async fn counters_are_decimal_numbers_of_64_bits() {
     node.kvadmin(["add", "text"]).fails_with_code(1, &["no whole number"]);
     node.kvadmin(["add", "a", "1.5"]).fails_with_code(2, &["whole number"]);
     node.kvadmin(["add", "\\x00kv/x"]).fails_with_code(1, &["reserved"]);
+    node.kvadmin(["touch", "a", "--ttl", "1h"]).expect_code(0);
+    assert!(expiry(&client, "a").await.is_some());
+    node.kvadmin(["touch", "a", "--no-ttl"]).expect_code(0);
+    assert_eq!(expiry(&client, "a").await, None);
+    node.kvadmin(["touch", "missing", "--ttl", "1h"]).fails_with_code(4, &["no such key"]);
     // The offline commands and the next start compute the same sums from the log.
     client.put("last", "entry").await.unwrap();
     drop(node.kill());
@@ -48,62 +53,6 @@ async fn counters_are_decimal_numbers_of_64_bits() {
     assert_eq!(found.json_with_code(0)["value_bytes"], 2);
     let node = Node::start(dir.path());
     assert_eq!(node.client().add("a", 0).await, Ok(10));
-}
-
-/// Catches: an addition that cannot read a number which an earlier version has stored in a segment.
-#[tokio::test(flavor = "multi_thread")]
-async fn counter_from_before_the_sessions_can_be_in_a_segment() {
-    let dir = tempfile::tempdir().unwrap();
-    let start = |features| {
-        let launch = Launch::program(env!("CARGO_BIN_EXE_faulty_node").as_ref(), dir.path());
-        launch.env("KV_TESTS_FEATURES", features).setting("engine.separate_values_from_bytes", 1).start()
-    };
-    let old = start("none");
-    old.client().put_with_ttl("n", "41", HOUR).await.unwrap();
-    assert!(matches!(old.client().add("n", 1).await, Err(Error::Failed(_))));
-    old.kvadmin(["flush"]).expect_code(0);
-    old.terminate().expect_code(0);
-    let found = kvadmin(NO_NODE, ["-o", "json", "find", "n", "--data-dir", dir.path().to_str().unwrap()]);
-    assert!(found.json_with_code(0)["segment"].is_number());
-    let node = start("all");
-    assert_eq!(node.client().add("n", 1).await, Ok(42));
-    assert!(expiry(&node.client(), "n").await.is_some());
-}
-
-/// Catches: a session of a web service that never expires, because it was updated.
-#[tokio::test(flavor = "multi_thread")]
-async fn time_to_live_stays_unless_the_write_names_another() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path());
-    let client = node.client();
-    let revision = client.put_with_ttl("s", "1", HOUR).await.unwrap();
-    let first = expiry(&client, "s").await.unwrap();
-    let is_done = |outcome| matches!(outcome, Ok(CasOutcome::Done { .. }));
-    assert!(is_done(client.compare_and_set("s", Expect::Revision(revision), vec![7; 100_000]).await));
-    client.update("s", |_| "2").await.unwrap();
-    assert!(is_done(client.compare_value_and_set("s", "2", "3").await));
-    client.add("s", 1).await.unwrap();
-    let keep = async |t: Transaction| {
-        t.put_with_ttl("s", "5", Ttl::Keep);
-        Ok(())
-    };
-    client.transaction(keep).await.unwrap();
-    assert!(expiry(&client, "s").await.unwrap().abs_diff(first) <= 1);
-    for outdated in [revision, u64::MAX - 1] {
-        assert!(!is_done(client.compare_and_set("s", Expect::Revision(outdated), "6").await));
-    }
-    assert!(matches!(client.commit(Batch::new().put_keep_ttl("s", "6")).await, Err(Error::Invalid(_))));
-
-    client.touch("s", 3 * HOUR).await.unwrap().unwrap();
-    assert!(expiry(&client, "s").await.unwrap() > first + 7_000);
-    client.update_with_ttl("s", Ttl::Never, |_| "7").await.unwrap();
-    assert_eq!(expiry(&client, "s").await, None);
-    assert!(is_done(client.compare_and_set_with_ttl("lock", Expect::Absent, "me", HOUR).await));
-    node.kvadmin(["touch", "s", "--ttl", "1h"]).expect_code(0);
-    node.kvadmin(["touch", "lock", "--no-ttl"]).expect_code(0);
-    assert!(expiry(&client, "s").await.is_some() && expiry(&client, "lock").await.is_none());
-    assert_eq!(client.get("s").await.unwrap().unwrap().bytes, "7");
-    node.kvadmin(["touch", "missing", "--ttl", "1h"]).fails_with_code(4, &["no such key"]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 13] = [
+const LAYERS: [(&str, &[&str], &[&str]); 14] = [
     ("kv-testkit", &[], &["openraft", "tarpc"]),
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
@@ -20,6 +20,7 @@ const LAYERS: [(&str, &[&str], &[&str]); 13] = [
     ("kv-lsm", &["kv-vfs", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
     ("kv-md5", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-api", &[], &["openraft"]),
+    ("kv-fixture", &["kv-lsm", "kv-manifest", "kv-testkit", "kv-vfs", "kv-vlog"], &["openraft", "tarpc"]),
     ("kv-fake", &["kv-api"], &["openraft"]),
     ("kv-client", &["kv-api"], &["openraft"]),
     (

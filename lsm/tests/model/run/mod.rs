@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::dice::Dice;
 use kv_lsm::{
     Db, Durability, Environment, Expect, Expiry, LogTime, Options, ScanRange, Snapshot, StoreError,
     WriteBatch, WriteOutcome,
@@ -15,7 +16,6 @@ use kv_vfs::{
     Clock, ManualClock, MemVfs, Patience, SteppedExecutor, Survival, SystemClock, ThreadExecutor, Vfs,
 };
 
-use crate::dice::Dice;
 use crate::model::iterators::{self, Walked};
 use crate::model::map::{Contents, Model, State, in_range, is_equal};
 use crate::model::options;

@@ -179,6 +179,11 @@ impl SimulatedCluster {
         self.machines.disk(id)
     }
 
+    /// Checks the directory of a node that does not run, as `kvadmin check` does.
+    pub fn assert_intact(&mut self, id: Host) {
+        check::contents([(id, self.disk(id).snapshot().vfs())].into());
+    }
+
     /// Makes the wall clock of a node wrong by so many seconds. With 0, it is right again.
     pub fn set_clock_ahead(&self, id: Host, seconds: i64) {
         self.machines.clock(id).set_error(1000 * seconds);

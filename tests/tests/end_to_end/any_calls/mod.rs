@@ -12,7 +12,6 @@
 
 mod arguments;
 mod calls;
-mod cases;
 mod tally;
 mod versions;
 

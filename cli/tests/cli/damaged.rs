@@ -2,19 +2,18 @@
 //! `repair` must restore each key or list it as lost. The results are compared with all versions that were
 //! ever written.
 
-mod fixture;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 use base64::Engine as _;
 use bytes::Bytes;
+use kv_fixture::{CLOSED, COLLECTED, Fixture, Version, contents, small, stepped};
+use kv_lsm::Db;
 use kv_manifest::{SegmentKind, names};
 use kv_testkit::damage::{flip, replace, swap, truncate};
 use serde_json::{Value, json};
 
-use self::fixture::{Original, contents, make, open};
 use crate::run::without_node;
 
 /// Exit code of `check` and `repair` if nothing is damaged or lost.
@@ -44,8 +43,9 @@ enum Lost {
 
 #[test]
 fn check_names_each_damage_and_repair_restores_the_rest() {
-    let (original, stranger) = (make(), make());
-    let clean = check(original.dir.path(), INTACT);
+    let original = Fixture::make(COLLECTED, CLOSED);
+    let stranger = Fixture::make(COLLECTED, CLOSED);
+    let clean = check(original.path(), INTACT);
     assert_eq!((&clean["problems"], &clean["notes"]), (&json!([]), &json!([])));
     let cases = tables(&original, &stranger)
         .into_iter()
@@ -63,14 +63,14 @@ fn on_file(name: &str, damage: impl Fn(&Path) + 'static) -> Box<dyn Fn(&Path)> {
     Box::new(move |dir| damage(&dir.join(&name)))
 }
 
-fn tables(original: &Original, stranger: &Original) -> Vec<Case> {
-    let mut by_length: Vec<_> = original.state().tables.into_values().collect();
+fn tables(original: &Fixture, stranger: &Fixture) -> Vec<Case> {
+    let mut by_length: Vec<_> = original.manifest().state.tables.into_values().collect();
     by_length.sort_by_key(|table| std::cmp::Reverse(table.bytes));
     assert!(by_length.len() > 3, "{by_length:?}");
     // The largest and the smallest table: after a swap, `check` finds wrong lengths.
     let [a, b] = [0, by_length.len() - 1].map(|n| names::table_name(by_length[n].id));
-    let theirs = stranger.state().tables.into_keys().next().unwrap();
-    let theirs = fs::read(stranger.dir.path().join(names::table_name(theirs))).unwrap();
+    let theirs = stranger.manifest().state.tables.into_keys().next().unwrap();
+    let theirs = fs::read(stranger.path().join(names::table_name(theirs))).unwrap();
     let (from, to) = (a.clone(), b.clone());
     vec![
         Case {
@@ -107,10 +107,10 @@ fn tables(original: &Original, stranger: &Original) -> Vec<Case> {
     ]
 }
 
-fn segments(original: &Original, stranger: &Original) -> Vec<Case> {
+fn segments(original: &Fixture, stranger: &Fixture) -> Vec<Case> {
     let (log, collected) = (original.segment(SegmentKind::Log), original.segment(SegmentKind::Values));
     let theirs = stranger.segment(SegmentKind::Log).file;
-    let theirs = fs::read(stranger.dir.path().join(names::segment_name(theirs))).unwrap();
+    let theirs = fs::read(stranger.path().join(names::segment_name(theirs))).unwrap();
     let mut cases: Vec<Case> = [("missing segment", &log), ("missing file of value GC", &collected)]
         .into_iter()
         .map(|(name, segment)| Case {
@@ -125,7 +125,8 @@ fn segments(original: &Original, stranger: &Original) -> Vec<Case> {
     cases.push(Case {
         name: "two segments swapped",
         damage: Box::new(move |dir| swap(dir, &a, &b)),
-        named: vec![(file.clone(), "another segment"), (other, "another segment")],
+        // The file of value GC is the shorter one.
+        named: vec![(file.clone(), "bytes long instead of"), (other, "another segment")],
         lost: Lost::Nothing,
     });
     cases.push(Case {
@@ -137,7 +138,19 @@ fn segments(original: &Original, stranger: &Original) -> Vec<Case> {
     cases
 }
 
-fn inside_segments(original: &Original) -> Vec<Case> {
+/// Returns a key whose value is in the file, and the offset of a part of the value in the file.
+fn value_in(original: &Fixture, file: u64) -> (Bytes, u64) {
+    let bytes = fs::read(original.path().join(names::segment_name(file))).unwrap();
+    let find_part = |key: Bytes| {
+        // Values in segments have at least 1,500 bytes. Compressed ones are not found.
+        let part = &original.contents[&key].value[1000..1064];
+        let offset = bytes.windows(part.len()).position(|window| window == part)?;
+        Some((key, offset as u64))
+    };
+    original.keys_in(file).into_iter().find_map(find_part).unwrap()
+}
+
+fn inside_segments(original: &Fixture) -> Vec<Case> {
     let mut cases = Vec::new();
     let kinds = [
         (SegmentKind::Log, "flipped footer of a segment", "flipped value in the log"),
@@ -146,7 +159,7 @@ fn inside_segments(original: &Original) -> Vec<Case> {
     for (kind, footer, value) in kinds {
         let segment = original.segment(kind);
         let (file, end) = (names::segment_name(segment.file), segment.sealed.unwrap().end);
-        let (key, value_offset) = original.value_in(segment.file);
+        let (key, value_offset) = value_in(original, segment.file);
         cases.push(Case {
             name: footer,
             // The footer begins at `end`, with 128 bytes of headers. This byte is after them.
@@ -164,10 +177,10 @@ fn inside_segments(original: &Original) -> Vec<Case> {
     cases
 }
 
-fn manifests(original: &Original, stranger: &Original) -> Vec<Case> {
-    let name = original.manifest();
-    let theirs = fs::read(stranger.dir.path().join(stranger.manifest())).unwrap();
-    let length = fs::metadata(original.dir.path().join(&name)).unwrap().len();
+fn manifests(original: &Fixture, stranger: &Fixture) -> Vec<Case> {
+    let name = original.manifest().file;
+    let theirs = fs::read(stranger.path().join(stranger.manifest().file)).unwrap();
+    let length = fs::metadata(original.path().join(&name)).unwrap().len();
     let cuts = (1..8).map(|eighths| Case {
         name: "truncated manifest",
         damage: on_file(&name, move |file| truncate(file, length * eighths / 8)),
@@ -194,7 +207,7 @@ fn manifests(original: &Original, stranger: &Original) -> Vec<Case> {
 
 /// Damages a copy of the directory, runs `check` and `repair` on it, and compares the restored data with the
 /// original.
-fn check_and_repair(original: &Original, case: &Case, clean: &Value) {
+fn check_and_repair(original: &Fixture, case: &Case, clean: &Value) {
     let (dir, name) = (original.copy(), case.name);
     (case.damage)(dir.path());
     let code = if case.named.is_empty() { INTACT } else { DAMAGED };
@@ -247,20 +260,21 @@ fn check_and_repair(original: &Original, case: &Case, clean: &Value) {
 
 /// Checks that each restored value was written as that version, and is the newest or reported as doubtful;
 /// and that each missing key is reported as lost.
-fn nothing_is_invented(original: &Original, new: &Path, report: &Value, name: &str) {
+fn nothing_is_invented(original: &Fixture, new: &Path, report: &Value, name: &str) {
     let (lost, doubtful) = (listed(&report["lost_keys"]), listed(&report["doubtful_keys"]));
-    let db = open(new);
+    let (environment, _executor) = stepped();
+    let db = Db::open_in(&environment, new, small()).unwrap();
     let found = contents(&db);
     db.close().unwrap();
-    for (key, (revision, value, _)) in &found {
+    for (key, Version { revision, value, .. }) in &found {
         assert!(
             original.versions.get(&(key.clone(), *revision)) == Some(value),
             "{name}: {key:?} is invented"
         );
-        let is_newest = original.newest.get(key).is_some_and(|(newest, _)| newest == revision);
+        let is_newest = original.contents.get(key).is_some_and(|newest| newest.revision == *revision);
         assert!(is_newest || doubtful.contains(key), "{name}: {key:?} is not the newest version");
     }
-    for key in original.newest.keys().filter(|key| !found.contains_key(*key)) {
+    for key in original.contents.keys().filter(|key| !found.contains_key(*key)) {
         assert!(lost.contains(key) || in_lost_range(report, key), "{name}: {key:?} is lost, not listed");
     }
 }
