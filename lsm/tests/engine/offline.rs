@@ -1,6 +1,6 @@
 //! Tests `offline::check` on the real disk: an intact directory passes, and each damaged file is named.
 #![expect(clippy::disallowed_methods, reason = "tests damage files behind the engine's back")]
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::fs;
 use std::path::Path;
