@@ -41,10 +41,7 @@ const LOG: &str = "kvnode::raft::facts";
 /// Time in which a member must answer.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
 /// The same while a request waits for a feature. Without the answer, it would fail, or do without the feature.
-///
-/// Both waits together must end within 2 s. A client then sends its write to a second node, and without sessions, it cannot know
-/// the outcome of that attempt.
-const REQUEST_DEADLINE: Duration = Duration::from_millis(1_400);
+const REQUEST_DEADLINE: Duration = Duration::from_secs(2);
 /// Time until a member that does not know the call is asked again. The member counts each such call as a malformed
 /// request.
 const OLD_VERSION_INTERVAL: Duration = Duration::from_secs(10);

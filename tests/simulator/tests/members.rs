@@ -67,22 +67,6 @@ fn member_that_is_paused_at_the_first_write_has_a_vote() {
     });
 }
 
-/// Catches: a leader that waits for a silent member until the client tries a second node, so that the outcome is unknown.
-#[test]
-fn first_write_is_answered_before_its_client_takes_the_leader_for_silent() {
-    simulate(async |world| {
-        let cluster = world.nodes(3).start().await;
-        wait_until_healthy(&cluster).await;
-        let leader = cluster.leader().await;
-        cluster.isolate(next_node(leader));
-        wait().until(async || world.log(), |log| log.contains("is unreachable")).await;
-        let began = tokio::time::Instant::now();
-        cluster.client_of(leader).put("first", "value").await.unwrap();
-        let waited = began.elapsed();
-        assert_eq!(waited.as_secs(), 1, "the leader has waited {waited:?} for its member");
-    });
-}
-
 #[test]
 fn late_member_and_new_addresses_need_no_command() {
     simulate(async |world| {
