@@ -9,6 +9,8 @@
 //! | an error that ends the call | with an open attempt, ask for its answer first |
 //! | the node says that the keys have moved | without an open attempt, make a new write in their group; else repeat it |
 //! | the log has refused it, because the keys have moved | make a new write in their group: no attempt can take effect |
+//!
+//! Before an open attempt makes the result unknown, it gets [`SILENCE_MAX`] more for its answer, if one can still come.
 
 use std::{pin::pin, sync::Arc};
 
@@ -29,7 +31,7 @@ use crate::{
     group::ClientInner,
     group::connection::{KvRpc, NodeConnection},
     group::endpoints::{Endpoint, Route, Size},
-    group::retry::Repeat,
+    group::retry::{Repeat, SILENCE_MAX, time_for_attempt},
     routing::{KeyRouter, PlacedRange, Sought},
     write::sessions::SessionLease,
 };
@@ -89,6 +91,10 @@ struct Attempts {
     session: Option<SessionLease>,
     /// Number of attempts that were sent, and may take effect.
     open: u32,
+    /// Number of open attempts whose answer can still come.
+    awaited: u32,
+    /// End of the wait for these answers, once the session is of no more use.
+    awaited_until: Option<Instant>,
     /// True if the write goes to another group. An attempt that still waits for its connection must not be sent.
     has_left: bool,
 }
@@ -252,10 +258,23 @@ impl OnceCall<'_> {
         ))
     }
 
+    /// Ends the attempts with a session, unless the answer to another attempt may soon tell whether it took effect.
+    fn give_up_session(&self, state: &mut Attempts, why: String) -> Result<Ending, AttemptFailure> {
+        if state.awaited > 0 {
+            let now = Instant::now();
+            if now < *state.awaited_until.get_or_insert(now + time_for_attempt(self.until, SILENCE_MAX)) {
+                return Err(AttemptFailure::Again("another node has not yet answered the same write"));
+            }
+        }
+        Ok(Ending::NoSession(why))
+    }
+
     async fn attempt(&self, endpoint: Arc<Endpoint>) -> Result<Ending, AttemptFailure> {
         let connection = self.client.connect(&endpoint, self.size, self.until).await?;
         connection.limits.check_atomic_write(self.write)?;
-        let Some(pool) = &connection.sessions else { return Ok(Ending::NoSession(OLD_NODE.into())) };
+        let Some(pool) = &connection.sessions else {
+            return self.give_up_session(&mut self.state.lock(), OLD_NODE.into());
+        };
         if self.state.lock().needs_session() {
             // A write that needs a session asks again, because the last member may just have been upgraded.
             if let Some(why) = pool.why_off().filter(|_| self.write.to_plain().is_some()) {
@@ -281,7 +300,7 @@ impl OnceCall<'_> {
             }
             OnceReply::Off(why) => {
                 pool.switch_off(why.clone());
-                Ok(Ending::NoSession(why))
+                self.give_up_session(&mut self.state.lock(), why)
             }
             OnceReply::Overtaken => {
                 Err(AttemptFailure::Final(Error::Unknown("a copy of this client uses its session".into())))
@@ -294,7 +313,7 @@ impl OnceCall<'_> {
                     return Err(expired());
                 }
                 if state.open > 0 {
-                    return Ok(Ending::NoSession("its session has expired".into()));
+                    return self.give_up_session(&mut state, "its session has expired".into());
                 }
                 state.session.take().into_iter().for_each(SessionLease::discard);
                 Err(expired())
@@ -352,6 +371,7 @@ impl OnceCall<'_> {
             let mut state = self.state.lock();
             let id = state.session.as_ref().filter(|_| !state.has_left).ok_or_else(expired)?.id;
             state.open += 1;
+            state.awaited += 1;
             OnceRequest { id, is_repeated: state.open > 1, write: self.write.clone(), turn: self.turn }
         };
         let request = match self.is_each && connection.knows_ranges() {
@@ -378,7 +398,9 @@ impl OnceCall<'_> {
                 | AttemptFailure::Unreadable { .. }
                 | AttemptFailure::Answered(KvError::Unknown(_)))
         );
-        self.state.lock().open -= u32::from(!stays_open);
+        let mut state = self.state.lock();
+        state.awaited -= 1;
+        state.open -= u32::from(!stays_open);
         answer
     }
 }

@@ -8,7 +8,7 @@ use kv_api::{
 };
 use kv_client::{Batch, Error};
 
-use crate::fake::{Fake, Node};
+use crate::fake::{Fake, Node, builder};
 
 type Reply = Result<Option<OnceReply>, KvError>;
 
@@ -103,6 +103,35 @@ async fn write_goes_without_a_session_only_if_no_attempt_is_open() {
     assert_eq!(node.fake.count("write"), 1);
     let error = node.client().add("k", 1).await.unwrap_err();
     assert!(matches!(&error, Error::Failed(why) if why.contains("node 3 is old")), "{error}");
+}
+
+/// Catches: "outcome unknown" because a second node cannot use the session, just before the first one answers.
+#[tokio::test]
+async fn write_waits_for_a_late_answer_before_it_gives_up_its_session() {
+    let check = async |reply: OnceReply, is_answered: bool| {
+        let slow = node([done(5)]).await;
+        let other = node(vec![Ok(Some(reply)); 1_000]).await;
+        other.fake.0.gate.close();
+        let client = builder([&slow.address, &other.address]).build().unwrap();
+        let answer_late = async {
+            while !is_answered || other.fake.count("once") < 2 {
+                other.fake.0.arrived.notified().await;
+            }
+            slow.fake.0.gate.close();
+            std::future::pending().await
+        };
+        let result = tokio::select! {
+            result = client.put("wait", "v") => result,
+            never = answer_late => never,
+        };
+        assert!(
+            matches!((&result, is_answered), (Ok(5), true) | (Err(Error::Unknown(_)), false)),
+            "{result:?}"
+        );
+        assert_eq!(slow.fake.count("write") + other.fake.count("write"), 0);
+    };
+    let off = || OnceReply::Off("node 3 is silent".into());
+    tokio::join!(check(off(), true), check(OnceReply::Dead(NEW_GRANT), true), check(off(), false));
 }
 
 #[tokio::test]
