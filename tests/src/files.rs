@@ -166,3 +166,12 @@ pub fn processor_time(process: u32) -> std::time::Duration {
     let ticks = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
     std::time::Duration::from_millis(10 * ticks.map(|ticks| ticks.parse::<u64>().unwrap()).sum::<u64>())
 }
+
+/// Returns the parent of a process; `None` if the process has ended.
+#[must_use]
+pub fn parent_process(process: u32) -> Option<u32> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+    let is_zombie = fields.next()? == "Z";
+    fields.next()?.parse().ok().filter(|_| !is_zombie)
+}

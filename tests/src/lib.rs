@@ -20,6 +20,7 @@ mod proxy;
 pub mod ranges;
 pub mod s3;
 mod seed;
+mod time_limit;
 mod values;
 
 pub use cluster::{Cluster, IDS, next_node};

@@ -35,6 +35,8 @@ impl Launch {
     /// Like [`Launch::new`], but with another program that accepts the same flags.
     #[must_use]
     pub fn program(program: &Path, dir: &Path) -> Self {
+        // A cluster starts its nodes in other threads.
+        crate::time_limit::start();
         let mut command = Command::new(program);
         // Settings of the shell that runs the tests must not reach the node.
         for (name, _) in std::env::vars_os() {

@@ -11,7 +11,7 @@ use rustix::process::{Pid, kill_process};
 
 pub use rustix::process::Signal;
 
-use crate::{ProcessResult, wait};
+use crate::{ProcessResult, time_limit, wait};
 
 /// Time without output after which a program counts as hung, and the test fails.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -32,6 +32,7 @@ impl Process {
     /// Starts a program.
     #[must_use]
     pub fn spawn(command: &mut Command) -> Self {
+        time_limit::start();
         let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = piped.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let (sender, lines) = channel();

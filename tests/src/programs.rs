@@ -17,14 +17,16 @@ pub struct Programs {
 #[must_use]
 pub fn programs() -> &'static Programs {
     static BUILT: OnceLock<Programs> = OnceLock::new();
-    BUILT.get_or_init(|| {
+    let built = BUILT.get_or_init(|| {
         // Such as `target/release`, for long runs without a release build of all tests.
         if let Some(dir) = std::env::var_os("KV_PROGRAMS").map(PathBuf::from) {
             return Programs { kvnode: dir.join("kvnode"), kvadmin: dir.join("kvadmin") };
         }
         let messages = build(&["--bin=kvnode", "--bin=kvadmin"]);
         Programs { kvnode: executable(&messages, "kvnode"), kvadmin: executable(&messages, "kvadmin") }
-    })
+    });
+    crate::time_limit::start();
+    built
 }
 
 /// Builds a program of any crate, and returns its path.

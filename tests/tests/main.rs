@@ -6,3 +6,4 @@ mod file_names;
 mod layers;
 mod models;
 mod planted;
+mod time_limit;

@@ -6,7 +6,7 @@ mod kv;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::Limits;
@@ -94,15 +94,11 @@ pub struct Meddler {
 
 /// Binds the address. After a restart, an outgoing connection of another test may have the port for a moment.
 async fn bind(address: &str) -> tokio::net::TcpListener {
-    let until = Instant::now() + Duration::from_secs(10);
-    loop {
-        match tokio::net::TcpListener::bind(address).await {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < until => {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            bound => return bound.unwrap(),
-        }
-    }
+    let bound = kv_testkit::wait().until(
+        async || tokio::net::TcpListener::bind(address).await,
+        |bound| !matches!(bound, Err(error) if error.kind() == ErrorKind::AddrInUse),
+    );
+    bound.await.unwrap()
 }
 
 /// Starts to serve the state. Returns the address with the actual port.

@@ -70,14 +70,16 @@ fn a_store_on_a_full_disk_can_be_read_emptied_and_written_again() {
     assert_eq!(db.delete_range(upper_half).unwrap(), u64::from(keys_left - keys_left / 2));
     db.store().flush().unwrap();
     db.store().compact_range(&ScanRange::default()).unwrap();
-    let until = Instant::now() + Duration::from_secs(20);
-    // Background threads may run the collection, and they delete the files.
-    while free_bytes() <= before + (512 << 10) {
-        assert!(Instant::now() < until, "{before} bytes were free, then {}", free_bytes());
+    let collect = || {
         db.gc_run().unwrap();
         // The simulated disk frees the space of removed files only when their directory is synced.
         disk.sync_dir(Path::new(DIR)).unwrap();
-    }
+        free_bytes()
+    };
+    // Background threads may run the collection, and they delete the files.
+    kv_testkit::wait()
+        .within(Duration::from_secs(20))
+        .block_until(collect, |free| *free > before + (512 << 10));
     db.put(b"new", value(1)).unwrap();
     assert_eq!(db.scan(ScanRange::default()).unwrap().count(), keys_left as usize / 2 + 1);
 }
@@ -150,8 +152,9 @@ fn close_ends_writes_that_wait_for_disk_space() {
         let put =
             |number| space.put(key(number), vec![1; 200]).map(|_| written.fetch_add(1, Ordering::SeqCst));
         let writer = scope.spawn(move || (0..).find_map(|number| put(number).err()));
+        kv_testkit::wait().block_until(|| written.load(Ordering::SeqCst), |written| *written > 0);
         let mut seen = 0;
-        while seen == 0 || seen != written.load(Ordering::SeqCst) {
+        while seen != written.load(Ordering::SeqCst) {
             seen = written.load(Ordering::SeqCst);
             thread::sleep(Duration::from_millis(500));
         }

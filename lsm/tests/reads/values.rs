@@ -169,16 +169,19 @@ fn readers_and_writers_share_the_cache() {
     std::thread::scope(|scope| {
         for key in [b"a", b"b"] {
             let db = &db;
-            scope.spawn(move || (0..100).for_each(|n| _ = db.put(key, value(n)).unwrap()));
+            let writer = scope.spawn(move || (0..100).for_each(|n| _ = db.put(key, value(n)).unwrap()));
             scope.spawn(move || {
                 let mut last = 0;
-                while last < 99 {
+                let mut has_writer_ended = false;
+                while !has_writer_ended {
+                    has_writer_ended = writer.is_finished();
                     if let Some(found) = db.get(key).unwrap() {
                         let first = *found.value.first().unwrap();
                         assert!(first >= last && found.value == value(first));
                         last = first;
                     }
                 }
+                assert_eq!(last, 99);
             });
         }
     });

@@ -151,12 +151,9 @@ fn exports_during_writes_are_consistent() {
     let writing = thread::spawn(move || node.write_entries_to(400));
     let mut seen = 0;
     while seen < 400 {
+        kv_testkit::wait().block_until(|| store.export().at(), |at| at.is_some_and(|at| at.index > seen));
         let export = store.export();
-        let Some(at) = export.at() else { continue };
-        if at.index == seen {
-            continue;
-        }
-        seen = at.index;
+        seen = export.at().unwrap().index;
         let expected = contents_after(seen);
         let records = records_in_pages(&export, 200 << 10);
         assert!(records.iter().map(|record| &record.key).eq(expected.keys()), "at {seen}");

@@ -122,6 +122,7 @@ async fn collect(client: &Client, node: &str) {
     while !moved(client, node).await {
         assert!(begun.elapsed() < Duration::from_secs(60), "{node} has moved no values");
         admin.gc_run().await.unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
