@@ -10,7 +10,7 @@ use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::table::TableError;
 use kv_lsm::{Environment, ScanRange, StoreError, VersionUse};
 use kv_manifest::names::{self, FileName};
-use kv_manifest::{ManifestDump, ManifestState};
+use kv_manifest::{ManifestDump, ManifestState, SegmentMeta};
 use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
     resolved,
@@ -93,6 +93,35 @@ impl OfflineDirectory {
     /// State of the manifest.
     pub fn state(&self) -> &ManifestState {
         &self.dump.state
+    }
+
+    /// Returns true if a running node has dropped the file of this segment since the manifest was read.
+    pub fn has_dropped(&self, segment: &SegmentMeta) -> bool {
+        self.current_state().is_some_and(|now| !self.keeps_file(&now, segment))
+    }
+
+    /// Takes back a report of damage if a running node has dropped files since the manifest was read. It shortens or
+    /// reuses such files, which looks like damage to a reader that has them open.
+    pub fn unless_outdated(&self, failure: Failure) -> Failure {
+        let keeps_all = |now: ManifestState| {
+            self.state().tables.keys().all(|id| now.tables.contains_key(id))
+                && self.state().segments.values().all(|segment| self.keeps_file(&now, segment))
+        };
+        if failure.exit != Exit::Corruption || self.current_state().is_none_or(keeps_all) {
+            return failure;
+        }
+        Failure::error(format!(
+            "the running node has deleted or reused files during this command: run it again. The read had failed with: {failure}"
+        ))
+    }
+
+    fn current_state(&self) -> Option<ManifestState> {
+        kv_manifest::dump_manifest(&RealVfs, &self.path).ok().map(|dump| dump.state)
+    }
+
+    fn keeps_file(&self, now: &ManifestState, segment: &SegmentMeta) -> bool {
+        now.segments.get(&segment.segment).is_some_and(|current| current.file == segment.file)
+            && now.cold.object_of(segment.file).is_some() == self.is_cold(segment.file)
     }
 }
 

@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
-use crate::progress::{ProgressLine, Unit};
+use crate::progress::{ProgressLine, Style, Unit};
 use crate::views;
 
 /// State of an obsolete file in JSON: an old name, which scripts may compare.
@@ -133,7 +133,12 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
                         "a node uses its own cold.url: write --cold alone",
                     ));
                 }
-                (Some(dir), _) => verify_directory(dir, cold.as_ref().and_then(Option::as_ref), context)?,
+                (Some(dir), _) => {
+                    let cold = cold.as_ref().and_then(Option::as_ref);
+                    let directory =
+                        OfflineDirectory::open(dir)?.with_cold_files(cold_storage::open(cold)?)?;
+                    verify_directory(&directory, cold, context.progress())?
+                }
                 (None, _) => verify::segments(cold.is_some(), context).await?,
             };
             verified(&report, context)
@@ -211,7 +216,8 @@ fn verified(report: &VerifyReport, context: &mut Context) -> Result<Exit, Failur
 /// Returns the segments that the manifest names, in the form in which a node reports them.
 fn segments_in(dir: &Path) -> Result<Vec<SegmentStatus>, Failure> {
     let directory = OfflineDirectory::open(dir)?;
-    let segments = list_segments(&directory.vfs, dir, directory.state()).map_err(failure)?;
+    let segments = list_segments(&directory.vfs, dir, directory.state())
+        .map_err(|error| directory.unless_outdated(failure(error)))?;
     Ok(segments.into_iter().map(status).collect())
 }
 
@@ -223,13 +229,13 @@ fn status(info: SegmentInfo) -> SegmentStatus {
 
 /// Reads and verifies all segments. The report lists all damage; damage alone is no error.
 fn verify_directory(
-    dir: &Path,
+    directory: &OfflineDirectory,
     cold: Option<&StorageUrl>,
-    context: &Context,
+    style: Style,
 ) -> Result<VerifyReport, Failure> {
-    let directory = OfflineDirectory::open(dir)?.with_cold_files(cold_storage::open(cold)?)?;
+    let dir = &directory.path;
     let mut skipped = 0;
-    let progress = ProgressLine::start(context.progress(), "verify", Unit::Bytes, None);
+    let progress = ProgressLine::start(style, "verify", Unit::Bytes, None);
     let mut report = VerifyReport { segments: 0, records: 0, bytes: 0, damages: Vec::new() };
     // Skips segments whose values GC has moved: their values are verified in the file that has them now.
     for segment in directory.state().segments.values().filter(|segment| !segment.remapped) {
@@ -238,7 +244,8 @@ fn verify_directory(
         if cold.is_none() && directory.is_cold(segment.file) {
             skipped += 1;
             let stub = kv_lsm::cold::Stub::read(&RealVfs, dir, segment.file);
-            report.damages.extend(stub.err().map(|error| error.to_string()));
+            let damage = stub.err().filter(|_| !directory.has_dropped(segment));
+            report.damages.extend(damage.map(|error| error.to_string()));
             continue;
         }
         match walk_segment(&*directory.vfs, &input, &mut |found| progress.advance(found.header.length.into()))
@@ -252,6 +259,13 @@ fn verify_directory(
                         "note: {file}, offset {end}: the data after this offset is ignored: {torn}"
                     ));
                 }
+            }
+            Err(_) if directory.has_dropped(segment) => {
+                report.segments -= 1;
+                let file = names::segment_name(segment.file);
+                progress.note(&format!(
+                    "note: {file} is not verified: the running node has dropped it meanwhile"
+                ));
             }
             Err(error) => match StoreError::from(error) {
                 // An object that is missing, or has wrong bytes.
@@ -273,6 +287,38 @@ mod tests {
 
     const FROM_NODE: bool = true;
     const FROM_DIRECTORY: bool = false;
+
+    /// Catches: a report of damage, or a verification that never succeeds, while a node collects garbage.
+    #[test]
+    fn file_that_a_running_node_drops_is_not_damaged() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = kv_lsm::Options { segment_bytes: 256 << 10..=256 << 10, ..Default::default() };
+        let db = kv_lsm::Db::open(dir.path(), options).unwrap();
+        for key in 0..30 {
+            db.put(&[key], kv_fixture::dice::noise(u64::from(key) + 1, 40_000)).unwrap();
+        }
+        let directory = OfflineDirectory::open(dir.path()).unwrap();
+        let first = directory.state().segments.values().next().unwrap();
+        let exit_for_damage = || directory.unless_outdated(Failure::new(Exit::Corruption, "short")).exit;
+        assert!(!directory.has_dropped(first));
+        assert_eq!(exit_for_damage(), Exit::Corruption);
+
+        for key in 0..30 {
+            db.delete(&[key]).unwrap();
+        }
+        db.store().flush().unwrap();
+        db.store().compact_range(&kv_lsm::ScanRange::default()).unwrap();
+        let file = dir.path().join(names::segment_name(first.file));
+        let collect = || {
+            db.gc_run().unwrap();
+            directory.vfs.exists(&file).unwrap()
+        };
+        kv_testkit::wait().block_until(collect, |exists| !exists);
+        assert_eq!(exit_for_damage(), Exit::Error);
+        let report = verify_directory(&directory, None, Style::Hidden).unwrap();
+        assert!(report.damages.is_empty(), "{report:?}");
+        assert!(report.segments < directory.state().segments.len() as u64);
+    }
 
     #[test]
     fn a_segment_is_a_row() {

@@ -65,7 +65,7 @@ fn offline(dir: &Path, any_garbage: bool) -> Result<GcStatus, Failure> {
     // "Emergency" is the name of urgent mode in the code and in JSON.
     let at_least = if any_garbage { Priority::Emergency } else { Priority::Normal };
     let report = gc_report(&directory.vfs, dir, directory.state(), &Options::default(), at_least);
-    let report = report.map_err(failure)?;
+    let report = report.map_err(|error| directory.unless_outdated(failure(error)))?;
     let judged = report.candidates.into_iter().zip(report.decision.verdicts);
     Ok(GcStatus {
         emergency: report.decision.priority == Priority::Emergency,

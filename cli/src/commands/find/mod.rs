@@ -35,10 +35,14 @@ use crate::{cold_storage, keys, views};
 /// # Errors
 /// There is no such key, or the directory cannot be read.
 pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
-    let key = &args.key.0[..];
     let directory = OfflineDirectory::open(given_or_default(&args.at)?)?;
     let directory = directory.with_cold_files(cold_storage::open(args.cold.url.as_ref())?)?;
-    let tables = Tables::open(&directory)?;
+    find(&directory, args, context).map_err(|failure| directory.unless_outdated(failure))
+}
+
+fn find(directory: &OfflineDirectory, args: &Find, context: &mut Context) -> Result<Exit, Failure> {
+    let key = &args.key.0[..];
+    let tables = Tables::open(directory)?;
     let replayed = directory.replay().map_err(failure)?;
     let not_served = GroupAndSessions::decode(&replayed.sessions()).why_not_served(key);
     let stored_key = match args.version {
@@ -99,7 +103,7 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
             &mut context.out,
         );
     }
-    LocatedVersion::new(&directory, key, &version)?.show(&mut context.out)?;
+    LocatedVersion::new(directory, key, &version)?.show(&mut context.out)?;
     Ok(Exit::Ok)
 }
 

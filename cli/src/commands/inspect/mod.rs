@@ -73,6 +73,8 @@ pub fn run(
         Err(failure) if failure.exit == Exit::Corruption && is_deleted(&directory, &input)? => {
             Err(deleted_meanwhile(&input))
         }
+        // The parts of a long value are in other files.
+        Err(failure) if options.dump_value.is_some() => Err(directory.unless_outdated(failure)),
         result => result,
     }
 }
