@@ -36,6 +36,8 @@ fn watch(test: String) -> Sender<()> {
     let (running, ended) = channel();
     thread::spawn(move || {
         if ended.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {
+            // The kills let tests end. Without standard output, the harness can neither report that nor exit first.
+            let _reports = std::io::stdout().lock();
             // The output of `eprintln` is captured, and would be lost.
             let _ = writeln!(
                 std::io::stderr(),
