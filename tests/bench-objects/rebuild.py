@@ -30,7 +30,8 @@ REBUILD_SECONDS_MAX = 600
 def file_bytes(folder: Path) -> int:
     total = 0
     for parent, _, names in os.walk(folder):
-        for name in names:
+        # kvnode allocates this file at its start, before it gets any value.
+        for name in set(names) - {"RESERVE"}:
             with contextlib.suppress(FileNotFoundError):
                 total += Path(parent, name).stat().st_size
     return total
