@@ -1,6 +1,7 @@
 //! Data directories of nodes: reads their manifest without a lock, while a node may run; locks them for commands that
 //! need a stopped node; and checks the paths at which commands create directories.
 
+use std::cell::RefCell;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -33,6 +34,8 @@ pub struct OfflineDirectory {
     pub path: PathBuf,
     /// The manifest.
     pub dump: ManifestDump,
+    /// The last state that [`Self::has_dropped`] has read.
+    later_state: RefCell<Option<ManifestState>>,
 }
 
 impl OfflineDirectory {
@@ -50,7 +53,7 @@ impl OfflineDirectory {
                 "note: {file} ends in a change-set that is not whole, at offset {offset}: {why}"
             ));
         }
-        Ok(Self { vfs, path: path.into(), dump })
+        Ok(Self { vfs, path: path.into(), dump, later_state: RefCell::default() })
     }
 
     /// Makes [`Self::vfs`] show cold files as segment files. Without `objects`, only their stubs can be read.
@@ -97,11 +100,21 @@ impl OfflineDirectory {
 
     /// Returns true if a running node has dropped the file of this segment since the manifest was read.
     pub fn has_dropped(&self, segment: &SegmentMeta) -> bool {
-        self.current_state().is_some_and(|now| !self.keeps_file(&now, segment))
+        // A node renames a file before it shortens or reuses it.
+        if matches!(RealVfs.exists(&self.path.join(names::segment_name(segment.file))), Ok(true)) {
+            return false;
+        }
+        let lacks_file = |state: &ManifestState| !self.keeps_file(state, segment);
+        let mut later_state = self.later_state.borrow_mut();
+        // The manifest of a large store takes seconds to read, so one read serves all files that were dropped before it.
+        if !later_state.as_ref().is_some_and(lacks_file) {
+            *later_state = self.current_state();
+        }
+        later_state.as_ref().is_some_and(lacks_file)
     }
 
-    /// Takes back a report of damage if a running node has dropped files since the manifest was read. It shortens or
-    /// reuses such files, which looks like damage to a reader that has them open.
+    /// Takes back a report of damage if a running node has dropped files since the manifest was read. A node shortens
+    /// or reuses such files, which looks like damage to a reader that has them open.
     pub fn unless_outdated(&self, failure: Failure) -> Failure {
         let keeps_all = |now: ManifestState| {
             self.state().tables.keys().all(|id| now.tables.contains_key(id))
