@@ -151,9 +151,14 @@ fn exports_during_writes_are_consistent() {
     let writing = thread::spawn(move || node.write_entries_to(400));
     let mut seen = 0;
     while seen < 400 {
-        kv_testkit::wait().block_until(|| store.export().at(), |at| at.is_some_and(|at| at.index > seen));
+        // No pause, so that exports meet as many steps of the writer as possible.
+        let has_writer_ended = writing.is_finished();
         let export = store.export();
-        seen = export.at().unwrap().index;
+        let Some(at) = export.at().filter(|at| at.index != seen) else {
+            assert!(!has_writer_ended, "exports stay at entry {seen}");
+            continue;
+        };
+        seen = at.index;
         let expected = contents_after(seen);
         let records = records_in_pages(&export, 200 << 10);
         assert!(records.iter().map(|record| &record.key).eq(expected.keys()), "at {seen}");
