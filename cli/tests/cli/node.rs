@@ -14,7 +14,6 @@ use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::buckets::BucketSettings;
 use kv_api::kv::{KvRequest, KvResponse};
 use kv_api::members::MemberChange;
-use kv_api::once::SessionGrant;
 use kv_api::ranges::{RangeCommand, StoreStatus};
 use kv_api::transport::Welcome;
 use kv_api::users::User;
@@ -123,8 +122,9 @@ struct Services(Arc<Mutex<State>>);
 
 impl FakeService for Services {
     fn welcome(&self) -> Welcome {
-        let limits = self.0.lock().unwrap().limits.clone();
-        let sessions = Some(SessionGrant { issued: 1, random: [7; 8] });
+        let mut state = self.0.lock().unwrap();
+        let limits = state.limits.clone();
+        let sessions = Some(state.keys.sessions.grant());
         Welcome { cluster_id: [7; 16], node_id: 1, limits, sessions, ..Welcome::default() }
     }
 

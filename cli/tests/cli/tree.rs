@@ -231,6 +231,18 @@ fn writes_of_unknown_outcome_are_repeated() {
 }
 
 #[test]
+fn a_join_of_unknown_outcome_takes_effect_once() {
+    let node = Node::start(small_limits());
+    let dirs = dirs();
+    write(&dirs.from, b"large", &content(3000, 1));
+    node.state().unknown_writes = 2;
+    import(&node, &dirs.from, "").json(0);
+    assert_eq!(node.state().unknown_writes, 0);
+    assert_eq!(node.state().keys.uploads.joined, [3]);
+    assert_eq!(node.value("large").unwrap(), content(3000, 1));
+}
+
+#[test]
 fn an_import_and_an_export_survive_restarts_of_the_node() {
     let (mut node, dirs) = (Node::start(small_limits()), dirs());
     // So many that the commands do not end before the second restart, even if this thread has to wait.

@@ -9,10 +9,10 @@ use kv_api::kv::{
     Revision, ScanPage, ScanRequest, ShortRead, WriteOp, WriteReply, WriteRequest,
 };
 use kv_api::listing::{ListRequest, ListedKey, ListedPage};
-use kv_api::once::{AtomicWrite, KeyChange, OnceReply};
+use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest};
 use kv_api::uploads::UploadsReply;
 
-use crate::FakeUploads;
+use crate::{FakeSessions, FakeUploads};
 
 /// Maximum length of a value that a read of several keys returns.
 const SHORT_BYTES_MAX: u64 = 100;
@@ -28,6 +28,8 @@ pub struct FakeKeys {
     pub attributes: BTreeMap<Bytes, Bytes>,
     /// Unfinished uploads.
     pub uploads: FakeUploads,
+    /// Sessions of the clients.
+    pub sessions: FakeSessions,
     /// If true, the node refuses uploads, so clients store a long value as an object: in keys of its own.
     pub cannot_join: bool,
     /// Maximum number of items in a page of a scan.
@@ -58,8 +60,8 @@ impl FakeKeys {
             KvRequest::Release { .. } => KvResponse::Release(Ok(())),
             KvRequest::List { request } => KvResponse::List(Ok(self.list(&request))),
             KvRequest::Write { request } => KvResponse::Write(Ok(self.write(&request))),
-            KvRequest::WriteOnce { request } => KvResponse::WriteOnce(Ok(self.write_once(request.write))),
-            KvRequest::WriteEach { request } => KvResponse::WriteEach(Ok(self.write_once(request.write))),
+            KvRequest::WriteOnce { request } => KvResponse::WriteOnce(Ok(self.write_once(request))),
+            KvRequest::WriteEach { request } => KvResponse::WriteEach(Ok(self.write_once(request))),
             KvRequest::Uploads { .. } if self.cannot_join => {
                 KvResponse::Uploads(Ok(UploadsReply::Off("a fake".into())))
             }
@@ -198,9 +200,18 @@ impl FakeKeys {
         WriteReply::Done { revision }
     }
 
+    fn write_once(&mut self, request: OnceRequest) -> OnceReply {
+        if let Some(answer) = self.sessions.known_answer(request.id) {
+            return answer;
+        }
+        let answer = self.apply(request.write);
+        self.sessions.remember(request.id, &answer);
+        answer
+    }
+
     /// Answers an addition as if its key were missing, and makes uploads and puts with attributes. Other writes must go without a
     /// session.
-    fn write_once(&mut self, write: AtomicWrite) -> OnceReply {
+    fn apply(&mut self, write: AtomicWrite) -> OnceReply {
         let done = |revision| OnceReply::Done { revision, sums: vec![] };
         match &write.changes[..] {
             [KeyChange::Add { summand, .. }] => OnceReply::Done { revision: 1, sums: vec![*summand] },

@@ -7,8 +7,10 @@
 
 mod keys;
 mod server;
+mod sessions;
 mod uploads;
 
 pub use keys::FakeKeys;
 pub use server::{FakeServer, FakeService};
+pub use sessions::FakeSessions;
 pub use uploads::FakeUploads;

@@ -1,0 +1,37 @@
+//! Client sessions of the fake node.
+
+use std::cmp::Ordering;
+use std::collections::HashMap;
+
+use kv_api::once::{OnceReply, SessionGrant, WriteId};
+
+/// Number and answer of the last write of each session, so that a repeated write takes effect once.
+#[derive(Default)]
+pub struct FakeSessions {
+    last_writes: HashMap<[u8; 14], (u64, OnceReply)>,
+    grants: u64,
+}
+
+impl FakeSessions {
+    /// Returns session ids that no other connection has.
+    pub fn grant(&mut self) -> SessionGrant {
+        self.grants += 1;
+        SessionGrant { issued: 1, random: self.grants.to_le_bytes() }
+    }
+
+    /// Returns the answer to a write that must not be made again; `None`: the write is new.
+    pub(crate) fn known_answer(&self, id: WriteId) -> Option<OnceReply> {
+        let (last, answer) = self.last_writes.get(&id.session)?;
+        match id.number.cmp(last) {
+            Ordering::Less => Some(OnceReply::Overtaken),
+            Ordering::Equal => Some(answer.clone()),
+            Ordering::Greater => None,
+        }
+    }
+
+    pub(crate) fn remember(&mut self, id: WriteId, answer: &OnceReply) {
+        if matches!(answer, OnceReply::Done { .. } | OnceReply::Refused { .. }) {
+            self.last_writes.insert(id.session, (id.number, answer.clone()));
+        }
+    }
+}
