@@ -291,9 +291,7 @@ pub fn change(p: &mut ArgumentPools, key: Option<&Bytes>) -> KeyChange {
         2 => KeyChange::Delete { key },
         3 | 4 => KeyChange::Add { key, summand: p.mostly(1).cast_signed() },
         5 | 6 => KeyChange::Add { key: joined, summand: p.mostly(1).cast_signed() },
-        7 => KeyChange::Touch { key: joined, ttl },
-        // Other values in parts are soon overwritten.
-        8 => KeyChange::Touch { key: super::UPLOADED.into(), ttl: PutTtl::Never },
+        7 | 8 => KeyChange::Touch { key: joined, ttl },
         _ => upload_step(p, key, ttl),
     }
 }
@@ -324,6 +322,14 @@ fn upload_step(p: &mut ArgumentPools, key: Bytes, ttl: PutTtl) -> KeyChange {
         }
         Some(parts) => KeyChange::Join { ticket: p.ticket_of(key), parts: p.mostly(parts) as u32, ttl },
     }
+}
+
+/// Returns a write with one change, mostly of a key whose upload has begun.
+pub fn single_change(p: &mut ArgumentPools) -> KvRequest {
+    let uploading: Vec<_> = p.uploads.keys().cloned().collect();
+    let key = (!uploading.is_empty()).then(|| p.pick(&uploading));
+    let write = AtomicWrite { conditions: Vec::new(), changes: vec![change(p, key.as_ref())] };
+    KvRequest::WriteOnce { request: OnceRequest { id: p.write_id(), is_repeated: false, write, turn: None } }
 }
 
 fn once(p: &mut ArgumentPools) -> OnceRequest {

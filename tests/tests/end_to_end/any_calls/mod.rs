@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::KvRequest;
@@ -36,19 +36,21 @@ use tokio::net::TcpListener;
 use tokio::task::{JoinSet, block_in_place};
 
 use self::arguments::{ArgumentPools, FEW_OPS, OwnPlaces};
-use self::calls::{AnyCall, LEARNER, RULE, token};
+use self::calls::{AnyCall, LEARNER, RULE, single_change, token};
 use self::tally::{CallTally, outcome_of, start_of};
 use kv_api::transport::TcpDialer;
 use kv_tests::calls::{PATIENCE, ask, open};
 
 /// Maximum number of calls in a round.
 const ROUND_CALLS_MAX: u64 = 40_000;
-/// Key that has a value in parts from the start of a round.
+/// Key of the uploads that switch their features on.
 const UPLOADED: &str = "first";
 /// Calls of each run, in eighths of its round, and true if the learner takes part. It makes a write twice as expensive.
 const RUNS: [(u64, bool); 4] = [(3, false), (3, false), (1, true), (1, true)];
 /// Number of calls of the service `Admin` in a run. Many of them read or write all files.
 const ADMIN_CALLS: u64 = 100;
+/// Maximum number of further calls while a kind has not succeeded. No time, because a busy machine makes fewer calls.
+const FURTHER_CALLS_MAX: u64 = 20_000;
 /// Number of concurrent calls.
 const CALLERS: u64 = 32;
 /// Number of calls that a failure prints.
@@ -88,11 +90,15 @@ struct Search {
 type SharedSearch = Arc<Mutex<Search>>;
 
 /// Makes one generated call. Returns an error unless the node answers as a healthy one may.
-async fn call<R: AnyCall>(search: &SharedSearch, channel: &Channel<R, R::Response>) -> Result<(), String> {
+async fn call<R: AnyCall>(
+    search: &SharedSearch,
+    channel: &Channel<R, R::Response>,
+    generate: fn(&mut ArgumentPools, bool) -> R,
+) -> Result<(), String> {
     let (request, short_deadline, text) = {
         let Search { pools, recent, calls, .. } = &mut *search.lock();
         let short_deadline = pools.rarely(50, |pools| Duration::from_millis(pools.below(4).into()));
-        let request = R::generate(pools, short_deadline.is_some());
+        let request = generate(pools, short_deadline.is_some());
         let text = start_of(&request, 400);
         *calls += 1;
         recent.truncate(RECENT_CALLS - 1);
@@ -132,10 +138,12 @@ async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
                 match next.fetch_add(1, Ordering::Relaxed) {
                     number if number >= calls => return Ok::<_, String>(()),
                     number if number.is_multiple_of(calls.div_ceil(ADMIN_CALLS)) => {
-                        call::<AdminRequest>(&search, &admin).await?;
+                        call(&search, &admin, AdminRequest::generate).await?;
                     }
-                    number if number.is_multiple_of(23) => call::<KvRequest>(&search, &with_token).await?,
-                    _ => call::<KvRequest>(&search, &without_token).await?,
+                    number if number.is_multiple_of(23) => {
+                        call(&search, &with_token, KvRequest::generate).await?
+                    }
+                    _ => call(&search, &without_token, KvRequest::generate).await?,
                 }
             }
         });
@@ -143,6 +151,18 @@ async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
     while let Some(ended) = callers.join_next().await {
         let recent = || Vec::from(search.lock().recent.clone()).join("\n");
         assert_eq!(ended.unwrap(), Ok(()), "the last calls, newest first:\n{}", recent());
+    }
+}
+
+/// Makes one change after the other, until each step of an upload has succeeded. Concurrent callers mostly spoil each other's
+/// uploads, and small limits refuse a join.
+async fn complete_uploads(search: &SharedSearch, node: &Node) {
+    let channel = open(&TcpDialer, &node.listen, Service::KV, None).await;
+    let steps =
+        ["PutPart", "ClaimPiece", "Join", "JoinPieces", "Touch"].map(|step| format!("KeyChange::{step}"));
+    let is_any_missing = || search.lock().tally.missing().iter().any(|kind| steps.contains(kind));
+    for _ in (0..FURTHER_CALLS_MAX).take_while(|_| is_any_missing()) {
+        call(search, &channel, |pools, _| single_change(pools)).await.unwrap();
     }
 }
 
@@ -181,15 +201,22 @@ async fn remove_absent_members(node: &Node) {
     }
 }
 
-/// Makes GC collect files, in a run with the default limits. A generated `GcRun` rarely does: automatic GC is faster, and
-/// backups and absent members keep files.
-async fn collect_garbage(search: &SharedSearch, launch: Launch) {
+/// A run with the default limits, for the calls that rarely succeed in the others.
+async fn calm_run(search: &SharedSearch, launch: Launch) {
     let node = block_in_place(|| {
         launch.setting("engine.gc", false).setting("engine.segment_bytes_min", "256KiB").start()
     });
     // The members can change only after the node has been elected.
     node.client().add("runs", 1).await.unwrap();
     remove_absent_members(&node).await;
+    complete_uploads(search, &node).await;
+    collect_garbage(search, &node).await;
+    let is_clean = true;
+    stop(node, is_clean);
+}
+
+/// Makes GC collect files. A generated `GcRun` rarely does: automatic GC is faster, and backups and absent members keep files.
+async fn collect_garbage(search: &SharedSearch, node: &Node) {
     let admin: Channel<_, AdminResponse> = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
     let mut number = 0;
     let collect = async || {
@@ -202,12 +229,10 @@ async fn collect_garbage(search: &SharedSearch, launch: Launch) {
     };
     let outcome = wait().until(collect, |outcome| outcome == "Ok").await;
     search.lock().tally.count(AdminRequest::GcRun {}.kinds(), &outcome);
-    let is_clean = true;
-    stop(node, is_clean);
 }
 
 /// Removes the members that do not run, and compares the others.
-async fn compare(node: &Node) {
+async fn compare(search: &SharedSearch, node: &Node) {
     let admin = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
     let compare = async || {
         remove_absent_members(node).await;
@@ -218,6 +243,7 @@ async fn compare(node: &Node) {
         .within(PATIENCE)
         .until(compare, |answer| matches!(answer, AdminResponse::CompareContents(Ok(_))))
         .await;
+    search.lock().tally.count(AdminRequest::CompareContents {}.kinds(), &outcome_of(&answer));
     let AdminResponse::CompareContents(Ok(report)) = answer else { unreachable!() };
     assert_eq!((report.nodes, report.differences), (vec![1, LEARNER], Vec::new()));
 }
@@ -227,7 +253,7 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
     [dir, &dir.join("objects"), &checkpoints].into_iter().for_each(|dir| files::make_dir(dir, 0o700));
     for (run, (eighths, has_learner)) in (1..).zip(RUNS) {
         if run == 2 {
-            collect_garbage(search, prepare(dir, cluster, 1)).await;
+            calm_run(search, prepare(dir, cluster, 1)).await;
         }
         let node = start(search, prepare(dir, cluster, 1));
         // The first calls also switch features on, which a member that does not run would prevent.
@@ -245,12 +271,14 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
         let learner = has_learner.then(|| start(search, prepare(dir, cluster, LEARNER)));
         make_calls(search, &node, calls.div_ceil(8) * eighths).await;
         if run == RUNS.len() {
+            compare(search, &node).await;
             // In a short search, a rare success may be missing by chance.
-            let began = Instant::now();
-            while !search.lock().tally.missing().is_empty() && began.elapsed() < PATIENCE {
-                make_calls(search, &node, 2 * ADMIN_CALLS).await;
+            let batch = 2 * ADMIN_CALLS;
+            for _ in (0..FURTHER_CALLS_MAX / batch).take_while(|_| !search.lock().tally.missing().is_empty())
+            {
+                make_calls(search, &node, batch).await;
             }
-            compare(&node).await;
+            compare(search, &node).await;
         }
         for node in learner.into_iter().chain([node]) {
             let is_clean = search.lock().pools.one_in(3);
