@@ -49,7 +49,7 @@ const UPLOADED: &str = "first";
 const RUNS: [(u64, bool); 4] = [(3, false), (3, false), (1, true), (1, true)];
 /// Number of calls of the service `Admin` in a run. Many of them read or write all files.
 const ADMIN_CALLS: u64 = 100;
-/// Maximum number of further calls while a kind has not succeeded. No time, because a busy machine makes fewer calls.
+/// Maximum number of further calls while a kind has not succeeded. A time limit would fail on a busy machine.
 const FURTHER_CALLS_MAX: u64 = 20_000;
 /// Number of concurrent calls.
 const CALLERS: u64 = 32;
@@ -271,6 +271,7 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
         let learner = has_learner.then(|| start(search, prepare(dir, cluster, LEARNER)));
         make_calls(search, &node, calls.div_ceil(8) * eighths).await;
         if run == RUNS.len() {
+            // Counts the success of a comparison, which a generated call rarely has while members are absent.
             compare(search, &node).await;
             // In a short search, a rare success may be missing by chance.
             let batch = 2 * ADMIN_CALLS;
