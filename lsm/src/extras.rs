@@ -185,6 +185,12 @@ pub(crate) struct MetadataFields<'a> {
 }
 
 impl<'a> MetadataFields<'a> {
+    /// Returns true if [`MetadataFields::within`] allocates memory for fields with these flags.
+    #[inline]
+    pub(crate) fn need_allocation(flags: u8) -> bool {
+        flags & (ATTRIBUTES | STAMP) != 0
+    }
+
     /// Decodes the fields that `flags` names, and returns the bytes after them. `None` for an unknown flag or an invalid
     /// field.
     #[inline(always)]

@@ -160,6 +160,8 @@ impl VersionStamp {
         }
     }
 
+    /// Inlined, so that a caller that only skips a stamp does not build it.
+    #[inline(always)]
     pub(crate) fn take(rest: &mut &[u8]) -> Option<Self> {
         let flags =
             *rest.split_off_first().filter(|flags| **flags & !(NULL | MARKER | REPLACED | ORIGIN) == 0)?;

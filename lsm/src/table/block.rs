@@ -5,13 +5,14 @@
 //! points are at the end of the block, so that a search can skip most entries.
 
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use kv_vfs::varint;
 use kv_vlog::Expiry;
 
 use super::format::{EXPIRING, INLINE_BYTES_MAX, Input, JOINED, KIND_BITS, RESTART_INTERVAL};
-use crate::extras::{VersionExtras, VersionMetadata};
+use crate::extras::{MetadataFields, VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, Seq, ValueKind, ValuePointer, compare};
 use crate::parts::PartPointers;
 
@@ -298,7 +299,14 @@ pub(super) struct BlockCursor {
     value: Value,
     metadata: MetadataPlace,
     /// Decoded only for the version at which a move ends, not for those that a search passes.
-    extras: VersionExtras,
+    extras: EntryExtras,
+}
+
+#[derive(Debug)]
+enum EntryExtras {
+    Decoded(VersionExtras),
+    /// Decoded at their first use, because they need an allocation, and a scan never asks for those of an overwritten version.
+    Deferred(OnceLock<VersionExtras>),
 }
 
 impl BlockCursor {
@@ -313,7 +321,7 @@ impl BlockCursor {
             seq: 0,
             value: Value::Tombstone,
             metadata: MetadataPlace::default(),
-            extras: VersionExtras::default(),
+            extras: EntryExtras::Decoded(VersionExtras::default()),
         }
     }
 
@@ -407,36 +415,47 @@ impl BlockCursor {
         }
     }
 
+    #[inline]
     pub(super) fn extras(&self) -> &VersionExtras {
-        &self.extras
+        match &self.extras {
+            EntryExtras::Decoded(extras) => extras,
+            EntryExtras::Deferred(extras) => extras.get_or_init(|| self.decode_metadata().into()),
+        }
     }
 
-    /// Decodes the extras of the current version, if there is one.
+    /// Decodes the extras of the current version, if there is one, or defers that.
     #[inline]
     fn decode_extras(&mut self) -> Result<(), MalformedBlock> {
-        let (bytes, MetadataPlace { flags, at }) = (&self.block.bytes, self.metadata);
-        if flags == 0 {
-            self.extras = VersionExtras::default();
-        } else {
-            // `Entry::read` has checked the fields.
-            let fields = Input::new(bytes.get(at as usize..).unwrap_or_default()).metadata(flags);
-            self.extras = fields.map(|fields| fields.within(bytes)).unwrap_or_default().into();
+        if let Value::Joined(list, _, parts_bytes) = self.value
+            && self.valid
+        {
+            return self.decode_parts(list.value_bytes, parts_bytes);
         }
-        match self.value {
-            Value::Joined(list, _, parts_bytes) if self.valid => {
-                self.decode_parts(list.value_bytes, parts_bytes)
-            }
-            _ => Ok(()),
-        }
+        self.extras = match self.metadata.flags {
+            0 => EntryExtras::Decoded(VersionExtras::default()),
+            flags if MetadataFields::need_allocation(flags) => EntryExtras::Deferred(OnceLock::new()),
+            _ => EntryExtras::Decoded(self.decode_metadata().into()),
+        };
+        Ok(())
     }
 
-    /// Decodes the parts of the current version, which are its last bytes.
+    #[inline(always)]
+    fn decode_metadata(&self) -> VersionMetadata {
+        let bytes = &self.block.bytes;
+        let MetadataPlace { flags, at } = self.metadata;
+        // `Entry::read` has checked the fields.
+        let fields = Input::new(bytes.get(at as usize..).unwrap_or_default()).metadata(flags);
+        fields.map(|fields| fields.within(bytes)).unwrap_or_default()
+    }
+
+    /// Decodes the extras of a joined version. Its parts are its last bytes.
     #[cold]
     fn decode_parts(&mut self, value_bytes: u64, parts_bytes: u32) -> Result<(), MalformedBlock> {
         let encoded = self.block.bytes.get(self.next - parts_bytes as usize..self.next);
         let parts = encoded.and_then(PartPointers::decode);
-        self.extras.parts = parts.filter(|parts| parts.list().value_bytes() == value_bytes);
-        self.valid = self.extras.parts.is_some();
+        let parts = parts.filter(|parts| parts.list().value_bytes() == value_bytes);
+        self.valid = parts.is_some();
+        self.extras = EntryExtras::Decoded(VersionExtras { parts, metadata: self.decode_metadata() });
         if self.valid { Ok(()) } else { Err(malformed(self.start, "the parts of a value cannot be decoded")) }
     }
 
