@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+use futures::FutureExt as _;
 use kv_api::KvError;
 use kv_api::admin::AdminResponse;
 use kv_api::kv::{KvRequest, KvResponse};
@@ -289,13 +290,12 @@ impl Call {
     ///
     /// # Errors
     /// Those of the handler.
-    pub async fn answer<R: Reply>(
-        mut self,
+    pub fn answer<R: Reply>(
+        self,
         handler: impl Future<Output = Result<R, ServerError>>,
-    ) -> Result<R, ServerError> {
-        let reply = handler.await;
-        self.outcome = Some(reply.as_ref().map_or("failed", R::outcome));
-        reply
+    ) -> impl Future<Output = Result<R, ServerError>> {
+        // The future of an `async fn` would contain the handler twice, and each request copies it several times.
+        handler.inspect(move |reply| self.end(reply.as_ref().map_or("failed", R::outcome)))
     }
 }
 

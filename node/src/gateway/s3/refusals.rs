@@ -34,23 +34,38 @@ const SUBRESOURCES: [(&str, &str); 11] = [
 ];
 
 /// Starts of the names of headers that promise something, and what to use instead.
-const PROMISES: [(&str, &str); 9] = [
-    ("x-amz-server-side-encryption x-amz-copy-source-server-side x-goog-encryption-", FOR_ENCRYPTION),
-    ("x-amz-object-lock- x-amz-bucket-object-lock-enabled x-amz-mfa", FOR_KEEPING),
-    ("x-amz-acl x-amz-grant- x-amz-object-ownership x-goog-acl", FOR_RIGHTS),
+const PROMISES: [(&[&str], &str); 9] = [
     (
-        "if- x-amz-if- x-goog-if- x-amz-expected-bucket-owner x-amz-source-expected-bucket-owner",
+        &["x-amz-server-side-encryption", "x-amz-copy-source-server-side", "x-goog-encryption-"],
+        FOR_ENCRYPTION,
+    ),
+    (&["x-amz-object-lock-", "x-amz-bucket-object-lock-enabled", "x-amz-mfa"], FOR_KEEPING),
+    (&["x-amz-acl", "x-amz-grant-", "x-amz-object-ownership", "x-goog-acl"], FOR_RIGHTS),
+    (
+        &[
+            "if-",
+            "x-amz-if-",
+            "x-goog-if-",
+            "x-amz-expected-bucket-owner",
+            "x-amz-source-expected-bucket-owner",
+        ],
         FOR_CONDITIONS,
     ),
     (
-        "x-amz-checksum- content-digest",
+        &["x-amz-checksum-", "content-digest"],
         "use Content-MD5, CRC32, CRC32C, CRC64NVME, SHA-1 or SHA-256 on a put",
     ),
-    ("x-amz-security-token", "unset AWS_SESSION_TOKEN"),
-    ("x-amz-write-offset-bytes content-range", "put the whole object, or use a multipart upload"),
-    ("x-amz-website-redirect-location", "let a proxy or a CDN redirect"),
+    (&["x-amz-security-token"], "unset AWS_SESSION_TOKEN"),
+    (&["x-amz-write-offset-bytes", "content-range"], "put the whole object, or use a multipart upload"),
+    (&["x-amz-website-redirect-location"], "let a proxy or a CDN redirect"),
     (
-        "x-amz-copy-source x-goog-copy-source x-amz-rename-source x-amz-tagging x-amz-mp-object-size",
+        &[
+            "x-amz-copy-source",
+            "x-goog-copy-source",
+            "x-amz-rename-source",
+            "x-amz-tagging",
+            "x-amz-mp-object-size",
+        ],
         FOR_OTHERS,
     ),
 ];
@@ -86,7 +101,7 @@ pub(super) fn check_header(name: &str, value: &HeaderValue, is_read: bool) -> Re
     if !name.starts_with("x-") && !name.starts_with("if-") && !name.starts_with("content-") {
         return Ok(());
     }
-    let is_named = |(starts, _): &&(&str, &str)| starts.split(' ').any(|start| name.starts_with(start));
+    let is_named = |(starts, _): &&(&[&str], &str)| starts.iter().any(|start| name.starts_with(start));
     let Some((_, advice)) = PROMISES.iter().find(is_named) else { return Ok(()) };
     let harmless = HARMLESS.iter().find(|(known, _)| *known == name).map(|(_, values)| *values);
     let is_harmless =

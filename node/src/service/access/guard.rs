@@ -110,6 +110,7 @@ impl Guard {
         }
     }
 
+    /// Rare steps are in boxes, here and in the methods below, because each request copies this future.
     async fn check_and_handle<R: Method, F: Future<Output = Answer<R>>>(
         &self,
         request: R,
@@ -122,7 +123,7 @@ impl Guard {
         let is_write = request.role() == UserRole::Write && !only_reads;
         let authorized = match self.user_of(is_write).await {
             Ok(Some(user)) if is_public(&user) => {
-                public::check(&self.shared, &request).await.map(|()| Some(user))
+                Box::pin(public::check(&self.shared, &request)).await.map(|()| Some(user))
             }
             Ok(Some(user)) => check(&user, request.role(), &request.keys()).map(|()| Some(user)),
             no_user_or_error => no_user_or_error,
@@ -209,7 +210,7 @@ impl Guard {
             }
             access.requests_without_token.fetch_add(1, Ordering::Relaxed);
             return match access.rules.requires_tokens() {
-                true if has_no_users(&self.shared).await => {
+                true if Box::pin(has_no_users(&self.shared)).await => {
                     Err(texts::no_users(&access.rules.first_user_advice()))
                 }
                 true => Err(texts::no_token()),
@@ -220,7 +221,7 @@ impl Guard {
             return Ok(Some(user));
         }
         // The user may be so new that this node does not know it yet.
-        self.shared.raft.read_barrier().await?;
+        Box::pin(self.shared.raft.read_barrier()).await?;
         let user = self.find(token).await?;
         user.map(Some).ok_or_else(texts::unknown_token)
     }
@@ -233,7 +234,7 @@ impl Guard {
             last_found.take_if(|(searched, _)| !Arc::ptr_eq(searched, &users));
             last_found.get_or_insert_with(|| (users.clone(), users.with_token(token))).1.clone()
         };
-        if found.is_some() { Ok(found) } else { public::with_token(&self.shared, token).await }
+        if found.is_some() { Ok(found) } else { Box::pin(public::with_token(&self.shared, token)).await }
     }
 
     fn log_refusal(&self, request: &str, error: &KvError) {

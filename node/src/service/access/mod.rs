@@ -171,7 +171,7 @@ async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, KvError> {
         return Ok(users);
     }
     let call = ClientCall::without_request(shared.clone());
-    let users = Arc::new(call.read_store(move |store| Users::read(store, changes)).await?);
+    let users = Arc::new(Box::pin(call.read_store(move |store| Users::read(store, changes))).await?);
     *access.users.lock() = Some(users.clone());
     Ok(users)
 }
