@@ -130,18 +130,22 @@ pub fn random_fault(rng: &Rng) -> Fault {
     }
 }
 
-/// Injects the faults of a round, waits, and repairs everything.
-pub async fn strike(cluster: &mut Cluster, rng: &Rng, round: &[Fault]) {
+/// Injects the faults of a round, waits, and repairs everything. Returns those that [`inject`] has left out.
+pub async fn strike(cluster: &mut Cluster, rng: &Rng, round: &[Fault]) -> Vec<Fault> {
+    let mut left_out = Vec::new();
     for fault in round {
         sleep(rng.millis(0..800)).await;
-        inject(cluster, rng, *fault).await;
+        if !inject(cluster, rng, *fault).await {
+            left_out.push(*fault);
+        }
     }
     sleep(rng.millis(50..6_000)).await;
     mend(cluster, rng).await;
+    left_out
 }
 
-/// Injects one fault.
-pub async fn inject(cluster: &mut Cluster, rng: &Rng, fault: Fault) {
+/// Injects one fault. Returns false if the cluster cannot have it now: a disk is needed, or its size is at a limit.
+pub async fn inject(cluster: &mut Cluster, rng: &Rng, fault: Fault) -> bool {
     let target = |cluster: &Cluster, leader| if leader { cluster.leader() } else { follower(cluster, rng) };
     note!("fault {fault:?}, node {} leads", cluster.leader());
     match fault {
@@ -196,24 +200,29 @@ pub async fn inject(cluster: &mut Cluster, rng: &Rng, fault: Fault) {
         }
         Fault::Empty { leader } => {
             let no_files = Backup::new();
-            replace_disk(cluster, rng, target(cluster, leader), &no_files).await;
+            return replace_disk(cluster, rng, target(cluster, leader), &no_files).await;
         }
         Fault::OldCopy { leader } => {
             let id = target(cluster, leader);
             if !cluster.runs(id) || !cluster.may_restore_old_copy(id) {
-                return;
+                return false;
             }
             cluster.kill(id);
             let backup = cluster.disk(id).backup();
             cluster.start_again(id).await;
             sleep(rng.millis(0..4_000)).await;
-            replace_disk(cluster, rng, id, &backup).await;
+            return replace_disk(cluster, rng, id, &backup).await;
         }
-        Fault::Join => cluster.grow().await,
+        Fault::Join => {
+            let before = cluster.nodes();
+            cluster.grow().await;
+            return cluster.nodes() != before;
+        }
         Fault::Leave { leader } => {
             let id = target(cluster, leader);
             cluster.shrink(id);
             operator::remove(cluster, id).await;
+            return cluster.leaving == Some(id);
         }
         Fault::Move { all } => {
             let moving = if all { cluster.nodes() } else { vec![follower(cluster, rng)] };
@@ -227,13 +236,14 @@ pub async fn inject(cluster: &mut Cluster, rng: &Rng, fault: Fault) {
             }
         }
     }
+    true
 }
 
-/// Replaces the files on a node's disk, if the other nodes can continue without the old files.
+/// Replaces the files on a node's disk. Returns false if the other nodes cannot continue without the old files.
 ///
 /// Half of the time, it sets up the worst case. Another node, `outdated`, misses the last writes. Only that
 /// node is up when the node with the replaced disk comes back: all nodes that have the last writes are down.
-async fn replace_disk(cluster: &mut Cluster, rng: &Rng, id: Host, files: &Backup) {
+async fn replace_disk(cluster: &mut Cluster, rng: &Rng, id: Host, files: &Backup) -> bool {
     let others: Vec<Host> = cluster.nodes().into_iter().filter(|other| *other != id).collect();
     let outdated = rng.pick(&others).filter(|_| rng.one_in(2));
     if let Some(outdated) = outdated {
@@ -243,7 +253,7 @@ async fn replace_disk(cluster: &mut Cluster, rng: &Rng, id: Host, files: &Backup
     cluster.watch().look_at_all(cluster.running());
     if !cluster.can_lose(id) {
         note!("the disk of node {id} is needed");
-        return;
+        return false;
     }
     let silent = rng.one_in(2);
     cluster.lose_power(id, silent);
@@ -256,6 +266,7 @@ async fn replace_disk(cluster: &mut Cluster, rng: &Rng, id: Host, files: &Backup
     if (outdated.is_some() || rng.one_in(2)) && cluster.may_start(id) {
         cluster.start_again(id).await;
     }
+    true
 }
 
 /// Starts the nodes for the first time, one after the other with pauses, while clients already write.

@@ -14,6 +14,7 @@ mod downloads;
 mod expiry;
 mod first_start;
 mod http;
+mod library;
 mod members;
 mod multipart;
 mod network;

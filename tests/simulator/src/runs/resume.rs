@@ -11,7 +11,7 @@ use std::time::Duration;
 use kv_client::Client;
 use kv_vfs::Vfs;
 use kvnode::service::Shared;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::check;
 use crate::cluster::{Cluster, NODES};
@@ -45,7 +45,9 @@ pub async fn kill_a_leader_before_its_write(seed: u64, resume_term: bool) -> BTr
         let client = client.clone();
         async move { client.put("key", "first").await }
     });
+    let until = Instant::now() + Duration::from_millis(SLOW_MS);
     while durable_next(&cluster, receiver) == end_before {
+        assert!(Instant::now() < until, "the entry has not reached node {receiver}");
         sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(durable_next(&cluster, leader), end_before, "the leader's disk was not slow enough");

@@ -1,6 +1,7 @@
 //! A cluster as a test sees it.
 #![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use kv_client::{Client, NodeStatus};
@@ -191,6 +192,7 @@ impl SimulatedCluster {
 
     /// Kills the process of a node.
     pub fn kill(&mut self, id: Host) {
+        assert!(self.ids().contains(&id), "the cluster has no node {id}");
         self.machines.kill(id);
     }
 
@@ -208,6 +210,7 @@ impl SimulatedCluster {
 
     /// Starts a node that does not run.
     pub async fn launch(&mut self, id: Host) {
+        assert!(!self.machines.runs(id), "node {id} runs already");
         self.machines.start_again(id).await;
     }
 
@@ -271,13 +274,32 @@ impl SimulatedCluster {
 
     /// Injects these faults, so that they overlap, and waits. Then repairs everything, until all nodes are voters again.
     pub async fn strike(&mut self, faults: &[Fault]) {
-        faults::strike(&mut self.machines, &self.rng, faults).await;
-        operator::bring_back_nodes(&mut self.machines, &self.rng).await;
+        let left_out = faults::strike(&mut self.machines, &self.rng, faults).await;
+        assert!(
+            left_out.is_empty(),
+            "the cluster cannot have {left_out:?} now: choose other faults, or another order"
+        );
+        // A single node has no recorded directory, and never loses its disk.
+        if self.ids().len() > 1 {
+            operator::bring_back_nodes(&mut self.machines, &self.rng).await;
+        }
     }
 
     /// Stops all nodes cleanly, which must all run. Checks that their directories are intact, and have the same contents.
     pub async fn stop(mut self) {
+        for id in self.ids() {
+            assert!(self.machines.runs(id), "node {id} does not run: launch it before the stop");
+        }
         check::converge(self.machines.running()).await;
+        let ends = async || {
+            let nodes = self.ids().into_iter().map(|id| self.status_of(id));
+            nodes.flat_map(|node| [node.applied, node.last_log]).collect::<BTreeSet<_>>()
+        };
+        wait().until(ends, |ends| ends.len() == 1).await;
+        // Otherwise the last two nodes could commit an entry of their own, such as a new feature, after the first has stopped.
+        for id in self.ids() {
+            self.isolate(id);
+        }
         self.checking.abort_all();
         check::assert_same_contents(self.machines.stop().await);
     }

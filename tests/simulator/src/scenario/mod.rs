@@ -5,6 +5,7 @@ mod world;
 
 use std::any::type_name_of_val;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -45,11 +46,15 @@ pub fn simulate(scenario: impl AsyncFnOnce(World) + Send + 'static) {
     let test = name_of_test(type_name_of_val(&scenario));
     let seed = number_from_env("KV_SEED", 1);
     // With `--package`, Cargo would build the dependencies again, with other features.
-    let command =
-        format!("KV_SEED={seed} {SHOW}=1 {} --workspace --test simulated -- --exact {test}", cargo("test"));
+    let command = format!(
+        "KV_SEED={seed} {SHOW}=1 {} --workspace --test simulated -- --include-ignored --exact {test}",
+        cargo("test")
+    );
     if std::env::var_os(IS_OWN_PROCESS).is_none() {
         return run_in_own_process(test, &command);
     }
+    static HAS_RUN: AtomicBool = AtomicBool::new(false);
+    assert!(!HAS_RUN.swap(true, Ordering::Relaxed), "a test can call `simulate` only once");
     if std::env::var_os(SHOW).is_some() {
         trace::show();
     }
@@ -79,7 +84,10 @@ fn run_in_own_process(test: &str, command: &str) {
     let output = process.output().expect("a process");
     let printed = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
-    // A program that has no test of this name succeeds.
+    assert!(
+        !printed.contains("running 0 tests"),
+        "{test} is no test: write the closure of `simulate` in the test itself"
+    );
     let has_succeeded = output.status.success() && printed.contains(SUCCESS);
     // After a signal, such as that of the time limit, the process has not printed the command.
     let advice = if errors.contains(command) { String::new() } else { format!("repeat the run: {command}") };

@@ -168,9 +168,9 @@ impl SimulatedGroups {
             2 => cut(&nodes, &Vec::from_iter(CLIENT_HOSTS)),
             3 => cut(&Vec::from_iter(CLIENT_HOSTS), &[leader]),
             // The mover of a deposed leader still reaches the other groups.
-            4 => faults::inject(cluster, rng, Fault::Isolate { leader: true }).await,
-            5 => faults::inject(cluster, rng, Fault::Power { leader: true }).await,
-            _ => faults::inject(cluster, rng, faults::random_fault(rng)).await,
+            4 => _ = faults::inject(cluster, rng, Fault::Isolate { leader: true }).await,
+            5 => _ = faults::inject(cluster, rng, Fault::Power { leader: true }).await,
+            _ => _ = faults::inject(cluster, rng, faults::random_fault(rng)).await,
         }
     }
 
