@@ -153,11 +153,12 @@ fn close_ends_writes_that_wait_for_disk_space() {
             |number| space.put(key(number), vec![1; 200]).map(|_| written.fetch_add(1, Ordering::SeqCst));
         let writer = scope.spawn(move || (0..).find_map(|number| put(number).err()));
         kv_testkit::wait().block_until(|| written.load(Ordering::SeqCst), |written| *written > 0);
-        let mut seen = 0;
-        while seen != written.load(Ordering::SeqCst) {
-            seen = written.load(Ordering::SeqCst);
+        let further_writes = || {
+            let before = written.load(Ordering::SeqCst);
             thread::sleep(Duration::from_millis(500));
-        }
+            written.load(Ordering::SeqCst) - before
+        };
+        kv_testkit::wait().block_until(further_writes, |writes| *writes == 0);
         let dropper = scope.spawn(|| db.drop_keyspace("other"));
         let (closer, began) = (scope.spawn(|| db.clone().close()), Instant::now());
         while !closer.is_finished() && began.elapsed() < Duration::from_secs(20) {

@@ -61,12 +61,16 @@ impl StateWait {
 
     /// [`until`](Self::until) for a thread without a runtime.
     pub fn block_until<T: Debug>(self, mut look: impl FnMut() -> T, mut holds: impl FnMut(&T) -> bool) -> T {
+        // The clock of a simulation stands still while its thread blocks, so the pauses count, too.
+        let mut paused = Duration::ZERO;
         loop {
             let state = look();
             if holds(&state) {
                 return state;
             }
-            std::thread::sleep(self.next_pause().unwrap_or_else(|| self.fail(&state)));
+            let Some(pause) = self.next_pause().filter(|_| paused < self.limit) else { self.fail(&state) };
+            std::thread::sleep(pause);
+            paused += pause;
         }
     }
 

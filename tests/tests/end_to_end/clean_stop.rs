@@ -34,6 +34,8 @@ async fn a_stop_under_load_exits_with_0_and_keeps_what_was_acknowledged() {
             model
         });
     }
+    // So that the wait ends if all writers have failed.
+    drop(ack);
     for _ in 0..100 {
         acks.recv().await.unwrap();
     }

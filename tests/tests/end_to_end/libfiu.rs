@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use kv_client::Client;
 use kv_tests::{Launch, Node, programs, seed};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -83,10 +84,14 @@ fn tell(node: &Node, command: &str) {
     assert!(output.status.success() && output.stdout.is_empty(), "{command}: {output:?}");
 }
 
+/// Returns a client for a node that may exit.
+fn impatient_client(node: &Node) -> Client {
+    node.client().with_deadline(Duration::from_secs(2))
+}
+
 /// Makes each writer write `times` times, or until a write fails. Returns the number of successful writes,
 /// too.
-async fn write(node: &Node, models: Vec<Model>, times: usize) -> (Vec<Model>, usize) {
-    let client = node.client().with_deadline(Duration::from_secs(2));
+async fn write(client: Client, models: Vec<Model>, times: usize) -> (Vec<Model>, usize) {
     let mut writers = JoinSet::new();
     for mut model in models {
         let client = client.clone();
@@ -121,11 +126,11 @@ async fn a_node_whose_system_calls_fail_loses_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let node = launch(&fiu_run, &data, &[]).start();
-        let (models, written) = write(&node, models(&mut rng), 10).await;
+        let (models, written) = write(node.client(), models(&mut rng), 10).await;
         assert_eq!(written as u64, 10 * WRITERS, "{call}: a write failed before calls were made to fail");
         tell(&node, &format!("enable name={call},failinfo={errno}"));
         // So many writes that the node also flushes and begins segments, and makes each of these calls.
-        let (mut models, written) = write(&node, models, 150).await;
+        let (mut models, written) = write(impatient_client(&node), models, 150).await;
         let ended = match reaction {
             Reaction::Exits => {
                 let ended = node.process.wait();
@@ -169,7 +174,7 @@ async fn node_with_random_system_call_failures_starts_or_refuses() {
             }
         };
         started += 1;
-        (models, _) = write(&node, models, 20).await;
+        (models, _) = write(impatient_client(&node), models, 20).await;
         let ended = node.kill();
         assert!(!ended.stderr.contains("panicked"), "{call}: {}", ended.stderr);
         // Not in every round, because this check takes most of the time.

@@ -43,7 +43,10 @@ async fn write_and_read(client: &Client, time: Duration) {
 async fn cluster_elects_a_leader_while_name_servers_are_silent() {
     let dir = tempfile::tempdir().unwrap();
     let is_allowed = Command::new("unshare").args(["--mount", "true"]).output();
-    let Ok(_silent) = UdpSocket::bind((NAME_SERVER, 53)) else { return };
+    let Ok(_silent) = UdpSocket::bind((NAME_SERVER, 53)) else {
+        kv_tests::report_skipped("cannot listen on the port of name servers");
+        return;
+    };
     if !is_allowed.is_ok_and(|ended| ended.status.success()) {
         kv_tests::report_skipped("cannot give a process its own /etc/hosts");
         return;

@@ -76,9 +76,9 @@ async fn kvadmin_watches_through_restarts_and_reports_a_gap() {
     catch_up(&mut events, &mut keys, before_gap).await;
     let batch = (0..20).fold(Batch::new().delete("k/gone"), |batch, _| batch.put("other", ""));
     client.commit(batch).await.unwrap();
-    let last = client.put_with_ttl("k/short", "", Duration::from_secs(2)).await.unwrap();
     node.kvadmin(["watch", "--after", &before_gap.to_string()])
         .fails_with_code(1, &["changes are missing", "--after"]);
+    let last = client.put_with_ttl("k/short", "", Duration::from_secs(2)).await.unwrap();
     catch_up(&mut events, &mut keys, last).await;
     assert_eq!(keys, [("k/kept".into(), kept), ("k/short".into(), last)].into());
     let mut events = events.try_filter(|event| std::future::ready(!matches!(event, Mirrored::Current(_))));

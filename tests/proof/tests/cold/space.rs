@@ -17,6 +17,9 @@ use super::{FILL, cold_node, empty_node};
 const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 16 * MIB;
 
+/// Simulated time after which a file counts as never moved.
+const WAIT_MS_MAX: u64 = 3_600_000;
+
 /// Scales the default limits for a disk of 2 GiB down to [`DISK_BYTES`].
 fn for_small_disk(options: &mut Options) {
     let defaults = Options::default();
@@ -78,7 +81,9 @@ fn moves_from_a_disk_with_space_are_slow_and_make_short_reads() {
     (0..160).for_each(|number| node.write(key(number), Some(value.clone())).unwrap());
     node.store.flush().unwrap();
     let moved_after = |files| {
+        let until_ms = node.store.unix_ms() + WAIT_MS_MAX;
         while node.store.cold_status().counters.moved_files < files {
+            assert!(node.store.unix_ms() < until_ms, "{:?}", node.store.cold_status());
             process.advance(Duration::from_millis(100));
         }
         (node.store.unix_ms(), disk.count(OpKind::Read))
@@ -131,7 +136,9 @@ fn files_move_when_they_are_old_enough_and_those_without_reads_first() {
     node.store.get(&key(0), None).unwrap();
     node.process.advance(AGE - Duration::from_secs(5));
     assert_eq!(node.process.objects().names(), [""; 0]);
+    let until_ms = node.store.unix_ms() + WAIT_MS_MAX;
     while node.cold_files().is_empty() {
+        assert!(node.store.unix_ms() < until_ms, "{:?}", node.store.cold_status());
         node.process.advance(Duration::from_secs(5));
     }
     assert_eq!(node.cold_files(), [verdicts[1].file]);

@@ -141,10 +141,13 @@ fn reads_ahead_run_at_once_and_block_neither_gets_nor_the_shutdown() {
     let db = open(&environment(), dir(), &objects, 0, automatic);
     let store = db.store();
     fill(&db, 0..270);
-    let is_moving = || store.cold_report().unwrap().iter().filter(|file| file.object.is_none()).count() > 1;
-    while is_moving() {
-        store.cold_report().unwrap().iter().for_each(|file| _ = store.move_to_cold(file.file));
-    }
+    let move_all = || {
+        let files = store.cold_report().unwrap();
+        let local = files.iter().filter(|file| file.object.is_none());
+        local.map(|file| store.move_to_cold(file.file)).collect::<Vec<_>>()
+    };
+    // The active segment stays.
+    kv_testkit::wait().block_until(move_all, |attempts| attempts.len() <= 1);
     db.put("local", vec![1; 1_500]).unwrap();
     let senders = Arc::new(Mutex::new(BTreeSet::new()));
     let names = senders.clone();

@@ -79,7 +79,10 @@ async fn uploads(out: &Path) {
     let _never_joined = client.upload("unfinished", start).await.unwrap();
     client.admin().flush().await.unwrap();
     // After 10 s, another writer continues the upload without a wait.
+    // `record.sh` builds this file in an old commit, which has no `wait`.
+    let began = std::time::Instant::now();
     while client.uploads(kv_client::Scan::all()).await.unwrap()[0].idle_seconds < 12 {
+        assert!(began.elapsed() < Duration::from_secs(120), "the upload does not become idle");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     write_long_values_and_counters(&client, "log", Ttl::Never, &mut list).await;

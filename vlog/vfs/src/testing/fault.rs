@@ -393,11 +393,13 @@ impl BlockedSync {
     }
 
     /// Blocks the thread until at least one sync is blocked here.
+    ///
+    /// # Panics
+    /// If that takes minutes.
     pub fn wait_until_blocked(&self) {
         let mut state = self.barrier.state.lock();
-        while state.waiting == 0 {
-            self.barrier.changed.wait(&mut state);
-        }
+        self.barrier.changed.wait_while_for(&mut state, |state| state.waiting == 0, super::WAIT_MAX);
+        assert!(state.waiting > 0, "no sync has come");
     }
 
     /// Drops the handle, which unblocks the blocked syncs, and all later ones.

@@ -179,11 +179,13 @@ impl MemObjects {
     }
 
     /// Blocks until `count` requests hang: see [`ObjectService::Hanging`].
+    ///
+    /// # Panics
+    /// If that takes minutes.
     pub fn wait_until_hanging(&self, count: u64) {
         let mut state = self.shared.state.lock();
-        while state.hanging < count {
-            self.shared.changed.wait(&mut state);
-        }
+        self.shared.changed.wait_while_for(&mut state, |state| state.hanging < count, super::WAIT_MAX);
+        assert!(state.hanging >= count, "only {} of {count} requests hang", state.hanging);
     }
 
     /// Runs one request, with the faults that all requests have.

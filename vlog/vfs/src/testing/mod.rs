@@ -14,3 +14,6 @@ pub(crate) mod mem;
 mod mem_file;
 pub(crate) mod mem_objects;
 pub(crate) mod stepped;
+
+/// Time after which a test stops waiting for a call of another thread.
+const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(300);
