@@ -2,6 +2,7 @@
 
 use std::{
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU8, AtomicUsize, Ordering},
@@ -122,7 +123,8 @@ impl SendState {
 /// serialised it, so serialising a request counts as sending it.
 #[derive(Debug)]
 pub(crate) struct TrackedRequest<R> {
-    request: R,
+    /// In a box, because tarpc moves a request about twenty times.
+    request: Box<R>,
     state: Arc<SendState>,
 }
 
@@ -290,15 +292,15 @@ impl<R: Rpc> NodeConnection<R> {
             }
         };
         let state = Arc::new(SendState::default());
-        let tracked = TrackedRequest { request, state: Arc::clone(&state) };
-        let answering = async {
+        let tracked = TrackedRequest { request: Box::new(request), state: Arc::clone(&state) };
+        let answering = pin!(async {
             tokio::select! {
                 biased;
                 answer = channel.call(context, tracked) => answer,
                 // A request that enters the queue while another thread drops the task would stay there until its deadline.
                 true = async { dispatch.closed().await; state.cancel() } => Err(RpcError::Shutdown),
             }
-        };
+        });
         let error = match timeout_at(until, answering).await {
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => error,
@@ -582,7 +584,7 @@ mod tests {
     #[test]
     fn a_cancelled_request_is_never_sent_and_a_sent_one_is_never_cancelled() {
         let serialise = |state: &Arc<SendState>| {
-            let tracked = TrackedRequest { request: "request", state: Arc::clone(state) };
+            let tracked = TrackedRequest { request: Box::new("request"), state: Arc::clone(state) };
             let (call, frame_bytes_max) = (1, 1000);
             kv_api::transport::message::request(call, Duration::ZERO, &tracked, frame_bytes_max).is_ok()
         };
