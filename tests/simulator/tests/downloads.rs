@@ -61,6 +61,28 @@ fn download_continues_on_another_node_only_with_its_revision() {
     });
 }
 
+/// Catches: a `get_stream` that fails as replaced, although its caller has seen nothing of the lost version.
+#[test]
+fn download_that_loses_its_version_before_the_first_piece_begins_again() {
+    simulate(async |world| {
+        let mut cluster = world.nodes(3).start().await;
+        let writer = cluster.client();
+        store(&writer, "key", &noise(7, 2 << 20)).await;
+        let keeper = next_node(cluster.leader().await);
+        world.net().slow_down(keeper, World::CLIENTS, 10_000);
+        let reader = reader_at(&world, &cluster, keeper);
+        let losing = async {
+            wait_for_downloads(&cluster, keeper, 1).await;
+            // Enough for the answer that opens the version, and too short for a piece.
+            sleep(Duration::from_millis(500)).await;
+            writer.put("key", "new").await.unwrap();
+            cluster.kill(keeper);
+        };
+        let (download, ()) = tokio::join!(reader.get_stream("key"), losing);
+        assert!(all_of(download.unwrap().unwrap()).await.unwrap() == b"new");
+    });
+}
+
 /// Catches: a download that fails as replaced, because its node stalls, and the others no longer have the version.
 #[test]
 fn download_waits_for_the_stalled_node_that_keeps_its_version() {

@@ -22,7 +22,7 @@ use kv_api::{
 };
 
 use crate::{
-    Client, Error, IntoBytes, KeyInfo, Value,
+    Cause, Client, Error, IntoBytes, KeyInfo, Value,
     client::NEWEST,
     download::open_version::{OpenVersion, is_whole, value_of},
     download::pieces::{PieceMemory, PieceStream},
@@ -53,15 +53,21 @@ impl ValueStream {
         at: Option<Revision>,
         range: Range<u64>,
     ) -> Result<Option<Self>, Error> {
-        let Some(download) = Download::open(client, key, at, range.clone(), FIRST_BYTES_MAX).await? else {
-            return Ok(None);
-        };
         let memory = PieceMemory::default();
-        // Callers expect the error for a missing part of an object from the stream.
-        match download.source {
-            Source::Object(_) => download.into_stream(range, &memory).map(Some),
-            _ => download.read(range, &memory).await.map(Some),
+        for _ in 0..object::ATTEMPTS {
+            let opened = Download::open(client, key.clone(), at, range.clone(), FIRST_BYTES_MAX).await?;
+            let Some(download) = opened else { return Ok(None) };
+            // Callers expect the error for a missing part of an object from the stream.
+            if let Source::Object(_) = download.source {
+                return download.into_stream(range, &memory).map(Some);
+            }
+            match download.read(range.clone(), &memory).await {
+                // The caller has seen nothing of the lost version, so it can get the present one.
+                Err(error) if error.cause() == Some(Cause::Replaced) && at == NEWEST => {}
+                read => return read.map(Some),
+            }
         }
+        Err(Error::Failed(REPLACED.into()))
     }
 
     /// Returns write time and attributes of this version.
