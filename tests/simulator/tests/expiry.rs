@@ -92,7 +92,8 @@ fn expired_values_become_garbage_without_reads() {
         let live = async || -> u64 {
             admin.segments().await.unwrap().iter().map(|segment| segment.live_bytes).sum()
         };
-        wait().until(live, |bytes| *bytes == 0).await;
+        // After a minute, the periodic timestamp entry would update the log time anyway.
+        wait().within(Duration::from_secs(50)).until(live, |bytes| *bytes == 0).await;
         assert_eq!(keys(&client).await, ["stays"]);
         node.stop().await;
     });

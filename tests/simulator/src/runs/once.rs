@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::{Batch, Client, Error, Scan, Value};
+use kv_tests::wait;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -260,7 +261,8 @@ pub async fn lose_answers(seed: u64) {
         NODES.into_iter().for_each(|id| net.cut(id, host));
         let writer = writer.clone();
         let adding = tokio::spawn(async move { writer.add("count", 1).await });
-        while number(other.get("count").await.expect("a counter").as_ref()) < expected {}
+        let read_count = async || number(other.get("count").await.expect("a counter").as_ref());
+        wait().until(read_count, |count| *count >= expected).await;
         match meanwhile {
             Meanwhile::NewLeader => {}
             Meanwhile::FlushAndBlackout | Meanwhile::Snapshot => {
@@ -279,8 +281,7 @@ pub async fn lose_answers(seed: u64) {
         net.heal();
         cluster.start_all().await;
         let added = adding.await.expect("no panic");
-        let count = number(other.get("count").await.expect("a counter").as_ref());
-        assert_eq!(count, expected, "{meanwhile:?}: the write took effect twice");
+        assert_eq!(read_count().await, expected, "{meanwhile:?}: the write took effect twice");
         match meanwhile {
             Meanwhile::TwoHours => assert!(matches!(added, Err(Error::Unknown(_))), "{added:?}"),
             _ => assert_eq!(added, Ok(expected), "{meanwhile:?}"),

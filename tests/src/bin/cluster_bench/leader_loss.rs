@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use kv_client::Client;
-use kv_tests::{Cluster, Signal};
+use kv_tests::{Cluster, Signal, wait};
 use tokio::task::{JoinHandle, block_in_place};
 
 use crate::sibling;
@@ -80,9 +80,8 @@ impl Acknowledged {
     }
 
     async fn wait_for_one_after(&self, time: Instant) {
-        while !self.0.lock().unwrap().iter().any(|at| *at > time) {
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
+        let newest = async || self.0.lock().unwrap().iter().max().copied();
+        wait().until(newest, |newest| *newest > Some(time)).await;
     }
 
     /// Returns the longest time between two successive acknowledgements, of which the second came after

@@ -16,6 +16,7 @@ use crate::sibling;
 const ABSENCE: Duration = Duration::from_secs(180);
 /// Maximum time after the end of a backup until deleted data is gone.
 const FREEING_MAX: Duration = Duration::from_secs(180);
+const BACKUP_MAX: Duration = Duration::from_secs(3_600);
 const CATCH_UP_MAX: Duration = Duration::from_secs(600);
 /// Number of entries that a node may lag behind, and still count as up to date.
 const LAG_MAX: u64 = 100;
@@ -142,6 +143,7 @@ impl SteadyCluster {
         let mut backup = Process::spawn(&mut command);
         // It has pinned its files once it copies one.
         while backup.is_running() && files::bytes_written(backup.id()) < 1 << 20 {
+            ensure!(began.elapsed() < BACKUP_MAX, "the backup copies nothing");
             sleep(POLL_INTERVAL).await;
         }
         let used_before = self.used_bytes();
@@ -156,6 +158,7 @@ impl SteadyCluster {
             );
         }
         while backup.is_running() {
+            ensure!(began.elapsed() < BACKUP_MAX, "the backup does not end");
             sleep(POLL_INTERVAL).await;
         }
         backup.wait().expect_code(0);
