@@ -231,9 +231,10 @@ fn entries_survive_closing_and_segments_roll() {
     let mut home = Home::new(1 << 20);
     let (log, _) = home.open();
     for index in 0..60 {
+        // Before the append, because only a later group records the commit index.
+        log.set_committed(index.min(50));
         append(&log, vec![put(1, index, noise(index, length(index)))]);
     }
-    log.set_committed(50);
     check_values(&log, 0..60);
     log.close().unwrap();
     assert!(home.catalog.segments.lock().len() > 3);
