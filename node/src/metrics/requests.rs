@@ -1,6 +1,7 @@
 //! Metrics of requests. They are recorded where a connection is served (`service::answer`), without a lock.
 //! Memory is allocated only for the first request of each method and outcome.
 
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
@@ -295,7 +296,12 @@ impl Call {
         handler: impl Future<Output = Result<R, ServerError>>,
     ) -> impl Future<Output = Result<R, ServerError>> {
         // The future of an `async fn` would contain the handler twice, and each request copies it several times.
-        handler.inspect(move |reply| self.end(reply.as_ref().map_or("failed", R::outcome)))
+        AssertUnwindSafe(handler).catch_unwind().map(move |ended| {
+            // The resumed panic drops `self`, which records it.
+            let reply = ended.unwrap_or_else(|panic| resume_unwind(panic));
+            self.end(reply.as_ref().map_or("failed", R::outcome));
+            reply
+        })
     }
 }
 
@@ -402,7 +408,6 @@ impl Metrics<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::panic::AssertUnwindSafe;
     use std::task::Poll;
     use std::time::Duration;
 
