@@ -75,6 +75,15 @@ impl Browser {
         self.call("Page.navigate", json!({ "url": url }));
     }
 
+    /// Slows uploads down, so that a test can see one in progress. `None` lifts the limit.
+    pub(crate) fn limit_uploads(&mut self, bytes_per_second: Option<i64>) {
+        let limit = bytes_per_second.unwrap_or(-1);
+        self.call(
+            "Network.emulateNetworkConditions",
+            json!({ "offline": false, "latency": 0, "downloadThroughput": -1, "uploadThroughput": limit }),
+        );
+    }
+
     /// Waits until an expression is true.
     #[track_caller]
     pub(crate) fn wait_until(&mut self, condition: &str) {

@@ -119,10 +119,12 @@ async fn person_uploads_previews_shares_and_deletes() {
     visit.file("trip/day 1/a.gif", GIF);
     visit.file("trip/day 1/song.wav", &sound());
     let notes = visit.file("trip/notes.txt", "Grüße <b>aus</b> Köln".as_bytes());
+    visit.browser.limit_uploads(Some(2_000_000));
     visit.drop_on_page(&[&film, notes.parent().unwrap()]);
     visit
         .browser
         .wait_until("(({ value, max }) => value > 0 && value < max)(document.querySelector('progress'))");
+    visit.browser.limit_uploads(None);
     visit.browser.wait_for("Stored 4 files");
     assert!(visit.client().get("shop/film.bin").await.unwrap().unwrap().bytes == content);
     visit.drop_on_page(&[&visit.file("again/film.bin", b"short")]);
@@ -189,14 +191,13 @@ async fn upload_can_be_repeated_after_its_node_has_died() {
     visit.choose("New bucket");
     visit.enter("films");
     visit.wait_for_heading("films/");
-    let limit = |bytes: i64| json!({ "offline": false, "latency": 0, "downloadThroughput": -1, "uploadThroughput": bytes });
-    visit.browser.call("Network.emulateNetworkConditions", limit(2_000_000));
+    visit.browser.limit_uploads(Some(2_000_000));
     let content = Bytes::from(noise(2, 1_000_000).repeat(40));
     visit.drop_on_page(&[&visit.file("film", &content)]);
     visit.browser.wait_until("document.querySelector('progress').value > 5e6");
     let address = visit.node.listen.clone();
     visit.node.kill();
-    visit.browser.call("Network.emulateNetworkConditions", limit(-1));
+    visit.browser.limit_uploads(None);
     visit.browser.wait_for("films/film: the connection has ended");
     visit.browser.check_screens("failed-upload");
     visit.node =

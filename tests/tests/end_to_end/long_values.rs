@@ -11,6 +11,7 @@ use kv_client::{Batch, Bytes, Client, Error, Expect, PutOptions, Scan, Ttl};
 use kv_tests::{
     Cluster, Launch, LongValue, NO_NODE, Node, files, kvadmin, next_node, number_from_env, programs, wait,
 };
+use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
 const MIB: u64 = 1 << 20;
@@ -43,12 +44,15 @@ async fn use_long_value(client: &Client, mut disturb: impl AsyncFnMut()) {
     assert_eq!(listed(client).await, [("long".into(), first.bytes)]);
     assert_eq!((client.count(Scan::all()).await, client.uploads(Scan::all()).await), (Ok(1), Ok(vec![])));
 
-    let put_if = |expect| client.put_stream_with("long", second.stream(), PutOptions::new().expect(expect));
     assert_eq!(
-        put_if(Expect::Absent).await,
+        client.put_stream_with("long", second.stream(), PutOptions::new().expect(Expect::Absent)).await,
         Err(Error::Refused { key: "long".into(), current: Some(revision) })
     );
-    let replacing = put_if(Expect::Revision(revision));
+    // The content ends only after the disturbance. A listing waits behind the parts, so it could miss the whole upload.
+    let (hold, released) = oneshot::channel::<()>();
+    let content = second.stream().chain(stream::once(released).flat_map(|_| stream::empty()));
+    let replacing =
+        client.put_stream_with("long", content, PutOptions::new().expect(Expect::Revision(revision)));
     let disturbing = async {
         wait()
             .until(
@@ -57,8 +61,10 @@ async fn use_long_value(client: &Client, mut disturb: impl AsyncFnMut()) {
             )
             .await;
         disturb().await;
+        drop(hold);
+        Ok(())
     };
-    tokio::join!(replacing, disturbing).0.unwrap();
+    tokio::try_join!(replacing, disturbing).unwrap();
     second.assert_is(client, "long").await;
 
     client.touch("long", Duration::from_secs(1)).await.unwrap().unwrap();
