@@ -443,7 +443,7 @@ fn other_data(dir: &Path) -> Vec<Case> {
     runtime.block_on(async {
         client.put("key", "value").await.unwrap();
         if cluster.leader().await == differing {
-            client.admin().transfer_leader(1).await.unwrap();
+            cluster.make_leader(1).await;
         }
     });
     // The logs are compared at every 1,024th entry.
@@ -538,7 +538,8 @@ fn emptied_member(dir: &Path) -> Vec<Case> {
     let data = cluster.nodes[&3].dir.clone();
     cluster.kill(3);
     cold::rename(&data, &dir.join("unmounted"));
-    cluster.launch(3);
+    // The node exits once it is refused, so its metrics cannot be read.
+    let _emptied = cluster.spawn(3);
     let reports = |now: &Samples, id| {
         ["replaced", "joining"]
             .iter()

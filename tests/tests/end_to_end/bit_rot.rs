@@ -305,6 +305,8 @@ async fn frozen_member_does_not_delay_copies() {
     for number in 0..20 {
         client.put(number.to_string(), noise(number, 20_000)).await.unwrap();
     }
+    // Otherwise, the frozen member may have the only intact copies.
+    wait_applied(&cluster).await;
     let leader = cluster.leader().await;
     (0..3).for_each(|number| damage_value(&cluster.data_dir(leader), &noise(number, 20_000)));
     // The member that is asked first.

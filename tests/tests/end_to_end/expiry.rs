@@ -19,13 +19,14 @@ struct ShortLived {
     key: &'static str,
     /// Time just before the key was written.
     since: Instant,
+    revision: u64,
 }
 
 impl ShortLived {
     async fn put(client: &Client, key: &'static str, value: impl Into<bytes::Bytes>) -> Self {
         let since = Instant::now();
-        client.put_with_ttl(key, value, SHORT).await.unwrap();
-        Self { key, since }
+        let revision = client.put_with_ttl(key, value, SHORT).await.unwrap();
+        Self { key, since, revision }
     }
 
     /// Reads the key until it has expired. Panics if this happens too early or never.
@@ -157,7 +158,7 @@ async fn past_revisions_can_be_read_while_they_are_kept() {
     let client = patient_client([node.listen.clone()]);
     client.put("a", "old").await.unwrap();
     let short_lived = ShortLived::put(&client, "b", vec![3; 5_000]).await;
-    let before = client.get("b").await.unwrap().unwrap().revision;
+    let before = short_lived.revision;
     client.put("a", "new").await.unwrap();
     client.put("c", "v").await.unwrap();
     short_lived.wait_until_expired(&client).await;

@@ -18,8 +18,13 @@ async fn survivor_of_three_is_not_ready_and_says_why() {
     }
 
     let node = &cluster.nodes[&survivor];
-    let (status, reason) =
-        wait().until(async || node.http_get("/readyz"), |(status, _)| *status != 200).await;
+    // If the survivor has just lost its leadership, it first reports an election.
+    let (status, reason) = wait()
+        .until(
+            async || node.http_get("/readyz"),
+            |(status, reason)| *status != 200 && !reason.contains("an election is in progress"),
+        )
+        .await;
     assert!(status == 503 && reason.contains("no quorum"), "{status}: {reason}");
     assert!(kvadmin(&node.listen, ["cluster", "status"]).expect_code(3).contains("no-quorum: "));
     let health = kvadmin(&node.listen, ["cluster", "health", "-o", "json"]).json_with_code(3);

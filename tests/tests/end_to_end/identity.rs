@@ -148,7 +148,7 @@ async fn every_disk_is_replaced_one_after_the_other() {
         cluster.launch(id);
         wait_until_healthy(&cluster).await;
         // The next node with a new directory gets the log from a leader whose directory was replaced, too.
-        kvadmin(&cluster.addresses[&id], ["cluster", "transfer-leader", &id.to_string()]).expect_code(0);
+        cluster.make_leader(id).await;
     }
     check(&all, &["first"]).await;
     cluster.terminate();

@@ -60,7 +60,12 @@ async fn a_tree_survives_import_kills_and_export() {
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let launch =
         |listen: &str| Launch::new(&data).setting("limits.value_bytes_max", VALUE_BYTES_MAX).listen(listen);
-    let node = launch(&format!("127.73.{high}.{low}:0")).start();
+    let mut node = Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &data)
+        .setting("limits.value_bytes_max", VALUE_BYTES_MAX)
+        .listen(&format!("127.73.{high}.{low}:0"))
+        .start();
+    // At most 4 files share a sync. So the import lasts for 5 s after its first quarter, and a late kill still hits it.
+    node.process.ask("slow 100 .seg");
     let address = node.listen.clone();
 
     let mut import = kvadmin_command(&address);
