@@ -150,6 +150,8 @@ async fn clients_do_not_mix_a_recovered_cluster_with_the_old_majority() {
     let old = cluster.client();
     put(&old, "first").await;
     wait_for_voters(&old, &[1, 2, 3]).await;
+    // The puts need only nodes 2 and 3. Node 1 answers these reads after it has applied them.
+    check(&client(&cluster.nodes[&1]), &["first"]).await;
     cluster.kill(1);
     let [lost, recovered] = [cluster.data_dir(1), dir.path().join("recovered")];
     let [from, into] = [&lost, &recovered].map(|dir| dir.to_str().unwrap());
@@ -277,7 +279,9 @@ async fn first_node_can_return_at_an_address_that_only_a_follower_knows() {
     let second = second.start();
     let third = joining(dir.path(), 3, &second).start();
     put(&client(&second), "without 1 ").await;
-    client(&second).admin().transfer_leader(3).await.unwrap();
+    // The leader refuses a successor that does not answer within 500 ms.
+    let admin = client(&second).admin();
+    wait().until(async || admin.transfer_leader(3).await, Result::is_ok).await.unwrap();
     let first = Launch::new(&dir.path().join("1")).listen(&address).start();
     check(&client(&first), &["first", "without 1 "]).await;
     drop((second.kill(), third.kill()));

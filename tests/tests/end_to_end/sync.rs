@@ -1,6 +1,7 @@
 //! A write is not acknowledged before its sync, nor after a failed sync.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_tests::{Launch, Node, seed};
@@ -9,6 +10,9 @@ use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 
 use crate::model::Model;
+
+/// Deadline of a write to a node that is to fail. If a stall ended the writes before the fault, the node would never exit.
+const DEADLINE: Duration = Duration::from_secs(5);
 
 /// kvnode on a disk that fails on command: see `src/bin/faulty_node.rs`.
 fn faulty_node(dir: &Path) -> Node {
@@ -55,7 +59,7 @@ async fn a_failed_sync_or_write_ends_the_process_and_is_not_acknowledged() {
             client.put(key, vec![1; 5_000]).await.unwrap();
         }
         assert_eq!(node.process.ask(&format!("fail {operation} 1 .seg")), "failing");
-        let client = client.with_deadline(std::time::Duration::from_secs(2));
+        let client = client.with_deadline(DEADLINE);
         client.put("d", vec![2; 5_000]).await.expect_err("the write cannot be durable");
         node.process.wait().fails_with_code(1, &["cannot write", ".seg", "Input/output error"]);
 
@@ -84,7 +88,7 @@ async fn a_failure_under_load_loses_nothing_acknowledged() {
         let mut writers = JoinSet::new();
         for writer in 0..8 {
             let mut model = Model::new(&format!("writer{writer}/"), 10, StdRng::from_rng(&mut rng));
-            let client = node.client().with_deadline(std::time::Duration::from_secs(2));
+            let client = node.client().with_deadline(DEADLINE);
             writers.spawn(async move {
                 while model.write(&client).await.is_ok() {}
                 model

@@ -78,11 +78,12 @@ async fn kvadmin_watches_through_restarts_and_reports_a_gap() {
     client.commit(batch).await.unwrap();
     node.kvadmin(["watch", "--after", &before_gap.to_string()])
         .fails_with_code(1, &["changes are missing", "--after"]);
-    let last = client.put_with_ttl("k/short", "", Duration::from_secs(2)).await.unwrap();
+    // The key must outlive the listing after the gap, also on a busy machine.
+    let last = client.put_with_ttl("k/short", "", Duration::from_secs(4)).await.unwrap();
     catch_up(&mut events, &mut keys, last).await;
     assert_eq!(keys, [("k/kept".into(), kept), ("k/short".into(), last)].into());
     let mut events = events.try_filter(|event| std::future::ready(!matches!(event, Mirrored::Current(_))));
-    let expired = tokio::time::timeout(Duration::from_secs(8), events.try_next()).await;
+    let expired = tokio::time::timeout(Duration::from_secs(9), events.try_next()).await;
     assert_eq!(expired.unwrap(), Ok(Some(Mirrored::Gone("k/short".into()))));
 }
 

@@ -158,6 +158,8 @@ async fn damaged_value_is_fetched_from_another_node() {
     StdRng::seed_from_u64(1).fill(&mut value[..]);
     client.put("damaged", value.clone()).await.unwrap();
     let ill = next_node(cluster.leader().await);
+    // The put needs only the other follower. A node answers this read after it has applied the put.
+    cluster.nodes[&ill].client().get("any").await.unwrap();
     block_in_place(|| cluster.nodes[&ill].kvadmin(["flush"])).expect_code(0);
     let part = &value[1 << 20..][..64];
     let place = |segment: PathBuf| {

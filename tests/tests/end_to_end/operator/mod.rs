@@ -29,6 +29,12 @@ fn status_when(node: &Node, holds: impl FnMut(&Overview) -> bool) -> Overview {
     wait().within(Duration::from_secs(60)).block_until(overview, holds)
 }
 
+/// Requests a new census. For viewers, a node keeps the last one 1,000 times as long as it took: minutes on a busy machine.
+pub(crate) async fn recount_keys(node: &Node) {
+    let recount = true;
+    node.client().admin().on(&node.listen).overview(recount).await.unwrap();
+}
+
 /// Catches: load or figures of other members that are missing; requests counted instead of operations; a lost node that
 /// the page does not show; keys on a port without tokens.
 #[tokio::test(flavor = "multi_thread")]
@@ -73,7 +79,7 @@ async fn status_of_any_node_shows_the_whole_cluster() {
         status_when(&cluster.nodes[&viewed], |now| kinds(now) == expected && !now.load.marks.is_empty());
     let lost = after.members.iter().find(|member| member.id == leader).unwrap();
     assert_eq!((&*lost.role, lost.votes, lost.lag_entries, lost.disk_bytes), ("down", true, None, None));
-    let partly = kvadmin(&all, ["-o", "json", "--timeout", "1", "verify", "--all-nodes"]).json_with_code(7);
+    let partly = kvadmin(&all, ["-o", "json", "verify", "--all-nodes"]).json_with_code(7);
     assert_eq!(partly.as_array().unwrap().iter().filter(|node| node["error"].is_string()).count(), 1);
     // Another cluster answers at the address of the lost member.
     let launch = || Launch::new(&dir.path().join("stranger")).setting("node_id", leader);
@@ -107,6 +113,8 @@ async fn stats_du_and_history_say_where_the_space_went() {
     let in_mib = |part: &str| parts()[part].as_u64().unwrap_or(0) >> 20;
     files::write(&dir.path().join("dump.tar"), &noise(mib));
     node.kvadmin(["flush"]).expect_code(0);
+    // A node answers with its earlier figures if the new ones take more than 750 ms.
+    wait().block_until(parts, |parts| ["foreign", "live"].iter().all(|part| parts[*part].as_u64() > Some(0)));
     assert_eq!(in_mib("foreign"), 1);
     assert_eq!([in_mib("live"), in_mib("past"), in_mib("new"), in_mib("used")], [10, 4, 0, 0], "{}", parts());
     let covers_disk = |parts: &serde_json::Value| {

@@ -2,7 +2,7 @@
 
 use kv_tests::{Cluster, NO_NODE, files, kvadmin, next_node, programs};
 
-use super::{noise, status_when};
+use super::{noise, recount_keys, status_when};
 use crate::chromium::Browser;
 
 /// Shows the page on each screen. Checks that a slider is reached and moved by keyboard, that there is no error, and that all
@@ -41,14 +41,19 @@ async fn page_and_report_can_be_read_on_any_screen() {
         .setting("engine.segment_bytes_min", "1MiB")
         .setting("engine.segment_bytes_max", "4MiB")
         .start();
-    let (client, leader) = (cluster.client(), cluster.leader().await);
-    let viewed = next_node(leader);
+    let client = cluster.client();
     for number in 0..120 {
         client.put(format!("secret/{}", number % 50), noise(400_000 + number)).await.unwrap();
         client.get("secret/0").await.unwrap();
     }
+    // The leader is chosen after the first samples, because an earlier election leaves no mark.
+    for node in cluster.nodes.values() {
+        status_when(node, |now| now.load.reads_per_s.len() > 2);
+    }
+    let leader = cluster.leader().await;
+    let viewed = next_node(leader);
     cluster.nodes[&viewed].kvadmin(["flush"]).expect_code(0);
-    status_when(&cluster.nodes[&viewed], |now| now.load.reads_per_s.len() > 2);
+    recount_keys(&cluster.nodes[&viewed]).await;
     let url = format!("http://{}/", cluster.nodes[&viewed].http);
     inspect(&mut browser, "healthy", &url, "Nothing is wrong.", "time");
     browser.wait_for("3 of 3 voters answer. The cluster keeps working if one fails.");
