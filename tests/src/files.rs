@@ -120,6 +120,11 @@ pub fn truncate(path: &Path, length: u64) {
     fs::OpenOptions::new().write(true).open(path).unwrap().set_len(length).unwrap();
 }
 
+/// Sets the modification time of a file.
+pub fn set_modified(path: &Path, time: std::time::SystemTime) {
+    fs::File::open(path).unwrap().set_modified(time).unwrap();
+}
+
 /// Removes a file.
 pub fn remove(path: &Path) {
     fs::remove_file(path).unwrap();

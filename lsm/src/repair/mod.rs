@@ -65,6 +65,10 @@ use log::LogSettings;
 pub use restore::{RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy};
 use sources::VersionSources;
 
+/// How far the time of a file may be before its last write. The kernel takes it from a coarse clock, and some file systems
+/// round it down to 2 seconds.
+const FILE_TIME_LAG_MS: i64 = 2_000;
+
 /// Settings of a repair.
 #[derive(Clone, Debug, Default)]
 pub struct RepairOptions {
@@ -172,9 +176,10 @@ fn clock_offsets(
         let files = vfs.list(dir).ok().filter(|_| time > 0)?.into_iter();
         let segments = files.filter(|file| matches!(names::parse(&file.name), Some(FileName::Segment(_))));
         let written_ms = segments.filter_map(|file| vfs.modified_ms(&dir.join(file.name)).ok()?).max()?;
-        // An offset below 0 may come from a copy that has reset the times of the files.
-        let wall_offset_ms = written_ms.checked_sub(u64::from(time) * 1000)?.cast_signed();
-        Some(ClockOffsets { wall_offset_ms, ..ClockOffsets::default() })
+        let offset_ms = written_ms.checked_signed_diff(u64::from(time) * 1000)?;
+        // A lower offset may come from a copy that has reset the times of the files.
+        (offset_ms >= -FILE_TIME_LAG_MS)
+            .then(|| ClockOffsets { wall_offset_ms: offset_ms.max(0), ..ClockOffsets::default() })
     })
 }
 

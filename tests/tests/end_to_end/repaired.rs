@@ -1,5 +1,7 @@
 //! Start of a node on a repaired directory.
 
+use std::time::Duration;
+
 use kv_tests::{NO_NODE, Node, files, kvadmin};
 
 /// Catches: a repaired directory that no node can start on, that lacks data, or that still belongs to the
@@ -54,7 +56,8 @@ fn a_checkpoint_that_is_cut_short_is_reported() {
         .expect_code(6);
 }
 
-/// Catches: times to live that begin anew after a repair without the manifest and `CLOCK`.
+/// Catches: times to live that begin anew after a repair without the manifest and `CLOCK`, also if the time of a file is
+/// a little before its last write; trust in times that a copy has reset.
 #[test]
 fn log_time_continues_without_manifest_and_clock() {
     let dir = tempfile::tempdir().unwrap();
@@ -65,7 +68,22 @@ fn log_time_continues_without_manifest_and_clock() {
     let lost = files::names(&data).into_iter().filter(|name| name.starts_with("MANIFEST") || name == "CLOCK");
     lost.for_each(|name| files::remove(&data.join(name)));
     let (from, into) = (data.to_str().unwrap(), new.to_str().unwrap());
-    kvadmin(NO_NODE, ["repair", from, "--into", into, "--whole-log", "--node-id=1"]).expect_code(0);
-    let offsets = kv_lsm::ClockOffsets::read(&kv_vfs::RealVfs, &new).unwrap().unwrap();
-    assert!((0..60_000).contains(&offsets.wall_offset_ms), "{offsets:?}");
+    let repaired_offset_ms = || {
+        kvadmin(NO_NODE, ["repair", from, "--into", into, "--whole-log", "--node-id=1"]).expect_code(0);
+        let offsets = kv_lsm::ClockOffsets::read(&kv_vfs::RealVfs, &new).unwrap();
+        files::remove_dir(&new);
+        offsets.map(|offsets| u64::try_from(offsets.wall_offset_ms).unwrap())
+    };
+    let offset_ms = repaired_offset_ms().unwrap();
+    assert!(offset_ms < 60_000, "{offset_ms}");
+
+    let offset_with_file_time = |time| {
+        files::segments(&data).iter().for_each(|segment| files::set_modified(segment, time));
+        repaired_offset_ms()
+    };
+    let later = data.metadata().unwrap().modified().unwrap() + Duration::from_secs(60);
+    let last_entry = later - Duration::from_millis(offset_with_file_time(later).unwrap());
+    let offsets =
+        [5, 2_000, 2_001].map(|lag_ms| offset_with_file_time(last_entry - Duration::from_millis(lag_ms)));
+    assert_eq!(offsets, [Some(0), Some(0), None]);
 }
