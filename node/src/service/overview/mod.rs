@@ -33,6 +33,8 @@ const WAIT_MAX: Duration = Duration::from_millis(750);
 const CENSUS_PAUSES: (u32, u32) = (1_000, 100);
 /// A census that has taken less needs no pause if a caller asks for a new one.
 const QUICK_CENSUS: Duration = Duration::from_millis(500);
+/// Longest duration that counts for the census of an empty store.
+const EMPTY_CENSUS_MAX: Duration = Duration::from_millis(10);
 /// A directory with at most so many segment files is mapped for each viewer.
 const FEW_FILES: usize = 1_000;
 /// Time between two maps of a larger directory, for each file. A map lists the directory.
@@ -177,12 +179,16 @@ impl Overviews {
     }
 
     fn take_census(&self) {
+        let tree_bytes = self.store.stats().map_or(u64::MAX, |stats| {
+            stats.memtable_bytes + stats.levels.iter().map(|level| level.bytes).sum::<u64>()
+        });
         let began = Instant::now();
         let counted =
             self.store.census().inspect_err(|error| tracing::debug!(%error, "cannot count live data"));
         *self.census.lock() = Some(LastCensus {
             ended_ms: counted.is_ok().then(|| self.store.unix_ms()),
             census: Arc::new(counted.unwrap_or_default()),
+            tree_bytes,
             took: began.elapsed(),
             ended: Instant::now(),
         });
@@ -223,6 +229,8 @@ impl Overviews {
 struct LastCensus {
     /// Empty after a failed pass.
     census: Arc<Census>,
+    /// Size of the tables and memtables that it has read.
+    tree_bytes: u64,
     took: Duration,
     ended: Instant,
     ended_ms: Option<u64>,
@@ -253,10 +261,12 @@ impl SingleJob {
 impl LastCensus {
     fn is_outdated(&self, recount: bool) -> bool {
         let (for_viewers, on_request) = CENSUS_PAUSES;
+        // A census that has read less than 1 MB/s was stalled. A stall of 1 s would otherwise freeze the figures for 17 minutes.
+        let took = self.took.min(EMPTY_CENSUS_MAX + Duration::from_micros(self.tree_bytes));
         let pause = match recount {
-            true if self.took < QUICK_CENSUS => Duration::ZERO,
-            true => self.took * on_request,
-            false => self.took * for_viewers,
+            true if took < QUICK_CENSUS => Duration::ZERO,
+            true => took * on_request,
+            false => took * for_viewers,
         };
         self.ended.elapsed() >= pause
     }
@@ -265,6 +275,24 @@ impl LastCensus {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Catches: figures of a small store that stay old after one stall; a large store that is read all the time.
+    #[tokio::test(start_paused = true)]
+    async fn pause_after_a_census_depends_on_the_size_of_the_store() {
+        let [small, large] = [5_000, 100 << 20].map(|tree_bytes| LastCensus {
+            census: Arc::default(),
+            tree_bytes,
+            took: Duration::from_secs(1),
+            ended: Instant::now(),
+            ended_ms: None,
+        });
+        let outdated = |recount| [&small, &large].map(|last| last.is_outdated(recount));
+        assert_eq!([outdated(true), outdated(false)], [[true, false], [false, false]]);
+        tokio::time::advance(Duration::from_secs(15)).await;
+        assert_eq!(outdated(false), [true, false]);
+        tokio::time::advance(Duration::from_secs(985)).await;
+        assert_eq!(outdated(false), [true, true]);
+    }
 
     /// Catches: viewers that each wait for a disk that hangs, or start another job for it.
     #[tokio::test(flavor = "multi_thread")]

@@ -29,12 +29,6 @@ fn status_when(node: &Node, holds: impl FnMut(&Overview) -> bool) -> Overview {
     wait().within(Duration::from_secs(60)).block_until(overview, holds)
 }
 
-/// Requests a new census. For viewers, a node keeps the last one 1,000 times as long as it took: minutes on a busy machine.
-pub(crate) async fn recount_keys(node: &Node) {
-    let recount = true;
-    node.client().admin().on(&node.listen).overview(recount).await.unwrap();
-}
-
 /// Catches: load or figures of other members that are missing; requests counted instead of operations; a lost node that
 /// the page does not show; keys on a port without tokens.
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use kv_tests::{Cluster, NO_NODE, files, kvadmin, next_node, programs};
 
-use super::{noise, recount_keys, status_when};
+use super::{noise, status_when};
 use crate::chromium::Browser;
 
 /// Shows the page on each screen. Checks that a slider is reached and moved by keyboard, that there is no error, and that all
@@ -53,7 +53,6 @@ async fn page_and_report_can_be_read_on_any_screen() {
     let leader = cluster.leader().await;
     let viewed = next_node(leader);
     cluster.nodes[&viewed].kvadmin(["flush"]).expect_code(0);
-    recount_keys(&cluster.nodes[&viewed]).await;
     let url = format!("http://{}/", cluster.nodes[&viewed].http);
     inspect(&mut browser, "healthy", &url, "Nothing is wrong.", "time");
     browser.wait_for("3 of 3 voters answer. The cluster keeps working if one fails.");

@@ -250,9 +250,6 @@ async fn page_tells_how_many_keys_a_dead_group_has() {
         groups.client().put(key, "").await.unwrap();
     }
     groups.move_to(KeySpan::prefix(b"u/"), 2).await;
-    for group in [1, 2] {
-        crate::operator::recount_keys(groups.node(group)).await;
-    }
     browser.open(&format!("http://{}/", groups.node(1).http));
     browser.wait_for("3 keys · Browse the data");
     let link = browser.value_of("document.querySelector('#groups a').href");
