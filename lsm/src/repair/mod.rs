@@ -65,7 +65,7 @@ use log::LogSettings;
 pub use restore::{RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy};
 use sources::VersionSources;
 
-/// How far the time of a file may be before its last write. The kernel takes it from a coarse clock, and some file systems
+/// Maximum lag of a modification time behind the write. The kernel takes it from a coarse clock, and some file systems
 /// round it down to 2 seconds.
 const FILE_TIME_LAG_MS: i64 = 2_000;
 

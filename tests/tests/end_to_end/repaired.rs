@@ -56,8 +56,8 @@ fn a_checkpoint_that_is_cut_short_is_reported() {
         .expect_code(6);
 }
 
-/// Catches: times to live that begin anew after a repair without the manifest and `CLOCK`, also if the time of a file is
-/// a little before its last write; trust in times that a copy has reset.
+/// Catches: times to live that begin anew after a repair without the manifest and `CLOCK`.
+/// Modification times count if they lag a little, but not if a copy has reset them.
 #[test]
 fn log_time_continues_without_manifest_and_clock() {
     let dir = tempfile::tempdir().unwrap();
