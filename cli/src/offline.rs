@@ -26,6 +26,9 @@ use crate::progress::message;
 /// Data directory of a node that starts without `--data-dir`.
 const DEFAULT_DIRECTORY: &str = "kvnode-data";
 
+/// Number of times that a read begins again, because a running node has dropped files.
+const REREADS_MAX: usize = 3;
+
 /// A data directory, and the contents of its manifest.
 pub struct OfflineDirectory {
     /// The file system.
@@ -77,6 +80,28 @@ impl OfflineDirectory {
         ReplayedDirectory::open(&self.vfs, &self.path, self.state())
     }
 
+    /// Calls `read` with the result of [`Self::replay`]. If a running node drops a file meanwhile, begins again with the
+    /// newest manifest. So the result may be newer than [`Self::state`], and must not name files.
+    ///
+    /// # Errors
+    /// Damage; a failed read; the node drops files during each attempt.
+    pub fn read_keys<T>(
+        &self,
+        mut read: impl FnMut(&ReplayedDirectory<'_>) -> Result<T, StoreError>,
+    ) -> Result<T, Failure> {
+        let mut read_in =
+            |state: &ManifestState| read(&ReplayedDirectory::open(&self.vfs, &self.path, state)?);
+        let mut result = read_in(self.state());
+        for _ in 0..REREADS_MAX {
+            if result.is_ok() {
+                break;
+            }
+            let Some(newest) = self.state_after_drops() else { break };
+            result = read_in(&newest);
+        }
+        result.map_err(|error| self.unless_outdated(failure(error)))
+    }
+
     /// Returns the variable with which a node on this data stays closed to strangers, and a blank; nothing without users.
     pub fn token_setting(&self) -> &'static str {
         let mut has_users = false;
@@ -116,16 +141,20 @@ impl OfflineDirectory {
     /// Takes back a report of damage if a running node has dropped files since the manifest was read. A node shortens
     /// or reuses such files, which looks like damage to a reader that has them open.
     pub fn unless_outdated(&self, failure: Failure) -> Failure {
-        let keeps_all = |now: ManifestState| {
-            self.state().tables.keys().all(|id| now.tables.contains_key(id))
-                && self.state().segments.values().all(|segment| self.keeps_file(&now, segment))
-        };
-        if failure.exit != Exit::Corruption || self.current_state().is_none_or(keeps_all) {
+        if failure.exit != Exit::Corruption || self.state_after_drops().is_none() {
             return failure;
         }
         Failure::error(format!(
             "the running node has deleted or reused files during this command: run it again. The read had failed with: {failure}"
         ))
+    }
+
+    /// Returns the newest state if it lacks a file of [`Self::state`].
+    fn state_after_drops(&self) -> Option<ManifestState> {
+        let now = self.current_state()?;
+        let keeps_all = self.state().tables.keys().all(|id| now.tables.contains_key(id))
+            && self.state().segments.values().all(|segment| self.keeps_file(&now, segment));
+        (!keeps_all).then_some(now)
     }
 
     fn current_state(&self) -> Option<ManifestState> {
@@ -158,7 +187,11 @@ pub fn failure(error: impl Into<StoreError>) -> Failure {
             ))
         }
         StoreError::Table(TableError::Foreign { .. }) => Failure::new(Exit::Corruption, error.to_string()),
-        StoreError::Io(io) | StoreError::Table(TableError::Io(io)) if io.kind() == ErrorKind::NotFound => {
+        StoreError::Io(io)
+        | StoreError::Table(TableError::Io(io))
+        | StoreError::Vlog(kv_vlog::VlogError::Io(io))
+            if io.kind() == ErrorKind::NotFound =>
+        {
             let hint = "a running node may have removed it meanwhile, then run this again; if none runs, the \
                         file is lost: see `kvadmin check`";
             Failure::error(format!("{error}; {hint}"))
@@ -343,6 +376,24 @@ mod tests {
         }
     }
 
+    /// Catches: parts without their keys, or outdated ranges, because a compaction has deleted a table.
+    #[test]
+    fn keys_are_read_although_a_running_node_drops_their_table() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = kv_lsm::Db::open(dir.path(), kv_lsm::Options::default()).unwrap();
+        db.put(b"key", "old").unwrap();
+        db.store().flush().unwrap();
+        let directory = OfflineDirectory::open(dir.path()).unwrap();
+
+        db.put(b"key", "new").unwrap();
+        db.store().flush().unwrap();
+        db.store().compact_range(&ScanRange::default()).unwrap();
+        kv_testkit::wait().block_until(|| directory.replay().err(), Option::is_some);
+
+        let value = directory.read_keys(|replayed| replayed.pieces(b"key")?.next().transpose());
+        assert_eq!(value.unwrap().unwrap(), "new");
+    }
+
     #[test]
     fn damage_and_other_errors_have_their_exit_codes() {
         let io = |kind: ErrorKind| StoreError::Io(kind.into());
@@ -356,6 +407,11 @@ mod tests {
             (StoreError::Damaged("0001.sst: missing".into()), Exit::Corruption, "0001.sst"),
             (foreign.into(), Exit::Corruption, "00000007.sst"),
             (io(ErrorKind::NotFound), Exit::Error, "run this again"),
+            (
+                StoreError::Vlog(kv_vlog::VlogError::Io(ErrorKind::NotFound.into())),
+                Exit::Error,
+                "run this again",
+            ),
             (io(ErrorKind::PermissionDenied), Exit::Error, "denied"),
         ] {
             let failure = failure(error);

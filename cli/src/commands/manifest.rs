@@ -42,7 +42,7 @@ pub fn run(command: &Manifest, context: &mut Context) -> Result<Exit, Failure> {
 fn inspect(dir: &Path, changes: bool, context: &mut Context) -> Result<Exit, Failure> {
     let directory = OfflineDirectory::open(dir)?;
     // The manifest has the ranges as of the last flush, and a move needs none.
-    let sessions = directory.replay().map(|replayed| replayed.sessions()).unwrap_or_else(|error| {
+    let sessions = directory.read_keys(|replayed| Ok(replayed.sessions())).unwrap_or_else(|error| {
         message(&format!("note: ranges and sessions are those of the last flush: {error}"));
         directory.state().sessions.to_vec()
     });

@@ -13,6 +13,7 @@ use kv_vlog::{Expiry, UploadId};
 
 use super::kept::ranges_of;
 use super::reserved::meaning;
+use crate::exit::Failure;
 use crate::keys;
 use crate::offline::OfflineDirectory;
 use crate::progress::message;
@@ -71,7 +72,7 @@ impl UploadOwners {
     /// Finds the uploads of a key.
     pub fn of_key(directory: &OfflineDirectory, key: &[u8]) -> Self {
         let mut owners = Self { sought: Some(Bytes::copy_from_slice(key)), ..Self::default() };
-        note_failure(directory.replay().and_then(|replayed| {
+        note_failure(directory.read_keys(|replayed| {
             ranges_of(key).iter().try_for_each(|range| replayed.visit(range, |version| owners.add(version)))
         }));
         owners
@@ -81,7 +82,7 @@ impl UploadOwners {
     pub fn of_uploads(directory: &OfflineDirectory, uploads: &BTreeSet<UploadId>) -> Self {
         let mut owners = Self::default();
         if !uploads.is_empty() {
-            note_failure(directory.replay().and_then(|replayed| owners.search(&replayed, uploads)));
+            note_failure(directory.read_keys(|replayed| owners.search(replayed, uploads)));
         }
         owners
     }
@@ -163,7 +164,7 @@ impl UploadOwners {
 }
 
 /// The records of a file can be listed although another file is damaged.
-fn note_failure(result: Result<(), StoreError>) {
+fn note_failure(result: Result<(), Failure>) {
     if let Err(error) = result {
         message(&format!("note: the keys of some parts may be unknown: {error}"));
     }
