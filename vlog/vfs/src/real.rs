@@ -9,6 +9,7 @@ use std::os::unix::fs::{
     DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
 };
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -45,6 +46,9 @@ struct RealFile {
     file: fs::File,
     path: PathBuf,
     direct: bool,
+    /// End of the space that this handle has preallocated. A further call begins there, because tmpfs visits each page of
+    /// the range: the time to fill a reserve in pieces would grow with the square of its size.
+    preallocated_end: AtomicU64,
 }
 
 /// Runs `open`. If too many files are open, waits and tries again, because files that are open for a single
@@ -105,7 +109,7 @@ impl RealVfs {
                     if is_new {
                         owner::inherit(&file, path);
                     }
-                    return Ok(Arc::new(RealFile { file, path: path.into(), direct: true }));
+                    return Ok(Arc::new(RealFile::new(file, path, IoMode::Direct)));
                 }
                 Err(e) if e.raw_os_error() != Some(Errno::INVAL.raw_os_error()) => {
                     return Err(in_context(op, path, e));
@@ -127,7 +131,7 @@ impl RealVfs {
         }
         // To check the access time takes a twelfth of a short read. Only the owner of a file may turn that off.
         let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
-        Ok(Arc::new(RealFile { file, path: path.into(), direct: false }))
+        Ok(Arc::new(RealFile::new(file, path, IoMode::Buffered)))
     }
 
     /// Gives the directory `dir` to the owner of `model`. Does nothing if this process does not run as root.
@@ -408,6 +412,10 @@ impl Drop for RealLock {
 }
 
 impl RealFile {
+    fn new(file: fs::File, path: &Path, mode: IoMode) -> Self {
+        Self { file, path: path.into(), direct: mode == IoMode::Direct, preallocated_end: AtomicU64::new(0) }
+    }
+
     fn context(&self, op: &str) -> impl Fn(io::Error) -> io::Error + '_ {
         let op = op.to_string();
         move |e| in_context(&op, &self.path, e)
@@ -536,20 +544,27 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.preallocated_end.store(0, Ordering::Relaxed);
         self.file.set_len(len).map_err(self.context("set length of"))
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
-        if len == 0 {
+        let start = self.preallocated_end.load(Ordering::Relaxed);
+        if len <= start {
             return Ok(()); // the kernel refuses a length of 0
         }
         loop {
-            match rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, 0, len) {
-                Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => return Ok(()),
+            match rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, start, len - start) {
+                Ok(()) => {
+                    self.preallocated_end.store(len, Ordering::Relaxed);
+                    return Ok(());
+                }
+                Err(Errno::OPNOTSUPP | Errno::NOSYS) => return Ok(()),
                 Err(Errno::INTR) => {}
                 Err(e) => {
                     // The failed call may have allocated the last free space of the disk. Setting the
                     // same length again frees it.
+                    self.preallocated_end.store(0, Ordering::Relaxed);
                     let kept = self.file.metadata().and_then(|meta| self.file.set_len(meta.len()));
                     return Err(self.context("preallocate")(kept.err().unwrap_or(e.into())));
                 }
