@@ -49,13 +49,16 @@ impl Dice {
     pub fn bytes(&mut self, length: usize, step: usize) -> Bytes {
         let mut bytes = vec![0; length];
         // Without iterators, which are many times slower in a build without optimisation.
-        let (out, mut at, mut byte) = (bytes.as_mut_slice(), 0, 0);
+        let out = bytes.as_mut_slice();
+        let mut at = 0;
         while at < length {
-            if at.is_multiple_of(step) {
-                byte = self.roll() as u8;
+            let byte = self.roll() as u8;
+            if step == INCOMPRESSIBLE {
+                out[at] = byte;
+            } else {
+                out[at..length.min(at + step)].fill(byte);
             }
-            out[at] = byte;
-            at += 1;
+            at += step;
         }
         bytes.into()
     }
