@@ -162,7 +162,8 @@ fn test_power_losses(compactions_max: usize, seed: u64, every: u64) {
 #[test]
 fn acknowledged_writes_survive_a_power_loss() {
     let every = 7;
-    for (compactions_max, seed) in [(1, 1), (2, 2), (3, 3), (4, 4)] {
+    let runs: &[_] = kv_testkit::quick_or_long(&[(1, 1), (4, 4)], &[(1, 1), (2, 2), (3, 3), (4, 4)]);
+    for &(compactions_max, seed) in runs {
         test_power_losses(compactions_max, seed, every);
     }
 }

@@ -119,7 +119,7 @@ impl Run {
 }
 
 /// Tests each option set with each seed. Four processes in turn use the same database.
-fn run_all_sets(seeds: std::ops::Range<u64>) {
+fn run_all_sets(seeds: std::ops::Range<u64>, steps: u64) {
     for seed in seeds {
         for (name, options) in option_sets() {
             println!("{name}, seed {seed}");
@@ -127,7 +127,7 @@ fn run_all_sets(seeds: std::ops::Range<u64>) {
             let seed_of_set = seed * 1000 + name.len() as u64;
             let mut run = Run::new(World::stepped(), options, seed_of_set);
             for _ in 0..4 {
-                run.run_process(400);
+                run.run_process(steps);
             }
         }
     }
@@ -135,14 +135,14 @@ fn run_all_sets(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn every_option_set_answers_like_a_map() {
-    run_all_sets(0..1);
+    run_all_sets(0..1, kv_testkit::quick_or_long(150, 400));
 }
 
 /// Tests 314 seeds with each of the 16 option sets, before a release.
 #[test]
 #[ignore = "takes an hour"]
 fn every_option_set_answers_like_a_map_many_times() {
-    run_all_sets(1..315);
+    run_all_sets(1..315, 400);
 }
 
 #[test]

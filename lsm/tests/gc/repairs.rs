@@ -99,7 +99,7 @@ fn repair_tables(node: &Node, replica: &Node) -> u64 {
 #[test]
 fn tables_are_repaired_with_versions_of_a_replica() {
     let mut lost_keys = 0;
-    for seed in 0..120u64 {
+    for seed in 0..kv_testkit::quick_or_long(37, 120u64) {
         let (disk, world) = memory();
         let (_, other_world) = memory();
         let (node, replica) = (world.open().unwrap(), other_world.open().unwrap());
@@ -164,7 +164,7 @@ fn tables_are_repaired_with_versions_of_a_replica() {
         assert_intact(&world.vfs);
         assert_eq!(world.open().unwrap().contents(), contents_after(entries + 100), "seed {seed}");
     }
-    assert!(lost_keys > 30, "{lost_keys}");
+    assert!(lost_keys > kv_testkit::quick_or_long(10, 30), "{lost_keys}");
 }
 
 /// Catches: a repair that forgets a lost tombstone, so that older versions in deeper levels are back.

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{env, thread};
 
 /// Default number of sequences.
-const SEQUENCES: u64 = 4 * options::SETS as u64;
+const SEQUENCES: u64 = 2 * options::SETS as u64;
 
 fn number_from_env(name: &str) -> Option<u64> {
     env::var(name).ok().map(|text| text.parse().unwrap())

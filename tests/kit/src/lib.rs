@@ -7,6 +7,8 @@
 )]
 
 pub mod damage;
+mod effort;
 mod wait;
 
+pub use effort::quick_or_long;
 pub use wait::{StateWait, wait};

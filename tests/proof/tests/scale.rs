@@ -24,6 +24,7 @@ fn transfers_and_gc_rarely_seek() {
 
 /// Catches: a job whose cost depends on what is stored, and not on what has changed.
 #[test]
+#[ignore = "runs the scale model: `.ci/long` runs it"]
 fn jobs_cost_what_has_changed() {
     let mut figures = Vec::new();
     model::run(&shared(&MemVfs::new()), Path::new("/"), 1_000, &mut |figure| figures.push(figure)).unwrap();

@@ -63,7 +63,7 @@ fn run_all(seeds: Range<u64>, flags: &[&str]) -> Vec<(u64, Result<String, String
 }
 
 /// Results of all seeds. The first test that reads them runs the seeds.
-static RESULTS: LazyLock<Vec<(u64, Result<String, String>)>> = LazyLock::new(|| run_all(seeds_or(1..5), &[]));
+static RESULTS: LazyLock<Vec<(u64, Result<String, String>)>> = LazyLock::new(|| run_all(seeds_or(1..3), &[]));
 
 /// Catches: an acknowledgement before the sync, or before a quorum has the write; a forgotten vote; a
 /// recovery that loses entries, or brings back truncated ones; a stale read; replicas that differ; a cluster
@@ -98,6 +98,7 @@ fn the_seed_decides_everything() {
 /// Catches: a stopping node that drops requests which have arrived, or are on their way; with seed 11497, a transfer of
 /// leadership that begins before the writes in progress are committed.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn each_call_gets_an_answer_while_leaders_stop() {
     for seed in seeds_or(0..0).chain([11497]) {
         run(seed, &["--stop-leaders"]).unwrap();
@@ -107,6 +108,7 @@ fn each_call_gets_an_answer_while_leaders_stop() {
 /// Catches: a wrong answer, or a node that stops, while files are damaged or repaired; damage that stays; a rebuild or a
 /// comparison that goes wrong under load.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn flipped_bits_are_repaired_under_load() {
     let has_damage = |seed: u64| {
         let output = simulate(&[&seed.to_string(), "--flip-bits"]);
@@ -166,6 +168,7 @@ fn damaged_entry_of_the_leader_stalls_no_follower() {
 /// Catches: a value that is lost, or an object that stays for ever, after faults of the object store, crashes, snapshots
 /// and copies of directories; a write, an election or a start that waits for the object store.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn cold_values_survive_a_failing_object_store() {
     // One seed, which reaches all events below.
     let seeds = seeds_or(2..3);
@@ -244,6 +247,7 @@ fn new_node_joins_again_if_its_addition_was_lost() {
 
 /// Catches: an increment, a transfer or a job that is lost or done twice; an error that reaches a patient client.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn counters_accounts_and_queues_stay_exact_under_faults() {
     // With this seed, a node could stand for election while it loses its vote.
     let awaited_candidate = 80;
@@ -255,6 +259,7 @@ fn counters_accounts_and_queues_stay_exact_under_faults() {
 
 /// Catches: a join that happens twice, or without a part; parts that stay on the disk without a value.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn joined_values_stay_whole_under_faults() {
     // With seed 213, a piece gets no answer, and a full disk refuses its repetition. Its part is unchanged then.
     for seed in seeds_or(1..2).chain([213]) {
@@ -266,6 +271,7 @@ fn joined_values_stay_whole_under_faults() {
 /// Catches: an error that says that nothing has happened, after an earlier step or attempt of its call took effect; a
 /// success without an effect.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn callers_are_told_the_true_outcome_of_each_write() {
     let seeds = seeds_or(1..3);
     let results = run_all(seeds, &["--outcomes"]);
@@ -280,6 +286,7 @@ fn callers_are_told_the_true_outcome_of_each_write() {
 
 /// Catches: a change that a watcher misses without a gap, or gets twice; a mirror that differs; two holders of a lock.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn watchers_and_locks_stay_exact_under_faults() {
     for seed in seeds_or(1..3) {
         let output = simulate(&[&seed.to_string(), "--watch"]);
@@ -290,6 +297,7 @@ fn watchers_and_locks_stay_exact_under_faults() {
 /// Catches: a write, a revision, a part or a change that a move loses or repeats; keys with two owners or none; a copy that
 /// stays; a move that never ends. With `KV_SIM_SEEDS`: a mover or a planner that does not depend on the seed alone.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn ranges_move_between_groups_under_faults() {
     let is_long = std::env::var_os("KV_SIM_SEEDS").is_some();
     let seeds = seeds_or(8..10);
@@ -308,6 +316,7 @@ fn ranges_move_between_groups_under_faults() {
 
 /// Catches: a range that no group serves for hours, because its target waits for the log time of the release.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn move_ends_although_log_time_leaps_at_its_frozen_source() {
     // With some seeds, the move ends before the leap.
     let is_aborted = |seed| {

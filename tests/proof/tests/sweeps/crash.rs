@@ -37,6 +37,7 @@ fn no_crash_of_an_embedded_database_loses_an_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "takes more than a minute: `.ci/long` runs it"]
 fn no_crash_divides_a_batch_of_the_maximum_number_of_operations() {
     let figures = prove(LongestBatch, &[1, 2]);
     assert!(figures.states >= 100, "{figures}");
