@@ -219,7 +219,9 @@ async fn commands_know_cold_files_and_a_recall_brings_all_back() {
     let place = Place::new();
     let (node, data, store) = (place.filled().await, place.text("data"), place.text("store"));
     let before = status(&node);
-    let found = offline(&["find", "key05", "--data-dir", &data]).json_with_code(0);
+    // If the node deletes a file meanwhile, the command asks to be run again.
+    let find = || offline(&["find", "key05", "--data-dir", &data]);
+    let found = wait().block_until(find, |ended| !ended.stderr.contains(" again")).json_with_code(0);
     let (object, segment) = (found["object"].as_str().unwrap(), found["segment"].to_string());
     assert_eq!(found["value_bytes"], 2 << 20);
     for at in [&[][..], &["--data-dir", &data]] {

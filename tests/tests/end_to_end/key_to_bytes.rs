@@ -46,7 +46,19 @@ fn tool(home: &Path, line: &str) -> ProcessResult {
 
 impl Site {
     fn start() -> Self {
-        Self::start_in(tempfile::tempdir().unwrap(), &[])
+        let site = Self::start_in(tempfile::tempdir().unwrap(), &[]);
+        // Values must not move between `find` and the reads.
+        site.ask_node("vlog gc pause");
+        site
+    }
+
+    /// Restarts the node, so that its files stay where they are: local or cold.
+    fn stop_moves(self) -> Self {
+        let store = self.home.path().join("store");
+        let settings = [("cold.url", store.to_str().unwrap()), ("cold.disk_percent", "95")];
+        let site = Self::start_in(self.add_up(), &settings);
+        site.ask_node("vlog gc pause");
+        site
     }
 
     fn start_in(home: TempDir, settings: &[(&str, &str)]) -> Self {
@@ -96,7 +108,6 @@ impl Site {
     async fn collect(&self) {
         let file = || self.json("find shop/long")["part_list"][0]["file"].clone();
         let before = file();
-        self.ask_node("vlog gc pause");
         // Fills the active segment.
         for seed in 0..7 {
             self.node.client().put("shop/garbage", noise(seed, 3 << 20)).await.unwrap();
@@ -208,6 +219,7 @@ async fn values_are_found_in_the_log_in_tables_after_gc_and_when_cold() {
     let site =
         Site::start_in(home, &[&cold::SETTINGS[..], &[("cold.url", store.to_str().unwrap())]].concat());
     wait().block_until(|| site.json("find shop/long"), |found| found["object"].is_string());
+    let site = site.stop_moves();
     site.follow_all();
     site.run("find shop/long --dump-value --out copy").fails_with_code(1, &["--cold"]);
     assert!(!site.home.path().join("copy").exists());
@@ -229,11 +241,7 @@ async fn values_are_found_in_cold_files_of_the_log() {
         let is_cold = |part: &Value| part["object"].is_string();
         wait().block_until(|| site.json(&format!("find {key}")), |found| is_cold(&found["part_list"][0]));
     }
-    // Files must not move between `find` and the reads.
-    let site =
-        Site::start_in(site.add_up(), &[("cold.url", store.to_str().unwrap()), ("cold.disk_percent", "95")]);
-    site.ask_node("vlog gc pause");
-    site.follow_all();
+    site.stop_moves().follow_all();
 }
 
 /// Catches: a moved key that is called deleted; a group without its ranges.

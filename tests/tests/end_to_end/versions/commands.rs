@@ -94,6 +94,8 @@ async fn old_versions_are_shown_counted_once_and_pruned() {
 #[tokio::test(flavor = "multi_thread")]
 async fn value_that_a_repair_has_lost_returns_by_restore_or_undo() {
     let shop = Shop::without_versions();
+    // Values must stay where `find` has seen them.
+    shop.json("vlog gc pause");
     for line in ["bucket set shop --keep-versions 1d", "put shop/a old", "put shop/b old"] {
         shop.json(line);
     }
@@ -140,6 +142,8 @@ async fn native_writes_leave_the_past_readable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn offline_tools_follow_an_old_version_to_its_bytes() {
     let shop = Shop::filled().await;
+    // Values must stay where `find` has seen them.
+    shop.json("vlog gc pause");
     let [locked, long] = ["shop/a", "shop/long"].map(|key| shop.id_of(key, 1));
     shop.shows("vlog inspect --key shop/long {dir}/data", &["part 1 of shop/long"]);
     for _ in ["in the log", "in a table"] {
