@@ -2,7 +2,7 @@
 //! writes, transactions, changes of other key spaces, reads, iterators, snapshots and checkpoints, with restarts and power losses
 //! between them.
 //!
-//! - `KV_MODEL_SEQUENCES`: number of sequences, each with one option set. Default: four for each option set.
+//! - `KV_MODEL_SEQUENCES`: number of sequences, each with one option set. Default: two for each option set.
 //! - `KV_MODEL_SEED`: runs only the sequence with this seed. A failed test prints its seed.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests may panic")]
 
