@@ -109,7 +109,7 @@ fn file_whose_direct_write_is_refused_is_written_through_the_cache() {
     let mut options = fs::OpenOptions::new();
     options.create_new(true).write(true).custom_flags(OFlags::DIRECT.bits().cast_signed());
     let Ok(file) = options.open(&path) else { return };
-    let file = RealFile { file, path: path.clone(), direct: true };
+    let file = RealFile::new(file, &path, IoMode::Direct);
     // Most file systems refuse a direct write of this length.
     file.retry_without_direct(|| file.file.write_all_at(b"odd", 1)).unwrap();
     assert_eq!(fs::read(path).unwrap(), b"\0odd");
