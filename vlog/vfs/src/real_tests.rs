@@ -163,19 +163,22 @@ fn a_lock_names_its_holder_and_ends_with_it() {
     assert!(RealVfs.lock_to_read(&absent, "a reader").unwrap().is_none() && !absent.exists());
 }
 
-/// Catches: a gap between two preallocations; space that counts as preallocated although a cut has freed it.
+/// Catches: no preallocation, or a gap between two; space that counts as preallocated although a cut has freed it.
 #[test]
 fn space_is_preallocated_in_steps_and_again_after_a_cut() {
     let dir = tempfile::tempdir().unwrap();
     let file = RealVfs.create(&dir.path().join("a"), IoMode::Buffered).unwrap();
     let used = || RealVfs.list(dir.path()).unwrap()[0].disk_bytes;
-    file.preallocate(1 << 20).unwrap();
-    // This is 0 on a file system without preallocation.
-    let step = used() >> 20;
+    let probe = tempfile::tempfile().unwrap();
+    if let Err(error) = rustix::fs::fallocate(&probe, FallocateFlags::KEEP_SIZE, 0, 1) {
+        // The test harness would hide the output of `eprintln!`.
+        let line = format!("skipped: {}: {error}\n", std::thread::current().name().unwrap_or_default());
+        return io::Write::write_all(&mut io::stderr(), line.as_bytes()).unwrap();
+    }
     for _ in 0..2 {
         for mebibytes in 1..=3 {
             file.preallocate(mebibytes << 20).unwrap();
-            assert_eq!(used() >> 20, mebibytes * step);
+            assert_eq!(used() >> 20, mebibytes);
         }
         file.set_len(0).unwrap();
     }
