@@ -141,6 +141,7 @@ fn work_stays_exact_while_a_single_node_is_killed() {
 
 /// Catches: the same after changes of the leader; a new member that lacks the sessions.
 #[test]
+#[ignore = "a stress test: `.ci/long` runs it"]
 fn work_stays_exact_while_nodes_are_killed_cut_off_and_replaced() {
     simulate(async |world| {
         let cluster = world.nodes(3).setting("engine.memtable_flush_bytes", "64KiB");

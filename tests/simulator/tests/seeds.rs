@@ -159,6 +159,7 @@ fn damage_under_entries_that_read_keys_is_healed() {
 /// Catches: a cluster that stalls because a follower needs a damaged entry of the leader, which no other node has. The search for a
 /// copy waits for the repair of a table (seed 8), or the stream to the follower prevents the purge of the entry (seed 130).
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn damaged_entry_of_the_leader_stalls_no_follower() {
     for seed in [8, 130] {
         run(seed, &["--damage"]).unwrap();
@@ -339,9 +340,8 @@ fn write_whose_answer_is_lost_takes_effect_once() {
 /// has named.
 #[test]
 fn writes_are_applied_only_in_the_named_cluster() {
-    for seed in ["1", "2", "3"] {
-        let output = simulate(&[seed, "--two-sites"]);
-        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+    for seed in seeds_or(1..2) {
+        run(seed, &["--two-sites"]).unwrap();
     }
 }
 
@@ -362,6 +362,7 @@ fn restored_copies_agree_or_say_that_they_differ() {
 
 /// Catches: a node that exits because the record of an entry is damaged between the read and the apply. These seeds do that.
 #[test]
+#[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn entry_that_is_damaged_just_before_its_apply_is_fetched() {
     for seed in [192, 307] {
         run(seed, &["--damage"]).unwrap();

@@ -127,6 +127,7 @@ fn waiting_watchers_give_their_connections_to_new_clients() {
 
 /// Catches: a change that is lost, repeated or out of order when a watcher continues on another node.
 #[test]
+#[ignore = "a stress test: `.ci/long` runs it"]
 fn watchers_get_each_change_once_while_nodes_fail() {
     simulate(async |world| {
         const FAULTS: u64 = 6;

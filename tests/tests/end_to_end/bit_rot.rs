@@ -59,6 +59,7 @@ async fn read_all(client: Client, expected: Expected, stop: CancellationToken) -
 
 /// Catches: damage that a client notices although two other nodes have the data; files that stay damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn flipped_bits_are_repaired_before_clients_notice() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(dir.path(), &programs().kvnode)

@@ -134,6 +134,7 @@ async fn address_of_another_cluster_is_no_replaced_disk() {
 /// Catches: a node with a new directory that applies old records of the members from the log, and refuses a
 /// leader whose directory was replaced later.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn every_disk_is_replaced_one_after_the_other() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();

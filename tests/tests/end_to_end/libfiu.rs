@@ -119,6 +119,7 @@ fn models(rng: &mut StdRng) -> Vec<Model> {
 
 /// Catches: a failed call that is ignored or retried; an acknowledgement after a failed call.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn a_node_whose_system_calls_fail_loses_nothing() {
     let Some(fiu_run) = fiu_run() else { return };
     let mut rng = StdRng::seed_from_u64(seed());
@@ -150,6 +151,7 @@ async fn a_node_whose_system_calls_fail_loses_nothing() {
 
 /// Catches: a recovery that takes a failed call for an empty or missing file.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn node_with_random_system_call_failures_starts_or_refuses() {
     let Some(fiu_run) = fiu_run() else { return };
     let mut rng = StdRng::seed_from_u64(seed());

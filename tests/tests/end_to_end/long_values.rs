@@ -122,6 +122,7 @@ async fn long_value_is_one_version_of_one_key() {
 /// Catches: an upload that fails, or is joined twice, when its leader dies; a snapshot, a backup or a repair without the
 /// parts.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn long_value_survives_kills_snapshots_backups_and_repairs() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(dir.path(), &programs().kvnode);

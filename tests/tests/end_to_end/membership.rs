@@ -37,6 +37,7 @@ pub(crate) async fn wait_for_voters(client: &Client, ids: &[u64]) {
 
 /// Catches: a client that does not learn the addresses of new nodes; a removed node that continues to run.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn one_node_becomes_three_and_each_is_replaced_by_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
     let first = Launch::new(&dir.path().join("1")).start();

@@ -54,6 +54,7 @@ async fn compete(endpoints: Vec<String>, guarded: &watch::Sender<Guarded>) {
 
 /// Catches: a write of a holder that has lost the lock.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn lock_has_one_holder_while_nodes_and_holders_are_killed_and_paused() {
     let dir = tempfile::tempdir().unwrap();
     let (mut cluster, guarded) =

@@ -24,6 +24,7 @@ const LONG_BYTES: usize = 100_000;
 /// the restored cluster that is lost because a node with a longer log leads; a node that stops without a way
 /// out.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn restored_nodes_agree_or_say_that_they_differ() {
     let (restores, seed) = (number_from_env("KV_RESTORES", 2), seed());
     let mut stopped = 0;

@@ -92,6 +92,7 @@ impl Way {
 /// Catches: a history that continues at the last entry of its copy, or at the same entry for each use of one copy; a
 /// fencing token that falls; a read of a lost revision that returns the value of the copy; a skip at each start.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn no_way_back_uses_a_revision_again() {
     let mut rng = StdRng::seed_from_u64(seed());
     let dir = tempfile::tempdir().unwrap();

@@ -33,6 +33,7 @@ fn with_short_log(dir: &Path) -> Cluster {
 /// that the operator cannot see; `healthy`, or the removal of another voter, while the node confirms no writes. Also a read
 /// or a backup that waits for the end of the transfer.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() {
     const MIB: u64 = 1 << 20;
     let dir = tempfile::tempdir().unwrap();

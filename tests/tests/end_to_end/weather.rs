@@ -109,6 +109,7 @@ async fn overwrite(client: Client, seed: u64, stop: CancellationToken) -> u64 {
 /// Catches: a member that is away, or that receives a snapshot, and for which the others keep so much that puts are
 /// refused.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn puts_go_on_while_one_member_is_away_and_another_joins() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(dir.path(), &programs().kvnode)
@@ -261,6 +262,7 @@ impl Illness {
 /// Catches: an ill machine that stops the cluster: a leader that keeps its role although it cannot write; a
 /// client that waits for a node that does not answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn one_ill_machine_does_not_disturb_the_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::new(dir.path(), Path::new(env!("CARGO_BIN_EXE_faulty_node")));

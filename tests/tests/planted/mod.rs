@@ -69,7 +69,8 @@ impl Finder {
             }
         };
         // A program that has no test of this name succeeds.
-        let output = run(Command::new("timeout").arg(SECONDS_MAX).arg(&**program).args(["--exact", &test]));
+        let selection = ["--include-ignored", "--exact", &test];
+        let output = run(Command::new("timeout").arg(SECONDS_MAX).arg(&**program).args(selection));
         let has_begun = text(&output).contains("running 1 test");
         if has_begun && !output.status.success() && output.status.code() != Some(TIMED_OUT) {
             Ok(())

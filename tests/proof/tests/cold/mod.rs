@@ -58,6 +58,7 @@ fn prove<S: Subject>(subject: S, operations: u64) -> Figures {
 }
 
 #[test]
+#[ignore = "opens thousands of disks: `.ci/long` runs it"]
 fn no_crash_in_a_move_recall_collection_or_deletion_loses_a_value_or_leaves_an_object() {
     let figures = prove(ColdWorkload { marks_requests: true }, 3);
     assert!(figures.states >= 3_000, "{figures}");

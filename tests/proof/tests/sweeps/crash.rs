@@ -31,6 +31,7 @@ fn no_crash_of_a_node_loses_an_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "opens thousands of disks: `.ci/long` runs it"]
 fn no_crash_of_an_embedded_database_loses_an_acknowledged_write() {
     let figures = prove(Embedded, &[1, 2]);
     assert!(figures.states >= 4_500 && figures.recoveries >= 1_000, "{figures}");

@@ -12,6 +12,7 @@ use kv_vfs::{FaultVfs, MemVfs, OpKind};
 use kv_vlog::Expect;
 
 #[test]
+#[ignore = "is slow, and needs line tables: `.ci/long` runs it"]
 fn failing_file_operations_lose_no_acknowledged_write() {
     let operations_per_site = 1;
     let tally = sweep(operations_per_site);

@@ -303,6 +303,7 @@ async fn mute_address() -> String {
 /// Catches: a request whose entry cannot be applied, flushed, compacted, collected, sent or replayed; a handler that
 /// panics or hangs; replicas that decide differently; a new method that no test calls with odd arguments.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn no_request_stops_a_node() {
     let (temporary, calls) = (tempfile::tempdir().unwrap(), number_from_env("KV_CALLS", 3_000));
     let dir = temporary.path().join("round");

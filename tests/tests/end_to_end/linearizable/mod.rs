@@ -36,6 +36,7 @@ fn protocol_of(client: u32) -> Protocol {
 /// `KV_LIN_OPS` sets the minimum number of answered calls. Every fault happens at least once. A third of the
 /// clients use HTTP, and a third S3.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn every_answer_fits_one_order_of_all_calls() {
     let calls = number_from_env("KV_LIN_OPS", 2_000);
     let seed = seed();
@@ -77,7 +78,7 @@ async fn every_answer_fits_one_order_of_all_calls() {
         let data = dir.keep();
         panic!(
             "{why}\nhistory: {}, data: {}\n\
-             repeat with: KV_SEED={seed} cargo test -p kv-tests --test end_to_end every_answer_fits",
+             repeat with: KV_SEED={seed} cargo test -p kv-tests --test end_to_end every_answer_fits -- --ignored",
             saved.display(),
             data.display()
         );
@@ -91,6 +92,7 @@ async fn every_answer_fits_one_order_of_all_calls() {
 /// Catches: a write that only removed nodes have; an answer of a removed node; a client that does not find
 /// the later nodes, or that gets an error because the members change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn every_answer_fits_one_order_while_nodes_come_and_go() {
     let calls = number_from_env("KV_LIN_OPS", 2_000);
     let seed = seed();

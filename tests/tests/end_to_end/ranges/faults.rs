@@ -46,6 +46,7 @@ type Stop = watch::Receiver<bool>;
 ///
 /// `KV_MOVES` sets the number of completed moves. `KV_PROGRAMS` may have a `faulty_node`, too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a stress test: `.ci/long` runs it"]
 async fn programs_notice_no_move_under_faults() {
     let (moves, mut rng) = (number_from_env("KV_MOVES", 2), StdRng::seed_from_u64(seed()));
     let mut groups = start_linked().await;
