@@ -242,7 +242,7 @@ fn writes_are_slowed_down_and_then_stopped() {
     let level0_max = options.l0_tables_stop + options.memtables_waiting_max + 1;
     let db = world.open(&options);
     assert_eq!(db.store().stall_stats(), kv_lsm::StallStats::default());
-    for number in 0..4000 {
+    for number in 0..kv_testkit::quick_or_long(1500, 4000) {
         write(&db, &[(key(dice.below(number + 1)), Some(dice.value_of(&[1000])))]);
         let level0 = db.store().tables().iter().filter(|table| table.level == 0).count();
         assert!(level0 <= level0_max, "{level0} tables of level 0");

@@ -119,7 +119,7 @@ fn log_of(run: impl FnOnce()) -> Vec<Line> {
 fn overwrite_with_workers(compactions_max: usize) {
     let (world, mut dice) = (World::stepped(), Dice(11));
     let db = world.open(&Options { compactions_max, ..small() });
-    for _ in 0..3000 {
+    for _ in 0..kv_testkit::quick_or_long(1500, 3000) {
         let (key, value) = (key(dice.below(2000)), dice.value_of(&[100, 300]));
         write(&db, &[(key, Some(value))]);
     }

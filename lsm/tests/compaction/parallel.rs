@@ -9,7 +9,7 @@ use super::world::*;
 fn churn(options: Options) -> CompactionStats {
     let (world, mut dice, mut model) = (World::stepped(), Dice(3), Contents::new());
     let db = world.open(&options);
-    for _ in 0..3000 {
+    for _ in 0..kv_testkit::quick_or_long(1500, 3000) {
         let (key, value) = (key(dice.below(2000)), dice.value_of(&[100, 300]));
         write(&db, &[(key.clone(), Some(value.clone()))]);
         model.insert(key, value);
