@@ -234,6 +234,27 @@ fn a_compaction_that_fails_returns_an_error() {
     drop(db);
 }
 
+/// Catches: a write that goes on although level 0 has `l0_tables_stop` tables.
+#[test]
+fn a_write_waits_while_level_0_is_full() {
+    let (world, mut dice) = (World::stepped(), Dice(4));
+    let level0 = |db: &kv_lsm::Db| db.store().tables().iter().filter(|table| table.level == 0).count();
+    // Compactions keep up with a single writer, so level 0 is filled under higher limits.
+    let db = world.open(&Options { l0_tables_max: 100, l0_tables_slow: 200, l0_tables_stop: 300, ..small() });
+    for number in 0..5 {
+        write(&db, &[(key(number), Some(dice.value_of(&[10])))]);
+        db.store().flush().unwrap();
+    }
+    db.close().unwrap();
+
+    let db = world.open(&Options { l0_tables_slow: 5, l0_tables_stop: 5, ..small() });
+    assert_eq!(level0(&db), 5);
+    write(&db, &[(key(5), Some(dice.value_of(&[10])))]);
+    assert_eq!(db.store().stall_stats().stopped, 1);
+    assert!(level0(&db) < 5);
+    db.close().unwrap();
+}
+
 #[test]
 fn writes_are_slowed_down_and_then_stopped() {
     let (world, mut dice) = (World::stepped(), Dice(4));
