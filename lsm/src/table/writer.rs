@@ -154,7 +154,8 @@ impl TableWriter {
             has_revisions: false,
             has_stamps: false,
             gap_keys: None,
-            buffer: AlignedBuf::with_capacity(WRITE_BYTES + BLOCK),
+            // It grows with the table, so the system clears no huge page for a small one.
+            buffer: AlignedBuf::new(),
             offset: 0,
             yielder: Yielder::default(),
         })
