@@ -154,7 +154,7 @@ impl TableWriter {
             has_revisions: false,
             has_stamps: false,
             gap_keys: None,
-            // It grows with the table, so the system clears no huge page for a small one.
+            // Starts empty: a buffer of `WRITE_BYTES` takes a huge page, and zeroing that slows down small tables.
             buffer: AlignedBuf::new(),
             offset: 0,
             yielder: Yielder::default(),

@@ -237,7 +237,8 @@ fn a_compaction_that_fails_returns_an_error() {
 /// Catches: a write that goes on although level 0 has `l0_tables_stop` tables.
 #[test]
 fn a_write_waits_while_level_0_is_full() {
-    let (world, mut dice) = (World::stepped(), Dice(4));
+    let world = World::stepped();
+    let mut dice = Dice(4);
     let level0 = |db: &kv_lsm::Db| db.store().tables().iter().filter(|table| table.level == 0).count();
     // Compactions keep up with a single writer, so level 0 is filled under higher limits.
     let db = world.open(&Options { l0_tables_max: 100, l0_tables_slow: 200, l0_tables_stop: 300, ..small() });
