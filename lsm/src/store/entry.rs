@@ -155,6 +155,8 @@ impl KeysBefore for ViewAt<'_> {
 }
 
 /// Evaluates the checks and computes the sums of the entry `index`, at the log time `time`. Changes nothing.
+// Each write runs it, and the call would cost 1 % of a batched put.
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(crate) fn evaluate(
     keys: &impl KeysBefore,
     ownership: Option<&Ownership>,
