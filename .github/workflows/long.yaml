@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [proofs, size, fuzz, upgrade]
+        part: [proofs, engine, size, fuzz, upgrade]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     # The same container as in ci.yaml.

@@ -170,7 +170,7 @@ fn acknowledged_writes_survive_a_power_loss() {
 
 /// Tests every operation, before a release.
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: `.ci/long engine` runs it"]
 fn acknowledged_writes_survive_a_power_loss_at_every_operation() {
     let every = 1;
     for (compactions_max, seed) in [(2, 12), (4, 14)] {

@@ -159,7 +159,7 @@ fn a_time_to_live_can_have_any_length() {
 
 /// Tests the longest value that fits into a group. Not run by default, because it needs 5 GiB of memory.
 #[test]
-#[ignore = "5 GiB of memory"]
+#[ignore = "needs 5 GiB of memory: `.ci/long engine` runs it"]
 fn a_value_of_almost_one_gibibyte_is_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let compression = kv_vlog::Compression { level: None, ..Default::default() };

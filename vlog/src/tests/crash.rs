@@ -574,7 +574,7 @@ fn nothing_acknowledged_is_lost_and_nothing_void_comes_back() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes: `.ci/long engine` runs it"]
 fn no_crash_of_many_workloads_loses_acknowledged_entries() {
     let recycled = check_all_crashes(100..=199, ALL_MODELS);
     assert!(recycled > 200, "only {recycled} files were recycled");
