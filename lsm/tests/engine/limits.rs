@@ -168,8 +168,8 @@ fn a_value_of_almost_one_gibibyte_is_accepted() {
         db.put(b"long", vec![7; 1 << 30]).map(|revision| WriteOutcome::Done { revision }),
         "a group holds",
     );
-    // The headers need less than 8 KiB.
-    let most = (1 << 30) - (8 << 10);
+    // The table of the 4,096 chunks needs 32 KiB, and the headers less than 8 KiB.
+    let most = (1 << 30) - (40 << 10);
     db.put(b"long", vec![7; most]).unwrap();
     drop(db);
     let db = Db::open(dir.path(), options()).unwrap();
