@@ -140,7 +140,7 @@ fn every_option_set_answers_like_a_map() {
 
 /// Tests 314 seeds with each of the 16 option sets, before a release.
 #[test]
-#[ignore = "takes an hour: `.ci/long engine` runs it"]
+#[ignore = "takes hours: `.ci/long engine` runs it"]
 fn every_option_set_answers_like_a_map_many_times() {
     run_all_sets(1..315, 400);
 }
