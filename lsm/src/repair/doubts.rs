@@ -5,9 +5,10 @@
 //!
 //! | input | unknown | assumed |
 //! |---|---|---|
-//! | a key | a hole in the log, or a lost part of a table, may have a newer version; an undecided entry changes it | the manifest is incomplete, so a table may be missing |
+//! | a key | a hole in the log, or a lost part of a table, may have a newer version; an undecided entry changes it | the manifest is incomplete, so a table may be missing; its end comes from a flushed entry that may have been refused |
 //! | a range | the same for any key in it | the same |
 //! | the versions of an object | the same for its key, or for any of its hidden keys | the same |
+//! | the lock of a null version | | the versions of its object are not certain |
 //! | a session | a hole may have an earlier attempt of the write, or may have kept the session alive | the manifest is incomplete |
 //! | the ownership | its record is damaged, or there is a trace of it in a hole | the store has one, and the log has a hole |
 //! | the entry itself | | it is not known to be committed, and the end of the log is lost |
@@ -15,8 +16,8 @@
 //! An entry with an unknown input is undecided: it has no effect, because it may have been refused. An entry with an
 //! assumed input is evaluated. The keys of both are doubtful until a certain entry writes them.
 //!
-//! Under a keep rule, a put or a delete takes effect whatever it replaces. If that is not certain, only the older versions of
-//! its object are doubtful.
+//! Under an enabled keep rule, a put or a delete takes effect whatever it replaces. If that is not certain, only the older
+//! versions of its object are doubtful. Under a suspended rule, the write reads the lock of the null version, which may refuse it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, RangeInclusive};
@@ -30,7 +31,7 @@ use kv_vlog::{
 
 use super::lost::{FoundKeys, Lost, first_seq_of};
 use crate::error::StoreError;
-use crate::keeping::{KeepOrder, KeepRules, history_of};
+use crate::keeping::{KeepOrder, KeepRules, NULL_VERSION, VersionStamp, history_of, kept_key};
 use crate::key::{RESERVED_PREFIX, Seq};
 use crate::read::values::ScanRange;
 use crate::store::Ownership;
@@ -92,6 +93,8 @@ pub(super) struct Doubts {
     /// First entry that is not known to be committed, if the end of the log is lost.
     replaceable_from: Option<u64>,
     changes: BTreeMap<Bytes, DoubtfulChange>,
+    /// Deletes and expiring puts that come from flushed entries which may have been refused.
+    assumed_ends: BTreeSet<Seq>,
     /// Sessions with a new write since the last hole. So the hole has none of their later writes.
     current_sessions: BTreeSet<Bytes>,
     /// True if damaged bytes of the log contain the key of the ownership.
@@ -123,6 +126,11 @@ impl Doubts {
     /// Notes that the list of parts of this join is lost.
     pub(super) fn add_lost_join(&mut self, seq: Seq) {
         self.lost_join = seq;
+    }
+
+    /// Notes a delete or an expiring put that is restored from a flushed entry which may have been refused.
+    pub(super) fn add_assumed_end(&mut self, seq: Seq) {
+        self.assumed_ends.insert(seq);
     }
 
     /// Notes that a new leader may have replaced the entries from `index` on, in the lost end of the log.
@@ -237,7 +245,9 @@ impl Doubts {
         if newest < self.after_hole || self.may_be_joined(key, newest) {
             return Ok(Certainty::Unknown);
         }
-        let of_change = self.changes.get(key).map_or(Certainty::Certain, |change| change.certainty);
+        let of_version =
+            if self.assumed_ends.contains(&newest) { Certainty::Assumed } else { Certainty::Certain };
+        let of_change = self.changes.get(key).map_or(of_version, |change| change.certainty);
         Ok(of_change.min(before.lost.certainty_of_key(key, newest, before.complete_from)))
     }
 
@@ -255,44 +265,69 @@ impl Doubts {
         Ok(self.of_current(before, key)?.min(self.of_range(before, &history_of(key))))
     }
 
-    /// Returns the certainty of what the keep rules add to the outcome of an entry. Notes the objects whose older versions
-    /// are doubtful after it. `of_rest`: the certainty of all its other inputs.
-    pub(super) fn of_versions(
-        &mut self,
-        before: &StateBefore<'_>,
-        entry: &Entry,
-        of_rest: Certainty,
-    ) -> Result<Certainty, StoreError> {
-        let ops = entry.payload.ops();
-        let is_move = Ownership::is_move(ops);
-        let has_doubtful_rules =
-            self.changes.contains_key(KEEP_RULES_KEY) || self.are_rules_in_damage && self.follows_hole();
-        if !has_doubtful_rules && !before.rules.concern(ops) {
-            return Ok(Certainty::Certain);
+    /// Returns the certainty of the version that a write of this object keeps, and of the hidden key that it gets.
+    fn of_replaced(&self, before: &StateBefore<'_>, key: &[u8]) -> Result<Certainty, StoreError> {
+        let of_current = self.of_current(before, key)?;
+        let current =
+            before.keys.newest_row(key)?.filter(|row| !row.value.is_deleted_or_expired(before.time));
+        if current.is_some_and(|row| VersionStamp::of_row(row.seq, &row.extras.metadata).is_null) {
+            // A null version stays one only if no other one is hidden.
+            return Ok(of_current.min(self.of_key(before, &kept_key(key, NULL_VERSION))?));
         }
-        let mut certainty = if has_doubtful_rules { Certainty::Assumed } else { Certainty::Certain };
-        for op in ops.iter().filter(|_| !is_move) {
+        Ok(of_current)
+    }
+
+    fn has_doubtful_rules(&self) -> bool {
+        self.changes.contains_key(KEEP_RULES_KEY) || self.are_rules_in_damage && self.follows_hole()
+    }
+
+    /// Returns the certainty of the keep rules, and of the versions by which they accept or refuse these operations.
+    pub(super) fn of_rules(&self, before: &StateBefore<'_>, ops: &[Op]) -> Result<Certainty, StoreError> {
+        let mut certainty = if self.has_doubtful_rules() { Certainty::Assumed } else { Certainty::Certain };
+        if Ownership::is_move(ops) {
+            return Ok(certainty);
+        }
+        for op in ops {
             if let Op::Keeping { op, order } = op
                 && let Some(KeepOrder::Restore(_)) = KeepOrder::decode(order)
                 && let Some(put) = ops.get(usize::from(*op))
             {
                 certainty = certainty.min(self.of_object(before, put.key())?);
             }
+            if op.is_change() && before.rules.rule_of(op.key()).is_some_and(|rule| rule.is_suspended) {
+                // Never unknown: a node suspends no bucket that has locks, so a hole would cost valid writes.
+                let of_null_lock = self.of_object(before, op.key())?.max(Certainty::Assumed);
+                certainty = certainty.min(of_null_lock);
+            }
         }
+        Ok(certainty)
+    }
+
+    /// Notes the objects whose older versions are doubtful after an entry. `of_entry`: the certainty of its outcome.
+    pub(super) fn record_histories(
+        &mut self,
+        before: &StateBefore<'_>,
+        entry: &Entry,
+        of_entry: Certainty,
+    ) -> Result<(), StoreError> {
+        let ops = entry.payload.ops();
+        if !self.has_doubtful_rules() && !before.rules.concern(ops) {
+            return Ok(());
+        }
+        let may_keep_all = self.has_doubtful_rules() || Ownership::is_move(ops);
         let may_keep = |key: &[u8]| {
-            !key.starts_with(RESERVED_PREFIX)
-                && (has_doubtful_rules || is_move || before.rules.rule_of(key).is_some())
+            !key.starts_with(RESERVED_PREFIX) && (may_keep_all || before.rules.rule_of(key).is_some())
         };
         for (seq, op) in with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change() && may_keep(op.key()))
         {
             let history = history_of(op.key()).from;
-            let certainty = certainty.min(of_rest).min(self.of_current(before, op.key())?);
+            let certainty = of_entry.min(self.of_replaced(before, op.key())?);
             if certainty != Certainty::Certain {
                 let earlier = self.changes.entry(history).or_insert(DoubtfulChange { seq, certainty });
                 earlier.certainty = certainty.min(earlier.certainty);
             }
         }
-        Ok(certainty)
+        Ok(())
     }
 
     fn of_range(&self, before: &StateBefore<'_>, range: &ScanRange) -> Certainty {
@@ -313,6 +348,8 @@ impl Doubts {
         for op in without_ownership_check(ops) {
             if let Op::Check { key, expect: Expect::Seq(expected) } = op
                 && revisions_ascend
+                // The newest revision of a doubtful key may come from a write that was refused.
+                && !self.changes.contains_key(key)
                 && before.keys.newest(key)?.is_some_and(|(seq, _)| seq > *expected)
             {
                 return Ok(true);

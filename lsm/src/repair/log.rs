@@ -469,16 +469,18 @@ impl<'a> LogReading<'a> {
         if certainty != Certainty::Certain && self.doubts.is_refused(&before, ops)? {
             return Ok((Certainty::Certain, None));
         }
-        certainty = certainty.min(self.doubts.of_versions(&before, entry, certainty)?);
-        if certainty == Certainty::Unknown {
-            return Ok((certainty, None));
+        certainty = certainty.min(self.doubts.of_rules(&before, ops)?);
+        let mut evaluation = None;
+        if certainty != Certainty::Unknown {
+            match evaluate(&before.keys, before.ownership, entry.at.index, ops, before.time) {
+                Ok(evaluated) => evaluation = Some(evaluated),
+                // The value of a counter is lost.
+                Err(error) if error.is_damage() => certainty = Certainty::Unknown,
+                Err(error) => return Err(error),
+            }
         }
-        match evaluate(&before.keys, before.ownership, entry.at.index, ops, before.time) {
-            Ok(evaluation) => Ok((certainty, Some(evaluation))),
-            // The value of a counter is lost.
-            Err(error) if error.is_damage() => Ok((Certainty::Unknown, None)),
-            Err(error) => Err(error),
-        }
+        self.doubts.record_histories(&before, entry, certainty)?;
+        Ok((certainty, evaluation))
     }
 
     fn metadata_of<'e>(&self, entry: &'e Entry) -> EntryMetadata<'e> {
@@ -520,6 +522,7 @@ impl<'a> LogReading<'a> {
                 return Ok(());
             }
         }
+        let counts_as_missing = entry.at.index < self.complete_from;
         let metadata = self.metadata_of(entry);
         self.scratch.note_joins(entry);
         for version in versions(entry, &[]) {
@@ -528,6 +531,9 @@ impl<'a> LogReading<'a> {
             let ends_key = value == InternalValue::Tombstone || value.expires().time().is_some();
             if lost.may_have_held(key, seq) || ends_key && lost.may_be_hidden_by(key, seq) {
                 self.scratch.insert(key, seq, value, metadata.of_version(seq))?;
+                if ends_key && counts_as_missing {
+                    self.doubts.add_assumed_end(seq);
+                }
             }
         }
         Ok(())

@@ -12,6 +12,7 @@ mod faults;
 mod first_entries;
 mod fixture;
 mod histories;
+mod kept;
 mod log;
 mod restore;
 mod script;

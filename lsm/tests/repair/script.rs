@@ -9,13 +9,16 @@ use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Expect, ScanRange, Store, WriteOutcome};
 use kv_vfs::{MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{
-    Compression, Entry, Expiry, LogTime, Op, OpValue, PartList, PartName, PartSource, Payload, Position,
-    StoredValue, UploadId,
+    Compression, Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, PartList, PartName, PartSource, Payload,
+    Position, StoredValue, UploadId,
 };
 
 use super::histories::{DIR, environment, open_node, options};
 
-/// Revision and value of each key.
+/// Key of the entry that a test loses.
+pub const HOLE: &str = "only in the hole";
+
+/// Revision and value of each key, without the hidden keys of kept versions.
 pub type Versions = BTreeMap<Bytes, (u64, Bytes)>;
 
 pub struct Script {
@@ -147,7 +150,8 @@ fn versions(store: &Arc<Store>) -> Versions {
         let value = snapshot.get(&item.key, None).unwrap().unwrap().value;
         (item.key.clone(), (item.client_revision(), value))
     };
-    snapshot.scan(ScanRange::default()).unwrap().map(Result::unwrap).map(version).collect()
+    let items = snapshot.scan(ScanRange::default()).unwrap().map(Result::unwrap);
+    items.filter(|item| !item.key.starts_with(KEPT_PREFIX)).map(version).collect()
 }
 
 /// Returns the contents of a directory that is not open.

@@ -9,9 +9,6 @@ use kv_vlog::{Entry, OWNERSHIP_KEY, Op, PartList, PartSource, Payload, Position,
 use super::histories::{DIR, environment, options};
 use super::script::*;
 
-/// Key of the entry that a test loses.
-const HOLE: &str = "only in the hole";
-
 /// Catches: a sum or a condition that is decided anew without the lost entry; a chain of such entries that ends too early;
 /// keys that are listed although they are known.
 #[test]

@@ -9,7 +9,8 @@ use kv_proof::node::damage::{DamagedNode, sweep};
 fn damage_never_becomes_a_wrong_answer() {
     // With seed 71, a damaged group hides a new leader, and the entries by which it has replaced as many others.
     // With seed 54, an entry removes a version that has lost its id with a table.
-    let seeds: Vec<u64> = (1..=12).chain([54, 71]).collect();
+    // With seed 313, a lock that depends on a damaged table refuses a delete under a suspended rule.
+    let seeds: Vec<u64> = (1..=12).chain([54, 71, 313]).collect();
     let tally = sweep(DamagedNode { is_traced: false, stops_early: true }, &seeds);
     eprintln!("{tally}");
     assert_eq!(tally.coverage.failures(), [""; 0]);
