@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use kv_api::uploads::UPLOADS_MAX;
 use kv_client::object::{Header, Plan, part_key};
 use kv_client::{Batch, Bytes, Client, Error, PutOptions, Scan, Ttl, UnfinishedUpload};
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::http::HttpConnection;
 use kv_tests::{LongValue, next_node, noise, wait};
+use tokio::time::{Instant, sleep};
 
 const MIB: usize = 1 << 20;
 /// "hello" in gzip.
@@ -332,7 +333,7 @@ fn first_long_value_waits_for_a_member_that_answers_late() {
             let client = cluster.client_of(leader);
             world.net().cut(cluster.ids().into_iter().find(|id| *id != leader).unwrap(), leader);
             let late_answers = async {
-                tokio::time::sleep(Duration::from_millis(late_ms)).await;
+                sleep(Duration::from_millis(late_ms)).await;
                 world.net().heal();
             };
             let value = LongValue { seed: 1, bytes: 100_000 };
@@ -376,5 +377,55 @@ fn slow_upload_outlasts_a_faster_one() {
         wait_for_uploads(&node.client(), |uploads| uploads.iter().any(|upload| upload.parts == 1)).await;
         node.http(1).send("PUT /a", &[], half.repeat(2)).await.ok();
         slow.send(&half).await.answer().await.ok();
+    });
+}
+
+/// Returns content of ten short parts, and then `late` more. A pause precedes each of these, and the `end`.
+fn content_with_late_parts(
+    late: usize,
+    pause: Duration,
+    end: Result<Bytes, &'static str>,
+) -> impl Stream<Item = Result<Bytes, &'static str>> {
+    let rest = stream::repeat(Ok(vec![1; 4_096].into())).take(late).chain(stream::iter([end]));
+    let paused = rest.then(move |piece| sleep(pause).map(|()| piece));
+    stream::iter([Ok(vec![1; 10 * 4_096].into())]).chain(paused)
+}
+
+/// Catches: a repeated call that sends the whole value again, because it takes the last parts of the interrupted call for
+/// those of another writer.
+#[test]
+fn upload_is_continued_although_its_last_parts_arrive_late() {
+    simulate(async |world| {
+        let node = with_short_parts(world.nodes(1)).start().await;
+        let client = node.client();
+        let content = content_with_late_parts(3, Duration::from_secs(1), Err("interrupted"));
+        let repeating = async {
+            wait_for_uploads(&client, |uploads| uploads.iter().any(|upload| upload.parts == 10)).await;
+            client.put_stream("key", LongValue { seed: 1, bytes: 100_000 }.stream()).await.unwrap()
+        };
+        let (interrupted, _) = tokio::join!(client.put_stream("key", content), repeating);
+        assert_eq!(interrupted, Err(Error::Content("interrupted".into())));
+        assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]), "a new upload has left the old one behind");
+    });
+}
+
+/// Catches: a writer that takes over an upload which still gets parts, or waits for its end.
+#[test]
+fn second_writer_leaves_a_running_upload_alone() {
+    simulate(async |world| {
+        let node = with_short_parts(world.nodes(1)).start().await;
+        let client = node.client();
+        for (pause_seconds, waited_seconds_max) in [(1, 6), (8, 20)] {
+            let content = content_with_late_parts(10, Duration::from_secs(pause_seconds), Ok(Bytes::new()));
+            let second = async {
+                wait_for_uploads(&client, |uploads| uploads.iter().any(|upload| upload.parts == 10)).await;
+                let begun = Instant::now();
+                client.put_stream("key", LongValue { seed: 1, bytes: 100_000 }.stream()).await.unwrap();
+                begun.elapsed()
+            };
+            let (first, waited) = tokio::join!(client.put_stream("key", content), second);
+            first.unwrap();
+            assert!(waited < Duration::from_secs(waited_seconds_max), "{waited:?}");
+        }
     });
 }

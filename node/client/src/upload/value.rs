@@ -2,7 +2,7 @@
 
 use crate::{
     Batch, Cause, Client, Error, Ttl,
-    upload::content::{PartReader, ValuePart, ValueParts},
+    upload::content::{IN_FLIGHT_MAX, PartReader, ValuePart, ValueParts},
     upload::part_sender::{PartFailure, PartSender, PartWindow, SentParts},
     write::{put, upload_is_gone},
 };
@@ -255,38 +255,46 @@ impl<'a> ValueUpload<'a> {
         }
     }
 
-    /// Returns the newest upload of a key that has parts, if nobody writes it.
+    /// Returns the newest upload of the key that has parts, if no other call writes it. Waits for at most twice
+    /// [`IDLE_TIME`], and a last lookup.
     async fn idle_upload(&self) -> Result<Option<UnfinishedUpload>, Error> {
-        let request = uploads_of(&self.key);
+        let begun = Instant::now();
+        let Some(mut seen) = self.newest_upload().await? else { return Ok(None) };
+        if self.options.is_last_try {
+            return Ok((Duration::from_secs(seen.idle_seconds) >= ABANDONED_TIME).then_some(seen));
+        }
+        // Parts that an interrupted call had on their way may still arrive. Any other change shows a running writer.
+        let parts_max = seen.parts.saturating_add(IN_FLIGHT_MAX as u32);
+        let mut changed = begun;
+        while Duration::from_secs(seen.idle_seconds).max(changed.elapsed()) < IDLE_TIME {
+            sleep(IDLE_CHECK_INTERVAL).await;
+            let Some(now) = self.newest_upload().await? else { return Ok(None) };
+            if now.revision != seen.revision {
+                let has_late_parts =
+                    now.name == seen.name && seen.parts < now.parts && now.parts <= parts_max;
+                if !has_late_parts || begun.elapsed() >= IDLE_TIME {
+                    return Ok(None);
+                }
+                changed = Instant::now();
+            }
+            seen = now;
+        }
+        Ok(Some(seen))
+    }
+
+    /// Returns the newest upload of the key that has parts, and no lease.
+    async fn newest_upload(&self) -> Result<Option<UnfinishedUpload>, Error> {
         let client = self
             .client
             .with_deadline(self.client.deadline.map_or(LOOKUP_TIME_MAX, |own| own.min(LOOKUP_TIME_MAX)));
-        let begun = Instant::now();
-        let mut first_seen = None;
-        loop {
-            let uploads = match client.unfinished_uploads().list_of_key(&request).await {
-                Ok(UploadsReply::Listed(uploads)) => uploads,
-                // A new upload needs none of the earlier ones.
-                Ok(UploadsReply::Off(_)) | Err(Error::Deadline { .. } | Error::Unreachable { .. }) => {
-                    return Ok(None);
-                }
-                Err(error) => return Err(error),
-            };
-            let newest = uploads
+        match client.unfinished_uploads().list_of_key(&uploads_of(&self.key)).await {
+            Ok(UploadsReply::Listed(uploads)) => Ok(uploads
                 .into_iter()
                 .filter(|upload| upload.parts > 0 && !is_leased(upload.name.number))
-                .max_by_key(|upload| upload.revision);
-            let Some(newest) = newest.filter(|now| now.revision == *first_seen.get_or_insert(now.revision))
-            else {
-                return Ok(None);
-            };
-            if self.options.is_last_try {
-                return Ok((Duration::from_secs(newest.idle_seconds) >= ABANDONED_TIME).then_some(newest));
-            }
-            if Duration::from_secs(newest.idle_seconds).max(begun.elapsed()) >= IDLE_TIME {
-                return Ok(Some(newest));
-            }
-            sleep(IDLE_CHECK_INTERVAL).await;
+                .max_by_key(|upload| upload.revision)),
+            // A new upload needs none of the earlier ones.
+            Ok(UploadsReply::Off(_)) | Err(Error::Deadline { .. } | Error::Unreachable { .. }) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 }
