@@ -93,8 +93,8 @@ pub(super) struct Doubts {
     /// First entry that is not known to be committed, if the end of the log is lost.
     replaceable_from: Option<u64>,
     changes: BTreeMap<Bytes, DoubtfulChange>,
-    /// Deletes and expiring puts that come from flushed entries which may have been refused.
-    assumed_ends: BTreeSet<Seq>,
+    /// Versions that are restored although their entries may have been refused.
+    assumed_versions: BTreeSet<Seq>,
     /// Sessions with a new write since the last hole. So the hole has none of their later writes.
     current_sessions: BTreeSet<Bytes>,
     /// True if damaged bytes of the log contain the key of the ownership.
@@ -130,7 +130,7 @@ impl Doubts {
 
     /// Notes a delete or an expiring put that is restored from a flushed entry which may have been refused.
     pub(super) fn add_assumed_end(&mut self, seq: Seq) {
-        self.assumed_ends.insert(seq);
+        self.assumed_versions.insert(seq);
     }
 
     /// Notes that a new leader may have replaced the entries from `index` on, in the lost end of the log.
@@ -246,7 +246,7 @@ impl Doubts {
             return Ok(Certainty::Unknown);
         }
         let of_version =
-            if self.assumed_ends.contains(&newest) { Certainty::Assumed } else { Certainty::Certain };
+            if self.assumed_versions.contains(&newest) { Certainty::Assumed } else { Certainty::Certain };
         let of_change = self.changes.get(key).map_or(of_version, |change| change.certainty);
         Ok(of_change.min(before.lost.certainty_of_key(key, newest, before.complete_from)))
     }
@@ -348,9 +348,9 @@ impl Doubts {
         for op in without_ownership_check(ops) {
             if let Op::Check { key, expect: Expect::Seq(expected) } = op
                 && revisions_ascend
-                // The newest revision of a doubtful key may come from a write that was refused.
-                && !self.changes.contains_key(key)
-                && before.keys.newest(key)?.is_some_and(|(seq, _)| seq > *expected)
+                && let Some((seq, _)) = before.keys.newest(key)?
+                && seq > *expected
+                && !self.assumed_versions.contains(&seq)
             {
                 return Ok(true);
             }
@@ -380,6 +380,9 @@ impl Doubts {
             if certainty == Certainty::Certain {
                 self.changes.remove(&key);
                 continue;
+            }
+            if is_done {
+                self.assumed_versions.insert(seq);
             }
             self.is_ownership_lost |= certainty == Certainty::Unknown && key == OWNERSHIP_KEY;
             let earlier = self.changes.get(&key).filter(|_| !is_done);

@@ -54,8 +54,8 @@ fn a_write_under_a_suspended_rule_is_listed_if_a_lock_may_be_lost() {
     }
 }
 
-/// Catches: an acknowledged write that a lock refuses without a report, because the end of the lock is lost; writes of other
-/// keys that are left out, although no lock is known.
+/// Catches: an acknowledged write that a lock refuses without a report, because the end of the lock is lost. Also writes
+/// of other keys that are left out, although no lock is known.
 #[test]
 fn a_write_under_a_suspended_rule_is_listed_if_a_lock_may_have_ended() {
     let mut script = script_with_null_version(SUSPENDED);

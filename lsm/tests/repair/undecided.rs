@@ -36,6 +36,18 @@ fn entries_that_read_across_a_hole_are_left_out_and_listed() {
     assert_eq!(["counter", "replaced", "own"].map(|key| &found[key.as_bytes()].1), ["1000", "6", "4"]);
 }
 
+/// Catches: a condition on an outdated revision that makes its keys doubtful, only because a later write of its key is undecided.
+#[test]
+fn an_outdated_revision_is_refused_for_certain_after_an_undecided_write() {
+    let mut script = Script::new();
+    let outdated = script.done([put("key", "1")]);
+    script.done([put("key", "2")]);
+    script.done([put(HOLE, "")]);
+    script.done([add("key", 1)]);
+    script.refused([check("key", Expect::Seq(outdated)), put("never", "")]);
+    assert_eq!(doubtful(&script.repair_after_flip(HOLE).0), ["key"]);
+}
+
 /// Catches: an addition that counts as refused, because the damaged value of its counter is no number.
 #[test]
 fn a_lost_counter_leaves_only_its_additions_undecided() {
