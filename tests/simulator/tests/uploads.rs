@@ -398,14 +398,24 @@ fn upload_is_continued_although_its_last_parts_arrive_late() {
     simulate(async |world| {
         let node = with_short_parts(world.nodes(1)).start().await;
         let client = node.client();
-        let content = content_with_late_parts(3, Duration::from_secs(1), Err("interrupted"));
-        let repeating = async {
-            wait_for_uploads(&client, |uploads| uploads.iter().any(|upload| upload.parts == 10)).await;
-            client.put_stream("key", LongValue { seed: 1, bytes: 100_000 }.stream()).await.unwrap()
-        };
-        let (interrupted, _) = tokio::join!(client.put_stream("key", content), repeating);
-        assert_eq!(interrupted, Err(Error::Content("interrupted".into())));
-        assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]), "a new upload has left the old one behind");
+        // In the second round, the late parts replace stored ones.
+        for other_parts in [0, 3] {
+            let stored = [vec![1; 10 * 4_096], vec![2; other_parts * 4_096]].concat();
+            drop(client.upload("key", stream::iter([Ok::<_, &str>(stored.into())])).await.unwrap());
+            let revision = client.uploads(Scan::all()).await.unwrap()[0].revision;
+            let content = content_with_late_parts(3, Duration::from_secs(1), Err("interrupted"));
+            let repeating = async {
+                wait_for_uploads(&client, |uploads| uploads[0].revision > revision).await;
+                client.put_stream("key", LongValue { seed: 1, bytes: 100_000 }.stream()).await.unwrap()
+            };
+            let (interrupted, _) = tokio::join!(client.put_stream("key", content), repeating);
+            assert_eq!(interrupted, Err(Error::Content("interrupted".into())));
+            assert_eq!(
+                client.uploads(Scan::all()).await,
+                Ok(vec![]),
+                "a new upload has left the old one behind"
+            );
+        }
     });
 }
 

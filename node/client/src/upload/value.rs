@@ -263,15 +263,18 @@ impl<'a> ValueUpload<'a> {
         if self.options.is_last_try {
             return Ok((Duration::from_secs(seen.idle_seconds) >= ABANDONED_TIME).then_some(seen));
         }
-        // Parts that an interrupted call had on their way may still arrive. Any other change shows a running writer.
+        // Parts that an interrupted call had on their way may still arrive. Further ones show a running writer.
         let parts_max = seen.parts.saturating_add(IN_FLIGHT_MAX as u32);
+        // A part that replaces another one changes only the revision.
+        let mut changes = 0;
         let mut changed = begun;
         while Duration::from_secs(seen.idle_seconds).max(changed.elapsed()) < IDLE_TIME {
             sleep(IDLE_CHECK_INTERVAL).await;
             let Some(now) = self.newest_upload().await? else { return Ok(None) };
             if now.revision != seen.revision {
+                changes += 1;
                 let has_late_parts =
-                    now.name == seen.name && seen.parts < now.parts && now.parts <= parts_max;
+                    now.name == seen.name && now.parts <= parts_max && changes <= IN_FLIGHT_MAX;
                 if !has_late_parts || begun.elapsed() >= IDLE_TIME {
                     return Ok(None);
                 }
