@@ -31,8 +31,9 @@ async fn use_long_value(client: &Client, mut disturb: impl AsyncFnMut()) {
     let error = client.put_stream("long", first.broken(first.bytes / 2)).await.unwrap_err();
     assert_eq!(error, Error::Content("interrupted".into()));
     assert_eq!(listed(client).await, []);
-    let [interrupted] = &client.uploads(Scan::all()).await.unwrap()[..] else { unreachable!("one upload") };
     disturb().await;
+    // This call waits for a new leader. The put would search the upload for only 3 s, and then begin another one.
+    let [interrupted] = &client.uploads(Scan::all()).await.unwrap()[..] else { unreachable!("one upload") };
     let revision = client.put_stream("long", first.stream()).await.unwrap();
     // Each part is one log entry, and the lower 16 bits of a revision count within an entry.
     let (entries, parts) = ((revision - interrupted.revision) >> 16, first.bytes.div_ceil(PART_BYTES));
