@@ -28,8 +28,8 @@ pub use address::{
 };
 pub use kv_api::units::{parse_size, show_size};
 pub use layers::{Args, ConfigFile, Task, manual};
+pub(crate) use s3_key::NODE_ADMIN_PREFIX;
 pub use s3_key::{AccessKey, BucketNames, Password};
-pub(crate) use s3_key::{BUCKET_NAME_RULE, NODE_ADMIN_PREFIX, is_bucket_name};
 pub use settings::{
     ColdSettings, EngineSettings, LimitSettings, RaftSettings, S3Settings, Settings, Spec, TlsSettings,
     WebSettings, all,

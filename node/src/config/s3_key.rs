@@ -1,9 +1,9 @@
 //! Values of the settings that create an S3 user and buckets.
 
 use std::fmt;
-use std::net::Ipv4Addr;
 use std::str::FromStr;
 
+use kv_api::buckets::{BUCKET_NAME_RULE, is_bucket_name};
 use kv_api::users::{SecretKey, User, UserRole};
 use serde::{Deserialize, Serialize};
 
@@ -17,19 +17,6 @@ const BUCKETS_MAX: usize = 100;
 
 /// Start of the names of the administrators that nodes with a key create.
 pub(crate) const NODE_ADMIN_PREFIX: &str = "admin@node-";
-
-pub(crate) const BUCKET_NAME_RULE: &str = "the name of a bucket has 3 to 63 lower-case letters, digits, hyphens and dots, \
-     with a letter or digit at each end and beside each dot, and is no IP address";
-
-/// Returns true if AWS allows this name for a new bucket.
-pub(crate) fn is_bucket_name(name: &str) -> bool {
-    let is_label = |label: &str| {
-        !label.is_empty()
-            && label.trim_matches('-') == label
-            && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-    };
-    (3..=63).contains(&name.len()) && name.split('.').all(is_label) && name.parse::<Ipv4Addr>().is_err()
-}
 
 /// Name of an S3 user.
 #[derive(Clone, Debug, PartialEq, Eq)]

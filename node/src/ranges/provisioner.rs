@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::is_bucket_name;
 use kv_api::buckets::prefix_of;
 use kv_api::cause::texts;
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup};
@@ -18,7 +19,7 @@ use super::commands::{group_in, require};
 use super::group::{OwnGroup, again, put};
 use super::links::{CALL_TIME, GroupLinks, unless_unknown};
 use super::wire::GroupPeerClient;
-use crate::config::{AccessKey, NODE_ADMIN_PREFIX, is_bucket_name};
+use crate::config::{AccessKey, NODE_ADMIN_PREFIX};
 use crate::raft::features::{ATTRIBUTES, PROVISIONING};
 use crate::users::{Provision, ProvisionPlan, StoredUsers, key_of};
 

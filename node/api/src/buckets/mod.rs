@@ -9,6 +9,7 @@ mod policy;
 mod versioning;
 
 use std::fmt;
+use std::net::Ipv4Addr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,23 @@ const NAME_BYTES_MAX: usize = 255;
 const CHANGES_MAX: usize = 16;
 /// Maximum number of tags of a bucket.
 pub const BUCKET_TAGS_MAX: usize = 50;
+
+/// The rule of [`is_bucket_name`], for error messages.
+#[doc(hidden)]
+pub const BUCKET_NAME_RULE: &str = "the name of a bucket has 3 to 63 lower-case letters, digits, hyphens and dots, \
+     with a letter or digit at each end and beside each dot, and is no IP address";
+
+/// Returns true if AWS allows this name for a new bucket.
+#[doc(hidden)]
+#[must_use]
+pub fn is_bucket_name(name: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.trim_matches('-') == label
+            && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    (3..=63).contains(&name.len()) && name.split('.').all(is_label) && name.parse::<Ipv4Addr>().is_err()
+}
 
 /// All settings of a bucket. A bucket has the default ones until they are changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

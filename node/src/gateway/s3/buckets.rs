@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::BucketChange;
+use kv_api::buckets::{BUCKET_NAME_RULE, is_bucket_name};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::{
     Batch, Browse, BrowseVersions, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole,
@@ -21,7 +22,6 @@ use super::error::{S3Code, S3Error};
 use super::request::url_encoded;
 use super::xml_reader::{XmlRecord, read_records, unknown_element};
 use super::{locks, public, settings};
-use crate::config::{BUCKET_NAME_RULE, is_bucket_name};
 use crate::gateway::body::RequestBody;
 use crate::gateway::coding::BodyRole;
 use crate::gateway::reply::set;
