@@ -1,5 +1,5 @@
 //! What an operator looks at: the figures of the status page, of `kvadmin top`, `stats` and `report`, and the answers to
-//! `kvadmin du` and `history`. `docs/dev/json.md` describes the fields.
+//! `kvadmin du` and `history`. `docs/json.md` describes the fields.
 //!
 //! An [`Overview`] travels as JSON, so that later versions can add fields. It has no keys and no values.
 
