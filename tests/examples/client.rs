@@ -1,4 +1,4 @@
-//! Example of the client library. README.md contains the code below.
+//! Example of the client library. `docs/client.md` shows all of it, and `README.md` some parts.
 
 use std::time::Duration;
 

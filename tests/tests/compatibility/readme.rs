@@ -30,6 +30,18 @@ fn the_client_example_is_the_one_that_is_compiled() {
     );
 }
 
+/// Catches: Rust code in README.md that is neither compiled nor run.
+#[test]
+fn the_readme_shows_parts_of_the_client_example() {
+    let page = text_of("README.md");
+    let [shown] = blocks(&page, "rust")[..] else { panic!("README.md must have one block of Rust") };
+    // README.md shows the statements without the function around them.
+    let example = text_of("tests/examples/client.rs").replace("\n    ", "\n");
+    for part in shown.split("\n\n") {
+        assert!(example.contains(part), "this code of README.md is not in tests/examples/client.rs:\n{part}");
+    }
+}
+
 /// Catches: an example that compiles and does not do what it says.
 #[test]
 fn the_client_example_works() {
