@@ -54,7 +54,7 @@ fn wall_clock_far_ahead_at_the_start_is_refused_until_it_is_confirmed() {
     assert_eq!(LogClock::with_leap_max(0, 30 * DAY).now(wall(20_365), Duration::ZERO), 20_365 * DAY);
 }
 
-/// The examples are those of docs/dev/design.md.
+/// `docs/dev/design.md#log-time` has the rules.
 #[test]
 fn restart_continues_log_time() {
     let (boot, seconds) = (Some(1), |ms: u64| (ms / 1000) as LogTime);

@@ -105,7 +105,7 @@ fn all_answers_survive_the_encoding_and_other_bytes_are_refused() {
     assert!(Sessions::decode(&[2]).unwrap_err().contains("newer version"));
 }
 
-/// Catches: a field that makes a full table larger than `docs/dev/design.md` says.
+/// Catches: a field that makes a full table larger than `docs/dev/limits.md` says.
 #[test]
 fn a_session_has_32_bytes_beside_its_id() {
     assert_eq!(size_of::<Session>(), 32);

@@ -175,7 +175,7 @@ fn all_routes_of_the_gateway_are_listed() {
     assert_eq!(listed(&S3_ROUTES), names_in("s3/request.rs", "static ROUTES", "        "));
 }
 
-/// Catches: a handler with a lock, a channel or a budget of its own. Its waits need a deadline, and a row in `docs/dev/design.md`.
+/// Catches: a handler with a lock, a channel or a budget of its own. Its waits need a deadline, and a row in `docs/dev/limits.md`.
 #[test]
 fn handlers_wait_only_for_their_client_and_their_answer_memory() {
     let allowed = [
