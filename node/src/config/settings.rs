@@ -210,6 +210,7 @@ section! {
     connections_max: u32 = 1_024, SettingKind::count(1, 1 << 20);
     /// Memory for client requests in progress. Replies get the same amount again. One connection uses at most
     /// a quarter of each amount, unless it has a single larger request or reply.
+    /// HTTP and S3 together get both amounts once more.
     in_flight_bytes_max: u64 = 64 * MIB, SettingKind::bytes(1, TIB);
 }
 
@@ -308,7 +309,7 @@ section! {
     accept_level_options: bool = false, SettingKind::Switch;
     /// Number of newest log entries whose revisions stay readable, for the whole store and not per key.
     /// Overwritten and deleted values stay on the disk for as long. 0: none, unless `engine.keep_age_ms` is
-    /// set.
+    /// set. It has no effect on the versions of buckets, which `kvadmin bucket set --keep-versions` keeps.
     keep_versions: u64 = 0, SettingKind::count(0, i64::MAX as u64);
     /// Time for which past revisions stay readable, rounded up to whole seconds and measured in log time.
     /// Overwritten and deleted values stay on the disk for as long. If `engine.keep_versions` is also set, a
