@@ -6,7 +6,8 @@
 //! - [`of_9768bfed`]: all further items of commit 9768bfed. `kv-vfs`, `kv-vlog` and `kv-manifest` are covered from
 //!   this commit on;
 //! - [`of_2bea7820`]: all further items of commit 2bea7820;
-//! - [`of_7dcde7b8`]: all further items of commit 7dcde7b8.
+//! - [`of_7dcde7b8`]: all further items of commit 7dcde7b8;
+//! - [`of_fe6043cd`]: all further items of commit fe6043cd, and the paths of the crate `kvnode`.
 //!
 //! If a function no longer compiles, programs of users break, too. Restore the old name as a deprecated alias
 //! in `old_names.rs` of its crate. For the public items of a later version, add a folder beside these.
@@ -39,3 +40,4 @@ mod lsm;
 mod of_2bea7820;
 mod of_7dcde7b8;
 mod of_9768bfed;
+mod of_fe6043cd;
